@@ -8,7 +8,7 @@
 
 use crate::error::{Outcome, copies};
 use crate::filter::FilterChange;
-use effect::{Cause, Effect, Elements, Kind, RecordBuilder};
+use effect::{Cause, Effect, Elements, IdempotenceLimits, Kind, RecordBuilder};
 use stdx::{PartitionId, Random, Slot, Wall};
 use store::eviction::Policy;
 use store::{EntryRef, FilterMut, Locator, Partition, Use};
@@ -113,6 +113,8 @@ pub struct WriteCtx<'a> {
     pub now: Wall,
     /// Whether looking at a key counts as an access; false for a client in NO-TOUCH mode.
     pub touch: bool,
+    /// The limits that a new stream gets.
+    pub idempotence: IdempotenceLimits,
     set: AccessSet<'a>,
 }
 
@@ -261,7 +263,7 @@ macro_rules! reads {
 }
 
 reads!(ReadCtx, policy: Policy::NoEviction);
-reads!(WriteCtx);
+reads!(WriteCtx, idempotence: IdempotenceLimits::INITIAL);
 
 impl WriteCtx<'_> {
     /// Makes a change: applies it to the partition of its key, encodes it and notes the key as touched.

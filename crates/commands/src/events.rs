@@ -302,7 +302,7 @@ fn name_of_change(command: &Command, change: &StreamChange<'_>) -> Option<&'stat
         StreamChange::Append { .. } => "xadd",
         StreamChange::Delete { .. } => command.event.on_delete_entries,
         StreamChange::Trim { .. } => "xtrim",
-        StreamChange::SetId { .. } => "xsetid",
+        StreamChange::SetId { .. } => command.event.on_set_id?,
         StreamChange::PutGroup { .. } => command.event.on_put_group?,
         StreamChange::RemoveGroup { .. } => "xgroup-destroy",
         StreamChange::RemoveConsumer { .. } => "xgroup-delconsumer",
@@ -357,7 +357,7 @@ mod tests {
         let ids = [last];
         let delete = StreamChange::Delete { ids: effect::Items::new(&ids) };
         check("xackdel", &[delete], &["xdel"]);
-        check("xtrim", &[delete], &["xtrim"]);
+        check("xtrim", &[delete, StreamChange::SetId { last, added: 1, deleted: last }], &["xtrim"]);
         check("xadd", &[append, delete], &["xadd", "xtrim"]);
     }
 

@@ -163,6 +163,8 @@ pub(crate) const FAMILIES: &[&[Command]] = &[
     crate::stream::group::COMMANDS,
     crate::stream::pending::COMMANDS,
     crate::stream::claim::COMMANDS,
+    crate::stream::release::COMMANDS,
+    crate::stream::idempotence::COMMANDS,
     crate::stream::info::COMMANDS,
     crate::filter::cuckoo_write::COMMANDS,
     crate::filter::cuckoo_read::COMMANDS,

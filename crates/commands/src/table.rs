@@ -194,7 +194,7 @@ pub struct Blocking {
     pub key_lookup: Option<KeyLookup>,
     /// Whether an attempt takes what it finds, so that one element serves one client only.
     pub takes: bool,
-    /// The name of the consumer group that it reads for: an entry serves one client of each group.
+    /// The consumer group that it reads for: an entry serves one client of each group.
     pub group: Option<GroupFn>,
     /// The type it waits for; a key of another type does not wake it. `None` if any type must.
     pub kind: Option<Kind>,
@@ -216,7 +216,16 @@ pub struct KeyLookup {
 pub type OnSomeFn = fn(Args<'_>, &[usize]) -> Vec<Vec<u8>>;
 
 /// See [`Blocking::group`].
-pub type GroupFn = fn(Args<'_>) -> &[u8];
+pub type GroupFn = fn(Args<'_>) -> Consuming<'_>;
+
+/// What a stream consumer waits for.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Consuming<'a> {
+    /// The name of its group.
+    pub group: &'a [u8],
+    /// Besides new entries, it takes pending ones that have been idle for this many milliseconds.
+    pub claim: Option<u64>,
+}
 
 /// How long a command may wait for data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

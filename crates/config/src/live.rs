@@ -153,6 +153,10 @@ impl Directives {
         maxclients: "maxclients",
         /// Most keys tracked for client-side caching; 0: no limit.
         tracking_table_max_keys: "tracking-table-max-keys",
+        /// Seconds for which a new stream remembers an idempotent id.
+        stream_idmp_duration: "stream-idmp-duration",
+        /// Most idempotent ids that a new stream remembers of one producer.
+        stream_idmp_maxsize: "stream-idmp-maxsize",
         /// Seconds after which an idle client is disconnected; 0 is never.
         timeout: "timeout",
         /// Seconds between keep-alive probes; 0 is none.

@@ -391,6 +391,10 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Clients, "tracking-table-max-keys", Kind::Number { min: 0, max: I32_MAX }, "1000000",
         "Most keys that are remembered for clients of this node with CLIENT TRACKING; of one more they are told as if it had changed. 0 means \
          no limit.").live().redis(),
+    Directive::new(Clients, "stream-idmp-duration", Kind::Number { min: 1, max: 86_400 }, "100",
+        "How long a new stream remembers an idempotent ID of XADD. XCFGSET changes it for one stream.").unit("seconds").live().redis(),
+    Directive::new(Clients, "stream-idmp-maxsize", Kind::Number { min: 1, max: 10_000 }, "100",
+        "Most idempotent IDs that a new stream remembers of one producer. XCFGSET changes it for one stream.").live().redis(),
     Directive::new(Clients, "http-max-body", Kind::Bytes { min: 1024, max: GB }, "64mb",
         "Largest body of an HTTP request.").unit("bytes"),
 

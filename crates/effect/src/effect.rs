@@ -290,15 +290,13 @@ impl<'a> Effect<'a> {
         }
     }
 
-    /// Whether it may unblock a client: not if only a stream's consumers or pending entries change.
+    /// Whether it may unblock a client: not if only a stream's consumers, deliveries or producers change.
     #[inline]
     pub fn wakes_clients(&self) -> bool {
-        use StreamChange::{PutConsumer, PutPending, RemoveConsumer, RemovePending};
+        use StreamChange::{Append, Delete, PutGroup, PutReleased, RemoveGroup, SetId, Trim};
         let Effect::ChangeStream { change, .. } = self else { return self.changes_keys() };
-        !matches!(
-            change,
-            PutConsumer { .. } | RemoveConsumer { .. } | PutPending { .. } | RemovePending { .. }
-        )
+        matches!(change, Append { .. } | Delete { .. } | Trim { .. } | SetId { .. })
+            || matches!(change, PutGroup { .. } | RemoveGroup { .. } | PutReleased { .. })
     }
 
     /// Whether it counts as a change for WATCH, as in Redis: not if it only changes a stream's groups or ids,

@@ -29,5 +29,5 @@ pub use effect::{Cause, Effect, Hashes};
 pub use elements::{ElementIter, Elements, ElementsBuilder, Kind};
 pub use items::Items;
 pub use record::{Record, RecordBuilder};
-pub use stream::{Delivery, StreamChange, StreamId};
+pub use stream::{Delivery, Idempotence, IdempotenceLimits, Release, StreamChange, StreamId};
 pub use transaction::TransactionRecord;

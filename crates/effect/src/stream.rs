@@ -88,6 +88,62 @@ impl Item for Delivery {
     }
 }
 
+/// A pending entry that belongs to no consumer (XNACK).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Release {
+    /// The entry.
+    pub id: StreamId,
+    /// Released entries are claimed in ascending order of rank.
+    pub rank: u64,
+    /// How often it was delivered.
+    pub count: u64,
+}
+
+impl Item for Release {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.id.write(out);
+        write_varint(out, self.rank);
+        write_varint(out, self.count);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Release, Corrupt> {
+        Ok(Release { id: StreamId::read(reader)?, rank: reader.varint()?, count: reader.varint()? })
+    }
+}
+
+/// How long a stream remembers the idempotent ids (iids) of its producers' messages, and how many.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct IdempotenceLimits {
+    /// Seconds from the time in the entry's id.
+    pub seconds: u64,
+    /// Most iids of one producer.
+    pub iids: u64,
+}
+
+impl IdempotenceLimits {
+    /// Those of a stream for which no effect has set any: part of the format.
+    pub const INITIAL: IdempotenceLimits = IdempotenceLimits { seconds: 100, iids: 100 };
+    /// The greatest that may be set.
+    pub const MAX: IdempotenceLimits = IdempotenceLimits { seconds: 86_400, iids: 10_000 };
+}
+
+/// A stream's limits and counters for idempotent producers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Idempotence {
+    /// What XCFGSET sets.
+    pub limits: IdempotenceLimits,
+    /// How many iids were ever recorded.
+    pub added: u64,
+    /// How many messages were recognised as duplicates.
+    pub duplicates: u64,
+}
+
+impl Idempotence {
+    /// That of a new stream.
+    pub const INITIAL: Idempotence =
+        Idempotence { limits: IdempotenceLimits::INITIAL, added: 0, duplicates: 0 };
+}
+
 /// One change of a stream. Changes within a group need it to exist; a pending entry creates its consumer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StreamChange<'a> {
@@ -164,6 +220,36 @@ pub enum StreamChange<'a> {
         group: &'a [u8],
         /// Their ids.
         ids: Items<'a, StreamId>,
+    },
+    /// These entries are pending for no consumer.
+    PutReleased {
+        /// Name of the group.
+        group: &'a [u8],
+        /// The entries.
+        releases: Items<'a, Release>,
+    },
+    /// Sets the limits and counters for idempotent producers.
+    SetIdempotence(Idempotence),
+    /// A producer's iid stands for this entry.
+    PutIid {
+        /// Name of the producer.
+        producer: &'a [u8],
+        /// The idempotent id of its message.
+        iid: &'a [u8],
+        /// The entry, which need not exist.
+        id: StreamId,
+    },
+    /// A producer's iid is gone.
+    RemoveIid {
+        /// Name of the producer.
+        producer: &'a [u8],
+        /// The idempotent id of its message.
+        iid: &'a [u8],
+    },
+    /// The iids of all entries up to this one are gone.
+    TrimIids {
+        /// The last entry whose iids are gone.
+        through: StreamId,
     },
 }
 

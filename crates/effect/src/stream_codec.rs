@@ -2,7 +2,7 @@
 
 use crate::items::Item;
 use crate::varint::{Reader, write_bytes, write_varint};
-use crate::{Corrupt, Elements, Items, StreamChange, StreamId};
+use crate::{Corrupt, Elements, Idempotence, IdempotenceLimits, Items, StreamChange, StreamId};
 use stdx::Wall;
 
 const APPEND: u8 = 0x01;
@@ -15,6 +15,11 @@ const PUT_CONSUMER: u8 = 0x07;
 const REMOVE_CONSUMER: u8 = 0x08;
 const PUT_PENDING: u8 = 0x09;
 const REMOVE_PENDING: u8 = 0x0a;
+const PUT_RELEASED: u8 = 0x0b;
+const SET_IDEMPOTENCE: u8 = 0x0c;
+const PUT_IID: u8 = 0x0d;
+const REMOVE_IID: u8 = 0x0e;
+const TRIM_IIDS: u8 = 0x0f;
 
 /// Appends a change and the key that it is of.
 pub(crate) fn encode(out: &mut Vec<u8>, key: &[u8], change: &StreamChange<'_>) {
@@ -63,13 +68,30 @@ pub(crate) fn encode(out: &mut Vec<u8>, key: &[u8], change: &StreamChange<'_>) {
             begin(REMOVE_PENDING, &[group]);
             ids.encode(out);
         }
+        StreamChange::PutReleased { group, releases } => {
+            begin(PUT_RELEASED, &[group]);
+            releases.encode(out);
+        }
+        StreamChange::SetIdempotence(Idempotence { limits, added, duplicates }) => {
+            begin(SET_IDEMPOTENCE, &[]);
+            [limits.seconds, limits.iids, added, duplicates].iter().for_each(|it| write_varint(out, *it));
+        }
+        StreamChange::PutIid { producer, iid, id } => {
+            begin(PUT_IID, &[producer, iid]);
+            id.write(out);
+        }
+        StreamChange::RemoveIid { producer, iid } => begin(REMOVE_IID, &[producer, iid]),
+        StreamChange::TrimIids { through } => {
+            begin(TRIM_IIDS, &[]);
+            through.write(out);
+        }
     }
 }
 
 /// Reads the key and the change.
 pub(crate) fn decode<'a>(reader: &mut Reader<'a>) -> Result<(&'a [u8], StreamChange<'a>), Corrupt> {
     let kind = reader.byte()?;
-    if !(APPEND..=REMOVE_PENDING).contains(&kind) {
+    if !(APPEND..=TRIM_IIDS).contains(&kind) {
         return Err(reader.corrupt("no such change of a stream"));
     }
     let key = reader.bytes()?;
@@ -100,7 +122,20 @@ pub(crate) fn decode<'a>(reader: &mut Reader<'a>) -> Result<(&'a [u8], StreamCha
             consumer: reader.bytes()?,
             deliveries: Items::read(reader)?,
         },
-        _ => StreamChange::RemovePending { group: reader.bytes()?, ids: Items::read(reader)? },
+        REMOVE_PENDING => StreamChange::RemovePending { group: reader.bytes()?, ids: Items::read(reader)? },
+        PUT_RELEASED => StreamChange::PutReleased { group: reader.bytes()?, releases: Items::read(reader)? },
+        SET_IDEMPOTENCE => StreamChange::SetIdempotence(Idempotence {
+            limits: IdempotenceLimits { seconds: reader.varint()?, iids: reader.varint()? },
+            added: reader.varint()?,
+            duplicates: reader.varint()?,
+        }),
+        PUT_IID => StreamChange::PutIid {
+            producer: reader.bytes()?,
+            iid: reader.bytes()?,
+            id: StreamId::read(reader)?,
+        },
+        REMOVE_IID => StreamChange::RemoveIid { producer: reader.bytes()?, iid: reader.bytes()? },
+        _ => StreamChange::TrimIids { through: StreamId::read(reader)? },
     };
     Ok((key, change))
 }
@@ -123,7 +158,7 @@ fn read_option(reader: &mut Reader<'_>) -> Result<Option<u64>, Corrupt> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Delivery, Effect, RecordBuilder};
+    use crate::{Delivery, Effect, RecordBuilder, Release};
 
     /// The bytes are those of `docs/formats/effects.md`, in both directions.
     #[track_caller]
@@ -169,6 +204,15 @@ mod tests {
         );
         let ids = Items::new(&[ID]);
         check(StreamChange::RemovePending { group, ids }, b"\x0a\x01k\x01g\x01\xac\x02\x01");
+        let releases = Items::new(&[Release { id: ID, rank: 7, count: 2 }]);
+        check(StreamChange::PutReleased { group, releases }, b"\x0b\x01k\x01g\x01\xac\x02\x01\x07\x02");
+        let state =
+            Idempotence { limits: IdempotenceLimits { seconds: 5, iids: 6 }, added: 7, duplicates: 8 };
+        check(StreamChange::SetIdempotence(state), b"\x0c\x01k\x05\x06\x07\x08");
+        let (producer, iid) = (&b"p"[..], &b"i"[..]);
+        check(StreamChange::PutIid { producer, iid, id: ID }, b"\x0d\x01k\x01p\x01i\xac\x02\x01");
+        check(StreamChange::RemoveIid { producer, iid }, b"\x0e\x01k\x01p\x01i");
+        check(StreamChange::TrimIids { through: ID }, b"\x0f\x01k\xac\x02\x01");
     }
 
     #[track_caller]
@@ -180,7 +224,7 @@ mod tests {
     #[test]
     fn damage_is_refused() {
         check_corrupt(b"\0\x01k", "no such change of a stream");
-        check_corrupt(b"\x0b\x01k", "no such change of a stream");
+        check_corrupt(b"\x10\x01k", "no such change of a stream");
         check_corrupt(b"\x01\x01k\x01", "cut short");
         check_corrupt(b"\x02\x01k\x02\x01\x01\x01", "cut short");
         check_corrupt(b"\x02\x01k\xff\xff\xff\xff\x0f\x01\x01", "cut short");

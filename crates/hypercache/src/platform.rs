@@ -6,6 +6,7 @@ use cluster::MapCommand;
 use commands::acl::Users;
 use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
 use commands::info::InfoData;
+use commands::stream::idempotence::IdempotenceLimits;
 use config::redis_only::{self, Verdict};
 use config::{BufferLimit, Directives, SetError, acl_file, redis_names};
 use control::Control;
@@ -289,6 +290,10 @@ impl Platform for ServerPlatform {
             large_replies_len_max: size(directives.commandlog_large_reply_max_len()),
             latency_threshold_ms: directives.latency_monitor_threshold(),
             bulk_bytes_max: size(directives.proto_max_bulk_len()),
+            idempotence: IdempotenceLimits {
+                seconds: directives.stream_idmp_duration(),
+                iids: directives.stream_idmp_maxsize(),
+            },
             query_bytes_max: size(directives.client_query_buffer_limit()),
             output_bytes_max_normal: size(buffers.normal.hard_bytes),
             output_bytes_max_pubsub: size(buffers.pubsub.hard_bytes),

@@ -86,6 +86,8 @@ pub(crate) struct Executor<'a> {
     pub(crate) woken: &'a mut Vec<ReplyTo>,
     /// Whether hits and misses are counted.
     pub(crate) counts_lookups: bool,
+    /// The limits that a new stream gets.
+    pub(crate) idempotence: effect::IdempotenceLimits,
     /// Hits and misses of reads.
     pub(crate) lookups: &'a mut (u64, u64),
     /// The commands that a script or MULTI has run.
@@ -340,6 +342,7 @@ impl<'a> Executor<'a> {
             }
             Run::Write(write) => {
                 let mut context = WriteCtx::new(self.db, self.wall, self.cells.len(), accesses);
+                context.idempotence = self.idempotence;
                 context.touch = self.touch;
                 context.place(placed);
                 if self.counts_lookups {

@@ -78,7 +78,7 @@ pub use partition::Partition;
 pub use set::SetRef;
 pub use sorted_set::{SortedSetEntries, SortedSetRef};
 pub use stream::{
-    Consumer, Group, Pending, Stream, StreamEntry, StreamRange, StreamRangeBack, Trim, Trimmed,
+    Consumer, Group, Pending, Producers, Stream, StreamEntry, StreamRange, StreamRangeBack, Trim, Trimmed,
 };
 pub use string::StringRef;
 pub use undo::Undo;

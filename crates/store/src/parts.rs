@@ -158,8 +158,8 @@ fn copy_list(
     (!is_last).then_some((id, OF_LIST))
 }
 
-/// Groups and consumers go with the first part; entries and pending entries follow by id. Between parts the
-/// stream has its real last id, so that writes append at the end.
+/// Groups and consumers go with the first part; entries, pending entries and iids follow by id. Between parts
+/// the stream has its real last id, so that writes append at the end.
 fn copy_stream(
     key: &Key<'_>,
     stream: &Stream,
@@ -180,7 +180,7 @@ fn copy_stream(
     let start = StreamId { ms, seq };
     push(ids(start.previous().unwrap_or_default()));
     let before = |next: Option<StreamId>| next.and_then(StreamId::previous).unwrap_or(StreamId::MAX);
-    let (mut bytes, mut next) = (0, stream.end_of_pending(start, bytes_max / size_of::<Delivery>()));
+    let (mut bytes, mut next) = (0, stream.end_of_references(start, bytes_max / size_of::<Delivery>()));
     for entry in stream.range(start, before(next)) {
         if bytes >= bytes_max.max(1) {
             next = Some(entry.id());
@@ -193,8 +193,8 @@ fn copy_stream(
     }
     push(ids(stream.last_id()));
     if is_new {
-        stream.for_each_group_change(&mut push);
+        stream.for_each_head_change(&mut push);
     }
-    stream.for_each_pending_change(&(start..=before(next)), &mut push);
+    stream.for_each_reference_change(&(start..=before(next)), &mut push);
     next.map(|id| (id.ms, id.seq))
 }

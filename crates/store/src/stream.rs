@@ -3,6 +3,7 @@
 //! ```text
 //! Stream -> blocks by first id -> up to a hundred entries each, in the order of their ids
 //!        -> groups by name     -> pending entries by id, consumers by name -> their pending ids
+//!        -> producers by name  -> the idempotent ids of their recent messages
 //! ```
 //! A stream has no packed form: its parts are small from the start, and trees of blocks grow without stalls.
 //! It changes by [`StreamChange`]s, which are idempotent: an entry is appended only if the stream is not past
@@ -13,6 +14,7 @@
 mod block;
 mod entry;
 mod group;
+mod producers;
 mod range;
 #[cfg(test)]
 mod tests;
@@ -25,8 +27,10 @@ use block::Block;
 use effect::{Elements, StreamChange, StreamId};
 pub use entry::StreamEntry;
 pub use group::{Consumer, Group, Pending};
+pub use producers::Producers;
 pub use range::{StreamRange, StreamRangeBack};
 use std::collections::BTreeMap;
+use stdx::Wall;
 pub use trim::{Trim, Trimmed};
 pub(crate) use undo::StreamUndo;
 
@@ -55,6 +59,8 @@ pub struct Stream {
     group_bytes: usize,
     /// Entries that are pending, in all groups.
     pending: usize,
+    /// `None` while they are as in a new stream.
+    producers: Option<Box<Producers>>,
 }
 
 /// Parts of a stream that are no longer in it.
@@ -80,6 +86,7 @@ impl Stream {
             block_bytes: 0,
             group_bytes: 0,
             pending: 0,
+            producers: None,
         }
     }
 
@@ -145,12 +152,31 @@ impl Stream {
         self.groups.get(name)
     }
 
+    /// Its idempotent producers.
+    pub fn producers(&self) -> &Producers {
+        self.producers.as_deref().unwrap_or(&producers::NONE)
+    }
+
+    /// The entries that are pending in a group and have been idle for `idle_min` milliseconds: released ones
+    /// first, then the longest idle. Deleted entries are passed over.
+    pub fn claimable<'s>(
+        &'s self,
+        group: &'s Group,
+        idle_min: u64,
+        now: Wall,
+    ) -> impl Iterator<Item = (StreamEntry<'s>, &'s Pending)> {
+        let idle =
+            group.pending_by_age().take_while(move |(_, it)| now.0.saturating_sub(it.at().0) >= idle_min);
+        idle.filter_map(|(id, pending)| Some((self.get(id)?, pending)))
+    }
+
     /// Heap bytes, with an estimate for the trees.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.block_bytes
             + self.blocks.len() * share_of::<StreamId, Block>()
             + self.group_bytes
             + self.pending * PENDING_BYTES
+            + self.producers.as_deref().map_or(0, Producers::memory_bytes)
     }
 
     /// Applies a change. Large garbage goes to `remains`.
@@ -168,8 +194,17 @@ impl Stream {
                     discard_group(group, remains);
                 }
             }
+            StreamChange::SetIdempotence(_)
+            | StreamChange::PutIid { .. }
+            | StreamChange::RemoveIid { .. }
+            | StreamChange::TrimIids { .. } => self.change_producers(change),
             _ => self.change_group(change),
         }
+    }
+
+    fn change_producers(&mut self, change: StreamChange<'_>) {
+        self.producers.get_or_insert_with(|| Box::new(Producers::new())).change(change);
+        self.producers.take_if(|producers| producers.is_initial());
     }
 
     fn append(&mut self, id: StreamId, fields: Elements<'_>) {
@@ -323,6 +358,7 @@ impl Stream {
             StreamChange::PutConsumer { group, .. }
             | StreamChange::RemoveConsumer { group, .. }
             | StreamChange::PutPending { group, .. }
+            | StreamChange::PutReleased { group, .. }
             | StreamChange::RemovePending { group, .. } => group,
             _ => return,
         };
@@ -345,6 +381,9 @@ impl Stream {
                     }
                     self.pending += usize::from(group.put_pending(consumer, delivery));
                 }
+            }
+            StreamChange::PutReleased { releases, .. } => {
+                self.pending += releases.iter().filter(|release| group.put_released(*release)).count();
             }
             StreamChange::RemovePending { ids, .. } => {
                 self.pending -= ids.iter().filter(|id| group.remove_pending(*id)).count();
@@ -378,8 +417,9 @@ impl StreamParts {
     }
 }
 
-/// What a pending entry takes in both its orders.
-const PENDING_BYTES: usize = share_of::<StreamId, Pending>() + share_of::<StreamId, ()>();
+/// What a pending entry takes in its three orders.
+const PENDING_BYTES: usize =
+    share_of::<StreamId, Pending>() + share_of::<StreamId, ()>() + share_of::<u64, StreamId>();
 
 /// Leaves a group in `remains` if it may take long to free.
 fn discard_group(group: Group, remains: &mut Vec<Remains>) {

@@ -1,6 +1,9 @@
 //! Streams through effects: a replay over a state that has some of the effects ends like the first run.
 
-use effect::{Cause, Delivery, Effect, Elements, Items, Kind, RecordBuilder, StreamChange, StreamId, decode};
+use effect::{
+    Cause, Delivery, Effect, Elements, Idempotence, Items, Kind, RecordBuilder, Release, StreamChange,
+    StreamId, decode,
+};
 use stdx::{Cursor, Random, Wall};
 use store::{PLACE_END, Partition, Stream, ValueRef};
 
@@ -42,7 +45,8 @@ fn with_change(random: &mut Random, stream: Option<&Stream>, then: &mut dyn FnMu
         ids.filter(|_| random.chance(0.05)).collect()
     });
     let at = Wall(random.below(1_000));
-    match random.below(16) {
+    let (producer, iid) = (consumer, &[random.below(9) as u8][..]);
+    match random.below(22) {
         0..7 => {
             let value = random.next_u64().to_string();
             let id = StreamId { ms: last.ms + random.below(2), seq: last.seq + 1 };
@@ -59,7 +63,7 @@ fn with_change(random: &mut Random, stream: Option<&Stream>, then: &mut dyn FnMu
             then(StreamChange::SetId { last, added: at.0 + 5_000, deleted: StreamId::MIN });
         }
         // A command on a group has seen that it is there.
-        11..16 if stream.is_none_or(|stream| stream.group(group).is_none()) => {}
+        11..17 if stream.is_none_or(|stream| stream.group(group).is_none()) => {}
         11 => then(StreamChange::RemoveGroup { group }),
         12 => then(StreamChange::PutConsumer { group, consumer, seen: at, active: None }),
         13 => then(StreamChange::RemoveConsumer { group, consumer }),
@@ -67,6 +71,14 @@ fn with_change(random: &mut Random, stream: Option<&Stream>, then: &mut dyn FnMu
             let deliveries: Vec<_> = ids.iter().map(|id| Delivery { id: *id, at, count: at.0 }).collect();
             then(StreamChange::PutPending { group, consumer, deliveries: Items::new(&deliveries) });
         }
+        16 => {
+            let releases: Vec<_> = ids.iter().map(|id| Release { id: *id, rank: at.0, count: 1 }).collect();
+            then(StreamChange::PutReleased { group, releases: Items::new(&releases) });
+        }
+        17 => then(StreamChange::SetIdempotence(Idempotence { added: at.0 % 3, ..Idempotence::INITIAL })),
+        18 | 19 => then(StreamChange::PutIid { producer, iid, id: *ids.last().unwrap_or(&last) }),
+        20 => then(StreamChange::RemoveIid { producer, iid }),
+        21 if ids.len() > 2 => then(StreamChange::TrimIids { through: ids[0] }),
         _ => then(StreamChange::RemovePending { group, ids: Items::new(&ids) }),
     }
 }
@@ -126,6 +138,21 @@ fn parts_and_what_is_written_between_them_make_the_same() {
         }
         assert_eq!(learner.digest(), partition.digest(), "seed {seed}");
     }
+}
+
+#[test]
+fn iids_count_in_memory_until_they_are_gone() {
+    let (mut partition, key, id) = (Partition::new(1), KEYS[0], StreamId { ms: 1, seq: 1 });
+    let mut bytes_after = |change| {
+        apply(&mut partition, &Effect::ChangeStream { db: 0, key, change });
+        partition.peek(0, key, partition.hash(key), NOW).expect("a stream").memory_bytes()
+    };
+    let plain = bytes_after(StreamChange::PutGroup { group: b"g", last: id, read: None });
+    let put = StreamChange::PutIid { producer: &[1; 5_000], iid: &[2; 9_000], id };
+    let more = bytes_after(put);
+    assert!(more > plain + 14_000);
+    assert_eq!(bytes_after(put), more);
+    assert_eq!(bytes_after(StreamChange::TrimIids { through: id }), plain);
 }
 
 #[test]

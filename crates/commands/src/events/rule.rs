@@ -22,6 +22,8 @@ pub struct EventRule {
     pub(crate) on_put_group: Option<&'static str>,
     /// The event when it deletes stream entries by id.
     pub(crate) on_delete_entries: &'static str,
+    /// The event when it writes a stream's ids and counts.
+    pub(crate) on_set_id: Option<&'static str>,
 }
 
 /// Where the name of an event comes from.
@@ -48,6 +50,7 @@ impl EventRule {
         trims: false,
         on_put_group: None,
         on_delete_entries: "xdel",
+        on_set_id: Some("xsetid"),
     };
     /// Like `OWN`, for a command that takes elements.
     pub(crate) const TAKES: EventRule = EventRule { precedes_del: true, ..EventRule::OWN };

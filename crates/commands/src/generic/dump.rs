@@ -58,6 +58,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.6.0",
         complexity: RESTORE_COST,
         summary: "Creates a key from the serialized representation of a value.",
+        feature_level: level_of_restore,
         run: Run::Write(restore),
         ..ROW
     },
@@ -70,6 +71,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "3.0.0",
         complexity: RESTORE_COST,
         summary: "An internal command for migrating keys in a cluster.",
+        feature_level: level_of_restore,
         run: Run::Write(restore),
         ..ROW
     },
@@ -146,6 +148,10 @@ impl Options {
         }
         Ok(options)
     }
+}
+
+fn level_of_restore(args: Args<'_>) -> u32 {
+    if args.get(3).is_some_and(payload::is_stream_of_redis_8) { crate::stream::REDIS_8 } else { 1 }
 }
 
 fn restore(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {

@@ -1,6 +1,6 @@
 //! XCLAIM and XAUTOCLAIM: a consumer takes over what is pending for others.
 
-use super::pending::idle_of;
+use super::pending::{idle_of, one_more};
 use super::{ROW, change, group_of, ids, reply_entry, reply_id};
 use crate::error::{CommandError, Outcome, answer};
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
@@ -171,14 +171,15 @@ fn claim_each(stream: &Stream, group: &Group, options: &Options, now: Wall, repl
                 let former = claim.claimed[place];
                 (Some(now.0.cast_signed() - former.at.0.cast_signed()), former.count)
             }
-            (None, Some(pending)) => (Some(idle_of(pending, now)), pending.count()),
+            (None, Some(pending)) => (idle_of(pending, now), pending.count()),
             (None, None) if options.forces => (None, 1),
             (None, None) => continue,
         };
         if options.idle_min > 0 && idle.is_some_and(|idle| idle < options.idle_min) {
             continue;
         }
-        let count = options.count.unwrap_or(former_count + u64::from(!options.only_ids));
+        let count =
+            options.count.unwrap_or(if options.only_ids { former_count } else { one_more(former_count) });
         let delivery = Delivery { id: *id, at: options.at, count };
         match earlier {
             Some(place) => claim.claimed[place] = delivery,
@@ -252,10 +253,10 @@ fn claim_some(
         attempts -= 1;
         if stream.get(id).is_none() {
             claim.gone.push(id);
-        } else if idle_min > 0 && idle_of(pending, now) < idle_min {
+        } else if idle_min > 0 && idle_of(pending, now).is_some_and(|idle| idle < idle_min) {
             continue;
         } else {
-            let count = pending.count() + u64::from(!only_ids);
+            let count = if only_ids { pending.count() } else { one_more(pending.count()) };
             claim.claimed.push(Delivery { id, at: now, count });
         }
         left -= 1;

@@ -1,6 +1,6 @@
 //! XGROUP: consumer groups and their consumers.
 
-use super::{ROW, change, ids, stream_of, subcommand_syntax};
+use super::{ROW, change, idempotence, ids, stream_of, subcommand_syntax};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
 use crate::session::SessionCtx;
 use crate::table::{Categories, EventRule, KeyFlags, KeySpec, Keys};
@@ -101,6 +101,11 @@ impl Options {
         }
         Ok(options)
     }
+
+    /// ENTRIESREAD, but no more than were ever added.
+    fn read_of(&self, stream: Option<&Stream>) -> Option<u64> {
+        self.read.map(|read| read.min(stream.map_or(0, Stream::entries_added)))
+    }
 }
 
 fn syntax(args: Args<'_>) -> CommandError {
@@ -142,6 +147,7 @@ fn create_group(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
         b"$" => stream.map_or(StreamId::MIN, Stream::last_id),
         arg => ids::exact(arg)?,
     };
+    let (read, is_missing) = (options.read_of(stream), stream.is_none());
     match stream {
         Some(stream) if stream.group(group).is_some() => {
             return Err(CommandError::Bare("BUSYGROUP Consumer Group name already exists"));
@@ -149,7 +155,10 @@ fn create_group(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
         Some(_) => {}
         None => ctx.bury_expired(key),
     }
-    change(ctx, key, StreamChange::PutGroup { group, last, read: options.read });
+    change(ctx, key, StreamChange::PutGroup { group, last, read });
+    if is_missing {
+        idempotence::adopt_limits(ctx, key);
+    }
     Ok(())
 }
 
@@ -170,7 +179,8 @@ fn set_group_id(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
         b"$" => stream.map_or(StreamId::MIN, Stream::last_id),
         arg => ids::bound(arg, 0)?,
     };
-    change(ctx, key, StreamChange::PutGroup { group, last, read: options.read });
+    let read = options.read_of(stream);
+    change(ctx, key, StreamChange::PutGroup { group, last, read });
     Ok(())
 }
 

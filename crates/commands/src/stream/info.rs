@@ -123,11 +123,11 @@ fn stream(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn reply_stream(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
-    let stream = existing(ctx, args.at(2))?;
+    let (now, stream) = (ctx.now, existing(ctx, args.at(2))?);
     let syntax = || subcommand_syntax("XINFO", args.at(1));
     let count = match args.tail(3) {
         [] => {
-            reply_short(reply, stream);
+            reply_short(reply, stream, now);
             return Ok(());
         }
         [full] if full.eq_ignore_ascii_case(b"full") => COUNT_DEFAULT,
@@ -139,7 +139,7 @@ fn reply_stream(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) ->
         }
         _ => return Err(syntax()),
     };
-    reply_full(reply, stream, count);
+    reply_full(reply, stream, now, count);
     Ok(())
 }
 
@@ -150,7 +150,7 @@ fn field(reply: &mut Reply<'_>, name: &str, number: u64) {
 }
 
 /// Writes the fields that both forms start with. The radix tree numbers are derived from the block count.
-fn reply_head(reply: &mut Reply<'_>, stream: &Stream) {
+fn reply_head(reply: &mut Reply<'_>, stream: &Stream, now: Wall) {
     let blocks = stream.blocks_len() as u64;
     for (name, number) in
         [("length", stream.len()), ("radix-tree-keys", blocks), ("radix-tree-nodes", blocks + 1)]
@@ -166,11 +166,18 @@ fn reply_head(reply: &mut Reply<'_>, stream: &Stream) {
     field(reply, "entries-added", stream.entries_added());
     reply.bulk(b"recorded-first-entry-id");
     reply_id(reply, stream.oldest_id().unwrap_or_default());
+    let (state, (producers, iids)) = (stream.producers().state(), stream.producers().tracked(now));
+    field(reply, "idmp-duration", state.limits.seconds);
+    field(reply, "idmp-maxsize", state.limits.iids);
+    field(reply, "pids-tracked", producers as u64);
+    field(reply, "iids-tracked", iids as u64);
+    field(reply, "iids-added", state.added);
+    field(reply, "iids-duplicates", state.duplicates);
 }
 
-fn reply_short(reply: &mut Reply<'_>, stream: &Stream) {
-    reply.map(10);
-    reply_head(reply, stream);
+fn reply_short(reply: &mut Reply<'_>, stream: &Stream, now: Wall) {
+    reply.map(16);
+    reply_head(reply, stream, now);
     field(reply, "groups", stream.groups().len() as u64);
     let first = stream.range(StreamId::MIN, StreamId::MAX).next();
     let last = stream.range_back(StreamId::MIN, StreamId::MAX).next();
@@ -183,25 +190,26 @@ fn reply_short(reply: &mut Reply<'_>, stream: &Stream) {
     }
 }
 
-fn reply_full(reply: &mut Reply<'_>, stream: &Stream, count: usize) {
-    reply.map(9);
-    reply_head(reply, stream);
+fn reply_full(reply: &mut Reply<'_>, stream: &Stream, now: Wall, count: usize) {
+    reply.map(15);
+    reply_head(reply, stream, now);
     reply.bulk(b"entries");
     reply_entries(reply, stream.range(StreamId::MIN, StreamId::MAX), count);
     reply.bulk(b"groups");
     reply.array(stream.groups().len());
     for (name, group) in stream.groups() {
-        reply.map(7);
+        reply.map(8);
         reply.bulk(b"name");
         reply.bulk(name);
         reply_progress(reply, stream, group);
         field(reply, "pel-count", group.pending_len() as u64);
+        field(reply, "nacked-count", group.released().len() as u64);
         reply.bulk(b"pending");
         let (begin, mut len) = (reply.array_begin(), 0);
         for (id, pending) in group.pending_range(StreamId::MIN..=StreamId::MAX).take(count) {
             reply.array(4);
             reply_id(reply, id);
-            reply.bulk(pending.consumer());
+            reply.bulk(pending.consumer().unwrap_or_default());
             reply.integer(pending.at().0.cast_signed());
             reply.integer(pending.count().cast_signed());
             len += 1;

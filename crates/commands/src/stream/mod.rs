@@ -4,6 +4,7 @@
 pub mod claim;
 pub mod edit;
 pub mod group;
+pub mod idempotence;
 mod ids;
 pub mod info;
 pub(crate) mod lag;
@@ -11,6 +12,7 @@ pub mod pending;
 pub mod range;
 pub mod read;
 pub mod references;
+pub mod release;
 pub mod write;
 
 use crate::error::{CommandError, Outcome};
@@ -23,6 +25,9 @@ use store::{EntryRef, Group, Stream, StreamEntry, ValueRef};
 /// Defaults for every row of the family.
 pub(crate) const ROW: Command =
     Command { categories: Categories::STREAM, group: Family::Stream, ..Command::BLANK };
+
+/// The feature level of released entries, claiming reads and idempotent producers.
+pub(crate) const REDIS_8: u32 = 5;
 
 /// The stream that an entry holds, or WRONGTYPE; `None` for no entry.
 pub(crate) fn stream_of<'e>(entry: Option<EntryRef<'e>>) -> Outcome<Option<&'e Stream>> {
@@ -58,6 +63,11 @@ fn reply_id(reply: &mut Reply<'_>, id: StreamId) {
 /// Writes an entry: its id, and its fields with their values.
 fn reply_entry(reply: &mut Reply<'_>, entry: &StreamEntry<'_>) {
     reply.array(2);
+    reply_id_and_fields(reply, entry);
+}
+
+/// Writes the first two elements of an entry's array.
+fn reply_id_and_fields(reply: &mut Reply<'_>, entry: &StreamEntry<'_>) {
     reply_id(reply, entry.id());
     reply.array(entry.len() * 2);
     for (field, value) in entry.fields() {

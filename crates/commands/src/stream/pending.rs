@@ -39,6 +39,9 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
 ];
 
+/// The greatest number of deliveries, which `XNACK ... FATAL` sets.
+pub(super) const DELIVERIES_MAX: u64 = i64::MAX.unsigned_abs();
+
 fn acknowledge(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let (key, name) = (args.at(1), args.at(2));
     let Some(group) = stream_of(ctx.get(key))?.and_then(|stream| stream.group(name)) else { return Ok(0) };
@@ -120,11 +123,11 @@ fn reply_list(group: &Group, filter: &Filter<'_>, now: Wall, reply: &mut Reply<'
     let (begin, mut len) = (reply.array_begin(), 0);
     let mut list = |(id, pending): (StreamId, &Pending)| {
         let idle = idle_of(pending, now);
-        if filter.idle_min == 0 || idle >= filter.idle_min {
+        if filter.idle_min == 0 || idle.is_none_or(|idle| idle >= filter.idle_min) {
             reply.array(4);
             reply_id(reply, id);
-            reply.bulk(pending.consumer());
-            reply.integer(idle.max(0));
+            reply.bulk(pending.consumer().unwrap_or_default());
+            reply.integer(idle.map_or(-1, |idle| idle.max(0)));
             reply.integer(pending.count().cast_signed());
             len += 1;
         }
@@ -143,7 +146,12 @@ fn reply_list(group: &Group, filter: &Filter<'_>, now: Wall, reply: &mut Reply<'
     reply.array_end(begin, len);
 }
 
-/// Milliseconds since the last delivery.
-pub(super) fn idle_of(pending: &Pending, now: Wall) -> i64 {
-    now.0.cast_signed().wrapping_sub(pending.at().0.cast_signed())
+/// Milliseconds since the last delivery; `None` for a released entry, which is idle enough for anybody.
+pub(super) fn idle_of(pending: &Pending, now: Wall) -> Option<i64> {
+    pending.consumer().map(|_| now.0.cast_signed().wrapping_sub(pending.at().0.cast_signed()))
+}
+
+/// The number of deliveries after one more.
+pub(super) fn one_more(count: u64) -> u64 {
+    count + u64::from(count < DELIVERIES_MAX)
 }

@@ -1,17 +1,21 @@
 //! XREAD and XREADGROUP: entries of several streams, from where the reader or its group is.
 
-use super::{ROW, change, group_of, ids, lag, reply_entries, reply_entry, reply_id, stream_of};
+use super::pending::one_more;
+use super::{
+    REDIS_8, ROW, change, group_of, ids, lag, reply_entries, reply_entry, reply_id, reply_id_and_fields,
+    stream_of,
+};
 use crate::blocking::{milliseconds, null_array, wait};
 use crate::error::{CommandError, Outcome, answer, integer};
-use crate::table::{BY_NOW, Blocking, EventRule, KeyFlags, KeyLookup, KeySpec, Keys, Wait};
+use crate::table::{BY_NOW, Blocking, Consuming, EventRule, KeyFlags, KeyLookup, KeySpec, Keys, Wait};
 use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
 use effect::{Delivery, Items, Kind, StreamChange, StreamId};
 use protocol::{Reply, Version};
 use stdx::Wall;
-use store::{Consumer, EntryRef, Group, Stream};
+use store::{Consumer, EntryRef, Group, Stream, StreamEntry};
 
 /// The options that take arguments, and how many.
-const OPTIONS: &[(&str, usize)] = &[("BLOCK", 1), ("COUNT", 1), ("GROUP", 2)];
+const OPTIONS: &[(&str, usize)] = &[("BLOCK", 1), ("CLAIM", 1), ("COUNT", 1), ("GROUP", 2)];
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
@@ -41,6 +45,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Returns new or historical messages from a stream for a consumer in a group. Blocks until a \
             message is available otherwise.",
         event: EventRule { adds_consumer: true, ..EventRule::OWN },
+        feature_level: |args| if consuming(args).claim.is_some() { REDIS_8 } else { 1 },
         run: Run::Blocking(&XREADGROUP),
         ..ROW
     },
@@ -65,7 +70,7 @@ const XREADGROUP: Blocking = Blocking {
     ready: xreadgroup_ready,
     // One primary looks at all groups before it gives anything to the consumer.
     key_lookup: Some(KeyLookup { is_needed: |_, is_split| is_split, find: checked }),
-    group: Some(|args| Request::parse(args, true).map(|request| request.group).unwrap_or_default()),
+    group: Some(consuming),
     kind: None,
     ..XREAD
 };
@@ -75,6 +80,8 @@ struct Request<'a> {
     count: usize,
     /// The BLOCK timeout in milliseconds, if given.
     block: Option<u64>,
+    /// The least idle time of CLAIM in milliseconds, if given.
+    claim: Option<u64>,
     no_ack: bool,
     group: &'a [u8],
     consumer: &'a [u8],
@@ -85,7 +92,7 @@ struct Request<'a> {
 impl<'a> Request<'a> {
     fn parse(args: Args<'a>, of_group: bool) -> Outcome<Request<'a>> {
         let (mut count, mut block, mut no_ack, mut group) = (0, None, false, None);
-        let mut streams = None;
+        let (mut streams, mut claim) = (None, None);
         let mut at = 1;
         while let Some(arg) = args.get(at) {
             let more = args.len() - at - 1;
@@ -94,6 +101,10 @@ impl<'a> Request<'a> {
                 at += 1;
             } else if arg.eq_ignore_ascii_case(b"count") && more > 0 {
                 count = integer(args.at(at + 1))?.max(0);
+                at += 1;
+            } else if arg.eq_ignore_ascii_case(b"claim") && more > 0 {
+                only_of_group("CLAIM", of_group)?;
+                claim = Some(idle_min(args.at(at + 1))?);
                 at += 1;
             } else if arg.eq_ignore_ascii_case(b"streams") && more > 0 {
                 streams = Some(args.tail(at + 1));
@@ -112,9 +123,10 @@ impl<'a> Request<'a> {
         }
         let streams = streams.ok_or(CommandError::Syntax)?;
         if streams.len() % 2 == 1 {
-            let (name, symbol) = if of_group { ("xreadgroup", '>') } else { ("xread", '$') };
+            let (name, id) =
+                if of_group { ("xreadgroup", "ID or '>'") } else { ("xread", "ID, '+', or '$'") };
             return Err(CommandError::Echo(format!(
-                "Unbalanced '{name}' list of streams: for each stream key an ID or '{symbol}' must be specified."
+                "Unbalanced '{name}' list of streams: for each stream key an {id} must be specified."
             )));
         }
         if of_group && group.is_none() {
@@ -123,13 +135,31 @@ impl<'a> Request<'a> {
         let (group, consumer) = group.unwrap_or_default();
         let (keys, ids) = streams.split_at(streams.len() / 2);
         let count = if count == 0 { usize::MAX } else { count as usize };
-        Ok(Request { count, block, no_ack, group, consumer, keys, ids })
+        Ok(Request { count, block, claim, no_ack, group, consumer, keys, ids })
+    }
+
+    /// Whether `>` finds anything: new entries, or some to claim.
+    fn finds_any(&self, stream: &Stream, group: &Group, now: Wall) -> bool {
+        stream.newest_id().is_some_and(|newest| newest > group.last_id())
+            || self.claim.is_some_and(|idle_min| stream.claimable(group, idle_min, now).next().is_some())
     }
 
     /// Keys with their ids.
     fn streams(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> + use<'a> {
         self.keys.iter().copied().zip(self.ids.iter().copied())
     }
+}
+
+fn idle_min(arg: &[u8]) -> Outcome<u64> {
+    let idle = protocol::parse_i64(arg)
+        .ok_or(CommandError::Other("min-idle-time is not an integer or out of range"))?;
+    u64::try_from(idle).map_err(|_| CommandError::Other("min-idle-time must be a positive integer"))
+}
+
+fn consuming(args: Args<'_>) -> Consuming<'_> {
+    Request::parse(args, true)
+        .map(|Request { group, claim, .. }| Consuming { group, claim })
+        .unwrap_or_default()
 }
 
 fn only_of_group(option: &str, of_group: bool) -> Outcome<()> {
@@ -302,19 +332,16 @@ fn read_group(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
     let mut streams = Streams::begin(reply);
     for (key, from) in request.keys.iter().zip(from) {
         let (stream, group) = group_of(ctx.get(key), (key, request.group))?;
-        let is_new = group.last_id().next().zip(stream.newest_id());
         let read = match from {
             From::Pending(after) => {
                 streams.next(reply, key);
                 Some(redeliver((stream, group), &request, after, now, reply))
             }
-            From::New => match is_new {
-                Some((start, newest)) if newest >= start => {
-                    streams.next(reply, key);
-                    Some(deliver((stream, group), &request, start, now, reply))
-                }
-                _ => None,
-            },
+            From::New if request.finds_any(stream, group, now) => {
+                streams.next(reply, key);
+                Some(deliver((stream, group), &request, now, reply))
+            }
+            From::New => None,
         };
         let consumer = group.consumer(request.consumer);
         let (is_known, active) = (consumer.is_some(), consumer.and_then(Consumer::active));
@@ -353,27 +380,46 @@ impl Read {
     }
 }
 
-/// Writes entries that the group was not given yet.
+/// Writes the entries that CLAIM takes over, and then those that the group was not given yet.
 fn deliver(
     (stream, group): (&Stream, &Group),
     request: &Request<'_>,
-    start: StreamId,
     now: Wall,
     reply: &mut Reply<'_>,
 ) -> Read {
-    let (mut read, mut delivered) = (group.entries_read(), Read::default());
-    let mut last = group.last_id();
-    let entries = stream.range(start, StreamId::MAX).inspect(|entry| {
+    let (mut delivered, begin) = (Read::default(), reply.array_begin());
+    if let Some(idle_min) = request.claim {
+        for (entry, pending) in stream.claimable(group, idle_min, now).take(request.count) {
+            reply_with_history(reply, &entry, now.0.saturating_sub(pending.at().0), pending.count());
+            delivered.deliveries.push(Delivery { id: entry.id(), at: now, count: one_more(pending.count()) });
+        }
+    }
+    let (mut last, mut read, mut len) = (group.last_id(), group.entries_read(), delivered.deliveries.len());
+    let new = last.next().into_iter().flat_map(|start| stream.range(start, StreamId::MAX));
+    for entry in new.take(request.count - len) {
+        match request.claim {
+            Some(_) => reply_with_history(reply, &entry, 0, 0),
+            None => reply_entry(reply, &entry),
+        }
+        len += 1;
         read = lag::read_through(stream, read, last, entry.id());
         last = entry.id();
+        delivered.progress = Some((last, read));
         if !request.no_ack {
             delivered.deliveries.push(Delivery { id: last, at: now, count: 1 });
         }
-    });
-    reply_entries(reply, entries, request.count);
-    delivered.progress = Some((last, read));
-    delivered.is_active = !request.no_ack;
+    }
+    reply.array_end(begin, len);
+    delivered.is_active = !delivered.deliveries.is_empty();
     delivered
+}
+
+/// Writes an entry with how long it has been idle and how often it was delivered before.
+fn reply_with_history(reply: &mut Reply<'_>, entry: &StreamEntry<'_>, idle: u64, count: u64) {
+    reply.array(4);
+    reply_id_and_fields(reply, entry);
+    reply.integer(idle.cast_signed());
+    reply.integer(count.cast_signed());
 }
 
 /// Redelivers the consumer's pending entries; for deleted ones only the ids are written.
@@ -393,7 +439,7 @@ fn redeliver(
         len += 1;
         if let Some(entry) = stream.get(id) {
             reply_entry(reply, &entry);
-            read.deliveries.push(Delivery { id, at: now, count: pending.count() + 1 });
+            read.deliveries.push(Delivery { id, at: now, count: one_more(pending.count()) });
         } else {
             reply.array(2);
             reply_id(reply, id);
@@ -408,9 +454,7 @@ fn xreadgroup_ready(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> bool {
     let Ok(request) = Request::parse(args, true) else { return true };
     request.streams().any(|(key, id)| {
         match (From::parse(id), group_of(ctx.peek(key), (key, request.group))) {
-            (Ok(From::New), Ok((stream, group))) => {
-                stream.newest_id().is_some_and(|newest| newest > group.last_id())
-            }
+            (Ok(From::New), Ok((stream, group))) => request.finds_any(stream, group, ctx.now),
             _ => true,
         }
     })

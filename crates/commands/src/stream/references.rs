@@ -186,21 +186,17 @@ pub(super) fn trim_with_pending(
 /// Trims with ACKED, passing over the entries that are still needed; how many are gone.
 pub(super) fn trim_acked(ctx: &mut WriteCtx<'_>, key: &[u8], trim: Trim, limit: Option<u64>) -> Outcome<u64> {
     let Some(stream) = stream_of(ctx.peek(key))? else { return Ok(0) };
-    let Some(plain) = stream.trimmed(trim, false, limit) else { return Ok(0) };
     let read_by_all = stream.groups().map(|(_, group)| group.last_id()).min().unwrap_or(StreamId::MAX);
-    let read = || stream.range(StreamId::MIN, read_by_all).map(|entry| entry.id());
-    let ids: Vec<StreamId> = read()
-        .take_while(|id| !matches!(trim, Trim::Before(end) if *id >= end))
-        .filter(|id| !is_needed(stream, *id, None))
-        .take(plain.count.min(TRIMMED_IDS_MAX) as usize)
-        .collect();
+    let limit = limit.unwrap_or(u64::MAX).min(TRIMMED_IDS_MAX);
+    let ids = stream.trimmed_around(trim, (read_by_all, limit), |id| is_needed(stream, id, None));
     let Some(&through) = ids.last() else { return Ok(0) };
-    let is_prefix = read().nth(ids.len() - 1) == Some(through);
-    let removal = if is_prefix {
-        StreamChange::Trim { through }
+    if stream.range(StreamId::MIN, through).nth(ids.len()).is_none() {
+        change(ctx, key, StreamChange::Trim { through });
     } else {
-        StreamChange::Delete { ids: Items::new(&ids) }
-    };
-    change(ctx, key, removal);
+        let (last, added, deleted) = (stream.last_id(), stream.entries_added(), stream.max_deleted_id());
+        change(ctx, key, StreamChange::Delete { ids: Items::new(&ids) });
+        // A trim does not raise the greatest deleted id, even if it leaves a gap.
+        change(ctx, key, StreamChange::SetId { last, added, deleted });
+    }
     Ok(ids.len() as u64)
 }

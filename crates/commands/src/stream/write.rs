@@ -1,8 +1,9 @@
 //! Commands that add entries and trim: XADD and XTRIM, which share their options.
 
+use super::idempotence::{self, Message, iid_of, non_empty};
 use super::ids::{self, NewId};
 use super::references::{References, trim_acked, trim_with_pending};
-use super::{ROW, change, reply_id, stream_of};
+use super::{REDIS_8, ROW, change, reply_id, stream_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
@@ -10,7 +11,8 @@ use effect::{Elements, StreamChange, StreamId};
 use protocol::Reply;
 use store::{Stream, Trim};
 
-const BASE: Command = Command { event: EventRule { on_delete_entries: "xtrim", ..EventRule::OWN }, ..ROW };
+const BASE: Command =
+    Command { event: EventRule { on_delete_entries: "xtrim", on_set_id: None, ..EventRule::OWN }, ..ROW };
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
@@ -24,6 +26,10 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Appends a new message to a stream. Creates the key if it doesn't exist.",
         tips: &["nondeterministic_output"],
         properties: Properties::USUALLY_CONSTANT_TIME.with(Properties::APPENDS_ENTRY),
+        feature_level: |args| match Options::parse(args, true) {
+            Ok(Options { producer: Some(_), .. }) => REDIS_8,
+            _ => 1,
+        },
         run: Run::Write(|ctx, args, reply| answer(add(ctx, args, reply), reply)),
         ..BASE
     },
@@ -50,7 +56,7 @@ const ENTRY_BYTES_MAX: usize = 1 << 30;
 
 /// The options of both.
 #[derive(Default)]
-struct Options {
+struct Options<'a> {
     no_make: bool,
     trim: Option<Trim>,
     is_approximate: bool,
@@ -58,12 +64,14 @@ struct Options {
     references: Option<References>,
     /// XADD alone: the id, and where it stands.
     id: Option<(NewId, usize)>,
+    /// XADD alone: the producer, with the iid unless that is to follow from the content.
+    producer: Option<(&'a [u8], Option<&'a [u8]>)>,
 }
 
-impl Options {
+impl<'a> Options<'a> {
     /// Reads the arguments after the key, up to the id if there has to be one (t_stream.c:
     /// `streamParseAddOrTrimArgsOrReply`).
-    fn parse(args: Args<'_>, adds: bool) -> Outcome<Options> {
+    fn parse(args: Args<'a>, adds: bool) -> Outcome<Options<'a>> {
         let mut options = Options::default();
         let mut at = 2;
         while let Some(arg) = args.get(at) {
@@ -89,6 +97,14 @@ impl Options {
                     options.limit = Some(limit);
                     at += 2;
                 }
+                Some(producer) if adds && arg.eq_ignore_ascii_case(b"idmpauto") => {
+                    options.set_producer(producer, None)?;
+                    at += 2;
+                }
+                Some(producer) if adds && arg.eq_ignore_ascii_case(b"idmp") && at + 2 < args.len() => {
+                    options.set_producer(producer, args.get(at + 2))?;
+                    at += 3;
+                }
                 _ if adds && arg.eq_ignore_ascii_case(b"nomkstream") => {
                     options.no_make = true;
                     at += 1;
@@ -101,6 +117,19 @@ impl Options {
             }
         }
         options.check(adds)
+    }
+
+    fn set_producer(&mut self, producer: &'a [u8], iid: Option<&'a [u8]>) -> Outcome<()> {
+        if self.producer.replace((producer, iid)).is_some() {
+            return Err(CommandError::Other("syntax error, IDMP/IDMPAUTO specified multiple times"));
+        }
+        if let Some(iid) = iid {
+            non_empty(producer, "syntax error, IDMP requires a non-empty producer ID")?;
+            non_empty(iid, "syntax error, IDMP requires a non-empty idempotent ID")?;
+        } else {
+            non_empty(producer, "syntax error, IDMPAUTO requires a non-empty producer ID")?;
+        }
+        Ok(())
     }
 
     /// Reads MAXLEN or MINID at this place; where the next option is.
@@ -123,7 +152,12 @@ impl Options {
         Ok(value_at + 1)
     }
 
-    fn check(mut self, adds: bool) -> Outcome<Options> {
+    fn check(mut self, adds: bool) -> Outcome<Options<'a>> {
+        if self.producer.is_some() && self.id.is_some_and(|(id, _)| id != NewId::Auto) {
+            return Err(CommandError::Other(
+                "syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs",
+            ));
+        }
         if self.limit.is_some_and(|limit| limit > 0) && self.trim.is_none() {
             return Err(CommandError::Other(
                 "syntax error, LIMIT cannot be used without specifying a trimming strategy",
@@ -169,21 +203,39 @@ fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome
     if id == NewId::Exact(StreamId::MIN) {
         return Err(CommandError::Other("The ID specified in XADD must be greater than 0-0"));
     }
-    let now = ctx.now.0;
+    let now = ctx.now;
     let stream = stream_of(ctx.get(key))?;
     let is_missing = stream.is_none();
     if is_missing && options.no_make {
         reply.null();
         return Ok(());
     }
-    let id = next_id(id, stream, now)?;
+    let message = options.producer.map(|(producer, iid)| Message {
+        producer,
+        iid: iid.map_or_else(|| iid_of(fields).into(), Into::into),
+    });
+    if let Some(id) = message.as_ref().and_then(|message| message.entry(stream?, now)) {
+        idempotence::count_duplicate(ctx, key)?;
+        reply_id(reply, id);
+        return Ok(());
+    }
+    let id = next_id(id, stream, now.0)?;
     if fields.iter().map(|arg| arg.len()).sum::<usize>() > ENTRY_BYTES_MAX {
         return Err(CommandError::Other("Elements are too large to be stored"));
+    }
+    if let Some(expiry) = idempotence::expiry(stream, now) {
+        change(ctx, key, expiry);
     }
     if is_missing {
         ctx.bury_expired(key);
     }
     change(ctx, key, StreamChange::Append { id, fields: Elements::words(fields) });
+    if is_missing {
+        idempotence::adopt_limits(ctx, key);
+    }
+    if let Some(message) = message {
+        message.record(ctx, key, id)?;
+    }
     options.trim(ctx, key)?;
     reply_id(reply, id);
     Ok(())
@@ -211,9 +263,11 @@ fn next_id(id: NewId, stream: Option<&Stream>, now: u64) -> Outcome<StreamId> {
 
 fn xtrim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = Options::parse(args, false).and_then(|options| {
-        // Counts as an access, as for every command that reads its key.
-        stream_of(ctx.get(args.at(1)))?;
-        options.trim(ctx, args.at(1))
+        let (key, now) = (args.at(1), ctx.now);
+        if let Some(expiry) = idempotence::expiry(stream_of(ctx.get(key))?, now) {
+            change(ctx, key, expiry);
+        }
+        options.trim(ctx, key)
     });
     answer_integer(outcome.map(|count| count as i64), reply);
 }

@@ -409,6 +409,21 @@ fn render_change(db: u8, key: &[u8], change: &StreamChange<'_>) -> String {
         StreamChange::RemovePending { group, ids: gone } => {
             ("remove-pending", format!("{} {}", quote(group), ids(gone)))
         }
+        StreamChange::PutReleased { group, releases } => {
+            let shown = releases.iter().map(|it| format!("{}#{} x{}", it.id, it.rank, it.count));
+            ("put-released", format!("{} {}", quote(group), shown.collect::<Vec<_>>().join(" ")))
+        }
+        StreamChange::SetIdempotence(effect::Idempotence { limits, added, duplicates }) => {
+            let limits = format!("{} s {} iids", limits.seconds, limits.iids);
+            ("set-idempotence", format!("{limits} added {added} duplicates {duplicates}"))
+        }
+        StreamChange::PutIid { producer, iid, id } => {
+            ("put-iid", format!("{} {} {id}", quote(producer), quote(iid)))
+        }
+        StreamChange::RemoveIid { producer, iid } => {
+            ("remove-iid", format!("{} {}", quote(producer), quote(iid)))
+        }
+        StreamChange::TrimIids { through } => ("trim-iids", format!("through {through}")),
     };
     format!("{what} {db} {} {text}", quote(key))
 }

@@ -102,10 +102,10 @@ fn all_versions_are_read() {
 }
 
 #[test]
-fn what_redis_8_has_released_is_pending() {
+fn producers_of_redis_8_are_kept() {
     let contents = read(include_bytes!("redis-8.8.rdb")).expect("it is sound");
     let (_, stream) = &contents.keys[&(0, "producers".to_owned())];
-    assert_eq!(["XNACK", "one", "two"].map(|word| stream.contains(word)), [true, false, false], "{stream}");
+    assert_eq!(["one", "two"].map(|word| stream.contains(word)), [true, true], "{stream}");
 }
 
 #[test]

@@ -11,6 +11,7 @@ use commands::events::Events;
 use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
 use commands::info::InfoData;
 use commands::server::debug::DebugAccess;
+use effect::IdempotenceLimits;
 use std::time::Duration;
 use stdx::NodeId;
 use store::Garbage;
@@ -201,6 +202,8 @@ pub struct Limits {
     pub debug: DebugAccess,
     /// Most keys tracked for client-side caching; 0: no limit.
     pub tracked_keys_max: u64,
+    /// How long a new stream remembers idempotent ids, and how many.
+    pub idempotence: IdempotenceLimits,
     /// Whether any replica may answer reads while there is no quorum.
     pub stale_reads: bool,
     /// Whether clients are redirected to a key's primary instead of having commands forwarded.
@@ -248,6 +251,7 @@ impl Default for Limits {
             events: Events::NONE,
             debug: DebugAccess::Nobody,
             tracked_keys_max: 1_000_000,
+            idempotence: IdempotenceLimits::INITIAL,
             stale_reads: false,
             redirects: false,
             has_strict_pipelines: false,

@@ -58,7 +58,7 @@ impl Executor<'_> {
         states: &mut [LockedState<'_>],
     ) {
         if let (true, Some(group)) = (self.scope.is_reattempt(), blocking.group) {
-            let group = group(args);
+            let group = group(args).group;
             self.each_key(command, args, states, |state, place, _| {
                 state.blocked.has_come(place, group, self.reply_to);
             });

@@ -6,6 +6,9 @@
 //! per group. Clients that only read are woken by every change except those made by consumers. The queues are
 //! under the partition's lock and do not migrate: when this node stops being primary, all clients are woken
 //! and look for the new one.
+//!
+//! A consumer with CLAIM is also woken when an entry is released, and by the periodic sweep when one has been
+//! idle for long enough.
 
 use crate::base::{Owner, ReplyTo, SlabId};
 use commands::Args;
@@ -63,6 +66,8 @@ pub(crate) struct Client {
     takes: bool,
     /// The consumer group that it reads for.
     group: Option<Arc<[u8]>>,
+    /// The least idle time of the pending entries that it claims.
+    claim: Option<u64>,
     /// The type that it waits for; `None` if any change concerns it.
     kind: Option<Kind>,
 }
@@ -70,8 +75,9 @@ pub(crate) struct Client {
 impl Client {
     /// One that waits with this command.
     pub(crate) fn new(blocking: &Blocking, args: Args<'_>, since: u64, reply_to: ReplyTo) -> Client {
-        let group = blocking.group.map(|group| group(args).into());
-        Client { since, reply_to, takes: blocking.takes, group, kind: blocking.kind }
+        let consuming = blocking.group.map(|group| group(args));
+        let (group, claim) = (consuming.map(|it| it.group.into()), consuming.and_then(|it| it.claim));
+        Client { since, reply_to, takes: blocking.takes, group, claim, kind: blocking.kind }
     }
 }
 
@@ -160,7 +166,7 @@ impl BlockedClients {
         self.changed = changed;
     }
 
-    /// Wakes the next clients for data whose woken client never retried.
+    /// Wakes the next clients for data whose woken client never retried, or that has become claimable.
     pub(crate) fn sweep(&mut self, store: &Partition, now: Wall, woken: &mut Vec<ReplyTo>) {
         self.keep_promises(|promise| !std::mem::replace(&mut promise.is_old, true));
         // A client that was woken a moment ago may still retry.
@@ -203,16 +209,25 @@ impl BlockedClients {
         let mut available = value.and_then(|value| value.elements_len()).unwrap_or(0).min(1);
         // Groups with new entries whose first consumer has been looked at.
         let mut seen: HashSet<Arc<[u8]>> = HashSet::new();
+        // By group and idle time, the claimable entries for which no client has been woken.
+        let mut claimable = HashMap::new();
         queue.clients.retain(|client| {
             let is_wanted = client.kind.is_none() || client.kind == kind;
             let line = || (place, client.group.clone());
             let consumes = client.group.as_ref().and_then(|name| Some((name, stream?, stream?.group(name)?)));
             let wakes = match consumes {
-                Some((name, stream, group)) => first_new(stream, group).is_some_and(|first| {
+                Some((name, stream, group)) => {
                     let promised = || self.promises.get(&line()).map_or(0, Vec::len);
-                    seen.insert(Arc::clone(name))
-                        && stream.range(first, StreamId::MAX).nth(promised()).is_some()
-                }),
+                    let has_new = first_new(stream, group).is_some_and(|first| {
+                        seen.insert(Arc::clone(name))
+                            && stream.range(first, StreamId::MAX).nth(promised()).is_some()
+                    });
+                    has_new
+                        || client.claim.is_some_and(|idle_min| {
+                            let all = || stream.claimable(group, idle_min, now).skip(promised());
+                            claimable.entry((Arc::clone(name), idle_min)).or_insert_with(all).next().is_some()
+                        })
+                }
                 None if client.takes => is_wanted && available > 0,
                 None => is_wanted && has_changed,
             };
@@ -263,6 +278,7 @@ mod tests {
             reply_to: ReplyTo { worker: 0, owner, slot: u64::from(number) },
             takes,
             group: None,
+            claim: None,
             kind: takes.then_some(Kind::SortedSet),
         }
     }

@@ -4,6 +4,8 @@ use crate::base::Limits;
 use crate::partition::PartitionLocks;
 use crate::shared::{Routing, Shared};
 use crate::worker::CHOKE_BYTES;
+use cluster::FeatureLevel;
+use effect::IdempotenceLimits;
 use std::sync::Arc;
 use stdx::{Mono, Random, Wall};
 
@@ -44,6 +46,17 @@ impl Env {
             input_bytes_max: CHOKE_BYTES,
             may_lack_replicas: false,
             shared,
+        }
+    }
+
+    /// The limits that a new stream gets. The directives wait until every member can store them.
+    #[inline]
+    pub(crate) fn idempotence(&self) -> IdempotenceLimits {
+        let (wanted, initial) = (self.limits.idempotence, IdempotenceLimits::INITIAL);
+        if wanted != initial && self.routing.map.feature_level() >= FeatureLevel::REDIS_8 {
+            wanted
+        } else {
+            initial
         }
     }
 }

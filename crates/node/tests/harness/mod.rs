@@ -41,6 +41,8 @@ pub(crate) struct Setup {
     pub(crate) limited: Option<(usize, u64, Policy)>,
     /// The `maxmemory` of the others, under the same policy; 0 for no limit.
     pub(crate) others_limit: u64,
+    /// The directives `stream-idmp-*`.
+    pub(crate) idempotence: effect::IdempotenceLimits,
     /// Nodes serve stale reads while there is no quorum.
     pub(crate) stale_reads: bool,
     /// `acks insync`.
@@ -71,6 +73,7 @@ impl Default for Setup {
             keeps: false,
             limited: None,
             others_limit: 0,
+idempotence: effect::IdempotenceLimits::INITIAL,
             stale_reads: false,
             waits_for_in_sync: true,
             redirects: false,
@@ -348,6 +351,7 @@ fn new_node(setup: &Setup, clock: &Clock, index: usize, book: Option<Arc<book::B
         output_bytes_max_normal: setup.output_bytes_max,
         transit_bytes_max: setup.transit_bytes_max,
         replicas_min: setup.replicas_min,
+idempotence: setup.idempotence,
         replica_lag_max: REPLICA_LAG_MAX,
         ..Limits::default()
     };

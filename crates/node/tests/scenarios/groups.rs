@@ -102,3 +102,57 @@ fn all_consumers_are_told_that_their_stream_is_gone() {
         }
     }
 }
+
+#[test]
+fn a_claiming_consumer_is_woken_by_a_release_and_by_idleness() {
+    for seed in 0..3 {
+        let (mut cluster, client, key) = stream(seed);
+        for number in 1..=2 {
+            cluster.call(client, &format!("XADD {key} {number}-1 f v"));
+        }
+        cluster.call(client, &format!("XREADGROUP GROUP a first STREAMS {key} >"));
+        let waiting =
+            [(0, ""), (1, "CLAIM 2000 "), (2, "CLAIM 2000 "), (0, "CLAIM 2000 ")].map(|(node, claim)| {
+                let waiting = cluster.connect(node);
+                cluster
+                    .send(waiting, &format!("XREADGROUP GROUP a c COUNT 1 BLOCK 0 {claim}STREAMS {key} >"));
+                cluster.run(REST);
+                waiting
+            });
+        let served = |cluster: &mut Cluster| -> Vec<bool> {
+            replies(cluster, &waiting)
+                .iter()
+                .map(|reply| reply.as_ref().is_some_and(|it| it.contains("-1")))
+                .collect()
+        };
+        cluster.check(client, &format!("XNACK {key} a FAIL IDS 2 2-1 1-1"), "(2)");
+        assert_eq!(served(&mut cluster), [false, true, true, false]);
+        cluster.run(Duration::from_millis(1_900));
+        assert_eq!(served(&mut cluster), [false; 4]);
+        cluster.run(Duration::from_millis(200));
+        assert_eq!(served(&mut cluster), [false, false, false, true]);
+    }
+}
+
+#[test]
+fn limits_iids_and_released_entries_outlast_the_primary() {
+    let mut setup = Setup::default();
+    setup.idempotence.seconds = 777;
+    let mut cluster = Cluster::settled(setup);
+    let (client, key, other) = (cluster.connect(0), cluster.key_on(1, "stream"), cluster.key_on(1, "other"));
+    let add = format!("XADD {key} IDMP p i * f v");
+    let id = text(&cluster.call(client, &add));
+    for key in [&key, &other] {
+        cluster.check(client, &format!("XGROUP CREATE {key} g 0 MKSTREAM"), "OK");
+    }
+    cluster.check(client, &format!("XNACK {key} g FAIL FORCE IDS 1 {}", id.trim_matches('"')), "(1)");
+    cluster.fail_over(1);
+    cluster.run(Duration::from_secs(2));
+    assert_ne!(cluster.primary_of(&key), 1);
+    cluster.check(client, &add, &id);
+    cluster.check(client, &format!("XPENDING {key} g - + 9"), &format!("[[{id} \"\" (-1) (0)]]"));
+    for key in [&key, &other] {
+        let info = text(&cluster.call(client, &format!("XINFO STREAM {key}")));
+        assert!(info.contains("\"idmp-duration\" (777)"), "{info}");
+    }
+}

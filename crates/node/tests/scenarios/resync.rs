@@ -19,6 +19,7 @@ const KEEPS: Setup = Setup {
     keeps: true,
     limited: None,
     others_limit: 0,
+    idempotence: effect::IdempotenceLimits::INITIAL,
     stale_reads: false,
     waits_for_in_sync: true,
     redirects: false,

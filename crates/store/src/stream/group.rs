@@ -1,8 +1,9 @@
 //! A consumer group: its last delivered id, its consumers and their pending entries.
 //!
-//! A pending entry is indexed by id twice: in its group and in its consumer.
+//! A pending entry is indexed by id in its group and in its consumer, and by the time of its delivery. One
+//! that was released has no consumer, and is indexed by its rank instead.
 
-use effect::{Delivery, StreamId};
+use effect::{Delivery, Release, StreamId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -14,14 +15,19 @@ pub struct Group {
     last: StreamId,
     read: Option<u64>,
     pending: BTreeMap<StreamId, Pending>,
+    /// Those that have a consumer, by the time of delivery.
+    delivered: BTreeSet<(u64, StreamId)>,
+    /// The others, by rank.
+    released: BTreeSet<(u64, StreamId)>,
     consumers: BTreeMap<Arc<[u8]>, Consumer>,
 }
 
 /// An entry that was delivered and not acknowledged yet.
 #[derive(Debug)]
 pub struct Pending {
-    consumer: Arc<[u8]>,
-    at: Wall,
+    consumer: Option<Arc<[u8]>>,
+    /// The time of delivery, or without a consumer the rank.
+    order: u64,
     count: u64,
 }
 
@@ -35,7 +41,14 @@ pub struct Consumer {
 
 impl Group {
     pub(super) fn new(last: StreamId, read: Option<u64>) -> Group {
-        Group { last, read, pending: BTreeMap::new(), consumers: BTreeMap::new() }
+        Group {
+            last,
+            read,
+            pending: BTreeMap::new(),
+            delivered: BTreeSet::new(),
+            released: BTreeSet::new(),
+            consumers: BTreeMap::new(),
+        }
     }
 
     /// The last id that was delivered.
@@ -65,6 +78,16 @@ impl Group {
     ) -> impl DoubleEndedIterator<Item = (StreamId, &Pending)> {
         let range = if range.is_empty() { None } else { Some(self.pending.range(range)) };
         range.into_iter().flatten().map(|(id, pending)| (*id, pending))
+    }
+
+    /// The pending entries that belong to no consumer, by rank.
+    pub fn released(&self) -> impl DoubleEndedIterator<Item = Release> + ExactSizeIterator {
+        self.released.iter().map(|(_, id)| self.pending[id].as_release(*id))
+    }
+
+    /// Released entries by rank, then the others by the time of delivery.
+    pub(super) fn pending_by_age(&self) -> impl Iterator<Item = (StreamId, &Pending)> {
+        self.released.iter().chain(&self.delivered).map(|(_, id)| (*id, &self.pending[id]))
     }
 
     /// How many consumers there are.
@@ -99,48 +122,68 @@ impl Group {
     /// Removes a consumer and its pending entries; returns their count, or `None` if it does not exist.
     pub(super) fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         let consumer = self.consumers.remove(name)?;
-        consumer.pending.iter().for_each(|id| drop(self.pending.remove(id)));
+        for id in &consumer.pending {
+            self.remove_pending(*id);
+        }
         Some(consumer.pending.len())
     }
 
     /// Assigns a pending entry to an existing consumer, from any former owner; true if it is newly pending.
     pub(super) fn put_pending(&mut self, name: &[u8], delivery: Delivery) -> bool {
-        let Some((name, _)) = self.consumers.get_key_value(name) else { return false };
+        let Some((owner, _)) = self.consumers.get_key_value(name) else { return false };
         let Delivery { id, at, count } = delivery;
-        let pending = Pending { consumer: Arc::clone(name), at, count };
-        let former = self.pending.insert(id, pending);
-        if let Some(former) = &former
-            && let Some(consumer) = self.consumers.get_mut(&former.consumer)
-        {
-            consumer.pending.remove(&id);
-        }
-        if let Some(pending) = self.pending.get(&id)
-            && let Some(consumer) = self.consumers.get_mut(&pending.consumer)
-        {
+        let is_new = self.replace(id, Pending { consumer: Some(Arc::clone(owner)), order: at.0, count });
+        self.delivered.insert((at.0, id));
+        if let Some(consumer) = self.consumers.get_mut(name) {
             consumer.pending.insert(id);
         }
-        former.is_none()
+        is_new
+    }
+
+    /// Makes an entry pending for no consumer; true if it is newly pending.
+    pub(super) fn put_released(&mut self, Release { id, rank, count }: Release) -> bool {
+        let is_new = self.replace(id, Pending { consumer: None, order: rank, count });
+        self.released.insert((rank, id));
+        is_new
     }
 
     /// Makes an entry pending no longer; whether it was.
     pub(super) fn remove_pending(&mut self, id: StreamId) -> bool {
         let Some(pending) = self.pending.remove(&id) else { return false };
-        if let Some(consumer) = self.consumers.get_mut(&pending.consumer) {
+        self.unindex(id, &pending);
+        true
+    }
+
+    /// Stores a pending entry, which the caller then indexes; true if it is new.
+    fn replace(&mut self, id: StreamId, pending: Pending) -> bool {
+        let Some(former) = self.pending.insert(id, pending) else { return true };
+        self.unindex(id, &former);
+        false
+    }
+
+    fn unindex(&mut self, id: StreamId, pending: &Pending) {
+        let index = if pending.consumer.is_some() { &mut self.delivered } else { &mut self.released };
+        index.remove(&(pending.order, id));
+        if let Some(consumer) = pending.consumer().and_then(|name| self.consumers.get_mut(name)) {
             consumer.pending.remove(&id);
         }
-        true
     }
 }
 
 impl Pending {
-    /// Name of the consumer that has it.
-    pub fn consumer(&self) -> &[u8] {
-        &self.consumer
+    /// Name of the consumer that has it; `None` if it was released.
+    pub fn consumer(&self) -> Option<&[u8]> {
+        self.consumer.as_deref()
     }
 
-    /// When it was delivered last.
+    /// When it was delivered last; zero if it was released.
     pub fn at(&self) -> Wall {
-        self.at
+        Wall(if self.consumer.is_some() { self.order } else { 0 })
+    }
+
+    /// Its state, given that it was released.
+    pub(super) fn as_release(&self, id: StreamId) -> Release {
+        Release { id, rank: self.order, count: self.count }
     }
 
     /// How often it was delivered.

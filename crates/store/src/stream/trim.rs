@@ -23,6 +23,39 @@ pub struct Trimmed {
 }
 
 impl Stream {
+    /// The entries that a trim removes if it passes over those that `is_needed` and over all after `end`. It
+    /// ends with the first block that could not have gone whole, or before one that could exceed `limit`.
+    pub fn trimmed_around(
+        &self,
+        trim: Trim,
+        (end, limit): (StreamId, u64),
+        is_needed: impl Fn(StreamId) -> bool,
+    ) -> Vec<StreamId> {
+        let mut ids = Vec::new();
+        for (&first, block) in self.blocks.range(..=end) {
+            let if_whole = (ids.len() + block.count()) as u64;
+            if if_whole > limit {
+                break;
+            }
+            for id in block.entries(first).map(|entry| entry.id()) {
+                let is_done = match trim {
+                    Trim::Length(len) => self.len - ids.len() as u64 <= len,
+                    Trim::Before(kept) => id >= kept,
+                };
+                if is_done || id > end {
+                    return ids;
+                }
+                if !is_needed(id) {
+                    ids.push(id);
+                }
+            }
+            if matches!(trim, Trim::Length(len) if self.len - if_whole < len) {
+                break;
+            }
+        }
+        ids
+    }
+
     /// What a trim would remove, whole blocks only if it is approximate, and not more than `limit` entries in
     /// whole blocks; `None` if nothing.
     pub fn trimmed(&self, trim: Trim, is_approximate: bool, limit: Option<u64>) -> Option<Trimmed> {

@@ -1,7 +1,8 @@
 //! The inverse of a change of a stream.
 //!
-//! Blocks are restored byte for byte, since their boundaries decide what an approximate trim removes. Group
-//! changes set absolute state, so their inverses are changes too; only a removed group is kept as it is.
+//! Blocks are restored byte for byte, since their boundaries decide what an approximate trim removes. Changes
+//! of groups and producers set absolute state, so their inverses are changes too; only a removed group is kept
+//! as it is.
 
 use super::block::{Block, BlockUndo};
 use super::{Group, SINGLE_BLOCKS_MAX, Stream, StreamParts};
@@ -26,8 +27,8 @@ pub(crate) struct StreamUndo {
     /// Changes within blocks, oldest first.
     edits: Vec<(StreamId, BlockUndo)>,
     removed_group: Option<(Box<[u8]>, Group)>,
-    /// Changes that restore a group, as effects without a key.
-    group_changes: RecordBuilder,
+    /// Changes that restore a group or producers, as effects without a key.
+    inverses: RecordBuilder,
 }
 
 impl Stream {
@@ -71,8 +72,8 @@ impl Stream {
                 undo.removed_group = self.take_group(group).map(|removed| (group.into(), removed));
             }
             _ => {
-                self.before_group_change(change, &mut |change| {
-                    undo.group_changes.push(&Effect::ChangeStream { db: 0, key: b"", change });
+                self.before_change(change, &mut |change| {
+                    undo.inverses.push(&Effect::ChangeStream { db: 0, key: b"", change });
                 });
                 self.change(change, remains);
             }
@@ -96,7 +97,7 @@ impl Stream {
             self.block_bytes += block.heap_bytes();
         }
         self.groups.extend(undo.removed_group);
-        for effect in effect::decode(undo.group_changes.bytes()) {
+        for effect in effect::decode(undo.inverses.bytes()) {
             let Ok(Effect::ChangeStream { change, .. }) = effect else {
                 unreachable!("changes of a stream were encoded");
             };
@@ -107,8 +108,8 @@ impl Stream {
         (self.group_bytes, self.pending) = (undo.group_bytes, undo.pending);
     }
 
-    /// Visits, in the order to apply them, the changes that undo a group change about to be made.
-    fn before_group_change(&self, change: StreamChange<'_>, visit: &mut dyn FnMut(StreamChange<'_>)) {
+    /// Visits, in the order to apply them, the changes that undo one of a group or of producers.
+    fn before_change(&self, change: StreamChange<'_>, visit: &mut dyn FnMut(StreamChange<'_>)) {
         match change {
             StreamChange::PutGroup { group: name, .. } => visit(match self.group(name) {
                 Some(group) => {
@@ -133,7 +134,10 @@ impl Stream {
             StreamChange::RemovePending { group, ids } => {
                 ids.iter().for_each(|id| self.pending_as_change(group, id, visit));
             }
-            _ => {}
+            StreamChange::PutReleased { group, releases } => {
+                releases.iter().for_each(|release| self.pending_as_change(group, release.id, visit));
+            }
+            _ => self.producers().before_change(change, visit),
         }
     }
 
@@ -150,13 +154,12 @@ impl Stream {
     /// Visits the change that restores an entry's current pending state.
     fn pending_as_change(&self, group: &[u8], id: StreamId, visit: &mut dyn FnMut(StreamChange<'_>)) {
         match self.group(group).and_then(|group| group.pending(id)) {
-            Some(now) => {
+            Some(now) if let Some(consumer) = now.consumer() => {
                 let deliveries = [Delivery { id, at: now.at(), count: now.count() }];
-                visit(StreamChange::PutPending {
-                    group,
-                    consumer: now.consumer(),
-                    deliveries: Items::new(&deliveries),
-                });
+                visit(StreamChange::PutPending { group, consumer, deliveries: Items::new(&deliveries) });
+            }
+            Some(now) => {
+                visit(StreamChange::PutReleased { group, releases: Items::new(&[now.as_release(id)]) });
             }
             None => visit(StreamChange::RemovePending { group, ids: Items::new(&[id]) }),
         }
@@ -178,7 +181,7 @@ impl StreamUndo {
             removed_blocks: BTreeMap::new(),
             edits: Vec::new(),
             removed_group: None,
-            group_changes: RecordBuilder::new(),
+            inverses: RecordBuilder::new(),
         }
     }
 

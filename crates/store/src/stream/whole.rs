@@ -6,12 +6,21 @@
 //! group:   name;  numbers: last id, read, consumers
 //! consumer: name;  numbers: seen, active, pending
 //! pending: numbers: id, when, how often
+//!
+//! and then, only if it has released entries or any state of producers:
+//! numbers: seconds and number of iids kept, iids added, duplicates, iids, groups with released entries
+//! iid:     producer;  iid;  numbers: id
+//! group:   name;  numbers: released
+//! released: numbers: id, rank, how often
 //! ```
 //! An id is two numbers. Numbers are little-endian `u64`s, one element per line above; unknown is `u64::MAX`.
 //! Groups, consumers and pending entries are sorted, so equal streams give equal elements.
 
 use super::Stream;
-use effect::{Delivery, Elements, ElementsBuilder, Items, StreamChange, StreamId};
+use effect::{
+    Delivery, Elements, ElementsBuilder, Idempotence, IdempotenceLimits, Items, Release, StreamChange,
+    StreamId,
+};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use stdx::Wall;
@@ -49,10 +58,34 @@ impl Stream {
                 }
             }
         }
+        self.push_appendix(out);
     }
 
-    /// The groups with their consumers, without what is pending, as the changes that make them.
-    pub(crate) fn for_each_group_change(&self, visit: &mut dyn FnMut(StreamChange<'_>)) {
+    fn push_appendix(&self, out: &mut ElementsBuilder) {
+        let groups: Vec<_> = self.groups().filter(|(_, group)| group.released().len() > 0).collect();
+        let producers = self.producers();
+        if groups.is_empty() && producers.is_initial() {
+            return;
+        }
+        let (Idempotence { limits, added, duplicates }, iids) = (producers.state(), producers.iids_len());
+        push(out, &[limits.seconds, limits.iids, added, duplicates, iids as u64, groups.len() as u64]);
+        for (id, producer, iid) in producers.range(StreamId::MIN..=StreamId::MAX) {
+            out.push(producer);
+            out.push(iid);
+            push(out, &[id.ms, id.seq]);
+        }
+        for (name, group) in groups {
+            out.push(name);
+            push(out, &[group.released().len() as u64]);
+            group.released().for_each(|Release { id, rank, count }| push(out, &[id.ms, id.seq, rank, count]));
+        }
+    }
+
+    /// What refers to no entry (groups, consumers, limits and counters of producers), as changes.
+    pub(crate) fn for_each_head_change(&self, visit: &mut dyn FnMut(StreamChange<'_>)) {
+        if let Some(producers) = &self.producers {
+            visit(StreamChange::SetIdempotence(producers.state()));
+        }
         for (group, state) in self.groups() {
             visit(StreamChange::PutGroup { group, last: state.last_id(), read: state.entries_read() });
             for (consumer, figures) in state.consumers() {
@@ -62,25 +95,41 @@ impl Stream {
         }
     }
 
-    /// An id that ends a range from `start` with at most about `count` pending entries; `None` if all fit.
-    pub(crate) fn end_of_pending(&self, start: StreamId, count: usize) -> Option<StreamId> {
+    /// An id that ends a range from `start` with at most about `count` pending entries and as many iids;
+    /// `None` if all fit.
+    pub(crate) fn end_of_references(&self, start: StreamId, count: usize) -> Option<StreamId> {
         let each = (count / self.groups.len().max(1)).max(1);
         let ends =
             self.groups().filter_map(|(_, group)| group.pending_range(start..=StreamId::MAX).nth(each));
-        ends.map(|(id, _)| id).min()
+        // One entry may have many iids, and the range must not be empty.
+        let iids = self
+            .producers()
+            .range(start..=StreamId::MAX)
+            .skip(count)
+            .map(|(id, ..)| id)
+            .find(|id| *id > start);
+        ends.map(|(id, _)| id).chain(iids).min()
     }
 
-    /// What is pending of these ids, as the changes that make it so.
-    pub(crate) fn for_each_pending_change(
+    /// The pending entries and iids that refer to these ids, as the changes that make them.
+    pub(crate) fn for_each_reference_change(
         &self,
         ids: &RangeInclusive<StreamId>,
         visit: &mut dyn FnMut(StreamChange<'_>),
     ) {
+        self.producers().for_each_change(ids.clone(), visit);
         for (group, state) in self.groups() {
+            let mut releases = Vec::new();
             let mut by_consumer: BTreeMap<&[u8], Vec<Delivery>> = BTreeMap::new();
             for (id, pending) in state.pending_range(ids.clone()) {
                 let delivery = Delivery { id, at: pending.at(), count: pending.count() };
-                by_consumer.entry(pending.consumer()).or_default().push(delivery);
+                match pending.consumer() {
+                    Some(consumer) => by_consumer.entry(consumer).or_default().push(delivery),
+                    None => releases.push(pending.as_release(id)),
+                }
+            }
+            if !releases.is_empty() {
+                visit(StreamChange::PutReleased { group, releases: Items::new(&releases) });
             }
             for (consumer, deliveries) in by_consumer {
                 visit(StreamChange::PutPending { group, consumer, deliveries: Items::new(&deliveries) });
@@ -121,6 +170,26 @@ impl Stream {
                     let deliveries = Items::new(std::slice::from_ref(&delivery));
                     self.change_group(StreamChange::PutPending { group, consumer, deliveries });
                 }
+            }
+        }
+        self.put_appendix(elements)
+    }
+
+    fn put_appendix<'e>(&mut self, mut elements: impl Iterator<Item = &'e [u8]>) -> Option<()> {
+        let Some(head) = elements.next() else { return Some(()) };
+        let [seconds, iids_max, added, duplicates, iids, groups] = numbers(head)?;
+        let limits = IdempotenceLimits { seconds, iids: iids_max };
+        self.change_producers(StreamChange::SetIdempotence(Idempotence { limits, added, duplicates }));
+        for _ in 0..iids {
+            let (producer, iid, [ms, seq]) = (elements.next()?, elements.next()?, numbers(elements.next()?)?);
+            self.change_producers(StreamChange::PutIid { producer, iid, id: StreamId { ms, seq } });
+        }
+        for _ in 0..groups {
+            let (group, [released]) = (elements.next()?, numbers(elements.next()?)?);
+            for _ in 0..released {
+                let [ms, seq, rank, count] = numbers(elements.next()?)?;
+                let releases = [Release { id: StreamId { ms, seq }, rank, count }];
+                self.change_group(StreamChange::PutReleased { group, releases: Items::new(&releases) });
             }
         }
         Some(())

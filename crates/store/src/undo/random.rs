@@ -3,7 +3,10 @@
 use crate::bloom::BloomConfig;
 use crate::cuckoo::{CuckooConfig, CuckooFilter};
 use crate::{Filter, Partition, ValueRef};
-use effect::{Cause, Delivery, Effect, Elements, Hashes, Items, Kind, RecordBuilder, StreamChange, StreamId};
+use effect::{
+    Cause, Delivery, Effect, Elements, Hashes, Idempotence, Items, Kind, RecordBuilder, Release,
+    StreamChange, StreamId,
+};
 use stdx::{Random, Wall};
 
 /// Kinds of values. The key with this number, modulo these, is mostly of that kind.
@@ -135,7 +138,8 @@ impl Maker<'_> {
         let (group, consumer) = (&[self.pick(b"ggh")][..], &[self.pick(b"abc")][..]);
         let words = [vec![self.pick(b"fffg")], self.bytes(0.3)];
         let words = borrowed(&words);
-        let change = match self.random.below(40) {
+        let releases = ids.map(|id| Release { id, rank: at.0, count });
+        let change = match self.random.below(50) {
             0 => StreamChange::Trim { through: ids[0] },
             1 => StreamChange::SetId { last: ids[0], added: count, deleted: ids[1] },
             2 => StreamChange::RemoveGroup { group },
@@ -145,6 +149,11 @@ impl Maker<'_> {
             11..13 => StreamChange::PutConsumer { group, consumer, seen: at, active },
             13..18 => StreamChange::PutPending { group, consumer, deliveries: Items::new(&deliveries) },
             18..20 => StreamChange::RemovePending { group, ids: Items::new(&ids) },
+            20..23 => StreamChange::PutReleased { group, releases: Items::new(&releases) },
+            23 => StreamChange::SetIdempotence(Idempotence { added: count % 2, ..Idempotence::INITIAL }),
+            24..27 => StreamChange::PutIid { producer: group, iid: consumer, id: ids[0] },
+            27 => StreamChange::RemoveIid { producer: group, iid: consumer },
+            28 => StreamChange::TrimIids { through: ids[0] },
             _ => StreamChange::Append {
                 id: StreamId { ms: last + count % 3, seq: 0 },
                 fields: Elements::words(&words),

@@ -89,6 +89,8 @@ impl<'a> Arguments<'a> {
             // A blocked client gives up soon: it has no other operation meanwhile.
             ("timeout", _) => &["0.01", "0.05"],
             ("milliseconds", _) => &["10", "50"],
+            // Never reached: time stands still in the model.
+            ("min-idle-time", _) => &["9000000000000"],
             ("operation", _) => &["AND", "OR", "XOR", "NOT", "DIFF", "DIFF1", "ANDOR", "ONE"],
             ("group", _) => &["group"],
             ("consumer", _) => &["first", "second"],

@@ -159,7 +159,7 @@ fn pass_stream(code: u8, source: &mut impl Passing) -> Option<()> {
 }
 
 /// Skips a stream's deduplication state for its producers' messages.
-pub(super) fn pass_producers(source: &mut impl Passing) -> Option<()> {
+fn pass_producers(source: &mut impl Passing) -> Option<()> {
     for _ in 0..2 {
         source.length()?;
     }

@@ -26,6 +26,7 @@ pub use collections::{dump_collection, with_field_deadlines};
 pub use functions::{dump_libraries, restore_libraries};
 pub use rdb::{Part, RdbError, RdbReader, Record, payload_of, rdb_value};
 pub use streams::dump_stream;
+pub(crate) use streams::is_stream_of_redis_8;
 
 use crc::{CRC_64_REDIS, Crc, Table};
 use effect::{Effect, ElementsBuilder, Kind};

@@ -1,4 +1,4 @@
-//! Streams in payloads: written as Redis 7.2 does, read as it and older versions write them.
+//! Streams in payloads, as Redis 5 to 8.8 write them.
 //!
 //! ```text
 //! stream (15, 19, 21, 26, 27):  blocks | (id, listpack) ... | length | last id |
@@ -15,18 +15,19 @@
 //! An id before a listpack and of a pending entry is sixteen bytes, big-endian; elsewhere it is two lengths.
 //! Source: Redis's `rdb.c` and `t_stream.c`; 26 and 27, which Redis 8 writes, as its payloads show them.
 //!
-//! Types 26 and 27 lose some state. Producers' deduplication state is dropped, so a resent message is added
-//! again. Entries released by `XNACK` become pending, and claimable, under a consumer of that name.
+//! A stream is written as type 21, which Redis 7.2 and Valkey read, unless its state needs a later one.
 
-use super::extent::pass_producers;
 use super::listpack::listpack;
 use super::listpack_writer::Writer;
 use super::{Reader, Source, encode_length, finish};
 use crate::stream::lag::place_of;
-use effect::{Delivery, Effect, Elements, ElementsBuilder, Items, Kind, StreamChange, StreamId};
+use effect::{
+    Delivery, Effect, Elements, ElementsBuilder, Idempotence, IdempotenceLimits, Items, Kind, Release,
+    StreamChange, StreamId,
+};
 use std::collections::BTreeMap;
 use stdx::Wall;
-use store::{Group, Partition, Stream, StreamEntry};
+use store::{Group, Partition, Producers, Stream, StreamEntry};
 
 const STREAM: u8 = 15;
 const STREAM_2: u8 = 19;
@@ -43,14 +44,31 @@ const DELETED: i64 = 1;
 const SAME_FIELDS: i64 = 2;
 /// What is not known, or never was.
 const NONE: u64 = u64::MAX;
-/// The consumer of entries that belong to none.
-const RELEASED: &[u8] = b"XNACK";
 /// The key of the stream while it is put together.
 const SCRATCH_KEY: &[u8] = b"stream";
 
 /// Whether this type byte is that of a stream.
 pub(super) fn is_stream(code: u8) -> bool {
     matches!(code, STREAM | STREAM_2 | STREAM_3 | STREAM_4 | STREAM_5)
+}
+
+/// The type byte that a stream is written with.
+fn code_of(stream: &Stream) -> u8 {
+    if stream.groups().any(|(_, group)| group.released().len() > 0) {
+        STREAM_5
+    } else if stream.producers().is_initial() {
+        STREAM_3
+    } else {
+        STREAM_4
+    }
+}
+
+/// Whether a payload holds a stream with released entries or any state of producers.
+pub(crate) fn is_stream_of_redis_8(payload: &[u8]) -> bool {
+    let reader = &mut Reader(payload);
+    let code = super::extent::type_byte(reader).filter(|code| matches!(*code, STREAM_4 | STREAM_5));
+    let scratch = code.and_then(|code| read_stream(code, reader));
+    scratch.as_ref().and_then(Scratch::stream).is_some_and(|stream| code_of(stream) > STREAM_3)
 }
 
 /// The payload of a stream.
@@ -69,7 +87,8 @@ pub fn dump_stream(stream: &Stream) -> Vec<u8> {
         write_block(&block, &mut blocks);
         count += 1;
     }
-    let mut out = vec![STREAM_3];
+    let code = code_of(stream);
+    let mut out = vec![code];
     encode_length(count, &mut out);
     out.append(&mut blocks);
     number(stream.len(), &mut out);
@@ -79,7 +98,10 @@ pub fn dump_stream(stream: &Stream) -> Vec<u8> {
     }
     number(stream.entries_added(), &mut out);
     encode_length(stream.groups().len(), &mut out);
-    stream.groups().for_each(|(name, group)| write_group(name, group, &mut out));
+    stream.groups().for_each(|(name, group)| write_group(code, name, group, &mut out));
+    if code >= STREAM_4 {
+        write_producers(stream.producers(), &mut out);
+    }
     finish(out)
 }
 
@@ -124,7 +146,7 @@ fn write_block(entries: &[StreamEntry<'_>], out: &mut Vec<u8>) {
     string(&writer.finish(), out);
 }
 
-fn write_group(name: &[u8], group: &Group, out: &mut Vec<u8>) {
+fn write_group(code: u8, name: &[u8], group: &Group, out: &mut Vec<u8>) {
     string(name, out);
     number(group.last_id().ms, out);
     number(group.last_id().seq, out);
@@ -143,6 +165,28 @@ fn write_group(name: &[u8], group: &Group, out: &mut Vec<u8>) {
         encode_length(consumer.pending_len(), out);
         consumer.pending_range(StreamId::MIN..=StreamId::MAX).for_each(|id| out.extend_from_slice(&raw(id)));
     }
+    if code == STREAM_5 {
+        encode_length(group.released().len(), out);
+        group.released().for_each(|release| out.extend_from_slice(&raw(release.id)));
+    }
+}
+
+fn write_producers(producers: &Producers, out: &mut Vec<u8>) {
+    let Idempotence { limits, added, duplicates } = producers.state();
+    number(limits.seconds, out);
+    number(limits.iids, out);
+    encode_length(producers.all().len(), out);
+    for (name, iids) in producers.all() {
+        string(name, out);
+        encode_length(iids.len(), out);
+        for (iid, id) in iids {
+            string(iid, out);
+            number(id.ms, out);
+            number(id.seq, out);
+        }
+    }
+    number(added, out);
+    number(duplicates, out);
 }
 
 fn string(bytes: &[u8], out: &mut Vec<u8>) {
@@ -160,6 +204,10 @@ fn raw(id: StreamId) -> [u8; 16] {
 
 /// The stream after a type byte, in the form of [`Effect::SetCollection`]; `None` if invalid.
 pub(super) fn restore(code: u8, reader: &mut Reader<'_>) -> Option<ElementsBuilder> {
+    read_stream(code, reader)?.elements()
+}
+
+fn read_stream(code: u8, reader: &mut Reader<'_>) -> Option<Scratch> {
     let mut scratch = Scratch::new();
     let mut entries = 0;
     for _ in 0..reader.length()? {
@@ -181,9 +229,25 @@ pub(super) fn restore(code: u8, reader: &mut Reader<'_>) -> Option<ElementsBuild
         read_group(code, reader, &mut scratch)?;
     }
     if code >= STREAM_4 {
-        pass_producers(reader)?;
+        read_producers(reader, &mut scratch)?;
     }
-    scratch.elements()
+    Some(scratch)
+}
+
+fn read_producers(reader: &mut Reader<'_>, scratch: &mut Scratch) -> Option<()> {
+    let mut up_to = |max| Some(reader.length()? as u64).filter(|limit| (1..=max).contains(limit));
+    let max = IdempotenceLimits::MAX;
+    let limits = IdempotenceLimits { seconds: up_to(max.seconds)?, iids: up_to(max.iids)? };
+    for _ in 0..reader.length()? {
+        let producer = reader.string()?;
+        for _ in 0..reader.length()? {
+            let (iid, id) = (reader.string()?, read_id(reader)?);
+            scratch.change(StreamChange::PutIid { producer: &producer, iid: &iid, id });
+        }
+    }
+    let (added, duplicates) = (reader.length()? as u64, reader.length()? as u64);
+    scratch.change(StreamChange::SetIdempotence(Idempotence { limits, added, duplicates }));
+    Some(())
 }
 
 /// Reads the entries of a block; how many there were.
@@ -249,15 +313,12 @@ fn read_group(code: u8, reader: &mut Reader<'_>, scratch: &mut Scratch) -> Optio
         scratch.change(StreamChange::PutPending { group, consumer, deliveries: Items::new(&deliveries) });
     }
     if code == STREAM_5 {
-        let mut deliveries = Vec::new();
-        for _ in 0..reader.length()? {
-            deliveries.push(pending.remove(&id_of(reader.take(16)?)?)?);
+        let mut releases = Vec::new();
+        for rank in 0..reader.length()? as u64 {
+            let Delivery { id, count, .. } = pending.remove(&id_of(reader.take(16)?)?)?;
+            releases.push(Release { id, rank, count });
         }
-        if !deliveries.is_empty() {
-            let (group, consumer) = (&group[..], RELEASED);
-            scratch.change(StreamChange::PutConsumer { group, consumer, seen: Wall(0), active: None });
-            scratch.change(StreamChange::PutPending { group, consumer, deliveries: Items::new(&deliveries) });
-        }
+        scratch.change(StreamChange::PutReleased { group: &group, releases: Items::new(&releases) });
     }
     pending.is_empty().then_some(())
 }
@@ -318,6 +379,9 @@ mod tests {
     /// One of a group alone.
     const EMPTY_STREAM_OF_REDIS: &[u8] = b"\x13\x00\x00\x00\x00\x00\x00\x00\x00\x00\x01\x01g\x00\x00\x81\xff\xff\xff\xff\xff\xff\xff\xff\x00\x00\x0a\x00\xa0\x1a\x95=\xfb\x9c\xdd\xde";
 
+    /// Made by Redis 8.8: two producers, a duplicate, and two entries released in descending order.
+    const STREAM_OF_REDIS_8: &[u8] = b"\x1b\x01\x10\x00\x00\x08\x2f\x79\xcd\x90\x00\x00\x00\x00\x00\x00\x00\x00\x01\x33\x33\x00\x00\x00\x14\x00\x03\x01\x00\x01\x01\x01\x81\x61\x02\x00\x01\x02\x01\x00\x01\x00\x01\x81\x62\x02\x04\x01\x02\x01\x00\x01\x01\x01\x81\x63\x02\x04\x01\x02\x01\x00\x01\x02\x01\x81\x64\x02\x04\x01\xff\x03\x81\x00\x00\x08\x2f\x79\xcd\x90\x00\x03\x81\x00\x00\x08\x2f\x79\xcd\x90\x00\x01\x00\x00\x03\x01\x01\x67\x00\x00\x81\xff\xff\xff\xff\xff\xff\xff\xff\x02\x00\x00\x08\x2f\x79\xcd\x90\x00\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x00\x81\x7f\xff\xff\xff\xff\xff\xff\xff\x00\x00\x08\x2f\x79\xcd\x90\x00\x00\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00\x00\x00\x00\x00\x00\x81\x7f\xff\xff\xff\xff\xff\xff\xff\x00\x02\x00\x00\x08\x2f\x79\xcd\x90\x00\x00\x00\x00\x00\x00\x00\x00\x03\x00\x00\x08\x2f\x79\xcd\x90\x00\x00\x00\x00\x00\x00\x00\x00\x01\x40\x64\x40\x64\x02\x01\x70\x01\x01\x69\x81\x00\x00\x08\x2f\x79\xcd\x90\x00\x02\x01\x71\x01\x10\x3d\x43\xd3\x62\x0a\x9f\x0c\x81\x64\x6d\xd2\x95\xfe\xf6\xe8\x01\x81\x00\x00\x08\x2f\x79\xcd\x90\x00\x03\x02\x01\x0e\x00\xac\xab\xf6\x00\xbb\x54\xea\xd4";
+
     fn restored(payload: &[u8]) -> Result<Scratch, PayloadError> {
         match super::super::restore(payload)? {
             Restored::Collection(Kind::Stream, elements) => Ok(Scratch::of(elements.elements())),
@@ -355,7 +419,7 @@ mod tests {
         let pending = group.pending(id(2, 1)).expect("it is pending");
         assert_eq!(
             (pending.consumer(), pending.at(), pending.count()),
-            (&b"one"[..], Wall(1_795_817_312_159), 1)
+            (Some(&b"one"[..]), Wall(1_795_817_312_159), 1)
         );
         let pending = group.consumers().map(|(_, consumer)| consumer.pending_len());
         assert_eq!(pending.collect::<Vec<_>>(), [2, 0]);
@@ -412,8 +476,22 @@ mod tests {
     }
 
     #[test]
+    fn producers_and_released_entries_are_written_as_redis_wrote_them() {
+        let scratch = restored(STREAM_OF_REDIS_8).expect("a payload of Redis");
+        let stream = scratch.stream().expect("a stream");
+        assert_eq!(stream.producers().entry(b"p", b"i", Wall(1)).map(|id| id.seq), Some(2));
+        assert_eq!(dump_stream(stream), with_footer(&STREAM_OF_REDIS_8[..STREAM_OF_REDIS_8.len() - 10]));
+        assert!(is_stream_of_redis_8(STREAM_OF_REDIS_8) && !is_stream_of_redis_8(STREAM_OF_REDIS));
+    }
+
+    #[test]
     fn what_is_damaged_is_refused() {
-        let body = &STREAM_OF_REDIS[..STREAM_OF_REDIS.len() - 10];
+        check_damage(STREAM_OF_REDIS);
+        check_damage(STREAM_OF_REDIS_8);
+    }
+
+    fn check_damage(payload: &[u8]) {
+        let body = &payload[..payload.len() - 10];
         for at in 0..body.len() {
             assert_eq!(restored(&with_footer(&body[..at])).err(), Some(PayloadError::Format), "cut at {at}");
             for bit in 0..8 {

@@ -59,6 +59,8 @@ pub(crate) struct BatchRunner<'w> {
     pub(crate) lookups: (u64, u64),
     /// Keyspace events are on: a write to an expired key raises one, so it takes the general path.
     pub(crate) tells_expiry: bool,
+    /// For what few commands need.
+    env: &'w Env,
     pub(crate) commit: CommitContext<'w>,
 }
 
@@ -299,6 +301,7 @@ impl<'w> BatchRunner<'w> {
             version,
             lookups: (0, 0),
             tells_expiry: env.shared.events().is_on(),
+            env,
             commit: CommitContext {
                 reply_to,
                 to_come,
@@ -409,6 +412,7 @@ impl<'w> BatchRunner<'w> {
             }
             Run::Write(write) => {
                 let mut context = WriteCtx::new(db, now, partitions, &mut access);
+                context.idempotence = self.env.idempotence();
                 context.touch = touch;
                 context.place(&placed);
                 write(&mut context, args, &mut reply);

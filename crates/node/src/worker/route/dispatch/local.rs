@@ -48,6 +48,7 @@ impl LocalRunner<'_> {
             woken: &mut woken,
             lookups: &mut lookups,
             counts_lookups: true,
+            idempotence: self.env.idempotence(),
             limits: &self.env.limits,
             calls: &mut self.queues.calls,
             stats: self.env.shared.stats.of(self.env.index),
