@@ -247,7 +247,14 @@ fn derive(command: &Command, args: Args<'_>, effects: &[u8], with_fields: bool, 
                 _ => push("del", Events::GENERIC),
             },
             Effect::ExpireAt { at: None, .. } => push("persist", Events::GENERIC),
-            Effect::ExpireAt { .. } => push("expire", Events::GENERIC),
+            Effect::ExpireAt { .. } => {
+                push("expire", Events::GENERIC);
+                if command.event.follows_expire
+                    && let [.., own, expire] = &mut out[..]
+                {
+                    std::mem::swap(own, expire);
+                }
+            }
             Effect::ChangeStream { change, .. } => {
                 if let Some(name) = name_of_change(command, &change) {
                     push(name, Events::STREAM);
@@ -385,6 +392,8 @@ mod tests {
         check("hgetdel k fields 1 f", &[remove], &["hdel", "del"]);
         let set = Effect::SetString { db, key, value: b"1", expire_at: at };
         check("increx k ex 1 enx", &[set], &["incrby"]);
+        let both = [set, Effect::ExpireAt { db, key, at }];
+        check("msetex 2 k 1 k 1 ex 1", &both.repeat(2), &["expire", "set", "expire", "set"]);
         check(
             "increx k byfloat 1 ex 1",
             &[set, Effect::ExpireAt { db, key, at }],

@@ -87,6 +87,8 @@ fn with_key_events(events: &[Event], types: &Types<'_>, ctx: &WriteCtx<'_>) -> V
         let replaces = matches!(event.name, "rename_to" | "copy_to" | "restore");
         let is_first = !matches!(event.name, "expired" | "del" | "expire") && written.insert(key);
         let former = if is_first { types.get(&key).copied() } else { type_of(ctx, key) };
+        // The `expire` that MSETEX emits before `set` follows the events added here.
+        let expire = all.pop_if(|last: &mut Event| (last.name, event.name) == ("expire", "set"));
         if is_first && (replaces || former.is_none()) {
             all.push(named("new", Events::NEW));
         }
@@ -97,6 +99,7 @@ fn with_key_events(events: &[Event], types: &Types<'_>, ctx: &WriteCtx<'_>) -> V
                 all.push(named("type_changed", Events::TYPE_CHANGED));
             }
         }
+        all.extend(expire);
         all.insert(if replaces { start } else { all.len() }, event.clone());
     }
     all

@@ -14,6 +14,8 @@ pub struct EventRule {
     pub(crate) repeats: bool,
     /// `expire` follows its event if it has set a TTL with the string.
     pub(crate) sets_ttl: bool,
+    /// Its event for a key comes after the `expire` of the next effect.
+    pub(crate) follows_expire: bool,
     /// It may create a stream consumer.
     pub(crate) adds_consumer: bool,
     /// It publishes `ltrim` for an existing list even if it removes nothing.
@@ -46,6 +48,7 @@ impl EventRule {
         precedes_del: false,
         repeats: false,
         sets_ttl: false,
+        follows_expire: false,
         adds_consumer: false,
         trims: false,
         on_put_group: None,

@@ -74,7 +74,10 @@ pub(crate) fn parse_options(cursor: u64, argv: &[&[u8]], scanned: Scanned) -> Ou
         ScanRequest { cursor, pattern: None, count: COUNT_DEFAULT, type_name: None, with_values: true };
     let mut argv = argv.iter().copied();
     while let Some(name) = argv.next() {
-        if scanned == Scanned::Fields && name.eq_ignore_ascii_case(b"novalues") {
+        if name.eq_ignore_ascii_case(b"novalues") {
+            if scanned != Scanned::Fields {
+                return Err(CommandError::Other("NOVALUES option can only be used in HSCAN"));
+            }
             request.with_values = false;
             continue;
         }

@@ -81,7 +81,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(N) where N is the number of keys to set.",
         summary: "Sets several strings with one expiration time: all of them, or none if NX or XX fails.",
         tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
-        event: EventRule { repeats: true, ..EventRule::OWN.named("set") },
+        event: EventRule { repeats: true, follows_expire: true, ..EventRule::OWN.named("set") },
         cross_shard: CrossShard::CopiesKeepingTtl(|args| {
             parse_msetex(args).is_ok_and(|(_, options)| options.keep_deadline)
         }),
@@ -90,35 +90,13 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
 ];
 
-/// The condition that SET checks before it writes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-enum Condition<'a> {
-    /// No condition.
-    #[default]
-    None,
-    /// The key must not exist (NX).
-    Absent,
-    /// The key must exist (XX).
-    Present,
-    /// The value must compare with this argument (IFEQ, IFNE, IFDEQ, IFDNE).
-    Compared(Comparison, &'a [u8]),
-}
-
-impl Condition<'_> {
-    fn is_met(self, entry: Option<&EntryRef<'_>>) -> Outcome<bool> {
-        match self {
-            Condition::None => Ok(true),
-            Condition::Absent => Ok(entry.is_none()),
-            Condition::Present => Ok(entry.is_some()),
-            Condition::Compared(comparison, operand) => comparison.is_met(entry, operand),
-        }
-    }
-}
-
 /// The options of SET.
 #[derive(Default)]
 struct Options<'a> {
-    condition: Condition<'a>,
+    /// Whether the key must exist (XX) or must not (NX).
+    exists: Option<bool>,
+    /// The value must compare with this argument (IFEQ, IFNE, IFDEQ, IFDNE).
+    compared: Option<(Comparison, &'a [u8])>,
     get: bool,
     keep_deadline: bool,
     deadline: Option<(Unit, &'a [u8])>,
@@ -131,17 +109,15 @@ impl<'a> Options<'a> {
         let mut options = Options::default();
         let mut argv = args.iter();
         while let Some(arg) = argv.next() {
-            let condition = options.condition;
-            if arg.eq_ignore_ascii_case(b"nx") && matches!(condition, Condition::None | Condition::Absent) {
-                options.condition = Condition::Absent;
-            } else if arg.eq_ignore_ascii_case(b"xx")
-                && matches!(condition, Condition::None | Condition::Present)
-            {
-                options.condition = Condition::Present;
-            } else if condition == Condition::None
+            if arg.eq_ignore_ascii_case(b"nx") && options.exists != Some(true) {
+                options.exists = Some(false);
+            } else if arg.eq_ignore_ascii_case(b"xx") && options.exists != Some(false) {
+                options.exists = Some(true);
+            } else if options.exists.is_none()
                 && let Some(comparison) = Comparison::from_option(arg)
+                && options.compared.is_none_or(|(earlier, _)| earlier == comparison)
             {
-                options.condition = Condition::Compared(comparison, argv.next().ok_or(CommandError::Syntax)?);
+                options.compared = Some((comparison, argv.next().ok_or(CommandError::Syntax)?));
             } else if arg.eq_ignore_ascii_case(b"get") {
                 options.get = true;
             } else if arg.eq_ignore_ascii_case(b"keepttl") && options.deadline.is_none() {
@@ -157,6 +133,13 @@ impl<'a> Options<'a> {
             }
         }
         Ok(options)
+    }
+
+    fn allow(&self, entry: Option<&EntryRef<'_>>) -> Outcome<bool> {
+        if self.exists.is_some_and(|exists| exists != entry.is_some()) {
+            return Ok(false);
+        }
+        self.compared.map_or(Ok(true), |(comparison, operand)| comparison.is_met(entry, operand))
     }
 }
 
@@ -181,10 +164,11 @@ fn set_with(
         Some((unit, amount)) => Some(unit.deadline(amount, ctx.now, "set")?),
         None => None,
     };
-    let looks = options.get || options.condition != Condition::None || options.keep_deadline;
+    let looks =
+        options.get || options.exists.is_some() || options.compared.is_some() || options.keep_deadline;
     if looks {
         let entry = ctx.get(key);
-        let is_met = options.condition.is_met(entry.as_ref())?;
+        let is_met = options.allow(entry.as_ref())?;
         if options.keep_deadline {
             expire_at = entry.as_ref().and_then(|entry| entry.expire_at());
         }
@@ -244,7 +228,7 @@ fn parse_msetex(args: Args<'_>) -> Outcome<(&[&[u8]], Options<'_>)> {
     let parts = args.tail(2).split_at_checked(2 * count);
     let (pairs, options) = parts.ok_or(CommandError::Other("wrong number of key-value pairs"))?;
     let options = Options::parse(options)?;
-    if options.get || matches!(options.condition, Condition::Compared(..)) {
+    if options.get || options.compared.is_some() {
         return Err(CommandError::Syntax);
     }
     Ok((pairs, options))
@@ -253,9 +237,9 @@ fn parse_msetex(args: Args<'_>) -> Outcome<(&[&[u8]], Options<'_>)> {
 fn msetex(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let (pairs, options) = parse_msetex(args)?;
     let at = options.deadline.map(|(unit, amount)| unit.deadline(amount, ctx.now, "msetex")).transpose()?;
-    if options.condition != Condition::None {
+    if options.exists.is_some() {
         for key in pairs.iter().step_by(2) {
-            if !options.condition.is_met(ctx.get(key).as_ref())? {
+            if !options.allow(ctx.get(key).as_ref())? {
                 return Ok(0);
             }
         }

@@ -73,7 +73,7 @@ impl Default for Setup {
             keeps: false,
             limited: None,
             others_limit: 0,
-idempotence: effect::IdempotenceLimits::INITIAL,
+            idempotence: effect::IdempotenceLimits::INITIAL,
             stale_reads: false,
             waits_for_in_sync: true,
             redirects: false,
@@ -351,7 +351,7 @@ fn new_node(setup: &Setup, clock: &Clock, index: usize, book: Option<Arc<book::B
         output_bytes_max_normal: setup.output_bytes_max,
         transit_bytes_max: setup.transit_bytes_max,
         replicas_min: setup.replicas_min,
-idempotence: setup.idempotence,
+        idempotence: setup.idempotence,
         replica_lag_max: REPLICA_LAG_MAX,
         ..Limits::default()
     };

@@ -105,6 +105,8 @@ fn misses_and_new_keys_are_told_to_whoever_asks() {
             (format!("SET {key} w KEEPTTL"), &["set"]),
             (format!("GET {key}"), &[]),
             (format!("DEL {key}"), &["del"]),
+            (format!("MSETEX 1 {key} v PX 200000"), &["new", "expire", "set"]),
+            (format!("DEL {key}"), &["del"]),
             (format!("EVAL redis.call('RPUSH',KEYS[1],'a') 1 {key}"), &["new", "rpush"]),
             (format!("RPOP {key}"), &["rpop", "del"]),
         ] {
