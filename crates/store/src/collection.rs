@@ -342,7 +342,7 @@ impl ValueRef<'_> {
         let kind = match self {
             ValueRef::String(_) | ValueRef::Filter(_) => return None,
             ValueRef::Hash(hash) if hash.has_deadlines() => {
-                for (field, value) in hash.iter() {
+                for (field, value) in hash.iter_in_fixed_order() {
                     elements.push(&hash.deadline(field).unwrap_or_default().0.to_le_bytes());
                     elements.push(field);
                     elements.push(value);
@@ -350,7 +350,7 @@ impl ValueRef<'_> {
                 Kind::ExpiringHash
             }
             ValueRef::Hash(hash) => {
-                for (field, value) in hash.iter() {
+                for (field, value) in hash.iter_in_fixed_order() {
                     elements.push(field);
                     elements.push(value);
                 }
