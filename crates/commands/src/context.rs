@@ -7,6 +7,7 @@
 //! already done so.
 
 use crate::error::{Outcome, copies};
+use crate::events::Event;
 use crate::filter::FilterChange;
 use effect::{Cause, Effect, Elements, IdempotenceLimits, Kind, RecordBuilder};
 use stdx::{PartitionId, Random, Slot, Wall};
@@ -125,8 +126,25 @@ struct AccessSet<'a> {
     placed: &'a [Placed<'a>],
     /// Index of the placed key that was requested last.
     at: usize,
-    /// Look-ups that found their key, and those that did not: INFO's keyspace_hits and keyspace_misses.
-    lookups: (u64, u64),
+    lookups: Lookups,
+}
+
+/// A command's reads of keys: INFO's keyspace_hits and keyspace_misses, and the `keymiss` events.
+#[derive(Default)]
+pub struct Lookups {
+    /// Those that found their key.
+    pub hits: u64,
+    /// Those that did not.
+    pub misses: u64,
+    /// The events of the misses; collected only if the caller has put a list here.
+    pub events: Option<Vec<Event>>,
+}
+
+impl Lookups {
+    #[inline]
+    fn count(&mut self, is_hit: bool) {
+        *(if is_hit { &mut self.hits } else { &mut self.misses }) += 1;
+    }
 }
 
 impl<'a> AccessSet<'a> {
@@ -181,7 +199,7 @@ macro_rules! reads {
             #[inline]
             pub fn new(db: u8, now: Wall, partitions: u16, accesses: &'a mut [Access<'a>]) -> $context<'a> {
                 assert!(!accesses.is_empty(), "a command runs on at least one partition");
-                let set = AccessSet { partitions, accesses, placed: &[], at: 0, lookups: (0, 0) };
+                let set = AccessSet { partitions, accesses, placed: &[], at: 0, lookups: Lookups::default() };
                 $context { db, now, touch: true, $($field: $value,)? set }
             }
 
@@ -192,22 +210,21 @@ macro_rules! reads {
                 self.set.placed = placed;
             }
 
-            /// The entry of `key`, if there is one that has not expired; counts as an access.
-            #[inline]
-            pub fn get(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
-                self.get_in(self.db, key)
-            }
-
-            /// As `get`, in another database.
-            #[inline]
-            pub fn get_in(&mut self, db: u8, key: &[u8]) -> Option<EntryRef<'_>> {
-                let (now, touch) = (self.now, self.touch);
+            /// The entry of `key`; `touch` makes it an access, and `is_read` a hit or a miss.
+            #[inline(always)]
+            fn look_up(&mut self, key: &[u8], touch: bool, is_read: bool) -> Option<EntryRef<'_>> {
+                let (db, now) = (self.db, self.now);
                 let (index, at, place) = self.set.find(key);
                 self.set.at = place;
                 let AccessSet { accesses, lookups, .. } = &mut self.set;
                 let store = &mut *accesses[index].store;
                 let entry = if touch { store.get(db, key, at, now) } else { store.peek(db, key, at, now) };
-                *(if entry.is_some() { &mut lookups.0 } else { &mut lookups.1 }) += 1;
+                if is_read {
+                    lookups.count(entry.is_some());
+                    if let (None, Some(events)) = (&entry, &mut lookups.events) {
+                        events.push(Event::missed(db, key));
+                    }
+                }
                 entry
             }
 
@@ -217,9 +234,9 @@ macro_rules! reads {
                 Random::seeded(access.store.draw())
             }
 
-            /// Look-ups so far that found their key, and that did not.
-            pub fn lookups(&self) -> (u64, u64) {
-                self.set.lookups
+            /// The reads of keys so far.
+            pub fn lookups(&mut self) -> &mut Lookups {
+                &mut self.set.lookups
             }
 
             /// The entry of `key` without counting as an access.
@@ -265,7 +282,39 @@ macro_rules! reads {
 reads!(ReadCtx, policy: Policy::NoEviction);
 reads!(WriteCtx, idempotence: IdempotenceLimits::INITIAL);
 
+impl ReadCtx<'_> {
+    /// The entry of `key`, if there is one that has not expired; counts as an access, and as a hit or miss.
+    #[inline]
+    pub fn get(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
+        self.look_up(key, self.touch, true)
+    }
+
+    /// As `get`, but no access: for questions about a key rather than its value.
+    #[inline]
+    pub(crate) fn inspect(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
+        self.look_up(key, false, true)
+    }
+
+    /// As `inspect`, but a miss raises no event.
+    pub(crate) fn inspect_quietly(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
+        self.set.lookups.count(self.peek(key).is_some());
+        self.peek(key)
+    }
+}
+
 impl WriteCtx<'_> {
+    /// The entry of `key`, if there is one that has not expired; counts as an access.
+    #[inline]
+    pub fn get(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
+        self.look_up(key, self.touch, false)
+    }
+
+    /// As `get`, and counts as a hit or miss: for a key whose value the command returns or takes as a source.
+    #[inline]
+    pub(crate) fn read(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
+        self.look_up(key, self.touch, true)
+    }
+
     /// Makes a change: applies it to the partition of its key, encodes it and notes the key as touched.
     ///
     /// A `Flush` goes to the only partition of the context.
@@ -326,7 +375,8 @@ impl WriteCtx<'_> {
 
     /// Runs `body` with a read context over the same partitions.
     pub fn reading<T>(&mut self, policy: Policy, body: impl FnOnce(&mut ReadCtx<'_>) -> T) -> T {
-        let nothing = AccessSet { partitions: 0, accesses: &mut [], placed: &[], at: 0, lookups: (0, 0) };
+        let nothing =
+            AccessSet { partitions: 0, accesses: &mut [], placed: &[], at: 0, lookups: Lookups::default() };
         let set = std::mem::replace(&mut self.set, nothing);
         let mut context = ReadCtx { db: self.db, now: self.now, touch: self.touch, policy, set };
         let outcome = body(&mut context);

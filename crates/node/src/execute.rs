@@ -323,15 +323,11 @@ impl<'a> Executor<'a> {
                 context.touch = self.touch;
                 context.policy = self.policy;
                 context.place(placed);
+                self.ask_for_misses(context.lookups());
                 let mark = self.mark(reply);
                 read(&mut context, args, reply);
                 self.track((command, args), mark, reply);
-                let (hits, misses) = if self.counts_lookups { context.lookups() } else { (0, 0) };
-                if misses > 0 && self.notes_events {
-                    self.note_misses(command, &context, args);
-                }
-                self.lookups.0 += hits;
-                self.lookups.1 += misses;
+                self.note_lookups(context.lookups());
             }
             // The transaction or script has already changed too much.
             Run::Write(_) if accesses.iter().any(|a| a.record.bytes().len() > COPIED_BYTES_MAX) => {
@@ -345,14 +341,12 @@ impl<'a> Executor<'a> {
                 context.idempotence = self.idempotence;
                 context.touch = self.touch;
                 context.place(placed);
-                if self.counts_lookups {
-                    self.look_up_sources(command, &context, args);
-                }
                 let mark = self.mark(reply);
                 if self.notes_events {
                     self.write_noting((command, *write), &mut context, args, reply);
                 } else {
                     write(&mut context, args, reply);
+                    self.note_lookups(context.lookups());
                 }
                 self.track((command, args), mark, reply);
             }

@@ -96,7 +96,7 @@ fn store_combined(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let (mut result, mut mask) = (Vec::new(), Vec::new());
     for (index, key) in sources.iter().enumerate() {
         let mut text = [0; INTEGER_TEXT_BYTES_MAX];
-        let entry = ctx.get(key);
+        let entry = ctx.read(key);
         let bytes = match &entry {
             Some(entry) => string_of(entry)?.as_bytes(&mut text),
             None => &[],

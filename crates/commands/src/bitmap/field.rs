@@ -170,7 +170,8 @@ fn read_fields(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
 
 fn run_all(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
     let (key, operations) = (args.at(1), parse(args)?);
-    let exists = match ctx.get(key) {
+    let entry = if operations.iter().any(|it| it.writes()) { ctx.get(key) } else { ctx.read(key) };
+    let exists = match entry {
         Some(entry) => string_of(&entry).map(|_| true)?,
         None => false,
     };

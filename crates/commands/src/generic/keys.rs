@@ -90,7 +90,7 @@ fn unlink(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn exists(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    reply.integer(args.tail(1).iter().filter(|key| ctx.peek(key).is_some()).count() as i64);
+    reply.integer(args.tail(1).iter().filter(|key| ctx.inspect(key).is_some()).count() as i64);
 }
 
 fn touch(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
@@ -100,5 +100,5 @@ fn touch(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn type_of(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    reply.simple(ctx.peek(args.at(1)).map_or("none", |entry| entry.value().type_name()));
+    reply.simple(ctx.inspect(args.at(1)).map_or("none", |entry| entry.value().type_name()));
 }

@@ -88,31 +88,32 @@ const IDLE_TIME_NOT_TRACKED: &str = "ERR An LFU maxmemory policy is selected, id
      Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
 
 fn encoding(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    match ctx.peek(args.at(2)) {
+    match ctx.inspect_quietly(args.at(2)) {
         None => reply.null(),
         Some(entry) => reply.bulk(entry.value().encoding().as_bytes()),
     }
 }
 
 fn freq(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    match ctx.peek(args.at(2)) {
+    let is_lfu = ctx.policy.counts_frequency();
+    match ctx.inspect_quietly(args.at(2)) {
         None => reply.null(),
-        Some(_) if !ctx.policy.counts_frequency() => reply.error(FREQUENCY_NOT_TRACKED),
+        Some(_) if !is_lfu => reply.error(FREQUENCY_NOT_TRACKED),
         Some(entry) => reply.integer(i64::from(entry.frequency())),
     }
 }
 
 fn idletime(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let now = ctx.now;
-    match ctx.peek(args.at(2)) {
+    let (now, is_lfu) = (ctx.now, ctx.policy.counts_frequency());
+    match ctx.inspect_quietly(args.at(2)) {
         None => reply.null(),
-        Some(_) if ctx.policy.counts_frequency() => reply.error(IDLE_TIME_NOT_TRACKED),
+        Some(_) if is_lfu => reply.error(IDLE_TIME_NOT_TRACKED),
         Some(entry) => reply.integer(i64::try_from(entry.idle_seconds(now)).unwrap_or(i64::MAX)),
     }
 }
 
 fn refcount(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    match ctx.peek(args.at(2)) {
+    match ctx.inspect_quietly(args.at(2)) {
         None => reply.null(),
         Some(entry) => {
             let shared = match entry.value() {

@@ -10,7 +10,7 @@ use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
 use effect::{Cause, Effect, Kind};
 use protocol::Reply;
 use stdx::{Wall, limits};
-use store::ValueRef;
+use store::{EntryRef, ValueRef};
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
@@ -82,8 +82,8 @@ struct Taken {
 }
 
 impl Taken {
-    fn read(ctx: &mut WriteCtx<'_>, key: &[u8]) -> Outcome<Option<Taken>> {
-        let Some(entry) = ctx.get(key) else { return Ok(None) };
+    fn of(entry: Option<EntryRef<'_>>) -> Outcome<Option<Taken>> {
+        let Some(entry) = entry else { return Ok(None) };
         let value = match entry.value() {
             ValueRef::Filter(filter) => {
                 let mut encoded = Vec::new();
@@ -133,7 +133,7 @@ fn rename_key(ctx: &mut WriteCtx<'_>, args: Args<'_>, only_free: bool) -> Outcom
         return Ok(!only_free);
     }
     if !ctx.move_large((ctx.db, from), (ctx.db, to))? {
-        Taken::read(ctx, from)?.ok_or(CommandError::NoSuchKey)?.set(ctx, ctx.db, to)?;
+        Taken::of(ctx.get(from))?.ok_or(CommandError::NoSuchKey)?.set(ctx, ctx.db, to)?;
         ctx.remove(from);
     }
     Ok(true)
@@ -161,7 +161,7 @@ fn copy_key(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
     if db == ctx.db && from == to {
         return Err(CommandError::SameObject);
     }
-    let Some(taken) = Taken::read(ctx, from)? else { return Ok(false) };
+    let Some(taken) = Taken::of(ctx.read(from))? else { return Ok(false) };
     if !replace && ctx.peek_in(db, to).is_some() {
         return Ok(false);
     }
@@ -178,7 +178,7 @@ fn move_to(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
         return Ok(false);
     }
     if !ctx.move_large((from, key), (to, key))? {
-        let Some(taken) = Taken::read(ctx, key)? else { return Ok(false) };
+        let Some(taken) = Taken::of(ctx.get(key))? else { return Ok(false) };
         taken.set(ctx, to, key)?;
         ctx.emit(Effect::Remove { db: from, key, cause: Cause::Deleted });
     }

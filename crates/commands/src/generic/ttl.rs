@@ -72,8 +72,8 @@ fn pexpiretime(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 /// Looking at a TTL is not an access.
-fn deadline(ctx: &ReadCtx<'_>, args: Args<'_>, render: impl Fn(i64) -> i64) -> i64 {
-    match ctx.peek(args.at(1)) {
+fn deadline(ctx: &mut ReadCtx<'_>, args: Args<'_>, render: impl Fn(i64) -> i64) -> i64 {
+    match ctx.inspect(args.at(1)) {
         None => NO_KEY,
         Some(entry) => entry.expire_at().map_or(NO_DEADLINE, |at| render(signed(at))),
     }

@@ -130,7 +130,7 @@ fn show(ctx: &mut ReadCtx<'_>, args: Args<'_>, operation: Operation, reply: &mut
 fn store(ctx: &mut WriteCtx<'_>, args: Args<'_>, operation: Operation) -> Outcome<i64> {
     let keys = args.tail(2);
     for key in keys {
-        set_of(ctx.get(key))?;
+        set_of(ctx.read(key))?;
     }
     let (mut elements, mut count) = (ElementsBuilder::new(), 0);
     combine(keys, |key| ctx.peek(key), operation, &mut |member| {

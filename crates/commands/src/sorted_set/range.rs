@@ -207,7 +207,7 @@ fn store(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let request = Request::parse(args.tail(3), Fixed { store: true, ..Fixed::default() })?;
     let mut elements = ElementsBuilder::new();
     let mut count = 0;
-    if let Some(set) = sorted_set_of(ctx.get(args.at(2)))? {
+    if let Some(set) = sorted_set_of(ctx.read(args.at(2)))? {
         for (score, member) in request.entries(set) {
             elements.push(&score.to_le_bytes());
             elements.push(member);

@@ -138,7 +138,7 @@ fn idle_min(args: Args<'_>, error: &'static str) -> Outcome<i64> {
 
 fn claim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
     let (now, key, name, consumer) = (ctx.now, args.at(1), args.at(2), args.at(3));
-    let (stream, group) = group_of(ctx.get(key), (key, name))?;
+    let (stream, group) = group_of(ctx.read(key), (key, name))?;
     let options = Options::parse(args, now)?;
     let (last, read) = (group.last_id(), group.entries_read());
     let active = group.consumer(consumer).and_then(store::Consumer::active);
@@ -217,7 +217,7 @@ fn claim_next(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
             return Err(CommandError::Syntax);
         }
     }
-    let (stream, group) = group_of(ctx.get(key), (key, name))?;
+    let (stream, group) = group_of(ctx.read(key), (key, name))?;
     let active = group.consumer(consumer).and_then(store::Consumer::active);
     let (claim, next) = claim_some(stream, group, start, (count.unsigned_abs(), idle_min, only_ids), now);
     reply.array(3);

@@ -44,7 +44,7 @@ pub(super) const DELIVERIES_MAX: u64 = i64::MAX.unsigned_abs();
 
 fn acknowledge(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let (key, name) = (args.at(1), args.at(2));
-    let Some(group) = stream_of(ctx.get(key))?.and_then(|stream| stream.group(name)) else { return Ok(0) };
+    let Some(group) = stream_of(ctx.read(key))?.and_then(|stream| stream.group(name)) else { return Ok(0) };
     let ids: Outcome<Vec<StreamId>> = args.tail(3).iter().map(|arg| ids::exact(arg)).collect();
     let mut ids = ids?;
     ids.sort_unstable();

@@ -327,11 +327,11 @@ fn checked(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 
 fn read_group(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
     let (request, now) = (Request::parse(args, true)?, ctx.now);
-    let from = request.streams().map(|(key, id)| From::checked(ctx.peek(key), (key, request.group), id));
+    let from = request.streams().map(|(key, id)| From::checked(ctx.read(key), (key, request.group), id));
     let from = from.collect::<Outcome<Vec<From>>>()?;
     let mut streams = Streams::begin(reply);
     for (key, from) in request.keys.iter().zip(from) {
-        let (stream, group) = group_of(ctx.get(key), (key, request.group))?;
+        let (stream, group) = group_of(ctx.peek(key), (key, request.group))?;
         let read = match from {
             From::Pending(after) => {
                 streams.next(reply, key);

@@ -95,7 +95,7 @@ fn delete(
     reply: &mut Reply<'_>,
 ) -> Outcome<()> {
     let key = args.at(1);
-    let stream = stream_of(ctx.get(key))?;
+    let stream = stream_of(if acking.is_some() { ctx.read(key) } else { ctx.get(key) })?;
     let (references, listed) = parse(args.tail(2 + usize::from(acking.is_some())))?;
     let group = acking.and_then(|name| stream?.group(name));
     let Some(stream) = stream.filter(|_| acking.is_none() || group.is_some()) else {

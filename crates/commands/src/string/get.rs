@@ -57,7 +57,7 @@ pub(crate) fn reply_entry(reply: &mut Reply<'_>, entry: Option<EntryRef<'_>>) {
 }
 
 fn getdel(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let entry = ctx.get(args.at(1));
+    let entry = ctx.read(args.at(1));
     let found = entry.is_some();
     let outcome = reply_string(reply, entry);
     if found && outcome.is_ok() {
@@ -109,7 +109,7 @@ fn get_and_expire(
     reply: &mut Reply<'_>,
 ) -> Outcome<()> {
     let (db, now) = (ctx.db, ctx.now);
-    let Some(entry) = ctx.get(key) else {
+    let Some(entry) = ctx.read(key) else {
         reply.null();
         return Ok(());
     };

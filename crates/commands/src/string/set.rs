@@ -167,7 +167,8 @@ fn set_with(
     let looks =
         options.get || options.exists.is_some() || options.compared.is_some() || options.keep_deadline;
     if looks {
-        let entry = ctx.get(key);
+        let is_read = options.get || (options.compared.is_some() && ctx.peek(key).is_some());
+        let entry = if is_read { ctx.read(key) } else { ctx.get(key) };
         let is_met = options.allow(entry.as_ref())?;
         if options.keep_deadline {
             expire_at = entry.as_ref().and_then(|entry| entry.expire_at());
@@ -214,7 +215,7 @@ fn set_until(ctx: &mut WriteCtx<'_>, args: Args<'_>, deadline: Outcome<Wall>, re
 }
 
 fn getset(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = reply_string(reply, ctx.get(args.at(1)));
+    let outcome = reply_string(reply, ctx.read(args.at(1)));
     if outcome.is_ok() {
         ctx.set_string(args.at(1), args.at(2), None);
     }

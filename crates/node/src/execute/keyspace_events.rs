@@ -1,32 +1,27 @@
 //! The keyspace events of commands (`notify-keyspace-events`), and the misses that they include.
 
 use crate::execute::Executor;
-use commands::events::{Before, Event, events_of};
-use commands::flags::KeyFlags;
+use commands::context::Lookups;
+use commands::events::{Before, events_of};
 use commands::table::WriteFn;
-use commands::{Args, Command, ReadCtx, WriteCtx};
+use commands::{Args, Command, WriteCtx};
 use protocol::Reply;
 
 impl Executor<'_> {
-    /// Notes the keys that a read has not found.
-    pub(super) fn note_misses(&mut self, command: &Command, context: &ReadCtx<'_>, args: Args<'_>) {
-        if self.shared.events().tells_misses() {
-            let missed = keys_of(command, args).filter(|key| context.peek(key).is_none());
-            self.events.extend(missed.map(|key| Event::missed(self.db, key)));
+    /// Has a command collect the events of its misses, if they are published.
+    pub(super) fn ask_for_misses(&self, lookups: &mut Lookups) {
+        if self.notes_events && self.shared.events().tells_misses() {
+            lookups.events = Some(Vec::new());
         }
     }
 
-    /// Counts the keys that a `Write` only reads, such as the sources of SUNIONSTORE, as hits or misses.
-    pub(super) fn look_up_sources(&mut self, command: &Command, context: &WriteCtx<'_>, args: Args<'_>) {
-        if !command.keys.specs().iter().any(|spec| spec.flags.has(KeyFlags::RO)) {
-            return;
-        }
-        let sources = command.keys_with_flags(args).filter(|(_, flags)| flags.has(KeyFlags::RO));
-        for key in sources.filter_map(|(at, _)| args.get(at)) {
-            let is_missing = context.peek(key).is_none();
-            *(if is_missing { &mut self.lookups.1 } else { &mut self.lookups.0 }) += 1;
-            if is_missing && self.notes_events && self.shared.events().tells_misses() {
-                self.events.push(Event::missed(self.db, key));
+    /// Takes the hits and misses of a command that has run.
+    pub(super) fn note_lookups(&mut self, lookups: &mut Lookups) {
+        if self.counts_lookups {
+            self.lookups.0 += lookups.hits;
+            self.lookups.1 += lookups.misses;
+            if let Some(events) = &mut lookups.events {
+                self.events.append(events);
             }
         }
     }
@@ -44,6 +39,7 @@ impl Executor<'_> {
             |context| keys_of(command, args).for_each(|key| context.bury_expired(key)),
             |effects| events_of(command, args, effects, self.events),
         );
+        self.ask_for_misses(context.lookups());
         let origin = self.origin.unwrap_or(command);
         let before = Before::of(command, args, context, self.shared.events());
         let (mut events, start) = (Vec::new(), reply.len());
@@ -54,6 +50,7 @@ impl Executor<'_> {
         if reply.buffer().get(start) != Some(&b'-') {
             before.complete(context, &mut events);
         }
+        self.note_lookups(context.lookups());
         self.events.append(&mut events);
     }
 }

@@ -117,6 +117,59 @@ fn misses_and_new_keys_are_told_to_whoever_asks() {
     }
 }
 
+/// The hits and the misses of all nodes.
+fn lookups(cluster: &mut Cluster) -> [usize; 2] {
+    let infos = [0, 1, 2].map(|node| {
+        let client = cluster.connect(node);
+        crate::harness::client::text(&cluster.call(client, "INFO stats"))
+    });
+    ["keyspace_hits:", "keyspace_misses:"].map(|name| {
+        let count = |info: &str| {
+            info.split_once(name)?.1.split(|it: char| !it.is_ascii_digit()).next()?.parse::<usize>().ok()
+        };
+        infos.iter().map(|info| count(info).expect("a number")).sum()
+    })
+}
+
+#[test]
+fn every_read_of_a_key_is_a_hit_or_a_miss() {
+    // Without events, commands take the fast path.
+    for (node, has_events) in [(0, false), (1, false), (0, true), (1, true)] {
+        let mut cluster = Cluster::settled(Setup::default());
+        let (client, listener) = (cluster.connect(0), cluster.connect(1));
+        if has_events {
+            cluster.check(client, "CONFIG SET notify-keyspace-events Em", "OK");
+        }
+        cluster.call(listener, "PSUBSCRIBE *");
+        let tag = format!("{{{}}}", cluster.key_on(node, "tag"));
+        for (line, hits, misses) in [
+            ("RPUSH $list 1", 0, 0),
+            ("EXISTS $1 $list $1", 1, 2),
+            ("TYPE $1", 0, 1),
+            ("TTL $1", 0, 1),
+            ("PEXPIRETIME $list", 1, 0),
+            ("OBJECT ENCODING $list", 1, 0),
+            ("GETEX $1", 0, 1),
+            ("GETDEL $1", 0, 1),
+            ("BITFIELD $1 GET u8 0", 0, 1),
+            ("XACK $1 g 1", 0, 1),
+            ("SORT $list BY $*", 1, 1),
+            ("SORT_RO $list GET $*", 1, 1),
+            ("SET $1 v XX", 0, 0),
+            ("GETSET $1 v", 0, 1),
+            ("GETDEL $1", 1, 0),
+            ("SET $1 v GET", 0, 1),
+            ("SET $1 v GET", 1, 0),
+        ] {
+            let before = lookups(&mut cluster);
+            cluster.call(client, &line.replace('$', &tag));
+            let events = vec![message("keymiss", &format!("{tag}1")); if has_events { misses } else { 0 }];
+            assert_eq!(heard(&mut cluster, listener), events, "{line}");
+            assert_eq!(lookups(&mut cluster), [before[0] + hits, before[1] + misses], "{line}");
+        }
+    }
+}
+
 #[test]
 fn a_destination_on_another_node_is_no_miss() {
     let mut cluster = Cluster::settled(Setup::default());

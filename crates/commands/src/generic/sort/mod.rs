@@ -27,10 +27,10 @@ type Look<'l> = &'l mut dyn FnMut(Pattern<'_>, &[u8]) -> Option<Vec<u8>>;
 
 fn sort(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = Request::parse(args, true, &|pattern| ctx.holds(pattern.slot())).and_then(|mut request| {
-        let elements = elements_of(ctx.get(args.at(1)), &mut request)?;
+        let elements = elements_of(ctx.read(args.at(1)), &mut request)?;
         let look = &mut |pattern: Pattern<'_>, element: &[u8]| {
             let key = pattern.key(element)?;
-            pattern.value(ctx.get(&key))
+            pattern.value(ctx.read(&key))
         };
         let sorted = sorted(elements, &request, look)?;
         let Some(key) = request.store else {

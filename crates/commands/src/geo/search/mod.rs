@@ -61,7 +61,7 @@ fn read(ctx: &mut ReadCtx<'_>, args: Args<'_>, form: Form, reply: &mut Reply<'_>
 }
 
 fn write(ctx: &mut WriteCtx<'_>, args: Args<'_>, form: Form, reply: &mut Reply<'_>) {
-    let outcome = search(ctx.get(args.at(form.source())), args, form, reply).and_then(|stored| {
+    let outcome = search(ctx.read(args.at(form.source())), args, form, reply).and_then(|stored| {
         if let Some(Stored { key, elements, count }) = stored {
             ctx.store_collection(key, Kind::SortedSet, elements.elements())?;
             reply.integer(count as i64);

@@ -164,7 +164,7 @@ fn zdiffstore(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 fn store(ctx: &mut WriteCtx<'_>, args: Args<'_>, command: &str, form: Form) -> Outcome<i64> {
     let (keys, argv) = keys_of(args, 2, command)?;
     for key in keys {
-        Input::of(ctx.get(key), 1.0)?;
+        Input::of(ctx.read(key), 1.0)?;
     }
     let options = Options::parse(argv, keys.len(), form)?;
     let elements = combine(inputs(keys, &options, |key| ctx.peek(key)), form.operation, options.aggregate);

@@ -400,15 +400,13 @@ impl<'w> BatchRunner<'w> {
         let mut reply = Reply::new(out, self.version);
         // With one key there is nothing to fan out.
         let run = if let Run::Fanout { local, .. } = command.run { *local } else { command.run };
-        match run {
+        let (hits, misses) = match run {
             Run::Read(read) => {
                 let mut context = ReadCtx::new(db, now, partitions, &mut access);
                 context.touch = touch;
                 context.place(&placed);
                 read(&mut context, args, &mut reply);
-                let (hits, misses) = context.lookups();
-                self.lookups.0 += hits;
-                self.lookups.1 += misses;
+                (context.lookups().hits, context.lookups().misses)
             }
             Run::Write(write) => {
                 let mut context = WriteCtx::new(db, now, partitions, &mut access);
@@ -416,9 +414,12 @@ impl<'w> BatchRunner<'w> {
                 context.touch = touch;
                 context.place(&placed);
                 write(&mut context, args, &mut reply);
+                (context.lookups().hits, context.lookups().misses)
             }
             _ => unreachable!("single-key commands read or write"),
-        }
+        };
+        self.lookups.0 += hits;
+        self.lookups.1 += misses;
         Some(self.commit.conclude(state, db, location))
     }
 
