@@ -111,6 +111,21 @@ fn newer_commands_are_applied_and_a_refusal_takes_back_caught_up() {
 }
 
 #[test]
+fn messages_of_idempotent_producers_are_still_recognised() {
+    let source = Source::start(EMPTY);
+    source.write("XADD s IDMP p i MAXLEN = 0 9000000000000-1 a b");
+    source.write("XADD s IDMPAUTO p 9000000000000-2 a b");
+    source.write("XADD s IDMP p long-ago * a b");
+    let mut import = Import::start(&source, &[]);
+    import.says("caught up:");
+    import.interrupt().exits(0).check(&[
+        ("XADD s IDMP p i * a b", "9000000000000-1"),
+        ("XADD s IDMPAUTO p * a b", "9000000000000-2"),
+        ("XRANGE s - +", "9000000000000-2 a b"),
+    ]);
+}
+
+#[test]
 fn refusals_of_one_primary_keep_the_cluster_from_being_caught_up() {
     let [first, second] = Source::cluster();
     (0..150).for_each(|_| second.write("ARSET {a}r 0 a"));

@@ -223,7 +223,9 @@ impl<'a> Follower<'a> {
                 None => self.connection.push(command),
             };
             match rewrite::replacements(&name, &words) {
-                Some(commands) => commands.iter().for_each(|words| push(words, &encoded(words))),
+                Some(commands) => commands.iter().for_each(|words| {
+                    push(&words.iter().map(AsRef::as_ref).collect::<Vec<_>>(), &encoded(words));
+                }),
                 None => push(&words, command),
             }
             if self.connection.is_full() {

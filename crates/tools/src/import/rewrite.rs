@@ -1,12 +1,16 @@
 //! Reduces commands of the replication stream to plainer ones with the same effect.
 //!
-//! A source only sends writes that happened, so their conditions have held and need no second check. The
-//! producer state of streams is dropped, as it is from snapshots.
+//! A source only sends writes that happened, so their conditions have held and need no second check.
 
 use super::ttls::count_at;
+use commands::stream::idempotence::iid_of;
+use std::borrow::Cow;
+
+/// The words of a command.
+type Words<'a> = Vec<Cow<'a, [u8]>>;
 
 /// The commands to run instead of this one, whose `name` is in upper case; `None` if it runs as it is.
-pub(super) fn replacements<'a>(name: &[u8], words: &[&'a [u8]]) -> Option<Vec<Vec<&'a [u8]>>> {
+pub(super) fn replacements<'a>(name: &[u8], words: &[&'a [u8]]) -> Option<Vec<Words<'a>>> {
     let command = match name {
         b"SET" => {
             let at = 3 + words
@@ -19,10 +23,9 @@ pub(super) fn replacements<'a>(name: &[u8], words: &[&'a [u8]]) -> Option<Vec<Ve
             let (pairs, options) = words.get(2..)?.split_at_checked(2 * count_at(words, 1)?)?;
             let options: Vec<_> =
                 options.iter().copied().filter(|word| !is_any(word, &["NX", "XX"])).collect();
-            return Some(pairs.chunks(2).map(|pair| [&[&b"SET"[..]], pair, &options].concat()).collect());
+            return Some(pairs.chunks(2).map(|pair| joined(&[&[b"SET"], pair, &options])).collect());
         }
-        b"XADD" | b"XTRIM" => plain_stream_command(words)?,
-        b"XCFGSET" | b"XIDMPRECORD" => return Some(Vec::new()),
+        b"XADD" => return idempotent_add(words),
         // Every primary of a cluster sends the same libraries.
         b"FUNCTION" => match *words {
             [function, verb, code] if is_any(verb, &["LOAD"]) => vec![function, verb, b"REPLACE", code],
@@ -35,33 +38,48 @@ pub(super) fn replacements<'a>(name: &[u8], words: &[&'a [u8]]) -> Option<Vec<Ve
         },
         _ => return None,
     };
-    Some(vec![command])
+    Some(vec![joined(&[&command])])
 }
 
 fn is_any(word: &[u8], names: &[&str]) -> bool {
     names.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
 }
 
-/// XADD or XTRIM without a producer, and without KEEPREF, which is the default.
-fn plain_stream_command<'a>(words: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
-    let (mut kept, mut rest) = (words.get(..2)?.to_vec(), words.get(2..)?);
-    while let Some(option) = rest.first() {
-        let (length, is_kept) = match option.to_ascii_uppercase().as_slice() {
-            b"KEEPREF" => (1, false),
-            b"IDMPAUTO" => (2, false),
-            b"IDMP" => (3, false),
-            b"NOMKSTREAM" | b"DELREF" | b"ACKED" => (1, true),
-            b"MAXLEN" | b"MINID" if is_any(rest.get(1)?, &["=", "~"]) => (3, true),
-            b"MAXLEN" | b"MINID" | b"LIMIT" => (2, true),
-            // The id and the fields.
-            _ => (rest.len(), true),
-        };
-        let option = rest.split_off(..length)?;
-        if is_kept {
-            kept.extend(option);
+fn joined<'a>(parts: &[&[&'a [u8]]]) -> Words<'a> {
+    parts.iter().copied().flatten().copied().map(Cow::Borrowed).collect()
+}
+
+/// XADD with a producer. The source names the entry's id, which a client may not do, so the entry is added
+/// and then recorded. The trim comes last, since it may remove the entry.
+fn idempotent_add<'a>(words: &[&'a [u8]]) -> Option<Vec<Words<'a>>> {
+    let (key, mut rest) = (*words.get(1)?, words.get(2..)?);
+    let (mut message, mut trim) = (None, Vec::new());
+    loop {
+        match rest.first()?.to_ascii_uppercase().as_slice() {
+            b"IDMPAUTO" => message = Some(rest.split_off(..2)?),
+            b"IDMP" => message = Some(rest.split_off(..3)?),
+            b"NOMKSTREAM" => rest = &rest[1..],
+            b"KEEPREF" | b"DELREF" | b"ACKED" => trim.extend_from_slice(rest.split_off(..1)?),
+            b"MAXLEN" | b"MINID" if is_any(rest.get(1)?, &["=", "~"]) => {
+                trim.extend_from_slice(rest.split_off(..3)?)
+            }
+            b"MAXLEN" | b"MINID" | b"LIMIT" => trim.extend_from_slice(rest.split_off(..2)?),
+            _ => break,
         }
     }
-    (kept.len() < words.len()).then_some(kept)
+    let (message, (&id, fields)) = (message?, rest.split_first()?);
+    // A duplicate, which has added nothing.
+    if id == b"*" {
+        return Some(Vec::new());
+    }
+    let mut record = joined(&[&[b"XIDMPRECORD", key, message[1]]]);
+    record
+        .extend([message.get(2).map_or_else(|| iid_of(fields).into(), |iid| Cow::Borrowed(*iid)), id.into()]);
+    let mut all = vec![joined(&[&[b"XADD", key], rest]), record];
+    if trim.iter().any(|word| is_any(word, &["MAXLEN", "MINID"])) {
+        all.push(joined(&[&[b"XTRIM", key], &trim]));
+    }
+    Some(all)
 }
 
 #[cfg(test)]
@@ -75,11 +93,14 @@ mod tests {
             ("SET IFEQ IFEQ PXAT 5", None),
             ("MSETEX 2 a NX b 2 NX PXAT 5", Some("SET a NX PXAT 5;SET b 2 PXAT 5")),
             ("MSETEX 2 a 1", None),
-            ("XADD s KEEPREF MAXLEN = 5 IDMP p i 1-0 a b", Some("XADD s MAXLEN = 5 1-0 a b")),
-            ("XADD s IDMPAUTO p 1-0 IDMP b", Some("XADD s 1-0 IDMP b")),
-            ("XADD s ACKED MINID 5 6-0 KEEPREF b", None),
-            ("XTRIM s MAXLEN 5 KEEPREF", Some("XTRIM s MAXLEN 5")),
-            ("XCFGSET s IDMP-DURATION 10", Some("")),
+            (
+                "XADD s ACKED MAXLEN = 5 IDMP p i 1-0 a b",
+                Some("XADD s 1-0 a b;XIDMPRECORD s p i 1-0;XTRIM s ACKED MAXLEN = 5"),
+            ),
+            ("XADD s KEEPREF IDMP p i 1-0 IDMP b", Some("XADD s 1-0 IDMP b;XIDMPRECORD s p i 1-0")),
+            ("XADD s IDMPAUTO p MAXLEN 0 * a b", Some("")),
+            ("XADD s ACKED MINID 5 6-0 IDMP b", None),
+            ("XCFGSET s IDMP-DURATION 10", None),
             ("FUNCTION LOAD code", Some("FUNCTION LOAD REPLACE code")),
             ("FUNCTION RESTORE p APPEND", Some("FUNCTION RESTORE p REPLACE")),
             ("FUNCTION RESTORE p FLUSH", None),
