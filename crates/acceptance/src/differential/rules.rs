@@ -6,6 +6,7 @@
 use super::checks::{Check, check_of};
 use super::compare::{Verdict, sorted};
 use super::link::Words;
+use super::times::released_entries;
 use super::value::Value;
 
 /// An allowed difference.
@@ -177,6 +178,16 @@ pub(super) const RULES: &[Rule] = &[
                 && call.words.iter().any(|word| word.eq_ignore_ascii_case(b"BLOCK"))
                 && call.ours_is_error(&["ERR Invalid stream ID", "ERR The > ID"])
                 && call.theirs_is_error("WRONGTYPE")
+        },
+    },
+    Rule {
+        name: "claim-order",
+        parts: true,
+        explains: |call| {
+            let entries = released_entries(call.theirs);
+            call.is_one_of(&["XREADGROUP"])
+                && entries.contains(&None)
+                && entries == released_entries(call.ours)
         },
     },
     Rule {

@@ -6,6 +6,9 @@ use super::value::Value;
 const OWN: &[&[u8]] =
     &[b"idle", b"inactive", b"seen-time", b"active-time", b"radix-tree-keys", b"radix-tree-nodes"];
 
+/// A released entry counts as idle since 1970; no other has been idle for this many milliseconds.
+const RELEASED_IDLE_MIN: i64 = 1_000_000_000_000;
+
 /// The reply without its server-specific parts.
 pub(super) fn without_times(value: &Value) -> Value {
     match value {
@@ -23,9 +26,23 @@ pub(super) fn without_times(value: &Value) -> Value {
             [id @ Value::Bulk(_), Value::Integer(_), count @ Value::Integer(_)] => {
                 vec![id.clone(), count.clone()]
             }
+            // Entries of XREADGROUP with CLAIM.
+            [id, fields @ Value::Array(_), Value::Integer(idle), count] => {
+                vec![id.clone(), fields.clone(), Value::Integer(idle / RELEASED_IDLE_MIN), count.clone()]
+            }
             elements => without_own(elements),
         }),
         other => other.clone(),
+    }
+}
+
+/// The entries in a reply of XREADGROUP with CLAIM; `None` for each whose place may depend on the time.
+pub(super) fn released_entries(value: &Value) -> Vec<Option<Value>> {
+    match value.elements() {
+        Some([_, Value::Array(_), Value::Integer(idle), _]) => {
+            vec![(*idle >= RELEASED_IDLE_MIN).then(|| without_times(value))]
+        }
+        elements => elements.into_iter().flatten().flat_map(released_entries).collect(),
     }
 }
 

@@ -262,10 +262,12 @@ impl Vocabulary {
             "%s" => or_odd(SCORES, random),
             "%l" => pick(LEXICAL_BOUNDS, random),
             "%q" => pick(ENTRIES, random),
+            // An entry of the far future, after which `*` does not depend on the clock.
+            "%Q" => format!("9000000000000-{}", random.below(8)).into_bytes(),
             "%u" => pick(ENTRY_BOUNDS, random),
             "%w" => pick(TIMEOUTS, random),
             "%z" => odd(random),
-            fixed => fixed.replace('␣', " ").replace('␤', "\n").into_bytes(),
+            fixed => fixed.replace('␣', " ").replace('␤', "\n").replace('≈', "~").into_bytes(),
         }
     }
 

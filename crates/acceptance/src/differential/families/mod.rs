@@ -33,6 +33,7 @@ pub(super) const FAMILIES: &[Family] = &[
     Family { name: "lexical", shapes: sorted::LEXICAL },
     Family { name: "geo", shapes: sorted::GEO },
     Family { name: "streams", shapes: streams::STREAMS },
+    Family { name: "deliveries", shapes: streams::DELIVERIES },
     Family { name: "scripts", shapes: scripts::SCRIPTS },
     Family { name: "functions", shapes: functions::FUNCTIONS },
     Family { name: OF_VALKEY, shapes: valkey::VALKEY },
