@@ -129,9 +129,12 @@ fn ports(settings: &Settings, report: Report<'_>) {
     const SOCKET: usize = index_of("unixsocket");
     let has_no_tcp =
         settings.path(SOCKET).is_some() && PORTS[..2].iter().all(|port| settings.number(*port) == 0);
-    // Nodes that create a cluster together take one without a port for a witness.
-    if has_no_tcp && settings.number(EXPECT) > 0 {
-        report(&[EXPECT, SOCKET], "bootstrap-expect needs port or tls-port beside unixsocket".to_owned());
+    // Other nodes name a member's port to their clients.
+    for (index, is_set) in [(EXPECT, settings.number(EXPECT) > 0), (JOIN, joins(settings))] {
+        if has_no_tcp && is_set {
+            let name = DIRECTIVES[index].name;
+            report(&[index, SOCKET], format!("{name} needs port or tls-port beside unixsocket"));
+        }
     }
     for (position, first) in PORTS.iter().enumerate() {
         for second in &PORTS[position + 1..] {

@@ -70,6 +70,7 @@ fn mistakes_name_their_cause_and_no_secret() {
         (b"databases 32", "fixed at 16"),
         (b"save 60 1", "needs appendonly yes"),
         (b"bind 127.0.0.1 -::*", "requirepass is empty"),
+        (b"port 0\nunixsocket s\njoin 127.0.0.1:1", "join needs port or tls-port"),
         (b"unixsocketperm 680", "octal"),
         (b"include ^/a.conf", "includes itself"),
         (b"include ^/b.conf", "b.conf: No such file"),

@@ -25,6 +25,13 @@ const REDIRECTS_MAX: u32 = 3;
 /// Longest wait for one node's answer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// A data node that other data nodes could not name to their clients, once `member` is registered.
+fn without_client_port<'m>(map: &'m cluster::ClusterMap, member: &'m Member) -> Option<&'m str> {
+    let others = map.members.values().filter(|other| other.node != member.node);
+    let nodes: Vec<&Member> = others.chain([member]).filter(|node| !node.is_witness()).collect();
+    nodes.iter().find(|node| nodes.len() > 1 && node.resp.port() == 0).map(|node| node.name.as_str())
+}
+
 impl Core {
     /// Answers a request that another node, or this one, has made.
     pub(super) async fn serve(self: &Arc<Self>, asker: Asker, request: Request) -> Answer {
@@ -63,6 +70,11 @@ impl Core {
     async fn admit(self: &Arc<Self>, asker: Asker, member: Member) -> Answer {
         if member.node != asker.node || member.incarnation != asker.incarnation {
             return Answer::Refused("a node can only register itself".to_owned());
+        }
+        if let Some(name) = without_client_port(&self.raft.map(), &member) {
+            return Answer::Refused(format!(
+                "{name} needs port or tls-port beside unixsocket to share a cluster"
+            ));
         }
         if !self.may_register(&member) {
             return Answer::Busy;

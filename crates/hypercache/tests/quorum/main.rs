@@ -1,5 +1,6 @@
 //! Clusters with just enough votes, or too few: witnesses, and operators' membership changes.
 
+mod client_ports;
 mod copies;
 mod distant;
 mod drain;
