@@ -197,6 +197,11 @@ impl Session {
         self.laddr.strip_suffix(":0").is_some_and(|path| path != "?") && self.addr == self.laddr
     }
 
+    /// The TCP port that the client has connected to.
+    pub fn local_port(&self) -> Option<u16> {
+        self.laddr.rsplit_once(':')?.1.parse().ok().filter(|port| *port != 0)
+    }
+
     /// Whether only subscription commands may run: the client is subscribed and speaks RESP2.
     pub fn restricted_by_subscription(&self) -> bool {
         self.version == Version::Resp2 && self.subscriptions.total() > 0

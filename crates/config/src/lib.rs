@@ -55,6 +55,7 @@ const IO_THREADS_AUTO_MAX: usize = 4;
 pub const WITNESS_FLAGS: &[(&str, &str)] = &[
     ("port", "0"),
     ("tls-port", "0"),
+    ("shard-port", "-1"),
     ("io-threads", "1"),
     ("appendonly", "no"),
     ("save", ""),

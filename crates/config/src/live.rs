@@ -118,7 +118,7 @@ impl Directives {
 
     /// Replaces a port 0 by the port that the system gave, so that CONFIG GET shows the real one.
     pub fn port_bound(&self, name: &str, port: u16) {
-        let index = table::find(name).expect("the caller names one of the three ports");
+        let index = table::find(name).expect("the caller names one of the ports");
         let mut guard = self.settings.write().expect("no thread panics while it holds the settings");
         let place = guard.place(index).clone();
         guard.set(index, Value::Number(i64::from(port)), place);

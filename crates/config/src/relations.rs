@@ -119,18 +119,22 @@ fn numbers(settings: &Settings, report: Report<'_>) {
 }
 
 fn ports(settings: &Settings, report: Report<'_>) {
-    const PORTS: [usize; 5] = [
+    const SHARD: usize = index_of("shard-port");
+    const PORTS: [usize; 6] = [
         index_of("port"),
         index_of("tls-port"),
         index_of("http-port"),
         index_of("https-port"),
         index_of("gossip-port"),
+        SHARD,
     ];
     const SOCKET: usize = index_of("unixsocket");
     let has_no_tcp =
         settings.path(SOCKET).is_some() && PORTS[..2].iter().all(|port| settings.number(*port) == 0);
     // Other nodes name a member's port to their clients.
-    for (index, is_set) in [(EXPECT, settings.number(EXPECT) > 0), (JOIN, joins(settings))] {
+    for (index, is_set) in
+        [(EXPECT, settings.number(EXPECT) > 0), (JOIN, joins(settings)), (SHARD, settings.number(SHARD) >= 0)]
+    {
         if has_no_tcp && is_set {
             let name = DIRECTIVES[index].name;
             report(&[index, SOCKET], format!("{name} needs port or tls-port beside unixsocket"));

@@ -249,6 +249,9 @@ pub const DIRECTIVES: &[Directive] = &[
         "UDP port for membership gossip. 0 takes any free port."),
     Directive::new(Network, "tls-port", Kind::Port, "0",
         "TCP port for Redis clients over TLS. 0 opens none.").redis(),
+    Directive::new(Network, "shard-port", Kind::Number { min: -1, max: 65_535 }, "-1",
+        "TCP port for cluster clients, on which the node answers as one shard of a Redis Cluster. It uses \
+         TLS if tls-port is set and port is 0. 0 takes any free port, and -1 opens none."),
     Directive::new(Network, "https-port", Kind::Port, "0",
         "TCP port for the HTTP API and the dashboard over TLS. 0 opens none."),
     Directive::new(Network, "tls-cert-file", Kind::Path, "",
@@ -268,6 +271,8 @@ pub const DIRECTIVES: &[Directive] = &[
         "TCP port at which other nodes reach http-port, if that is mapped. 0 means http-port."),
     Directive::new(Network, "advertise-gossip-port", Kind::Port, "0",
         "UDP port at which other nodes reach gossip-port, if that is mapped. 0 means gossip-port."),
+    Directive::new(Network, "advertise-shard-port", Kind::Port, "0",
+        "TCP port at which cluster clients reach shard-port, if that is mapped. 0 means shard-port."),
     Directive::new(Network, "cluster-announce-hostname", Kind::Host, "",
         "Host name that CLUSTER SLOTS, SHARDS, NODES and MOVED give for this node, in place of its address.").redis(),
     Directive::new(Network, "cluster-announce-ip", Kind::AddressOrNone, "",

@@ -71,6 +71,8 @@ fn mistakes_name_their_cause_and_no_secret() {
         (b"save 60 1", "needs appendonly yes"),
         (b"bind 127.0.0.1 -::*", "requirepass is empty"),
         (b"port 0\nunixsocket s\njoin 127.0.0.1:1", "join needs port or tls-port"),
+        (b"shard-port 6379", "shard-port and port are both 6379"),
+        (b"port 0\nunixsocket s\nshard-port 0", "shard-port needs port or tls-port"),
         (b"unixsocketperm 680", "octal"),
         (b"include ^/a.conf", "includes itself"),
         (b"include ^/b.conf", "b.conf: No such file"),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stdx::MapVersion;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::core::Core;
 use super::rpc::{Answer, Request};
@@ -23,15 +23,20 @@ pub type DifferingSettings = BTreeMap<String, BTreeMap<String, String>>;
 pub(super) async fn run(core: Arc<Core>, directives: Arc<Directives>) {
     let (mut config, mut generation) = (MemberConfig::default(), None);
     let (mut users_version, mut was_ignored) = (0, false);
+    let mut maps = core.in_force.subscribe();
     loop {
-        sleep(PERIOD).await;
+        // A new map ends the wait, so that a new member's ports are known before it has partitions.
+        let _elapsed = timeout(PERIOD, maps.changed()).await;
         let map = core.raft.map();
         if map.feature_level() < FeatureLevel::OPERATIONS || !core.is_registered(&map) {
             continue;
         }
         if generation.replace(directives.generation()) != generation {
-            config =
-                MemberConfig { hostname: directives.announced_hostname(), directives: directives.compared() };
+            (config.hostname, config.directives) = (directives.announced_hostname(), directives.compared());
+        }
+        // An older release would drop the ports from its map.
+        if map.feature_level() >= FeatureLevel::REDIS_8 {
+            config.shard_port = directives.advertised_shard_port();
         }
         if std::mem::replace(&mut users_version, map.users.version) != users_version {
             let is_ignored = overrides_password(&map, directives.requirepass().expose());

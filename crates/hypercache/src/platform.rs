@@ -220,6 +220,14 @@ impl Platform for ServerPlatform {
         Ok(values.iter().map(|(name, _)| (*name).to_owned()).collect())
     }
 
+    fn shard_port(&self) -> Option<u16> {
+        self.directives.shard_port()
+    }
+
+    fn advertised_shard_port(&self) -> Option<u16> {
+        self.directives.advertised_shard_port()
+    }
+
     fn is_cluster_wide(&self, name: &str) -> bool {
         self.directives.is_cluster_wide(name)
     }

@@ -343,8 +343,10 @@ fn announce(config: &Config, ports: Ports) {
         (false, Some(port)) if port == ports.resp => format!("RESP over TLS {}", at(port)),
         (false, Some(port)) => format!("RESP {}, over TLS {}", at(ports.resp), at(port)),
     };
+    let shard =
+        config.directives.shard_port().map_or_else(String::new, |port| format!(", shard {}", at(port)));
     tracing::info!(
-        "HyperCache {} {} listens: {clients}, HTTP and dashboard http://{}/, gossip {}",
+        "HyperCache {} {} listens: {clients}{shard}, HTTP and dashboard http://{}/, gossip {}",
         env!("CARGO_PKG_VERSION"),
         config.node_id,
         at(ports.http),

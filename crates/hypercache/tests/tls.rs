@@ -333,3 +333,14 @@ fn a_version_1_certificate_is_explained() {
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(errors.contains("tls-cert-file crt: the certificate is X.509 v1"), "{errors}");
 }
+
+#[test]
+fn the_shard_port_of_a_node_without_a_plain_port_uses_tls() {
+    for backend in LOOPS {
+        let [port, ..] = free_ports();
+        let server = Server::start("yes", &format!("{backend} --shard-port {port}"));
+        let reply = b"$30\r\n# Cluster\r\ncluster_enabled:1";
+        assert_eq!(server.ask(port, true, b"INFO cluster\r\n", reply.len()), Some(reply.to_vec()));
+        assert_eq!(server.ask(port, false, b"PING\r\n", 7), None);
+    }
+}

@@ -476,6 +476,7 @@ impl Queues {
         NodeHost {
             connection,
             later,
+            is_shard: env.is_shard_for(connection),
             subscription_changes: Some(&mut self.subscription_changes),
             ..NodeHost::new(&env.shared, worker, &mut self.outgoing, env.now)
         }

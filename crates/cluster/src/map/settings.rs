@@ -59,6 +59,9 @@ pub struct MemberConfig {
     /// The name by which cluster clients reach it; empty if they use its address.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hostname: String,
+    /// The port on which it answers as one shard. From feature level 5 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shard_port: Option<u16>,
     /// Directives that should be the same on all nodes, where they are not at their defaults.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub directives: BTreeMap<String, String>,
@@ -78,6 +81,11 @@ impl ClusterMap {
     /// The name by which cluster clients reach `node`, if it has one.
     pub fn hostname_of(&self, node: NodeId) -> Option<&str> {
         Some(self.config_of(node)?.hostname.as_str()).filter(|name| !name.is_empty())
+    }
+
+    /// The port on which `node` answers as one shard, if it has reported one.
+    pub fn shard_port_of(&self, node: NodeId) -> Option<u16> {
+        self.config_of(node)?.shard_port
     }
 
     /// What all nodes seed the key hash with. It is recorded so that it outlasts a change of the secret.

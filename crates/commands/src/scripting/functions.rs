@@ -2,6 +2,9 @@
 //!
 //! The node has the engine: it loads a library to see what it registers, and makes the text that other nodes
 //! read. Here is what the commands take and answer.
+//!
+//! A cluster client sends each change to every primary, and the first one makes it for all. A node that
+//! answers as a shard therefore accepts a change that is already in force.
 
 use super::ROW;
 use crate::agree::{Answer, Change, Entries, Plan, Subject};
@@ -118,6 +121,11 @@ fn shown(arg: &[u8]) -> String {
     String::from_utf8_lossy(arg).trim_end_matches(['\r', '\n']).to_owned()
 }
 
+/// The libraries that this client may load again, with the same code and without effect.
+fn repeatable(host: &dyn Host) -> Vec<LibraryInfo> {
+    if host.cluster_enabled() { host.libraries() } else { Vec::new() }
+}
+
 /// `FUNCTION LOAD [REPLACE] code`.
 fn load(host: &dyn Host, args: Args<'_>) -> Result<Plan, String> {
     let Some((code, options)) = args.tail(2).split_last() else {
@@ -125,6 +133,9 @@ fn load(host: &dyn Host, args: Args<'_>) -> Result<Plan, String> {
     };
     if let Some(unknown) = options.iter().find(|option| !option.eq_ignore_ascii_case(b"replace")) {
         return Err(format!("ERR Unknown option given: {}", shown(unknown)));
+    }
+    if let Some(library) = repeatable(host).into_iter().find(|library| *library.code == **code) {
+        return Ok(plan(false, Vec::new(), Answer::Name(library.name)));
     }
     let (name, text) = host.load_library(code, !options.is_empty())?;
     Ok(plan(false, vec![(name.clone(), Some(text))], Answer::Name(name)))
@@ -134,7 +145,10 @@ fn load(host: &dyn Host, args: Args<'_>) -> Result<Plan, String> {
 fn delete(host: &dyn Host, args: Args<'_>) -> Result<Plan, String> {
     let name = args.at(2);
     if !host.libraries().iter().any(|library| library.name == name) {
-        return Err("ERR Library not found".to_owned());
+        return match host.cluster_enabled() {
+            true => Ok(plan(false, Vec::new(), Answer::Ok)),
+            false => Err("ERR Library not found".to_owned()),
+        };
     }
     Ok(plan(false, vec![(name.to_vec(), None)], Answer::Ok))
 }
@@ -165,6 +179,11 @@ fn restore(host: &dyn Host, args: Args<'_>) -> Result<Plan, String> {
         _ => return Err(subcommand_syntax_error("FUNCTION", args.at(1))),
     };
     let codes = restore_libraries(args.at(2)).map_err(|text| format!("ERR {text}"))?;
+    let loaded = repeatable(host);
+    let is_loaded = |code: &Vec<u8>| loaded.iter().any(|library| *library.code == **code);
+    if policy == Restore::Append && codes.iter().all(is_loaded) {
+        return Ok(plan(false, Vec::new(), Answer::Ok));
+    }
     let libraries = host.restore_libraries(&codes, policy)?;
     let entries = libraries.into_iter().map(|(name, text)| (name, Some(text))).collect();
     Ok(plan(policy == Restore::Flush, entries, Answer::Ok))

@@ -16,6 +16,17 @@ impl Directives {
         bind::addresses(self.configured.value(const { index_of("bind") })).split_off(1)
     }
 
+    /// The port for cluster clients, if there is one; 0 for any free port, until that is bound.
+    pub fn shard_port(&self) -> Option<u16> {
+        u16::try_from(self.number(const { index_of("shard-port") })).ok()
+    }
+
+    /// The shard port as cluster clients reach it.
+    pub fn advertised_shard_port(&self) -> Option<u16> {
+        let mapped = u16::try_from(self.number(const { index_of("advertise-shard-port") })).ok();
+        self.shard_port().map(|own| mapped.filter(|port| *port != 0).unwrap_or(own))
+    }
+
     /// Connections that may wait to be accepted.
     pub fn tcp_backlog(&self) -> i32 {
         i32::try_from(self.number(const { index_of("tcp-backlog") })).expect("the table's range fits i32")

@@ -21,7 +21,7 @@ const PORT_PAUSE: Duration = Duration::from_millis(20);
 pub(super) struct Bound {
     /// None at a witness, and where all clients come over TLS or the Unix socket.
     pub(super) resp: Option<TcpListener>,
-    /// RESP on the other addresses and on the Unix socket.
+    /// RESP on the other addresses, the shard port and the Unix socket.
     pub(super) further: Vec<Socket>,
     pub(super) http: TcpListener,
     /// For RESP and for HTTP.
@@ -41,13 +41,16 @@ pub(super) fn bind(config: &Config) -> Result<Bound, AnyError> {
     let has_plain =
         !config.is_witness() && (config.port != 0 || (config.tls_port.is_none() && unix.is_none()));
     let resp = open_some("port", "RESP", config.bind, has_plain.then_some(config.port))?;
-    let resp_port = resp.as_ref().map(TcpListener::local_addr).transpose()?.map(|address| address.port());
+    let resp_port = port_of(resp.as_ref())?;
     let http = open("http-port", "HTTP", config.bind, config.http_port)?;
     let mut tls = Vec::from_iter(open_some("tls-port", "TLS", config.bind, config.tls_port)?);
     let https = open_some("https-port", "HTTPS", config.bind, config.https_port)?;
     let gossip = retry_in_use(|| UdpSocket::bind((config.bind, config.gossip_port)))
         .map_err(|e| taken("gossip-port", "gossip", config.gossip_port, config.bind, &e))?;
     let mut further = Vec::new();
+    let first_shard = open_some("shard-port", "shard", config.bind, config.directives.shard_port())?;
+    let shard_port = port_of(first_shard.as_ref())?;
+    let mut shard = Vec::from_iter(first_shard);
     for address in config.directives.further_addresses() {
         if address.is_optional && !is_local_address(address.ip) {
             tracing::info!("bind {address} is skipped: this machine has no such address");
@@ -55,6 +58,15 @@ pub(super) fn bind(config: &Config) -> Result<Bound, AnyError> {
         }
         further.extend(open_some("port", "RESP", address.ip, resp_port)?.map(Socket::from));
         tls.extend(open_some("tls-port", "TLS", address.ip, config.tls_port)?);
+        shard.extend(open_some("shard-port", "shard", address.ip, shard_port)?);
+    }
+    // A node that takes no plain text on its usual port takes none here.
+    match has_plain {
+        true => further.extend(shard.into_iter().map(Socket::from)),
+        false => tls.extend(shard),
+    }
+    if let Some(port) = shard_port {
+        config.directives.port_bound("shard-port", port);
     }
     if let Some(path) = &unix {
         let socket = retry_in_use(|| listen_unix(config, path));
@@ -74,6 +86,10 @@ pub(super) fn bind(config: &Config) -> Result<Bound, AnyError> {
         ports,
         _socket_file: unix.map(RuntimeFile),
     })
+}
+
+fn port_of(listener: Option<&TcpListener>) -> io::Result<Option<u16>> {
+    listener.map(|listener| Ok(listener.local_addr()?.port())).transpose()
 }
 
 /// Retries a port that is in use for a while: the kernel closes a killed process's io_uring sockets a moment

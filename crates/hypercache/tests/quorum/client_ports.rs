@@ -1,7 +1,7 @@
 //! The ports that nodes name to their clients.
 
 use crate::process::{Process, is_ready, wait_until};
-use crate::support::free_ports;
+use crate::support::{Client, free_ports};
 
 #[test]
 fn a_node_with_only_a_unix_socket_stays_alone_until_it_has_a_port() {
@@ -16,4 +16,32 @@ fn a_node_with_only_a_unix_socket_stays_alone_until_it_has_a_port() {
     a.restart();
     wait_until(&b, is_ready);
     assert!(b.client().ask(&["CLUSTER", "NODES"]).contains(&format!(":{port}@")));
+}
+
+fn shard_port(node: &Process) -> u16 {
+    wait_until(node, is_ready);
+    let reply = node.client().ask(&["CONFIG", "GET", "shard-port"]);
+    reply.trim_start_matches("shard-port ").parse().expect("a port")
+}
+
+#[test]
+fn cluster_clients_are_told_the_shard_ports() {
+    let a = Process::start("server", "a", None, &["--shard-port", "0", "--advertise-shard-port", "7001"]);
+    let flags = ["--shard-port", "0", "--io-backend", "epoll", "--bind", "127.0.0.1 127.0.0.2"];
+    let mut b = Process::start("server", "b", Some(&a), &flags);
+    let port = shard_port(&b);
+    assert!(std::net::TcpStream::connect(("127.0.0.2", port)).is_ok());
+    for (node, other_port) in [(&a, port), (&b, 7001)] {
+        wait_until(node, |it| it.client().ask(&["CLUSTER", "SLOTS"]).contains(&format!(".1 {other_port} ")));
+        wait_until(node, |it| it.status()["settled"] == true);
+        assert!(node.client().ask(&["CLUSTER", "SHARDS"]).contains(&format!("port {other_port} ")));
+        let mut shard = Client::connect(shard_port(node)).expect("it listens");
+        let moved = format!(" 127.0.0.1:{other_port}");
+        let key = (0..100).map(|key| key.to_string()).find(|key| shard.ask(&["GET", key]).ends_with(&moved));
+        assert_eq!(node.client().ask(&["GET", &key.expect("a key of the other node")]), "(nil)");
+    }
+    b.kill();
+    b.set_flag("--shard-port", "-1");
+    b.restart();
+    wait_until(&a, |a| a.client().ask(&["CLUSTER", "NODES"]).contains(&format!(":{}@", b.ports[0])));
 }

@@ -27,6 +27,14 @@ pub trait Platform: Send + Sync {
     fn config_unset(&self, names: &[String]) -> Result<Vec<String>, ConfigError> {
         names.first().map_or(Ok(Vec::new()), |name| Err(ConfigError::Unknown { name: name.clone() }))
     }
+    /// The local port on which the node answers as one shard, if there is one.
+    fn shard_port(&self) -> Option<u16> {
+        None
+    }
+    /// That port as clients reach it.
+    fn advertised_shard_port(&self) -> Option<u16> {
+        self.shard_port()
+    }
     /// Whether a change of this directive is passed between this node and the others.
     fn is_cluster_wide(&self, _name: &str) -> bool {
         false

@@ -26,6 +26,8 @@ pub(crate) struct Outgoing {
     pub(crate) pattern: Option<Arc<[u8]>>,
     pub(crate) channel: Arc<[u8]>,
     pub(crate) message: Arc<[u8]>,
+    /// A keyspace event of another node, which the clients of a shard do not get.
+    pub(crate) is_remote_event: bool,
 }
 
 /// Messages for subscribers on other nodes, as alternating channels and payloads.
@@ -93,7 +95,7 @@ impl Registry {
         let mut add = |to: Subscriber, kind, pattern: Option<Arc<[u8]>>| {
             let channel = Arc::clone(channel_copy.get_or_insert_with(|| channel.into()));
             let message = Arc::clone(message_copy.get_or_insert_with(|| message.into()));
-            out.push(Outgoing { to, kind, pattern, channel, message });
+            out.push(Outgoing { to, kind, pattern, channel, message, is_remote_event: false });
         };
         if let Some(subscribers) = self.names(kind).read().get(channel) {
             subscribers.iter().for_each(|to| add(*to, kind, None));

@@ -32,6 +32,8 @@ pub(crate) struct NodeHost<'a> {
     pub(crate) worker: u16,
     /// The calling connection; `None` for a request from another node or over HTTP.
     pub(crate) connection: Option<SlabId>,
+    /// The node is one shard to that connection.
+    pub(crate) is_shard: bool,
     /// Messages published by the command, for the worker to hand on.
     pub(crate) outgoing: &'a mut Vec<Outgoing>,
     pub(crate) now: Mono,
@@ -70,6 +72,7 @@ impl<'a> NodeHost<'a> {
             now,
             later,
             is_late: false,
+            is_shard: false,
             held,
             script_time_us,
             libraries,
@@ -222,7 +225,7 @@ impl Host for NodeHost<'_> {
 
     fn cluster_enabled(&self) -> bool {
         // Clients see a standalone server unless redirects are on; CLUSTER SLOTS works either way.
-        self.shared.platform.limits().redirects
+        self.is_shard || self.shared.platform.limits().redirects
     }
 
     fn config(&self) -> Vec<(String, String)> {

@@ -156,6 +156,12 @@ impl Shared {
         // Witnesses are hidden from clients.
         let members: Vec<_> = map.members.values().filter(|member| !member.is_witness()).collect();
         let index_of = |node: NodeId| members.iter().position(|other| other.node == node);
+        // A node knows its own port a moment before the map does.
+        let has_ports = map.feature_level() >= cluster::FeatureLevel::REDIS_8;
+        let shard_port_of = |node| match has_ports && node == self.me() {
+            true => self.platform.advertised_shard_port(),
+            false => map.shard_port_of(node),
+        };
         let nodes = members.iter().map(|member| {
             let mut health = self.platform.health(member.node);
             if member.state == MemberState::Down {
@@ -167,7 +173,7 @@ impl Shared {
                 host: map
                     .hostname_of(member.node)
                     .map_or_else(|| member.resp.ip().to_string(), str::to_owned),
-                port: member.resp.port(),
+                port: shard_port_of(member.node).unwrap_or(member.resp.port()),
                 bus_port: member.gossip.port(),
                 http_port: member.http.port(),
                 health,

@@ -6,6 +6,9 @@ use protocol::Value;
 use std::collections::VecDeque;
 use stdx::Random;
 
+/// The shard port of every node.
+pub(crate) const SHARD_PORT: u16 = 2;
+
 /// A client's number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ClientId(usize);
@@ -64,9 +67,14 @@ impl Client {
 impl Cluster {
     /// Connects a client to a worker of a node.
     pub(crate) fn connect(&mut self, node: usize) -> ClientId {
+        self.connect_to(node, 1)
+    }
+
+    /// A new client of this local port.
+    pub(crate) fn connect_to(&mut self, node: usize, port: u16) -> ClientId {
         let worker = self.random.below(self.setup.workers as u64) as usize;
         let addr = format!("127.0.0.1:{}", 9 + self.clients.len());
-        let accepted = self.nodes[node].workers[worker].accept(addr, "127.0.0.1:1".into(), 0);
+        let accepted = self.nodes[node].workers[worker].accept(addr, format!("127.0.0.1:{port}"), 0);
         self.clients.push(Client {
             node,
             worker,

@@ -23,6 +23,14 @@ pub(crate) struct TestPlatform {
 }
 
 impl Platform for TestPlatform {
+    fn shard_port(&self) -> Option<u16> {
+        Some(super::client::SHARD_PORT)
+    }
+
+    fn advertised_shard_port(&self) -> Option<u16> {
+        None
+    }
+
     fn config(&self) -> Vec<(String, String)> {
         Vec::new()
     }

@@ -46,11 +46,13 @@ impl Worker {
         session.fd = fd;
         session.worker = self.env.worker();
         let (info, is_authenticated) = (session.describe(self.env.now), session.authenticated);
+        let port = session.local_port();
         let connection = self.clients.connections.insert(Some(Box::new(Connection::new(session))));
         let worker = self.env.worker();
         clients
             .insert(id, ClientRecord { worker, connection, is_authenticated, info, described: self.env.now });
         drop(clients);
+        self.env.note_local_port(connection, port);
         self.env.stat(Counter::Connections, 1);
         Ok(connection)
     }
@@ -427,6 +429,9 @@ impl Clients {
             return;
         }
         let key = message.to.connection;
+        if message.is_remote_event && env.is_shard_for(Some(key)) {
+            return;
+        }
         let Some(connection) = self.get_mut(key) else { return };
         // A client that has unsubscribed since would mistake the message for a reply.
         let name = message.pattern.as_ref().unwrap_or(&message.channel);

@@ -1,12 +1,16 @@
-//! Cluster-aware clients: with `redirect moved` they get MOVED, and after READONLY they read from this node's
-//! replicas. All other clients get the primary's answer through any node.
+//! Cluster-aware clients: on the shard port, or on any port with `redirect moved`, the node is one shard and
+//! sends MOVED. After READONLY they read from this node's replicas.
+//!
+//! All other clients get the primary's answer through any node.
 
 use super::connection::Connection;
+use crate::base::{Owner, ReplyTo, SlabId};
 use crate::shared::Destination;
 use crate::wire::Scope;
-use crate::worker::{Env, Invocation, LocalRunner, only_reads};
+use crate::worker::{Env, Invocation, LocalRunner, Worker, only_reads};
 use commands::{Command, Flags};
 use protocol::Reply;
+use std::net::SocketAddr;
 use stdx::PartitionId;
 use stdx::crc16::slot_of;
 
@@ -17,11 +21,12 @@ impl LocalRunner<'_> {
     pub(crate) fn answer_in_place(
         &mut self,
         call: &Invocation<'_>,
+        conn_id: SlabId,
         connection: &Connection,
         out: &mut Vec<u8>,
     ) -> bool {
         let Invocation { command, args, meta, .. } = *call;
-        if !self.env.knows_cluster(connection) || meta.scope != Scope::Keys {
+        if !self.env.knows_cluster(conn_id, connection) || meta.scope != Scope::Keys {
             return false;
         }
         let first = command.key_positions(args).next().and_then(|index| args.get(index));
@@ -40,28 +45,60 @@ impl LocalRunner<'_> {
             return true;
         }
         let Destination::There(node) = destination else { return false };
-        let Some(member) = self.env.routing.map.member(node).filter(|_| self.env.limits.redirects) else {
+        let Some(member) = self.env.routing.map.member(node).filter(|_| self.env.is_shard_for(Some(conn_id)))
+        else {
             return false;
         };
+        let port = self.env.routing.map.shard_port_of(node).unwrap_or(member.resp.port());
         let endpoint = match self.env.routing.map.hostname_of(node) {
-            Some(name) => format!("{name}:{}", member.resp.port()),
-            None => member.resp.to_string(),
+            Some(name) => format!("{name}:{port}"),
+            None => SocketAddr::new(member.resp.ip(), port).to_string(),
         };
         Reply::new(out, meta.version).error(&format!("MOVED {} {endpoint}", slot_of(key).0));
         true
     }
 }
 
+impl Worker {
+    /// The connection that a command, or a part of one, came from.
+    pub(crate) fn client_of(&self, reply_to: ReplyTo) -> Option<SlabId> {
+        match self.multi_node_ops.root(reply_to).owner {
+            Owner::Connection(conn_id) => Some(conn_id),
+            _ => None,
+        }
+    }
+
+    /// Whether the node answers this command as one shard.
+    pub(crate) fn is_shard_for(&self, reply_to: ReplyTo) -> bool {
+        self.env.is_shard_for(self.client_of(reply_to))
+    }
+}
+
 impl Env {
+    /// Records the port of a new connection.
+    pub(super) fn note_local_port(&mut self, conn_id: SlabId, port: Option<u16>) {
+        let Some(shard_port) = self.shared.platform.shard_port() else { return };
+        let index = conn_id.index as usize;
+        self.on_shard_port.resize(self.on_shard_port.len().max(index + 1), false);
+        self.on_shard_port[index] = port == Some(shard_port);
+    }
+
+    /// Whether the node is one shard to this client, instead of the whole cluster.
+    #[inline]
+    pub(crate) fn is_shard_for(&self, client: Option<SlabId>) -> bool {
+        self.limits.redirects
+            || client.is_some_and(|id| self.on_shard_port.get(id.index as usize) == Some(&true))
+    }
+
     /// Whether commands on other nodes' keys may be redirected or read from a replica, not forwarded.
-    pub(crate) fn knows_cluster(&self, connection: &Connection) -> bool {
-        self.limits.redirects || connection.session.readonly
+    pub(crate) fn knows_cluster(&self, conn_id: SlabId, connection: &Connection) -> bool {
+        self.is_shard_for(Some(conn_id)) || connection.session.readonly
     }
 
     /// The partitions of a whole-keyspace command: a cluster-aware client asks each node for its own.
-    pub(crate) fn partitions_for(&self, command: &Command) -> Vec<PartitionId> {
+    pub(crate) fn partitions_for(&self, command: &Command, is_shard: bool) -> Vec<PartitionId> {
         let mut partitions = self.routing.all();
-        if self.limits.redirects && command.flags.has(Flags::READONLY) {
+        if is_shard && command.flags.has(Flags::READONLY) {
             partitions.retain(|id| self.routing.own_primary_epoch(*id).is_some());
         }
         partitions

@@ -317,7 +317,7 @@ impl Worker {
             deadline: self.env.deadline(),
         };
         let call = Invocation { command, args, meta: &meta, reply_to };
-        let outcome = match self.local().answer_in_place(&call, connection, &mut out) {
+        let outcome = match self.local().answer_in_place(&call, conn_id, connection, &mut out) {
             true => Outcome::Ready,
             false => self.submit(&call, &mut out),
         };

@@ -134,7 +134,7 @@ impl FastPath<'_> {
         let stats = self.env.shared.stats.of(self.env.index);
         let mut tally = Tally::new(stats);
         let reply_to = self.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
-        let knows_cluster = self.env.knows_cluster(connection);
+        let knows_cluster = self.env.knows_cluster(conn_id, connection);
         let (mut pending, is_strict) = (connection.pending(), self.env.limits.has_strict_pipelines);
         let mut forwarder = self.peers.forwarder(self.env, &mut self.queues.flush, reply_to.owner);
         let Session { db, no_touch, version, .. } = connection.session;

@@ -5,6 +5,7 @@
 //! reachable node has applied it. So a revoked permission is revoked everywhere, and `AUTH` as a new user, or
 //! FCALL of a new function, works on every node.
 
+use crate::base::SlabId;
 use crate::base::proposal::command_of;
 use crate::shared::{Answered, Mail};
 use crate::worker::{Env, Invocation, LocalRunner, Outcome};
@@ -19,6 +20,7 @@ impl LocalRunner<'_> {
     pub(crate) fn attempt_agreed(
         &mut self,
         call: &Invocation<'_>,
+        client: Option<SlabId>,
         plan: PlanFn,
         out: &mut Vec<u8>,
     ) -> Outcome {
@@ -26,7 +28,7 @@ impl LocalRunner<'_> {
         // Read the versions before planning, so that a concurrent change makes the plan stale.
         let versions =
             [Subject::Users, Subject::Libraries].map(|subject| (subject, self.env.version_of(subject)));
-        let planned = plan(&self.queues.host(self.env, None), args);
+        let planned = plan(&self.queues.host(self.env, client), args);
         let plan = match planned {
             Ok(plan) => plan,
             Err(text) => {

@@ -63,9 +63,15 @@ impl LocalRunner<'_> {
 impl Env {
     /// The partitions from `first` on that hold about `wanted` keys, estimated from this node's own. A
     /// cluster-aware client asks each node for its own partitions.
-    pub(super) fn next_partitions(&self, first: PartitionId, wanted: usize, db: u8) -> Vec<PartitionId> {
+    pub(super) fn next_partitions(
+        &self,
+        first: PartitionId,
+        wanted: usize,
+        db: u8,
+        is_shard: bool,
+    ) -> Vec<PartitionId> {
         let all = (first.0..self.routing.partitions()).map(PartitionId);
-        if self.limits.redirects {
+        if is_shard {
             return all.filter(|id| self.routing.own_primary_epoch(*id).is_some()).collect();
         }
         let (mut lock, mut keys, mut looked_at) = (CachedGuard::default(), 0, 0);

@@ -299,7 +299,7 @@ impl Worker {
             );
         }
         let (first, _) = scan::split_cursor(request.cursor);
-        let next = self.env.next_partitions(first, request.count, meta.db);
+        let next = self.env.next_partitions(first, request.count, meta.db, self.is_shard_for(reply_to));
         if next.is_empty() {
             scan::reply_scan(0, &[], &mut Reply::new(out, meta.version));
             return Some(Outcome::Ready);

@@ -107,7 +107,7 @@ impl Worker {
         match (meta.scope, command.run) {
             (Scope::Keys, Run::Partitions { merge, validate, .. }) => match validate(args) {
                 Ok(()) => {
-                    let partitions = self.env.partitions_for(command);
+                    let partitions = self.env.partitions_for(command, self.is_shard_for(reply_to));
                     if partitions.is_empty() && self.env.routing.partitions() > 0 {
                         let nothing = Gather::new(Random::seeded(self.env.random.next_u64()));
                         nothing.finish(merge, &mut Reply::new(out, meta.version));
@@ -132,13 +132,16 @@ impl Worker {
             ) => self.attempt_script(call, scripted, out),
             // A cluster-aware client asks every node itself.
             (Scope::Keys, Run::Nodes { .. })
-                if self.env.limits.redirects && command.has(Properties::PUBSUB_SUBCOMMAND) =>
+                if command.has(Properties::PUBSUB_SUBCOMMAND) && self.is_shard_for(reply_to) =>
             {
                 self.run_here(&Invocation { meta: &Meta { scope: Scope::Node, ..*meta }, ..*call }, &[], out)
                     .ok()
             }
             (Scope::Keys, Run::Nodes { merge, .. }) => Some(self.scatter_nodes(call, merge, out)),
-            (Scope::Keys, Run::Agree(plan)) => Some(self.local().attempt_agreed(call, plan, out)),
+            (Scope::Keys, Run::Agree(plan)) => {
+                let client = self.client_of(reply_to);
+                Some(self.local().attempt_agreed(call, client, plan, out))
+            }
             (Scope::Node, _) => {
                 match self.multi_node_ops.node_of_part(reply_to).filter(|_| !planted("publish-again-at-home"))
                 {
