@@ -6,6 +6,7 @@
 //! of NODES cannot, so it shows every node as a master with the slots it is primary of.
 
 mod rows;
+pub(crate) mod sentinel;
 mod slot_stats;
 
 use crate::Args;

@@ -186,4 +186,5 @@ pub(crate) const FAMILIES: &[&[Command]] = &[
     crate::top_keys::COMMANDS,
     crate::latency::COMMANDS,
     crate::cluster_commands::COMMANDS,
+    crate::cluster_commands::sentinel::COMMANDS,
 ];

@@ -412,6 +412,8 @@ pub struct ClusterView {
     pub epoch: u64,
     /// Whether this node believes that requests can be served (quorum and lease).
     pub ok: bool,
+    /// Whether this node is a live member in touch with a quorum, even if some slots have no primary.
+    pub is_serving: bool,
     /// Messages of the control plane sent and received since the start.
     pub messages_sent: u64,
     /// See `messages_sent`.
@@ -427,8 +429,12 @@ pub struct ClusterNode {
     pub name: String,
     /// Where clients reach it.
     pub host: String,
-    /// RESP port.
+    /// The port for cluster clients.
     pub port: u16,
+    /// The port for other Redis clients.
+    pub usual_port: u16,
+    /// The port for those over TLS, if it is another one.
+    pub tls_port: Option<u16>,
     /// Gossip port (Redis's bus port).
     pub bus_port: u16,
     /// HTTP port.

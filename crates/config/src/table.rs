@@ -348,6 +348,9 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Cluster, "redirect", Kind::Enum(&["no", "moved"]), "no",
         "What a client gets that asks this node for a key of another one: the answer, or `MOVED`, as from a node of a Redis cluster. \
          `moved` is for cluster clients alone: it saves a hop after every change of the map, and INFO says `cluster_enabled:1`.").live(),
+    Directive::new(Cluster, "sentinel-master-name", Kind::Name, "mymaster",
+        "The name that SENTINEL MASTERS lists, in which redis-py looks for its service. The other SENTINEL \
+         commands accept any name.").live(),
     Directive::new(Cluster, "pipeline-order", Kind::Enum(&["relaxed", "strict"]), "relaxed",
         "Which commands of a pipeline wait until the earlier ones have taken effect on other nodes. `relaxed`: those with several keys, \
          scripts, and those that can wake or notify another client. `strict`: all, at the price of a round trip wherever the next key is on \

@@ -37,6 +37,8 @@ pub(super) async fn run(core: Arc<Core>, directives: Arc<Directives>) {
         // An older release would drop the ports from its map.
         if map.feature_level() >= FeatureLevel::REDIS_8 {
             config.shard_port = directives.advertised_shard_port();
+            config.tls_port =
+                u16::try_from(directives.tls_port()).ok().filter(|port| *port != 0 && directives.port() != 0);
         }
         if std::mem::replace(&mut users_version, map.users.version) != users_version {
             let is_ignored = overrides_password(&map, directives.requirepass().expose());

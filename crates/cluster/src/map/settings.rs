@@ -62,6 +62,9 @@ pub struct MemberConfig {
     /// The port on which it answers as one shard. From feature level 5 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shard_port: Option<u16>,
+    /// Its port for clients over TLS, if it also has a plain one. From feature level 5 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls_port: Option<u16>,
     /// Directives that should be the same on all nodes, where they are not at their defaults.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub directives: BTreeMap<String, String>,

@@ -14,6 +14,8 @@ fn node(letter: char, host: &str, health: NodeHealth) -> ClusterNode {
         name: format!("node-{letter}"),
         host: host.to_owned(),
         port: 6379,
+        usual_port: 6380,
+        tls_port: Some(6381),
         bus_port: 7946,
         http_port: 8080,
         health,
@@ -246,4 +248,31 @@ fn what_members_decide_is_not_done_by_hand() {
     }
     client.check("CLUSTER SAVECONFIG", "+OK\r\n");
     client.check("CLUSTER MEET 10.0.0.1", "-ERR wrong number of arguments for 'cluster|meet' command\r\n");
+}
+
+#[test]
+fn sentinel_names_this_node_and_lists_the_other_live_ones() {
+    let mut client = client(true);
+    client.host.view.is_serving = true;
+    for (local, named) in [(6379, 6380), (6380, 6380), (6381, 6381)] {
+        client.session.laddr = format!("10.0.0.1:{local}");
+        let address = format!("*2\r\n$8\r\n10.0.0.1\r\n$4\r\n{named}\r\n");
+        client.check("SENTINEL GET-MASTER-ADDR-BY-NAME any", &address);
+        let other = format!("cache-b.example\r\n$4\r\nport\r\n$4\r\n{named}");
+        for list in ["REPLICAS", "SLAVES", "SENTINELS"] {
+            let reply = client.send(&format!("SENTINEL {list} any"));
+            assert!(reply.starts_with("*1\r\n%") && reply.contains(&other), "{reply}");
+        }
+    }
+    assert!(client.send("SENTINEL MASTER any").starts_with("%10\r\n$4\r\nname\r\n$3\r\nany\r\n"));
+    client.check("SENTINEL CKQUORUM any", "+OK 2 usable Sentinels\r\n");
+    assert!(client.send("SENTINEL failover any").starts_with("-ERR SENTINEL FAILOVER is not supported"));
+}
+
+#[test]
+fn sentinel_names_no_master_at_a_node_that_does_not_serve() {
+    let mut client = client(false);
+    client.check("SENTINEL GET-MASTER-ADDR-BY-NAME any", "*-1\r\n");
+    assert!(client.send("SENTINEL MASTER any").starts_with("-ERR No master"));
+    assert!(client.send("SENTINEL CKQUORUM any").starts_with("-NOQUORUM"));
 }

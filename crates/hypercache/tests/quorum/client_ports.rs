@@ -45,3 +45,15 @@ fn cluster_clients_are_told_the_shard_ports() {
     b.restart();
     wait_until(&a, |a| a.client().ask(&["CLUSTER", "NODES"]).contains(&format!(":{}@", b.ports[0])));
 }
+
+#[test]
+fn sentinel_clients_are_told_the_usual_port_of_a_node_with_a_quorum() {
+    let [mut first, second, mut witness] = crate::with_witness_and(&["--shard-port", "0"]);
+    first.client().check(&[("CONFIG SET sentinel-master-name cache", "OK")]);
+    first.kill();
+    let masters = |node: &Process| node.client().ask(&["SENTINEL", "MASTERS"]);
+    let named = format!("name cache ip 127.0.0.1 port {} ", second.ports[0]);
+    wait_until(&second, |it| masters(it).starts_with(&named) && masters(it).contains("num-slaves 0"));
+    witness.kill();
+    wait_until(&second, |it| masters(it).is_empty());
+}

@@ -174,6 +174,8 @@ impl Shared {
                     .hostname_of(member.node)
                     .map_or_else(|| member.resp.ip().to_string(), str::to_owned),
                 port: shard_port_of(member.node).unwrap_or(member.resp.port()),
+                usual_port: member.resp.port(),
+                tls_port: map.config_of(member.node).and_then(|config| config.tls_port),
                 bus_port: member.gossip.port(),
                 http_port: member.http.port(),
                 health,
@@ -200,6 +202,7 @@ impl Shared {
             ok: map.is_bootstrapped()
                 && map.unavailable().next().is_none()
                 && self.may_serve(self.clock.mono()),
+            is_serving: map.is_alive(self.me()) && !self.is_cut_off() && !self.is_fenced(),
             ..ClusterView::default()
         }
     }
