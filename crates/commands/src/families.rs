@@ -127,6 +127,7 @@ pub(crate) const FAMILIES: &[&[Command]] = &[
     crate::generic::rename::COMMANDS,
     crate::generic::dump::COMMANDS,
     crate::generic::scan::COMMANDS,
+    crate::generic::cluster_scan::COMMANDS,
     crate::generic::object::COMMANDS,
     crate::generic::sort::COMMANDS,
     crate::generic::keyspace::COMMANDS,

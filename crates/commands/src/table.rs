@@ -334,6 +334,10 @@ impl Command {
     #[inline]
     pub fn key_positions_among<'w>(&self, argc: usize, arg: impl Fn(usize) -> Option<&'w [u8]>) -> KeyIter {
         let mut keys = KeyIter { ranges: [(0, 0, 1); SPECS_MAX], left: 0, at: 0 };
+        // The specification of a cursor is for clients; a scan reaches beyond that slot.
+        if matches!(self.run, Run::Scan) {
+            return keys;
+        }
         if let [KeySpec { first, find: Find::Range { last, step }, .. }] = self.keys.0 {
             keys.ranges[0] = (*first as usize, range_end(*last, argc), *step as usize);
             keys.left = 1;

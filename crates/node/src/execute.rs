@@ -368,7 +368,7 @@ impl<'a> Executor<'a> {
                 Ok(()) => self.gather(*local, accesses, args).finish(*merge, reply),
                 Err(text) => reply.error(&text),
             },
-            Run::Scan => self.scan(accesses, args, reply),
+            Run::Scan => self.scan(command, accesses, args, reply),
             _ => unreachable!("the dispatcher sends only keyed commands here"),
         }
     }
@@ -423,24 +423,32 @@ impl<'a> Executor<'a> {
     }
 
     /// SCAN with every partition locked.
-    fn scan<'g>(&self, accesses: &'g mut [Access<'g>], args: Args<'_>, reply: &mut Reply<'_>) {
-        let request = match scan::parse_scan(args) {
+    fn scan<'g>(
+        &self,
+        command: &Command,
+        accesses: &'g mut [Access<'g>],
+        args: Args<'_>,
+        reply: &mut Reply<'_>,
+    ) {
+        let request = match scan::parse_scan(command, args, self.cells.len()) {
             Ok(request) => request,
             Err(text) => return reply.error(&text),
         };
         let count = self.cells.len();
-        let (first, mut inner) = scan::split_cursor(request.cursor);
+        let (first, begin) = scan::split_cursor(request.cursor);
         let (mut keys, mut looked_at, mut cursor) = (Vec::new(), 0, 0);
         for one in accesses.chunks_mut(1).filter(|one| one[0].id >= first) {
             let (id, budget) = (one[0].id, request.count.saturating_sub(looked_at).max(1));
             let context = ReadCtx::new(self.db, self.wall, count, one);
-            inner = scan::scan_partition(&context, &request, inner, budget, &mut looked_at, &mut keys);
+            // Another primary may have the partition of the cursor.
+            let from = if id == first { begin } else { 0 };
+            let inner = scan::scan_partition(&context, &request, from, budget, &mut looked_at, &mut keys);
             cursor = scan::cursor_after(id, inner, count);
             if inner != 0 || looked_at >= request.count {
                 break;
             }
         }
-        scan::reply_scan(cursor, &keys, reply);
+        request.form.reply(cursor, &keys, reply);
     }
 
     pub(crate) fn lock(&self, routes: &[Route]) -> Result<Locked<'a>, Refusal> {

@@ -1,5 +1,6 @@
 //! The generic family: commands on keys whatever their type, one file per concern.
 
+pub mod cluster_scan;
 pub mod dump;
 pub mod expire;
 pub mod keys;

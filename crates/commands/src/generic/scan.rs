@@ -9,11 +9,12 @@
 //!
 //! The guarantee is Redis's: a key that exists during the whole iteration is returned at least once.
 
-use super::ROW;
+use super::{ROW, cluster_scan};
 use crate::error::{CommandError, Outcome, integer};
 use crate::{Args, Command, Flags, ReadCtx, Run, glob};
 use protocol::Reply;
-use stdx::PartitionId;
+use stdx::crc16::slot_of;
+use stdx::{PartitionId, Slot};
 
 pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "scan",
@@ -33,12 +34,12 @@ pub const COUNT_DEFAULT: usize = 10;
 /// Most entries that one call looks at, so that a client cannot hold a partition's lock for long.
 pub const COUNT_MAX: usize = 65_536;
 /// Bits of a partition's own cursor.
-const INNER_BITS: u32 = 36;
+pub(super) const INNER_BITS: u32 = 36;
 
 /// The arguments of a SCAN.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ScanRequest {
-    /// The cursor as the client sent it.
+    /// The cursor, in the form of SCAN.
     pub cursor: u64,
     /// MATCH, unless it is `*`.
     pub pattern: Option<Vec<u8>>,
@@ -48,6 +49,52 @@ pub struct ScanRequest {
     pub type_name: Option<Vec<u8>>,
     /// False with HSCAN's NOVALUES and ZSCAN's NOSCORES.
     pub with_values: bool,
+    /// How the client reads cursors.
+    pub form: CursorForm,
+}
+
+/// How a cursor is written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CursorForm {
+    /// As a number.
+    Number,
+    /// With a hash tag, for CLUSTERSCAN.
+    Tagged {
+        /// Partitions in the cluster.
+        partitions: u16,
+        /// The only slot that is scanned.
+        slot: Option<Slot>,
+    },
+}
+
+impl CursorForm {
+    /// The only slot that is scanned.
+    pub fn slot(self) -> Option<Slot> {
+        match self {
+            CursorForm::Number => None,
+            CursorForm::Tagged { slot, .. } => slot,
+        }
+    }
+
+    /// Reads the cursor of a reply.
+    pub fn read(self, text: &[u8]) -> Option<u64> {
+        match self {
+            CursorForm::Number => parse_cursor(text).ok(),
+            CursorForm::Tagged { partitions, .. } => cluster_scan::read_cursor(text, partitions),
+        }
+    }
+
+    /// Writes the reply: the client's next cursor and the keys.
+    pub fn reply(self, cursor: u64, keys: &[Vec<u8>], reply: &mut Reply<'_>) {
+        let cursor = match self {
+            CursorForm::Number => cursor.to_string(),
+            CursorForm::Tagged { partitions, slot } => cluster_scan::write_cursor(cursor, partitions, slot),
+        };
+        reply.array(2);
+        reply.bulk(cursor.as_bytes());
+        reply.array(keys.len());
+        keys.iter().for_each(|key| reply.bulk(key));
+    }
 }
 
 /// What a scan iterates over, which decides its options.
@@ -60,8 +107,13 @@ pub(crate) enum Scanned {
 }
 
 /// Reads the arguments; the error is the whole error reply.
-pub fn parse_scan(args: Args<'_>) -> Result<ScanRequest, String> {
-    parse(args).map_err(|error| error.to_string())
+pub fn parse_scan(command: &Command, args: Args<'_>, partitions: u16) -> Result<ScanRequest, String> {
+    let parsed = if cluster_scan::has_tagged_cursor(command) {
+        cluster_scan::parse(args, partitions)
+    } else {
+        parse(args)
+    };
+    parsed.map_err(|error| error.to_string())
 }
 
 fn parse(args: Args<'_>) -> Outcome<ScanRequest> {
@@ -70,8 +122,14 @@ fn parse(args: Args<'_>) -> Outcome<ScanRequest> {
 
 /// Parses the options after the cursor.
 pub(crate) fn parse_options(cursor: u64, argv: &[&[u8]], scanned: Scanned) -> Outcome<ScanRequest> {
-    let mut request =
-        ScanRequest { cursor, pattern: None, count: COUNT_DEFAULT, type_name: None, with_values: true };
+    let mut request = ScanRequest {
+        cursor,
+        pattern: None,
+        count: COUNT_DEFAULT,
+        type_name: None,
+        with_values: true,
+        form: CursorForm::Number,
+    };
     let mut argv = argv.iter().copied();
     while let Some(name) = argv.next() {
         if name.eq_ignore_ascii_case(b"novalues") {
@@ -150,6 +208,7 @@ pub fn scan_partition(
         let matches = request.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key));
         let wanted = request.type_name.as_ref();
         if matches
+            && request.form.slot().is_none_or(|slot| slot_of(key) == slot)
             && wanted.is_none_or(|wanted| entry.value().type_name().as_bytes().eq_ignore_ascii_case(wanted))
         {
             keys.push(key.to_vec());
@@ -159,12 +218,7 @@ pub fn scan_partition(
 
 /// Writes the reply: the client's next cursor and the keys, or what else was found.
 pub fn reply_scan(cursor: u64, keys: &[Vec<u8>], reply: &mut Reply<'_>) {
-    reply.array(2);
-    reply.bulk(cursor.to_string().as_bytes());
-    reply.array(keys.len());
-    for key in keys {
-        reply.bulk(key);
-    }
+    CursorForm::Number.reply(cursor, keys, reply);
 }
 
 #[cfg(test)]
@@ -173,7 +227,7 @@ mod tests {
 
     fn request(argv: &[&str]) -> Result<ScanRequest, String> {
         let argv: Vec<&[u8]> = argv.iter().map(|arg| arg.as_bytes()).collect();
-        parse_scan(Args::new(&argv))
+        parse_scan(&COMMANDS[0], Args::new(&argv), 1)
     }
 
     #[test]
@@ -185,6 +239,7 @@ mod tests {
             count: 7,
             type_name: Some(b"string".to_vec()),
             with_values: true,
+            form: CursorForm::Number,
         };
         assert_eq!(all, expected);
         assert_eq!(request(&["scan", "0", "match", "*"]).unwrap().pattern, None);

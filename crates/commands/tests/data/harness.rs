@@ -109,7 +109,7 @@ impl Cluster {
                 }
                 gather.finish(*merge, &mut Reply::new(out, self.version));
             }
-            Run::Scan => self.scan(args, out),
+            Run::Scan => self.scan(command, args, out),
             Run::Blocking(blocking) => match (blocking.wait)(args) {
                 Err(error) => Reply::new(out, self.version).error(&error),
                 Ok(_) => {
@@ -213,9 +213,9 @@ impl Cluster {
         whole.encode(&mut Reply::new(out, self.version));
     }
 
-    fn scan(&mut self, args: Args<'_>, out: &mut Vec<u8>) {
+    fn scan(&mut self, command: &Command, args: Args<'_>, out: &mut Vec<u8>) {
         let (db, now, partitions) = (self.db, self.now, self.partitions);
-        let request = match scan::parse_scan(args) {
+        let request = match scan::parse_scan(command, args, partitions) {
             Ok(request) => request,
             Err(error) => return Reply::new(out, self.version).error(&error),
         };
@@ -235,7 +235,7 @@ impl Cluster {
                 break;
             }
         }
-        scan::reply_scan(cursor, &keys, &mut Reply::new(out, self.version));
+        request.form.reply(cursor, &keys, &mut Reply::new(out, self.version));
     }
 
     fn end_of_command(&mut self) -> Vec<String> {

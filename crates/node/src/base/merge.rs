@@ -14,6 +14,7 @@ pub(crate) struct ScanPlan {
     /// The cursor to return if all parts were scanned to their end.
     pub(crate) next: u64,
     pub(crate) partitions: u16,
+    pub(crate) form: scan::CursorForm,
 }
 
 impl ScanPlan {
@@ -27,8 +28,9 @@ impl ScanPlan {
                 return reply.raw(part);
             };
             let mut items = items.into_iter();
-            let cursor = items.next().as_ref().and_then(Value::as_bytes).and_then(protocol::parse_i64);
-            let cursor = cursor.and_then(|cursor| u64::try_from(cursor).ok()).unwrap_or(0);
+            let cursor =
+                items.next().as_ref().and_then(Value::as_bytes).and_then(|text| self.form.read(text));
+            let cursor = cursor.unwrap_or(0);
             if cursor != 0 && scan::split_cursor(cursor).0 <= *last {
                 next = next.min(cursor);
             }
@@ -43,7 +45,7 @@ impl ScanPlan {
         };
         let keys: Vec<Vec<u8>> =
             found.iter().filter_map(Value::as_bytes).filter(is_before).map(<[u8]>::to_vec).collect();
-        scan::reply_scan(if next == u64::MAX { self.next } else { next }, &keys, reply);
+        self.form.reply(if next == u64::MAX { self.next } else { next }, &keys, reply);
     }
 }
 

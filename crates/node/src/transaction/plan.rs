@@ -215,25 +215,21 @@ impl Planner<'_> {
     /// Every primary runs the command on all its partitions.
     fn everywhere(&mut self) -> Next {
         let args = self.args;
-        let checked = match self.command.run {
-            Run::Partitions { validate, .. } => validate(args),
-            _ => scan::parse_scan(args).map(drop),
-        };
-        if let Err(text) = checked {
-            return self.error(&text);
-        }
-        let slots = self.at_all_primaries(Action::Run, args.as_slice());
-        Next::Done(match self.command.run {
-            Run::Partitions { merge, .. } => Answer::Merged(merge, slots.into(), Vec::new()),
-            _ => {
-                let lasts =
-                    self.rounds.participants.iter().filter_map(|it| Some(it.routes.last()?.partition));
-                Answer::Scan(
-                    ScanPlan { lasts: lasts.collect(), next: 0, partitions: self.routing.partitions() },
-                    slots,
-                )
+        if let Run::Partitions { validate, merge, .. } = self.command.run {
+            if let Err(text) = validate(args) {
+                return self.error(&text);
             }
-        })
+            let slots = self.at_all_primaries(Action::Run, args.as_slice());
+            return Next::Done(Answer::Merged(merge, slots.into(), Vec::new()));
+        }
+        let partitions = self.routing.partitions();
+        let form = match scan::parse_scan(self.command, args, partitions) {
+            Ok(request) => request.form,
+            Err(text) => return self.error(&text),
+        };
+        let slots = self.at_all_primaries(Action::Run, args.as_slice());
+        let lasts = self.rounds.participants.iter().filter_map(|it| Some(it.routes.last()?.partition));
+        Next::Done(Answer::Scan(ScanPlan { lasts: lasts.collect(), next: 0, partitions, form }, slots))
     }
 }
 

@@ -5,6 +5,7 @@ mod atomic;
 mod blocking;
 mod chaos;
 mod clients;
+mod cluster_scan;
 mod command_log;
 mod commit;
 mod contention;

@@ -8,11 +8,12 @@ use crate::base::{Owner, ReplyTo, SlabId};
 use crate::shared::Destination;
 use crate::wire::Scope;
 use crate::worker::{Env, Invocation, LocalRunner, Worker, only_reads};
+use commands::generic::cluster_scan::cursor_slot;
 use commands::{Command, Flags};
 use protocol::Reply;
 use std::net::SocketAddr;
-use stdx::PartitionId;
 use stdx::crc16::slot_of;
+use stdx::{PartitionId, Slot};
 
 impl LocalRunner<'_> {
     /// Answers with a replica read or MOVED instead of forwarding, if the client has opted in.
@@ -29,6 +30,11 @@ impl LocalRunner<'_> {
         if !self.env.knows_cluster(conn_id, connection) || meta.scope != Scope::Keys {
             return false;
         }
+        let count = self.env.routing.partitions();
+        if let Some(slot) = cursor_slot(command, args).filter(|_| count > 0) {
+            let destination = self.env.routing.destination(&[PartitionId::of_slot(slot, count)]);
+            return self.env.redirect(conn_id, slot, destination, &mut Reply::new(out, meta.version));
+        }
         let first = command.key_positions(args).next().and_then(|index| args.get(index));
         let (Some(key), Some(partitions)) = (first, self.env.partitions_of(command, args, meta)) else {
             return false;
@@ -44,18 +50,7 @@ impl LocalRunner<'_> {
         if reads_copies && destination != Destination::Here && self.read_copies(call, &partitions, out) {
             return true;
         }
-        let Destination::There(node) = destination else { return false };
-        let Some(member) = self.env.routing.map.member(node).filter(|_| self.env.is_shard_for(Some(conn_id)))
-        else {
-            return false;
-        };
-        let port = self.env.routing.map.shard_port_of(node).unwrap_or(member.resp.port());
-        let endpoint = match self.env.routing.map.hostname_of(node) {
-            Some(name) => format!("{name}:{port}"),
-            None => SocketAddr::new(member.resp.ip(), port).to_string(),
-        };
-        Reply::new(out, meta.version).error(&format!("MOVED {} {endpoint}", slot_of(key).0));
-        true
+        self.env.redirect(conn_id, slot_of(key), destination, &mut Reply::new(out, meta.version))
     }
 }
 
@@ -75,6 +70,21 @@ impl Worker {
 }
 
 impl Env {
+    /// Answers with MOVED if the node is one shard to this client and the slot is another node's.
+    fn redirect(&self, conn_id: SlabId, slot: Slot, destination: Destination, reply: &mut Reply<'_>) -> bool {
+        let (map, Destination::There(node)) = (&self.routing.map, destination) else { return false };
+        let Some(member) = map.member(node).filter(|_| self.is_shard_for(Some(conn_id))) else {
+            return false;
+        };
+        let port = map.shard_port_of(node).unwrap_or(member.resp.port());
+        let endpoint = match map.hostname_of(node) {
+            Some(name) => format!("{name}:{port}"),
+            None => SocketAddr::new(member.resp.ip(), port).to_string(),
+        };
+        reply.error(&format!("MOVED {} {endpoint}", slot.0));
+        true
+    }
+
     /// Records the port of a new connection.
     pub(super) fn note_local_port(&mut self, conn_id: SlabId, port: Option<u16>) {
         let Some(shard_port) = self.shared.platform.shard_port() else { return };

@@ -25,7 +25,7 @@ impl LocalRunner<'_> {
     ) -> Result<Executed, Refusal> {
         let Invocation { args, meta, reply_to, .. } = *call;
         let partitions = self.env.routing.partitions();
-        let request = match scan::parse_scan(args) {
+        let request = match scan::parse_scan(call.command, args, partitions) {
             Ok(request) => request,
             Err(text) => {
                 Reply::new(out, meta.version).error(&text);
@@ -55,23 +55,27 @@ impl LocalRunner<'_> {
                 break;
             }
         }
-        scan::reply_scan(cursor, &keys, &mut Reply::new(out, meta.version));
+        request.form.reply(cursor, &keys, &mut Reply::new(out, meta.version));
         Ok(total)
     }
 }
 
 impl Env {
-    /// The partitions from `first` on that hold about `wanted` keys, estimated from this node's own. A
-    /// cluster-aware client asks each node for its own partitions.
+    /// The partitions from the cursor on that hold about COUNT keys, estimated from this node's own. A
+    /// cluster-aware client asks each node for its own partitions, except with CLUSTERSCAN.
     pub(super) fn next_partitions(
         &self,
-        first: PartitionId,
-        wanted: usize,
+        request: &scan::ScanRequest,
+
         db: u8,
         is_shard: bool,
     ) -> Vec<PartitionId> {
+        let (first, wanted) = (scan::split_cursor(request.cursor).0, request.count);
         let all = (first.0..self.routing.partitions()).map(PartitionId);
-        if is_shard {
+        if request.form.slot().is_some() {
+            return all.take(1).collect();
+        }
+        if is_shard && request.form == scan::CursorForm::Number {
             return all.filter(|id| self.routing.own_primary_epoch(*id).is_some()).collect();
         }
         let (mut lock, mut keys, mut looked_at) = (CachedGuard::default(), 0, 0);

@@ -280,11 +280,11 @@ impl Worker {
 
     pub(crate) fn attempt_scan(&mut self, call: &Invocation<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
         let Invocation { args, meta, reply_to, .. } = *call;
-        let request = match scan::parse_scan(args) {
+        let count = self.env.routing.partitions();
+        let request = match scan::parse_scan(call.command, args, count.max(1)) {
             Ok(request) => request,
             Err(text) => return Some(refuse(&text, meta, out)),
         };
-        let count = self.env.routing.partitions();
         if count == 0 {
             return None;
         }
@@ -298,10 +298,9 @@ impl Worker {
                 out,
             );
         }
-        let (first, _) = scan::split_cursor(request.cursor);
-        let next = self.env.next_partitions(first, request.count, meta.db, self.is_shard_for(reply_to));
+        let next = self.env.next_partitions(&request, meta.db, self.is_shard_for(reply_to));
         if next.is_empty() {
-            scan::reply_scan(0, &[], &mut Reply::new(out, meta.version));
+            request.form.reply(0, &[], &mut Reply::new(out, meta.version));
             return Some(Outcome::Ready);
         }
         let meta = Meta { scope: Scope::Partitions, partitions: &next, ..*meta };
@@ -314,6 +313,7 @@ impl Worker {
             lasts: shares.iter().map(end).collect(),
             next: scan::cursor_after(end(&next), 0, count),
             partitions: count,
+            form: request.form,
         };
         Some(self.start_shares(&Invocation { meta: &meta, ..*call }, shares, Kind::Scan(plan)))
     }
