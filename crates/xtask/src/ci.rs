@@ -35,8 +35,14 @@ const UNOPTIMISED: &[&str] = &[
 ];
 
 /// The arguments of eslint. Scripts that are older than this check are left out.
-const ESLINT: &[&str] =
-    &["--config=tests/eslint.config.mjs", "tests/eslint.config.mjs", "tests/dashboard/figures.mjs"];
+const ESLINT: &[&str] = &[
+    "--config=tests/eslint.config.mjs",
+    "tests/eslint.config.mjs",
+    "tests/dashboard/figures.mjs",
+    "tests/clients/sentinel_node.mjs",
+    "tests/clients/shards_node.mjs",
+    "tests/frameworks/rate_limiter.mjs",
+];
 
 /// Features that no server for users may have.
 const TEST_FEATURES: &[&str] = &["planted-bugs", "test-support", "test-util"];

@@ -27,6 +27,9 @@ pub(crate) const REFERENCES: [&str; 2] = ["Redis", "Valkey"];
 const FRAMEWORKS: &[(&str, Source)] = &[
     ("BullMQ", Source::Node(&["bullmq@6.7.12"])),
     ("Celery", Source::Python(&["celery[redis]==5.7.0"])),
+    ("Dramatiq", Source::Python(&["dramatiq==2.2.1"])),
+    ("rate-limiter-flexible", Source::Node(&["rate-limiter-flexible@11.7.1"])),
+    ("valkey-glide", Source::Python(&["valkey-glide-sync==2.6.0"])),
     ("RQ", Source::Python(&["rq==3.1.0"])),
     ("django-redis", Source::Python(&["django==5.2.20", "django-redis==7.0.0"])),
     ("Flask-Caching", Source::Python(&["flask==3.1.3", "flask-caching==2.5.1"])),

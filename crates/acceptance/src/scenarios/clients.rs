@@ -3,6 +3,7 @@
 //! Scripts in `tests/clients` for libraries of other languages, `redis_rs` for the one in Rust. What a
 //! library needs is installed by `cargo xtask setup`.
 
+mod discovery;
 mod redis_rs;
 
 use harness::Result;
@@ -10,7 +11,7 @@ use harness::cluster::{Cluster, NodeAddress, Options};
 use harness::context::Context;
 use harness::report::Report;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Output, Stdio};
 
 const NODES: usize = 3;
 const FAILURE_LINES: usize = 6;
@@ -45,6 +46,8 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         let result = seen.as_ref().map_or_else(ToString::to_string, |checks| format!("{checks} checks"));
         report.require(&format!("redis-rs through {}", node.name), seen.is_ok(), result);
     }
+    drop(cluster);
+    discovery::run(context, &mut report)?;
     report.skip("go-redis: its module is in none of the package registries that tests may use");
     Ok(report)
 }
@@ -79,6 +82,23 @@ impl<'a> Script<'a> {
         };
         Ok(Some(Script { name, command }))
     }
+
+    /// Starts it with the ports of two nodes.
+    fn start(&self, context: &Context, node: &NodeAddress, beside: &NodeAddress) -> Result<Child> {
+        Command::new("timeout")
+            .arg(SCRIPT_SECONDS_MAX)
+            .args(&self.command)
+            .args([node.resp.port().to_string(), beside.resp.port().to_string()])
+            .env("CLIENT_MODULES", context.root.join(".tools/node"))
+            // For the module `checks`.
+            .env("PYTHONPATH", context.root.join("tests/frameworks"))
+            .env("PYTHONDONTWRITEBYTECODE", "1")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .map_err(|error| format!("{}: {error}", self.name).into())
+    }
 }
 
 /// Compiles a program with the library of this name.
@@ -95,18 +115,17 @@ fn compiled(context: &Context, source: &Path, library: &str) -> Result<PathBuf> 
 pub(super) fn run_script(
     context: &Context,
     report: &mut Report,
-    Script { name, command }: &Script<'_>,
+    script: &Script<'_>,
     node: &NodeAddress,
     beside: &NodeAddress,
 ) -> Result<()> {
-    let output = Command::new("timeout")
-        .arg(SCRIPT_SECONDS_MAX)
-        .args(command)
-        .args([node.resp.port().to_string(), beside.resp.port().to_string()])
-        .env("CLIENT_MODULES", context.root.join(".tools/node"))
-        .stdin(Stdio::null())
-        .output()
-        .map_err(|error| format!("{name}: {error}"))?;
+    let output = script.start(context, node, beside)?.wait_with_output()?;
+    judge(report, script.name, node, &output);
+    Ok(())
+}
+
+/// Reports how a script has ended.
+fn judge(report: &mut Report, name: &str, node: &NodeAddress, output: &Output) {
     let printed = String::from_utf8_lossy(&output.stdout);
     let complaints = String::from_utf8_lossy(&output.stderr);
     let checks = printed.lines().filter(|line| line.starts_with("ok ")).count();
@@ -118,5 +137,4 @@ pub(super) fn run_script(
         last.iter().rev().for_each(|line| report.note(format!("{name}: {line}")));
     }
     report.require(&format!("{name} through {}", node.name), output.status.success() && checks > 0, result);
-    Ok(())
 }

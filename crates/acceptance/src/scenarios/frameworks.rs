@@ -19,6 +19,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 const FRAMEWORKS: &[(&str, &str, &str)] = &[
     ("BullMQ", "bullmq.mjs", "node"),
     ("Celery", "celery_flow.py", "python"),
+    ("Dramatiq", "dramatiq_flow.py", "python"),
+    ("rate-limiter-flexible", "rate_limiter.mjs", "node"),
     ("RQ", "rq_flow.py", "python"),
     ("django-redis", "django_flow.py", "python"),
     ("Flask-Caching", "flask_flow.py", "python"),
