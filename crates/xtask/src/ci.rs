@@ -87,6 +87,7 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
     summary.step("format", || cargo(root, &["fmt", "--all", "--check"]));
     summary.step("tidy", || tidy::tidy(root));
     summary.step("eslint", || run(root, &tools::eslint(root)?, ESLINT));
+    summary.step("ruff", || run(root, &tools::ruff(root)?, &["check", "--no-cache"]));
     // Without these, `test` skips the comparison with them, which must not count as a pass.
     summary.step("Redis is installed", || tools::install_from_conda(root, &tools::REDIS));
     summary.step("Valkey is installed", || tools::install_from_conda(root, &tools::VALKEY));

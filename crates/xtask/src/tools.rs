@@ -45,6 +45,7 @@ pub(crate) const COMPOSE: CondaServer = CondaServer { dir: "compose", package: "
 
 /// Client libraries of other languages, pinned: a new release must not break an old commit.
 const PYTHON_PACKAGES: &[&str] = &["redis==8.1.0"];
+const RUFF_PACKAGES: &[&str] = &["ruff==0.17.8"];
 const ESLINT_PACKAGES: &[&str] = &["eslint@9.39.1", "@eslint/js@9.39.1"];
 const NODE_PACKAGES: &[&str] = &["ioredis@5.11.1", "puppeteer-core@24.43.1"];
 
@@ -186,6 +187,11 @@ fn install_node_packages(root: &Path) -> Result<()> {
 pub(crate) fn eslint(root: &Path) -> Result<String> {
     from_npm(root, "eslint", ESLINT_PACKAGES)?;
     Ok(tools_dir(root).join("eslint/node_modules/.bin/eslint").display().to_string())
+}
+
+/// Installs ruff, and gives its path.
+pub(crate) fn ruff(root: &Path) -> Result<String> {
+    Ok(from_pypi(root, "ruff", "ruff", RUFF_PACKAGES)?.join("bin/ruff").display().to_string())
 }
 
 fn from_npm(root: &Path, name: &str, packages: &[&str]) -> Result<()> {
