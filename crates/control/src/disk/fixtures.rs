@@ -36,6 +36,9 @@ fn raft_logs_of_every_format_open() {
         // With `maxmemory` set and `hz` unset for the cluster, and a host name.
         ("format-4-entries.raft", FeatureLevel::OPERATIONS),
         ("format-4-snapshot.raft", FeatureLevel::OPERATIONS),
+        // Likewise, and `node-1` has a shard port.
+        ("format-5-entries.raft", FeatureLevel::REDIS_8),
+        ("format-5-snapshot.raft", FeatureLevel::REDIS_8),
     ] {
         let map = map_of(fixture);
         map.check().expect("a sound map");
@@ -48,6 +51,8 @@ fn raft_logs_of_every_format_open() {
                 "{fixture}"
             );
         }
+        let shard_port = map.members.keys().find_map(|node| map.shard_port_of(*node));
+        assert_eq!(shard_port, (level >= FeatureLevel::REDIS_8).then_some(7379), "{fixture}");
         let mut members: Vec<_> =
             map.members.values().map(|member| (&*member.name, member.is_witness())).collect();
         members.sort_unstable();
