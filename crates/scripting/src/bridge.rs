@@ -191,10 +191,12 @@ pub(crate) fn outcome(lua: &Lua) -> std::result::Result<Value, Raised> {
     let line = line(lua);
     match line.outcome.take() {
         Outcome::Refused(text) => Err(Raised::new(text)),
-        Outcome::Replied => Ok(match protocol::decode(&line.reply.borrow()) {
-            Ok(Some((value, _))) => value,
-            _ => Value::Null,
-        }),
+        Outcome::Replied => match protocol::decode(&line.reply.borrow()) {
+            Ok(reply) => Ok(reply.map_or(Value::Null, |(value, _)| value)),
+            Err(_) => {
+                Err(Raised::new("a script cannot take this reply: it is nested too deeply or too large"))
+            }
+        },
     }
 }
 
