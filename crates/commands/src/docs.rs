@@ -101,6 +101,7 @@ const NOTES: &[(Group, &str)] = &[
         them from one server to the other. PFCOUNT does not write the count into the sketch, as Redis does to cache it, and \
         uses one that it finds there. PFSELFTEST tests less than Redis's.",
     ),
+    (Group::Json, "The commands of RedisJSON, with its versions. [JSON](json.md) has paths and limits."),
     (
         Group::Bloom,
         "A filter takes at most 512 MiB and 1,024 sub-filters. SCANDUMP and LOADCHUNK have our own format \

@@ -12,6 +12,8 @@ use stdx::limits;
 pub enum CommandError {
     /// The key holds another type.
     WrongType,
+    /// A value in a JSON document has another type; says which was expected and which found.
+    WrongJsonType(String),
     /// Options that do not exist or contradict each other.
     Syntax,
     /// An argument or a value is no 64-bit integer.
@@ -48,6 +50,9 @@ impl fmt::Display for CommandError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             CommandError::WrongType => "WRONGTYPE Operation against a key holding the wrong kind of value",
+            CommandError::WrongJsonType(text) => {
+                return write!(f, "WRONGTYPE wrong type of path value - {text}");
+            }
             CommandError::Syntax => "ERR syntax error",
             CommandError::NotInteger => "ERR value is not an integer or out of range",
             CommandError::NotFloat => "ERR value is not a valid float",

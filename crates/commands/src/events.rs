@@ -243,7 +243,7 @@ fn derive(command: &Command, args: Args<'_>, effects: &[u8], with_fields: bool, 
                     }
                     push("del", Events::GENERIC);
                 }
-                Some((name @ ("rename_from" | "move_from"), class)) => push(name, class),
+                Some((name, class)) if command.event.replaces_del => push(name, class),
                 _ => push("del", Events::GENERIC),
             },
             Effect::ExpireAt { at: None, .. } => push("persist", Events::GENERIC),

@@ -41,6 +41,7 @@ groups! {
     Bitmap = "bitmap", "Bitmaps", Some(Events::STRING);
     HyperLogLog = "hyperloglog", "HyperLogLog", Some(Events::STRING);
     Geo = "geo", "Geographical indexes", Some(Events::SORTED_SET);
+    Json = "json", "JSON", Some(Events::MODULE);
     Bloom = "bf", "Bloom filters", Some(Events::MODULE);
     Cuckoo = "cf", "Cuckoo filters", Some(Events::MODULE);
     PubSub = "pubsub", "Pub/sub", None;
@@ -100,6 +101,8 @@ bit_set! {
         BLOOM = "bloom",
         /// Cuckoo filters.
         CUCKOO = "cuckoo",
+        /// JSON documents.
+        JSON = "json",
     }
 }
 
@@ -172,6 +175,12 @@ pub(crate) const FAMILIES: &[&[Command]] = &[
     crate::filter::bloom_write::COMMANDS,
     crate::filter::bloom_read::COMMANDS,
     crate::filter::pieces::COMMANDS,
+    crate::json::set::COMMANDS,
+    crate::json::get::COMMANDS,
+    crate::json::remove::COMMANDS,
+    crate::json::scalar::COMMANDS,
+    crate::json::array::COMMANDS,
+    crate::json::inspect::COMMANDS,
     crate::scripting::COMMANDS,
     crate::scripting::cache::COMMANDS,
     crate::scripting::functions::COMMANDS,

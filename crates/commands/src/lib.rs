@@ -33,6 +33,7 @@ pub mod hash;
 pub mod host;
 pub mod hyperloglog;
 pub mod info;
+pub mod json;
 pub mod key_specs;
 pub mod latency;
 pub mod list;

@@ -67,7 +67,7 @@ pub(crate) const UNSUPPORTED: &[Unsupported] = &[
     row("sentinel", &[], "nodes fail over by themselves once they `join` a cluster"),
     row("rename-command", &[],
         "deny the command with an ACL rule such as `-flushall`, in `user` or `aclfile`"),
-    row("loadmodule", &[], "remove it; modules cannot be loaded, and Bloom and cuckoo filters are built in"),
+    row("loadmodule", &[], "remove it; modules cannot be loaded, and JSON and filters are built in"),
     row("include", &[], "use it in a file in Redis's format"),
     row("import-mode", &["no"], "use `hypercache import`"),
     row("syslog-enabled", &["no"], "use `logfile`, or let systemd collect standard error"),

@@ -183,9 +183,13 @@ impl CommandWriter<'_> {
                 }
             },
             Effect::SetCollection {
-                key, kind: kind @ (Kind::Stream | Kind::ExpiringHash), elements, ..
+                key,
+                kind: kind @ (Kind::Stream | Kind::ExpiringHash | Kind::Json),
+                elements,
+                ..
             } => {
                 // Only RESTORE preserves a stream's groups and pending entries, and a hash's field TTLs.
+                // Unlike JSON.SET, it replaces a key of any type.
                 match dump_collection(kind, elements) {
                     Some(payload) => self.restore(db, key, &deadline, &payload),
                     None => Ok(()),
@@ -214,7 +218,7 @@ impl CommandWriter<'_> {
             Kind::List => (b"RPUSH", 1),
             Kind::Set => (b"SADD", 0),
             Kind::SortedSet => (b"ZADD", 0),
-            Kind::Stream | Kind::ExpiringHash => return Ok(()),
+            Kind::Stream | Kind::ExpiringHash | Kind::Json => return Ok(()),
         };
         self.command(db, &[b"DEL", key])?;
         let scores = if kind == Kind::SortedSet { score_texts(elements) } else { Vec::new() };

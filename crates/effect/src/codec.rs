@@ -4,7 +4,7 @@
 //! own. An unknown tag is corruption: a node never applies what it does not understand.
 
 use crate::varint::{Reader, write_bytes, write_varint};
-use crate::{Cause, Corrupt, Effect, Elements, Hashes, Kind, stream_codec};
+use crate::{Cause, Corrupt, Effect, Elements, Hashes, JsonSplice, Kind, stream_codec};
 use stdx::Wall;
 use stdx::limits::{BULK_BYTES_MAX, DATABASES};
 
@@ -32,7 +32,8 @@ const CHANGE_STREAM: u8 = 0x15;
 const EXPIRE_FIELDS: u8 = 0x16;
 const PERSIST_FIELDS: u8 = 0x17;
 const TRANSACTION: u8 = 0x18;
-const LAST: u8 = TRANSACTION;
+const SPLICE_JSON: u8 = 0x19;
+const LAST: u8 = SPLICE_JSON;
 
 /// Appends `effect` to `out`.
 pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
@@ -101,8 +102,14 @@ pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
             elements.encode(out);
         }
         Effect::Transaction { ref id, record } => encode_transaction(out, id, record),
+        Effect::SpliceJson { db, key, ref splice } => encode_json(out, db, key, splice),
         _ => encode_of_filter(out, effect),
     }
+}
+
+fn encode_json(out: &mut Vec<u8>, db: u8, key: &[u8], splice: &JsonSplice<'_>) {
+    out.extend_from_slice(&[SPLICE_JSON, db]);
+    splice.encode(key, out);
 }
 
 fn encode_transaction(out: &mut Vec<u8>, id: &[u8; 16], record: &[u8]) {
@@ -259,6 +266,9 @@ fn decode_of_collection<'a>(reader: &mut Reader<'a>, tag: u8, db: u8) -> Result<
         let at = if tag == EXPIRE_FIELDS { Some(Wall(reader.varint()?)) } else { None };
         return Ok(Effect::ExpireFields { db, key: reader.bytes()?, at, fields: Elements::read(reader)? });
     }
+    if tag == SPLICE_JSON {
+        return Ok(Effect::SpliceJson { db, key: reader.bytes()?, splice: JsonSplice::read(reader)? });
+    }
     if tag == CHANGE_STREAM {
         let (key, change) = stream_codec::decode(reader)?;
         return Ok(Effect::ChangeStream { db, key, change });
@@ -345,6 +355,19 @@ mod tests {
     }
 
     #[test]
+    fn bytes_of_json_are_as_documented() {
+        let (db, key, elements) = (0, &b"k"[..], Elements::words(&[&[0; 8], b"\xe0"]));
+        check(
+            Effect::SetCollection { db, key, kind: Kind::Json, elements, expire_at: None },
+            b"\x10\0\x07\x01k\x02\x08\0\0\0\0\0\0\0\0\x01\xe0",
+        );
+        let splice = JsonSplice { revision: 0, path: &[[0; 4]], index: 1, removed: 0, part: b"\xc1\x22" };
+        check(Effect::SpliceJson { db, key, splice }, b"\x19\0\x01k\0\x01\0\x04\0\0\0\0\x02\xc1\x22");
+        check_corrupt(b"\x19\0\x01k\0\0\0\x01\0\x01\xc0", "part of a position");
+        check_corrupt(b"\x19\0\x01k\0\x80\x80\x80\x80\x10\0", "splice beyond the largest document");
+    }
+
+    #[test]
     fn bytes_of_transaction_records_are_as_documented() {
         let id = *b"sixteen bytes id";
         check(Effect::Transaction { id, record: b"hi" }, b"\x18\0sixteen bytes id\x02hi");
@@ -361,10 +384,10 @@ mod tests {
     #[test]
     fn damage_is_refused() {
         check_corrupt(b"\x00\0", "unknown tag");
-        check_corrupt(b"\x19\0", "unknown tag");
+        check_corrupt(b"\xff\0", "unknown tag");
         check_corrupt(b"\x18\0short", "cut short");
         check_corrupt(b"\x18\x01sixteen bytes id\0", "transaction record in a database");
-        check_corrupt(b"\x12\0\x07\x01k\0", "no such kind");
+        check_corrupt(b"\x12\0\x08\x01k\0", "no such kind");
         check_corrupt(b"\x12\0\x01\x01k\x02\x01f", "cut short");
         check_corrupt(b"\x0d\0\0\x01k\x04\0\0\0\0", "part of a hash");
         check_corrupt(b"\x0f\0\0\x01k\x02h", "cut short");

@@ -1,7 +1,7 @@
 //! The effect type. Its variants are the only form in which state changes travel: a new value type adds
 //! variants here, and needs no change to the log, the links or the commit gate.
 
-use crate::{Elements, Kind, StreamChange};
+use crate::{Elements, JsonSplice, Kind, StreamChange};
 use stdx::Wall;
 
 /// One change of a key, database or transaction record. Borrowed from its command or its record.
@@ -94,6 +94,7 @@ pub enum Effect<'a> {
         kind: Kind,
         /// The content, as in [`Effect::PutElements`]. A list has its revision first. An expiring hash has
         /// each field's expiry time before the field: milliseconds, eight bytes little-endian, 0 for none.
+        /// A JSON document is its revision and its packed value.
         elements: Elements<'a>,
         /// When the key expires, if ever.
         expire_at: Option<Wall>,
@@ -158,6 +159,15 @@ pub enum Effect<'a> {
         key: &'a [u8],
         /// The change.
         change: StreamChange<'a>,
+    },
+    /// Changes a part of the JSON document; keeps the TTL. A key without a document is unchanged.
+    SpliceJson {
+        /// Database.
+        db: u8,
+        /// The key.
+        key: &'a [u8],
+        /// The change.
+        splice: JsonSplice<'a>,
     },
     /// The key is gone.
     Remove {
@@ -244,6 +254,7 @@ impl<'a> Effect<'a> {
             | Effect::PutElements { db, .. }
             | Effect::DropElements { db, .. }
             | Effect::ExpireFields { db, .. }
+            | Effect::SpliceJson { db, .. }
             | Effect::SpliceList { db, .. }
             | Effect::ChangeStream { db, .. }
             | Effect::Remove { db, .. }
@@ -257,6 +268,7 @@ impl<'a> Effect<'a> {
     pub fn takes_away(&self) -> bool {
         match self {
             Effect::Remove { .. } | Effect::DropElements { .. } | Effect::Flush { .. } => true,
+            Effect::SpliceJson { splice, .. } => splice.only_removes(),
             Effect::SpliceList { elements, .. } => elements.is_empty(),
             Effect::Transaction { record, .. } => record.is_empty(),
             _ => false,
@@ -282,6 +294,7 @@ impl<'a> Effect<'a> {
             | Effect::PutElements { key, .. }
             | Effect::DropElements { key, .. }
             | Effect::ExpireFields { key, .. }
+            | Effect::SpliceJson { key, .. }
             | Effect::SpliceList { key, .. }
             | Effect::ChangeStream { key, .. }
             | Effect::Remove { key, .. }

@@ -25,12 +25,14 @@ pub enum Kind {
     /// Fields with expiry times and values: the form of a hash with field TTLs in
     /// [`crate::Effect::SetCollection`].
     ExpiringHash = 6,
+    /// A JSON document.
+    Json = 7,
 }
 
 impl Kind {
     /// Every kind.
-    pub const ALL: [Kind; 6] =
-        [Kind::Hash, Kind::List, Kind::Set, Kind::SortedSet, Kind::Stream, Kind::ExpiringHash];
+    pub const ALL: [Kind; 7] =
+        [Kind::Hash, Kind::List, Kind::Set, Kind::SortedSet, Kind::Stream, Kind::ExpiringHash, Kind::Json];
 
     /// The kind with this number in the encoded formats.
     pub fn from_number(number: u8) -> Option<Kind> {
@@ -216,6 +218,6 @@ mod tests {
         for kind in Kind::ALL {
             assert_eq!(Kind::from_number(kind as u8), Some(kind));
         }
-        assert_eq!((Kind::from_number(0), Kind::from_number(7)), (None, None));
+        assert_eq!((Kind::from_number(0), Kind::from_number(8)), (None, None));
     }
 }

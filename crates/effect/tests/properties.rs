@@ -55,6 +55,15 @@ impl Owned {
             15 => Effect::ChangeStream { db, key, change: self.change(words) },
             16 => Effect::ExpireFields { db, key, at: self.at.map(Wall), fields: Elements::words(words) },
             17 => Effect::Transaction { id: u128::from(self.offset).to_le_bytes(), record: &self.bytes },
+            18 => {
+                let (path, part) = self.bytes.as_chunks();
+                let (revision, index) = (self.at.unwrap_or_default(), self.offset as u32);
+                Effect::SpliceJson {
+                    db,
+                    key,
+                    splice: effect::JsonSplice { revision, path, index, removed: 7, part },
+                }
+            }
             _ => Effect::Flush { db },
         }
     }
@@ -89,7 +98,7 @@ impl Owned {
 
 fn effects() -> impl Strategy<Value = Vec<Owned>> {
     let one = (
-        0..19u8,
+        0..20u8,
         0..16u8,
         vec(any::<u8>(), 0..40),
         vec(any::<u8>(), 0..300),

@@ -8,13 +8,14 @@ mod undo;
 
 use crate::garbage::Remains;
 use crate::hash::{self, ExpiringHash};
+use crate::json::{self, Document, JsonRef};
 use crate::key_record::KeyRecord;
 use crate::list::{self, List};
 use crate::members::Members;
 use crate::memory::allocation_bytes;
 use crate::sorted_set::{self, SortedSet};
 use crate::{Filter, HashRef, ListRef, SetRef, SortedSetRef, Stream, StringRef, set, stream};
-use effect::{Effect, Elements, ElementsBuilder, Kind, StreamChange};
+use effect::{Effect, Elements, ElementsBuilder, JsonSplice, Kind, StreamChange};
 use stdx::Wall;
 pub(crate) use undo::CollectionUndo;
 
@@ -36,6 +37,8 @@ pub enum ValueRef<'a> {
     SortedSet(SortedSetRef<'a>),
     /// A stream.
     Stream(&'a Stream),
+    /// A JSON document.
+    Json(JsonRef<'a>),
 }
 
 impl ValueRef<'_> {
@@ -48,6 +51,7 @@ impl ValueRef<'_> {
             ValueRef::List(_) => "list",
             ValueRef::Set(_) => "set",
             ValueRef::SortedSet(_) => "zset",
+            ValueRef::Json(_) => "ReJSON-RL",
             ValueRef::Stream(_) => "stream",
         }
     }
@@ -56,7 +60,7 @@ impl ValueRef<'_> {
     pub fn encoding(&self) -> &'static str {
         match self {
             ValueRef::String(string) => string.encoding(),
-            ValueRef::Filter(_) => "raw",
+            ValueRef::Filter(_) | ValueRef::Json(_) => "raw",
             ValueRef::Hash(hash) => hash.encoding(),
             ValueRef::List(list) => list.encoding(),
             ValueRef::Set(set) => set.encoding(),
@@ -76,6 +80,7 @@ pub(crate) enum Collection {
     Set(Members),
     SortedSet(SortedSet),
     Stream(Box<Stream>),
+    Json(Box<Document>),
 }
 
 /// How the elements of a collection change.
@@ -89,6 +94,7 @@ pub(crate) enum Change<'a> {
     Expire(Elements<'a>, Option<Wall>),
     Splice(Splice<'a>),
     Stream(StreamChange<'a>),
+    Json(JsonSplice<'a>),
 }
 
 /// A change to a list. Ignored unless the list is at `revision` (its number of splices so far).
@@ -112,6 +118,7 @@ impl<'a> Change<'a> {
                 (Kind::List, Change::Splice(Splice { revision, index, removed, elements }))
             }
             Effect::ChangeStream { change, .. } => (Kind::Stream, Change::Stream(change)),
+            Effect::SpliceJson { splice, .. } => (Kind::Json, Change::Json(splice)),
             _ => return None,
         })
     }
@@ -120,8 +127,8 @@ impl<'a> Change<'a> {
     pub(crate) fn makes(&self, kind: Kind) -> bool {
         match self {
             Change::Whole(_) => true,
-            Change::Put(_) => !matches!(kind, Kind::List | Kind::Stream | Kind::ExpiringHash),
-            Change::Drop(_) | Change::Expire(..) => false,
+            Change::Put(_) => !matches!(kind, Kind::List | Kind::Stream | Kind::ExpiringHash | Kind::Json),
+            Change::Drop(_) | Change::Expire(..) | Change::Json(_) => false,
             Change::Splice(splice) => kind == Kind::List && splice.revision == 0,
             Change::Stream(change) => {
                 matches!(change, StreamChange::Append { .. } | StreamChange::PutGroup { .. })
@@ -137,6 +144,7 @@ pub(crate) fn packed_ref(kind: Kind, packed: &[u8]) -> ValueRef<'_> {
         Kind::Set => ValueRef::Set(SetRef::packed(packed)),
         Kind::SortedSet => ValueRef::SortedSet(SortedSetRef::packed(packed)),
         Kind::Stream => ValueRef::Stream(&stream::EMPTY),
+        Kind::Json => ValueRef::Json(JsonRef::packed(packed)),
         Kind::Hash | Kind::ExpiringHash => ValueRef::Hash(HashRef::packed(packed)),
     }
 }
@@ -184,6 +192,9 @@ fn change_packed(kind: Kind, packed: &mut Vec<u8>, change: Change<'_>) -> bool {
             list::packed_revision(packed) != splice.revision
                 || list::splice_packed(packed, place(splice.index), place(splice.removed), splice.elements)
         }
+        (Kind::Json, Change::Whole(elements)) => json::put_whole_packed(packed, elements),
+        (Kind::Json, Change::Json(splice)) => json::splice_packed(packed, splice),
+        (Kind::Json, _) | (_, Change::Json(_)) => true,
         // There is no packed form.
         (Kind::Stream, _) => false,
         (Kind::Hash, Change::Expire(_, at)) => at.is_none(),
@@ -226,6 +237,7 @@ impl Collection {
         match kind {
             Kind::List => Collection::List(List::from_packed(packed)),
             Kind::Stream => Collection::Stream(Box::new(Stream::new())),
+            Kind::Json => Collection::Json(Box::new(Document::from_stored(packed, hash_seed))),
             Kind::Set => Collection::Set(set::unpacked(packed, hash_seed)),
             Kind::SortedSet => Collection::SortedSet(SortedSet::from_packed(packed, hash_seed)),
             Kind::Hash | Kind::ExpiringHash => Collection::Hash(hash::unpacked(packed, hash_seed)),
@@ -239,6 +251,7 @@ impl Collection {
             Collection::Set(_) => Kind::Set,
             Collection::SortedSet(_) => Kind::SortedSet,
             Collection::Stream(_) => Kind::Stream,
+            Collection::Json(_) => Kind::Json,
         }
     }
 
@@ -255,6 +268,7 @@ impl Collection {
             Collection::Set(members) => ValueRef::Set(SetRef::large(members)),
             Collection::SortedSet(set) => ValueRef::SortedSet(SortedSetRef::large(set)),
             Collection::Stream(stream) => ValueRef::Stream(stream),
+            Collection::Json(document) => ValueRef::Json(document.view()),
         }
     }
 
@@ -266,6 +280,7 @@ impl Collection {
             Collection::List(list) => list.memory_bytes(),
             Collection::SortedSet(set) => set.memory_bytes(),
             Collection::Stream(stream) => allocation_bytes(size_of::<Stream>()) + stream.memory_bytes(),
+            Collection::Json(document) => allocation_bytes(size_of::<Document>()) + document.memory_bytes(),
         }
     }
 
@@ -285,6 +300,9 @@ impl Collection {
                 let _ = stream.put_whole(elements);
             }
             (Collection::Stream(stream), Change::Stream(change)) => stream.change(change, remains),
+            (Collection::Json(document), Change::Whole(elements)) => document.put_whole(elements),
+            (Collection::Json(document), Change::Json(splice)) => document.apply(splice, remains),
+            (Collection::Json(_), _) | (_, Change::Json(_)) => {}
             (Collection::List(_) | Collection::Stream(_), _) => {}
             (_, Change::Splice(_) | Change::Stream(_)) => {}
             (Collection::Hash(members), Change::Whole(fields) | Change::Put(fields)) => {
@@ -314,7 +332,7 @@ fn change_expiring(hash: &mut ExpiringHash, change: Change<'_>, remains: &mut Ve
         }
         Change::Drop(fields) => fields.iter().for_each(|field| hash.drop(field, remains)),
         Change::Expire(fields, at) => fields.iter().for_each(|field| hash.expire(field, at, remains)),
-        Change::Splice(_) | Change::Stream(_) => {}
+        Change::Splice(_) | Change::Stream(_) | Change::Json(_) => {}
     }
 }
 
@@ -327,7 +345,7 @@ impl ValueRef<'_> {
     /// How many elements it has; `None` if it is no collection.
     pub fn elements_len(&self) -> Option<usize> {
         match self {
-            ValueRef::String(_) | ValueRef::Filter(_) => None,
+            ValueRef::String(_) | ValueRef::Filter(_) | ValueRef::Json(_) => None,
             ValueRef::Hash(hash) => Some(hash.len()),
             ValueRef::Set(set) => Some(set.len()),
             ValueRef::Stream(stream) => usize::try_from(stream.len()).ok(),
@@ -341,6 +359,10 @@ impl ValueRef<'_> {
         let mut elements = ElementsBuilder::new();
         let kind = match self {
             ValueRef::String(_) | ValueRef::Filter(_) => return None,
+            ValueRef::Json(document) => {
+                document.push_whole(&mut elements);
+                Kind::Json
+            }
             ValueRef::Hash(hash) if hash.has_deadlines() => {
                 for (field, value) in hash.iter_in_fixed_order() {
                     elements.push(&hash.deadline(field).unwrap_or_default().0.to_le_bytes());

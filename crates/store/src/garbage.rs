@@ -6,6 +6,7 @@ use crate::key_record::KeyRecord;
 use crate::list::Dropped;
 use crate::memory::allocation_bytes;
 use crate::stream::StreamParts;
+use crate::{ValueRef, json};
 
 /// Freeing this many allocations takes a few hundred microseconds.
 const SLOW_ALLOCATIONS: u64 = 2_000;
@@ -35,6 +36,8 @@ pub(crate) enum Remains {
     ListParts(Dropped),
     /// Parts of a stream that has lost many entries or a large group.
     StreamParts(StreamParts),
+    /// A large part of a JSON document.
+    JsonParts(json::Dropped),
 }
 
 impl Garbage {
@@ -63,6 +66,10 @@ impl Remains {
     /// Roughly how many allocations there are.
     fn allocations(&self) -> usize {
         match self {
+            Remains::KeyRecord(record) if matches!(record.value(), ValueRef::Json(_)) => {
+                record.bytes() / json::CHUNK_BYTES
+            }
+            Remains::JsonParts(parts) => parts.memory_bytes() / json::CHUNK_BYTES,
             Remains::KeyRecord(record) => record.value().elements_len().unwrap_or(1),
             Remains::Pieces(_) | Remains::SubFilter(_) => 1,
             Remains::ListParts(parts) => parts.memory_bytes() / LIST_CHUNK_BYTES,
@@ -77,6 +84,7 @@ impl Remains {
             Remains::SubFilter(part) => part.memory_bytes(),
             Remains::ListParts(parts) => parts.memory_bytes(),
             Remains::StreamParts(parts) => parts.memory_bytes(),
+            Remains::JsonParts(parts) => parts.memory_bytes(),
         }
     }
 }

@@ -38,6 +38,7 @@ mod filter_totals;
 mod garbage;
 mod hash;
 mod hash_range;
+pub mod json;
 mod key_record;
 mod list;
 mod listpack;

@@ -161,7 +161,7 @@ impl Partition {
     ///
     /// A splice of an expired key changes the expired value: the command removes the key first.
     ///
-    /// False, and nothing is changed, if the effect carries an invalid filter, which no partition produces.
+    /// False, and nothing is changed, for an invalid filter or JSON document, which no partition produces.
     #[inline]
     pub fn apply(&mut self, effect: &Effect<'_>, locator: impl Into<Locator>, now: Wall) -> bool {
         let at: Locator = locator.into();
@@ -199,6 +199,11 @@ impl Partition {
                 }
             }
             Effect::Flush { db } => self.flush(db),
+            Effect::SetCollection { kind: Kind::Json, elements, .. }
+                if crate::json::root_of_whole(elements).is_none() =>
+            {
+                return false;
+            }
             Effect::SetCollection { db, key, kind, elements, expire_at } => {
                 self.set_collection(db, key, at, (kind, elements), expire_at, moment);
             }

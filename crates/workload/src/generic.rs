@@ -92,6 +92,12 @@ const TYPES: &[KeyType] = &[
         removes: &["XTRIM $key MAXLEN 1"],
         reads: &["XRANGE $key - +", "XPENDING $key group"],
     },
+    KeyType {
+        group: Group::Json,
+        adds: &[r#"JSON.MERGE $key $ {"a":$unique,"list":[$member]}"#, "JSON.ARRAPPEND $key $.list $unique"],
+        removes: &["JSON.DEL $key $.a", "JSON.ARRPOP $key $.list 0"],
+        reads: &["JSON.GET $key"],
+    },
 ];
 
 /// The multi-key commands that work on data. The others (`WATCH`, scripts, functions) only wrap these.

@@ -10,6 +10,8 @@ pub struct EventRule {
     pub(crate) name: Name,
     /// It takes elements, so its own event comes before `del` when it takes the last.
     pub(crate) precedes_del: bool,
+    /// Its own event stands for `del` when it removes the key.
+    pub(crate) replaces_del: bool,
     /// A key that it sets twice in a row gets two events.
     pub(crate) repeats: bool,
     /// `expire` follows its event if it has set a TTL with the string.
@@ -46,6 +48,7 @@ impl EventRule {
     pub(crate) const OWN: EventRule = EventRule {
         name: Name::Own,
         precedes_del: false,
+        replaces_del: false,
         repeats: false,
         sets_ttl: false,
         follows_expire: false,
@@ -62,7 +65,7 @@ impl EventRule {
 
     /// The events of the source and the destination of a whole value.
     pub(crate) const fn key_move(from: &'static str, to: &'static str) -> EventRule {
-        EventRule { name: Name::KeyMove(from, to), ..EventRule::OWN }
+        EventRule { name: Name::KeyMove(from, to), replaces_del: true, ..EventRule::OWN }
     }
 
     /// A pop at one end and a push at another.

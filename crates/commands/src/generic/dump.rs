@@ -151,7 +151,11 @@ impl Options {
 }
 
 fn level_of_restore(args: Args<'_>) -> u32 {
-    if args.get(3).is_some_and(payload::is_stream_of_redis_8) { crate::stream::REDIS_8 } else { 1 }
+    match args.get(3) {
+        Some(bytes) if payload::is_stream_of_redis_8(bytes) => crate::stream::REDIS_8,
+        Some(bytes) if payload::holds_json(bytes) => crate::json::FEATURE_LEVEL,
+        _ => 1,
+    }
 }
 
 fn restore(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {

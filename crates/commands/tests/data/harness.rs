@@ -349,6 +349,7 @@ fn name_of(kind: Kind) -> &'static str {
         Kind::SortedSet => "sorted-set",
         Kind::Stream => "stream",
         Kind::ExpiringHash => "expiring-hash",
+        Kind::Json => "json",
     }
 }
 
@@ -372,12 +373,32 @@ fn list(kind: Kind, elements: Elements<'_>) -> String {
                 format!("{score}={}", quote(member))
             })
             .collect(),
+        Kind::Json => elements
+            .pairs()
+            .map(|(revision, value)| {
+                let revision =
+                    u64::from_le_bytes(revision.try_into().expect("the eight bytes of a revision"));
+                format!("{revision} {}", json_text(value))
+            })
+            .collect(),
         _ => elements.iter().map(brief).collect(),
     };
     if matches!(kind, Kind::Hash | Kind::ExpiringHash | Kind::Set) {
         shown.sort();
     }
     format!("[{}]", shown.join(" "))
+}
+
+/// The text of a packed JSON value.
+pub(crate) fn json_text(packed: &[u8]) -> String {
+    let text = commands::json::text::compact(store::json::Json::checked(packed).expect("a valid value"));
+    String::from_utf8(text.expect("within the limit")).expect("UTF-8")
+}
+
+fn render_json_splice(db: u8, key: &[u8], splice: &effect::JsonSplice<'_>) -> String {
+    let effect::JsonSplice { revision, path, index, removed, part } = splice;
+    let path: Vec<u32> = path.iter().copied().map(u32::from_le_bytes).collect();
+    format!("splice-json {db} {} {revision} {path:?} {index} {removed} {}", quote(key), json_text(part))
 }
 
 fn render_change(db: u8, key: &[u8], change: &StreamChange<'_>) -> String {
@@ -428,6 +449,7 @@ fn render_change(db: u8, key: &[u8], change: &StreamChange<'_>) -> String {
     format!("{what} {db} {} {text}", quote(key))
 }
 
+// long function: one arm for each effect
 fn render_effect(effect: &Effect<'_>) -> String {
     match effect {
         Effect::SetString { db, key, value, expire_at } => {
@@ -483,6 +505,7 @@ fn render_effect(effect: &Effect<'_>) -> String {
             let elements = list(Kind::List, *elements);
             format!("splice-list {db} {} {revision} {index} {removed} {elements}", quote(key))
         }
+        Effect::SpliceJson { db, key, splice } => render_json_splice(*db, key, splice),
         Effect::ChangeStream { db, key, change } => render_change(*db, key, change),
         Effect::Remove { db, key, cause } => {
             let cause = match cause {

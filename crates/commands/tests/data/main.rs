@@ -3,6 +3,7 @@
 mod golden;
 mod harness;
 mod hyperloglog;
+mod json;
 mod pieces;
 mod random;
 mod undo;

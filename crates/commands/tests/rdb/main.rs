@@ -59,7 +59,7 @@ fn show(value: &Restored) -> String {
             let elements: Vec<_> =
                 elements.elements().iter().map(|one| one.escape_ascii().to_string()).collect();
             let mut groups: Vec<_> = match kind {
-                Kind::List | Kind::Stream => vec![elements],
+                Kind::List | Kind::Stream | Kind::Json => vec![elements],
                 Kind::Set => elements.chunks(1).map(<[String]>::to_vec).collect(),
                 Kind::Hash | Kind::SortedSet => elements.chunks(2).map(<[String]>::to_vec).collect(),
                 Kind::ExpiringHash => elements.chunks(3).map(<[String]>::to_vec).collect(),

@@ -71,6 +71,21 @@ fn all_types_databases_functions_and_users_come_back() {
 }
 
 #[test]
+fn json_documents_come_back() {
+    let (source, target, file) = (&cluster(1, &[])[0], &cluster(1, &[])[0], scratch_file());
+    let large = format!("[{}null]", r#"{"b":0.5,"a":"é"},"#.repeat(20_000));
+    assert_eq!(source.client().ask(&["JSON.MSET", "large", "$", &large, "small", "$", "7"]), "OK");
+    source.client().check(&[("PEXPIREAT small 99999999999999", "1")]);
+    succeeds(&mut backup(&file, source));
+    succeeds(&mut restore(&file, target));
+    target.client().check(&[
+        ("JSON.GET large", &large),
+        ("JSON.GET small", "7"),
+        ("PEXPIRETIME small", "99999999999999"),
+    ]);
+}
+
+#[test]
 fn the_first_format_is_restored_and_existing_keys_need_a_flag() {
     let node = &cluster(1, &[])[0];
     node.client().check(&[("MSET own 1 text 2", "OK")]);

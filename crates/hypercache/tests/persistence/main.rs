@@ -35,6 +35,8 @@ fn write_everything(client: &mut Client) {
         ("SET immortal v EX 1000", "OK"),
         ("PERSIST immortal", "1"),
         ("SET brief v PX 1", "OK"),
+        ("JSON.SET json $ [[1],[]]", "OK"),
+        ("JSON.ARRAPPEND json [0] 2", "2"),
         ("CF.RESERVE cuckoo 1000", "OK"),
         ("CF.ADD cuckoo one", "1"),
         ("CF.ADD cuckoo two", "1"),
@@ -66,6 +68,7 @@ fn check_everything(client: &mut Client) {
         ("PEXPIRETIME mortal", "4000000000123"),
         ("PEXPIRETIME immortal", "-1"),
         ("GET brief", "(nil)"),
+        ("JSON.GET json [0]", "[1,2]"),
         ("CF.MEXISTS cuckoo one two", "0 1"),
         ("BF.MEXISTS bloom one two three", "1 1 0"),
         ("PEXPIRETIME bloom", "4000000000456"),
@@ -78,8 +81,8 @@ fn check_everything(client: &mut Client) {
     client.check(&[("SELECT 0", "OK")]);
 }
 
-/// All that [`write_everything`] leaves: 100 numbered keys, 7 others in database 0, 14 in the others.
-const KEYS: u64 = 100 + 7 + 14;
+/// All that [`write_everything`] leaves: 100 numbered keys, 8 others in database 0, 14 in the others.
+const KEYS: u64 = 100 + 8 + 14;
 
 #[test]
 fn everything_comes_back_after_a_crash_a_save_and_a_shutdown() {
@@ -99,6 +102,7 @@ fn everything_comes_back_after_a_crash_a_save_and_a_shutdown() {
     node.client().check(&[
         ("SET late v", "OK"),
         ("DEL cut-short", "1"),
+        ("JSON.ARRAPPEND json [1] 3", "1"),
         ("CF.ADD cuckoo late", "1"),
         ("PEXPIREAT late 4000000000789", "1"),
     ]);
@@ -111,6 +115,7 @@ fn everything_comes_back_after_a_crash_a_save_and_a_shutdown() {
         check_everything(&mut node.client());
         node.client().check(&[
             ("EXISTS lost cut-short", "0"),
+            ("JSON.GET json", "[[1,2],[3]]"),
             ("CF.EXISTS cuckoo late", "1"),
             ("PEXPIRETIME late", "4000000000789"),
         ]);

@@ -17,6 +17,7 @@ mod filters;
 mod flow;
 mod functions;
 mod groups;
+mod json;
 mod leases;
 mod limits;
 mod memory;

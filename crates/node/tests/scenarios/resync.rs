@@ -54,6 +54,7 @@ impl Scene {
             scene.call(&format!("CF.ADD {} item:{number}", scene.key("cuckoo")));
             scene.call(&format!("BF.ADD {} item:{number}", scene.key("bloom")));
         }
+        scene.call(&format!("JSON.SET {} $ [1,2]", scene.key("json")));
         // An empty partition has nothing to compare, and counts as sent whole.
         for number in 0..200 {
             if scene.cluster.partition_of(&format!("other:{number}")) != scene.partition() {
@@ -97,6 +98,7 @@ impl Scene {
         self.call(&format!("CF.ADD {} another", self.key("cuckoo")));
         self.call(&format!("CF.DEL {} item:3", self.key("cuckoo")));
         self.call(&format!("BF.ADD {} another", self.key("bloom")));
+        self.call(&format!("JSON.NUMINCRBY {} $[1] 1", self.key("json")));
         self.call("SELECT 15");
         self.call("FLUSHDB");
         self.call("SELECT 0");

@@ -4,6 +4,7 @@ use super::{Change, Collection, scored};
 use crate::SortedSetRef;
 use crate::garbage::Remains;
 use crate::hash::ExpiringHash;
+use crate::json::JsonUndo;
 use crate::list::ListUndo;
 use crate::members::{FormerMember, Members};
 use crate::stream::StreamUndo;
@@ -23,6 +24,7 @@ pub(crate) enum CollectionUndo {
     Scores(ElementsBuilder, Vec<Option<f64>>),
     List(Box<ListUndo>),
     Stream(Box<StreamUndo>),
+    Json(Box<JsonUndo>),
 }
 
 impl Collection {
@@ -70,6 +72,7 @@ impl Collection {
             }
             (Collection::List(list), CollectionUndo::List(undo)) => list.roll_back(*undo, remains),
             (Collection::Stream(stream), CollectionUndo::Stream(undo)) => stream.roll_back(*undo, remains),
+            (Collection::Json(document), CollectionUndo::Json(undo)) => document.roll_back(&undo, remains),
             _ => unreachable!("the key holds what the change left"),
         }
     }
@@ -101,6 +104,9 @@ impl Collection {
             (Collection::SortedSet(set), Change::Drop(members)) => {
                 scores(SortedSetRef::large(set), copy_of(members.iter()))
             }
+            (Collection::Json(document), Change::Json(splice)) => {
+                CollectionUndo::Json(Box::new(document.before(splice)?))
+            }
             _ => return None,
         })
     }
@@ -115,7 +121,10 @@ impl CollectionUndo {
                 former.into_iter().for_each(|(field, _)| field.discard(remains));
             }
             CollectionUndo::Stream(undo) => undo.discard(remains),
-            CollectionUndo::Deadlines(..) | CollectionUndo::Scores(..) | CollectionUndo::List(_) => {}
+            CollectionUndo::Deadlines(..)
+            | CollectionUndo::Scores(..)
+            | CollectionUndo::List(_)
+            | CollectionUndo::Json(_) => {}
         }
     }
 }

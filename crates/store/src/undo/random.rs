@@ -2,6 +2,8 @@
 
 use crate::bloom::BloomConfig;
 use crate::cuckoo::{CuckooConfig, CuckooFilter};
+use crate::json::new_whole;
+use crate::json::tests::{random_container, random_splice};
 use crate::{Filter, Partition, ValueRef};
 use effect::{
     Cause, Delivery, Effect, Elements, Hashes, Idempotence, Items, Kind, RecordBuilder, Release,
@@ -10,7 +12,7 @@ use effect::{
 use stdx::{Random, Wall};
 
 /// Kinds of values. The key with this number, modulo these, is mostly of that kind.
-pub(super) const KINDS: u64 = 9;
+pub(super) const KINDS: u64 = 10;
 /// When effects are applied; half of all expiry times are earlier.
 pub(super) const NOW: Wall = Wall(1_000_000);
 
@@ -43,6 +45,7 @@ pub(super) fn effect_on(partition: &Partition, number: u64, random: &mut Random)
         (_, 4) => maker.members(Kind::SortedSet, false),
         (_, 5) => maker.list(),
         (_, 6) => maker.stream(),
+        (_, 9) => maker.json(),
         _ => maker.filter(kind == 7),
     }
     maker.out.take()
@@ -160,6 +163,23 @@ impl Maker<'_> {
             },
         };
         self.out.push(&Effect::ChangeStream { db: self.db, key: self.key, change });
+    }
+
+    fn json(&mut self) {
+        let (db, key) = (self.db, self.key);
+        if let Some(ValueRef::Json(document)) = self.value
+            && self.random.chance(0.95)
+        {
+            let with_splice = random_splice(document, self.random);
+            return with_splice(&mut |splice| self.out.push(&Effect::SpliceJson { db, key, splice }));
+        }
+        let mut value = random_container(self.random.chance(0.5), self.pick(&[2, 200]), self.random);
+        if self.random.chance(0.1) {
+            value.pop();
+        }
+        let (words, expire_at) = (new_whole(&value), self.deadline());
+        let elements = Elements::words(&words);
+        self.out.push(&Effect::SetCollection { db, key, kind: Kind::Json, elements, expire_at });
     }
 
     fn filter(&mut self, is_cuckoo: bool) {

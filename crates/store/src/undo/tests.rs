@@ -37,7 +37,11 @@ fn state(partition: &Partition) -> Vec<String> {
             let has_tables_or_chunks = !record.is_packed()
                 && matches!(
                     value,
-                    ValueRef::Hash(_) | ValueRef::Set(_) | ValueRef::SortedSet(_) | ValueRef::List(_)
+                    ValueRef::Hash(_)
+                        | ValueRef::Set(_)
+                        | ValueRef::SortedSet(_)
+                        | ValueRef::List(_)
+                        | ValueRef::Json(_)
                 );
             if !has_tables_or_chunks {
                 line += &format!(" {} bytes, stored {}", record.bytes(), hash64(0, record.stored()));
@@ -151,11 +155,11 @@ fn a_roll_back_leaves_no_trace() {
     }
 }
 
-/// A digest of all lists, whose copies in parts depend on state in the list.
+/// A digest of all lists and JSON documents, whose copies depend on their revisions.
 fn lists(partition: &Partition) -> u64 {
     let mut sum = 0u64;
     partition.for_each(&mut |effect| {
-        if matches!(effect, Effect::SetCollection { kind: Kind::List, .. }) {
+        if matches!(effect, Effect::SetCollection { kind: Kind::List | Kind::Json, .. }) {
             sum = sum.wrapping_add(entry_digest(1, &effect));
         }
     });

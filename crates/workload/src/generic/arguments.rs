@@ -92,6 +92,7 @@ impl<'a> Arguments<'a> {
             // Never reached: time stands still in the model.
             ("min-idle-time", _) => &["9000000000000"],
             ("operation", _) => &["AND", "OR", "XOR", "NOT", "DIFF", "DIFF1", "ANDOR", "ONE"],
+            ("path", _) => &["$", "$.a", "$.a", ".b", "$.list[-1]"],
             ("group", _) => &["group"],
             ("consumer", _) => &["first", "second"],
             ("longitude", _) => &["10.2"],

@@ -50,6 +50,7 @@ pub fn dump_collection(kind: Kind, elements: Elements<'_>) -> Option<Vec<u8>> {
         Kind::Hash => (HASH, elements.len() / 2),
         Kind::SortedSet => (ZSET_2, elements.len() / 2),
         Kind::Stream => return super::streams::dump_elements(elements),
+        Kind::Json => return super::json::dump(store::json::root_of_whole(elements)?),
         Kind::ExpiringHash => return Some(dump_expiring(elements)),
     };
     let mut out = vec![code];
@@ -167,7 +168,7 @@ pub(super) fn restore(code: u8, reader: &mut Reader<'_>) -> Option<(Kind, Elemen
             Kind::ExpiringHash => differ(strings.iter().skip(1).step_by(3)),
             Kind::SortedSet => differ(strings.iter().skip(1).step_by(2)),
             Kind::Set => differ(strings.iter()),
-            Kind::List | Kind::Stream => true,
+            Kind::List | Kind::Stream | Kind::Json => true,
         };
     let mut elements = ElementsBuilder::new();
     if kind == Kind::List {

@@ -14,16 +14,20 @@
 //! filter has its own type (224, unknown to Redis) and is encoded as a string; RedisBloom's layout differs.
 
 pub mod backup;
+mod cbor;
 mod collections;
 mod extent;
 mod functions;
+mod json;
 mod listpack;
 mod listpack_writer;
 mod rdb;
 mod streams;
 
+pub use cbor::parse_cbor;
 pub use collections::{dump_collection, with_field_deadlines};
 pub use functions::{dump_libraries, restore_libraries};
+pub(crate) use json::holds_json;
 pub use rdb::{Part, RdbError, RdbReader, Record, payload_of, rdb_value};
 pub use streams::dump_stream;
 pub(crate) use streams::is_stream_of_redis_8;
@@ -129,6 +133,9 @@ pub fn restore(payload: &[u8]) -> Result<Restored, PayloadError> {
     let value = match extent::type_byte(&mut reader) {
         Some(TYPE_STRING) => reader.string().map(Restored::String),
         Some(TYPE_FILTER) => reader.string().filter(|bytes| is_whole(bytes)).map(Restored::Filter),
+        Some(extent::MODULE) => {
+            json::restore(&mut reader).ok().map(|elements| Restored::Collection(Kind::Json, elements))
+        }
         Some(code) if streams::is_stream(code) => {
             streams::restore(code, &mut reader).map(|elements| Restored::Collection(Kind::Stream, elements))
         }

@@ -274,7 +274,15 @@ impl<R: BufRead> RdbReader<R> {
         if code == extent::ARRAY {
             return Ok(Record::Unreadable { db, key, why: "it is an array".to_owned() });
         }
-        if code == extent::MODULE {
+        if code == extent::MODULE && Reader(value).length().is_some_and(super::json::is_json) {
+            if let Err(cause) = super::json::restore(&mut Reader(value)) {
+                return Ok(Record::Unreadable {
+                    db,
+                    key,
+                    why: format!("it is JSON that cannot be read: {cause}"),
+                });
+            }
+        } else if code == extent::MODULE {
             let module = Reader(value).length().map(module_name).unwrap_or_default();
             return Ok(Record::Unreadable {
                 db,
