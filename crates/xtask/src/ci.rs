@@ -39,6 +39,7 @@ const ESLINT: &[&str] = &[
     "--config=tests/eslint.config.mjs",
     "tests/eslint.config.mjs",
     "tests/dashboard/figures.mjs",
+    "tests/clients/node_redis_json.mjs",
     "tests/clients/sentinel_node.mjs",
     "tests/clients/shards_node.mjs",
     "tests/frameworks/rate_limiter.mjs",
@@ -57,7 +58,7 @@ const MIRI_RUNS: &[(&str, &[&str])] = &[
 
 /// Tests of modules that are built from vectors and trees alone.
 const STORE_SKIPPED: &[&str] =
-    &["--skip", "bloom", "--skip", "cuckoo", "--skip", "list::", "--skip", "stream::"];
+    &["--skip", "bloom", "--skip", "cuckoo", "--skip", "list::", "--skip", "stream::", "--skip", "json::"];
 
 /// The options of `test` and `ci`.
 #[derive(Clone, Copy, Default)]

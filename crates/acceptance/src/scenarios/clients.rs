@@ -22,8 +22,10 @@ const SCRIPT_SECONDS_MAX: &str = "120";
 const SCRIPTS: &[(&str, &str, &str)] = &[
     ("redis-py", "redis_py.py", "python"),
     ("redis-py asyncio", "redis_py_asyncio.py", "python"),
+    ("redis-py JSON", "redis_py_json.py", "python"),
     ("ioredis", "ioredis.mjs", "node"),
     ("node-redis", "node_redis.mjs", "node"),
+    ("node-redis JSON", "node_redis_json.mjs", "node"),
     ("redis-rb", "ruby_redis.rb", "ruby"),
     ("phpredis", "phpredis.php", "php"),
     ("hiredis", "hiredis.c", "cc"),
@@ -71,7 +73,8 @@ impl<'a> Script<'a> {
     ) -> Result<Option<Script<'a>>> {
         let tools = context.root.join(".tools");
         // What `cargo xtask setup` leaves where it could not install something.
-        if let Ok(reason) = std::fs::read_to_string(tools.join("missing").join(name)) {
+        let library = name.trim_end_matches(" JSON");
+        if let Ok(reason) = std::fs::read_to_string(tools.join("missing").join(library)) {
             report.skip(format!("{name}: {}", reason.trim()));
             return Ok(None);
         }
