@@ -16,6 +16,7 @@ use replication::{
 use std::collections::{HashMap, VecDeque};
 use stdx::{Cursor, Epoch, Mono, NodeId, Random, Seq, Wall};
 use store::bloom::BloomConfig;
+use store::json::{Json, new_whole};
 use store::{PLACE_END, Partition, ValueRef};
 
 const NODES: usize = 4;
@@ -335,7 +336,7 @@ impl World {
     fn write_collection(&mut self, index: usize, name: &str, text: &str) {
         let (now, value) = (self.now(), self.value);
         let key = format!("c{}", value % 3);
-        let (db, key, choice) = (1, key.as_bytes(), self.random.below(9));
+        let (db, key, choice) = (1, key.as_bytes(), self.random.below(13));
         let member = format!("m{}", self.random.below(40));
         let kind = [Kind::Hash, Kind::Set, Kind::SortedSet][self.random.below(3) as usize];
         let score = (value as f64).to_le_bytes();
@@ -343,6 +344,7 @@ impl World {
         let Role::Primary(primary) = &mut node.role else { return };
         let revision = match node.store.peek(db, key, node.store.hash(key), NOW).map(|entry| entry.value()) {
             Some(ValueRef::List(list)) => list.revision(),
+            Some(ValueRef::Json(document)) => document.revision(),
             _ => 0,
         };
         let words: &[&[u8]] = match kind {
@@ -352,6 +354,9 @@ impl World {
         };
         let (elements, dropped, whole) =
             (Elements::words(words), [member.as_bytes()], [member.as_bytes(), text.as_bytes()]);
+        let part = &Json::String(text.as_bytes()).to_packed();
+        let (document, splice) =
+            (new_whole(part), effect::JsonSplice { revision, path: &[], index: 1, removed: 0, part });
         let change = match choice {
             0..=3 => Effect::PutElements { db, key, kind, elements },
             4 => Effect::DropElements { db, key, kind, elements: Elements::words(&dropped) },
@@ -363,6 +368,11 @@ impl World {
                 elements: Elements::words(&whole),
                 expire_at: None,
             },
+            7 => {
+                let elements = Elements::words(&document);
+                Effect::SetCollection { db, key, kind: Kind::Json, elements, expire_at: None }
+            }
+            8..=10 => Effect::SpliceJson { db, key, splice },
             _ => Effect::SpliceList {
                 db,
                 key,

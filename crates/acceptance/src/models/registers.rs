@@ -6,6 +6,9 @@
 //! legally take effect at any later time, so its key is closed: it is never written again, both values are
 //! allowed, and the register continues with a fresh key. The check stays exact: a value below the
 //! acknowledged one is a lost write, and a value that was refused or never sent is a phantom.
+//!
+//! One register in four is a member of a JSON document, whose writes depend on all earlier ones having
+//! arrived.
 
 use super::lock;
 use harness::cluster::NodeAddress;
@@ -20,6 +23,8 @@ use stdx::Random;
 
 /// Far longer than any run, and than a clock is ever set ahead: no key may expire.
 const LIFETIME_SECONDS: &str = "86400";
+/// What the keys of JSON documents begin with.
+const JSON_PREFIX: &str = "json:";
 const SAMPLES_MAX: usize = 10;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(4);
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
@@ -48,6 +53,7 @@ pub(crate) struct Registers {
     tags: Vec<String>,
     /// Registers that a writer pipelines in one step.
     batch: usize,
+    has_json: bool,
     registers: Vec<Mutex<Register>>,
     closed: Mutex<Vec<Closed>>,
     /// Writes that were acknowledged.
@@ -82,6 +88,7 @@ impl Registers {
             prefix: prefix.to_owned(),
             tags,
             batch,
+            has_json: true,
             registers: Vec::new(),
             closed: Mutex::default(),
             acknowledged: AtomicU64::new(0),
@@ -95,8 +102,17 @@ impl Registers {
             serial: AtomicU64::new(0),
             samples: Mutex::default(),
         };
-        let fresh = (0..count).map(|index| Mutex::new(registers.fresh_register(index))).collect();
-        Registers { registers: fresh, ..registers }
+        registers.with_fresh(count)
+    }
+
+    /// Like `new`, for a release without JSON.
+    pub(crate) fn of_strings(prefix: &str, count: usize) -> Registers {
+        Registers { has_json: false, ..Registers::new(prefix, 0) }.with_fresh(count)
+    }
+
+    fn with_fresh(self, count: usize) -> Registers {
+        let registers = (0..count).map(|index| Mutex::new(self.fresh_register(index))).collect();
+        Registers { registers, ..self }
     }
 
     /// The first few violations, for the report.
@@ -168,7 +184,7 @@ impl Registers {
         while !stop.load(Relaxed) {
             let index = random.below(self.registers.len() as u64) as usize;
             let register = lock(&self.registers[index]).clone();
-            let reply = clients.command(0, &["GET", &register.key]);
+            let reply = clients.command(0, &read_of(&register.key));
             if let Some(value) = number(&reply) {
                 self.reads.fetch_add(1, Relaxed);
                 self.answered.fetch_add(1, Relaxed);
@@ -228,11 +244,8 @@ impl Registers {
         let issue = |index: &usize| {
             let mut register = lock(&self.registers[*index]);
             register.issued += 1;
-            encode(&["GET", &register.key], &mut request);
-            encode(
-                &["SET", &register.key, &register.issued.to_string(), "EX", LIFETIME_SECONDS],
-                &mut request,
-            );
+            encode(&read_of(&register.key), &mut request);
+            encode_write(&register.key, register.issued, &mut request);
             register.clone()
         };
         let registers: Vec<Register> = chosen.iter().map(issue).collect();
@@ -300,7 +313,8 @@ impl Registers {
         let serial = self.serial.fetch_add(1, Relaxed);
         let tag = self.tags.get(index % self.tags.len().max(1)).map(|tag| format!("{{{tag}}}"));
         let tag = tag.unwrap_or_default();
-        Register { key: format!("{}:{serial}{tag}", self.prefix), acknowledged: 0, issued: 0 }
+        let kind = if self.has_json && serial % 4 == 3 { JSON_PREFIX } else { "" };
+        Register { key: format!("{kind}{}:{serial}{tag}", self.prefix), acknowledged: 0, issued: 0 }
     }
 }
 
@@ -339,12 +353,24 @@ impl<'a> Clients<'a> {
     fn read_patiently(&mut self, node: usize, key: &str) -> Option<u64> {
         let started = Instant::now();
         while started.elapsed() < VERIFY_PATIENCE {
-            if let Some(value) = number(&self.command(node, &["GET", key])) {
+            if let Some(value) = number(&self.command(node, &read_of(key))) {
                 return Some(value);
             }
             sleep(RETRY_PAUSE);
         }
         None
+    }
+}
+
+fn read_of(key: &str) -> Vec<&str> {
+    if key.starts_with(JSON_PREFIX) { vec!["JSON.GET", key, ".n"] } else { vec!["GET", key] }
+}
+
+fn encode_write(key: &str, number: u64, request: &mut Vec<u8>) {
+    if key.starts_with(JSON_PREFIX) {
+        encode(&["JSON.MERGE", key, "$", &format!(r#"{{"n":{number}}}"#)], request);
+    } else {
+        encode(&["SET", key, &number.to_string(), "EX", LIFETIME_SECONDS], request);
     }
 }
 

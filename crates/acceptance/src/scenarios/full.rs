@@ -90,12 +90,17 @@ fn filled(context: &Context, policy: &str) -> Result<(Cluster, RespClient)> {
     Ok((cluster, client))
 }
 
-/// Writes the keys of these numbers; how many were refused with OOM.
+/// Writes the keys of these numbers, one in four as JSON; how many were refused with OOM.
 fn write(client: &mut RespClient, numbers: Range<u64>) -> Result<u64> {
     let (value, mut refused) = ("v".repeat(VALUE_BYTES), 0);
+    // Packed, it takes as much memory as the string.
+    let document = format!(r#"{{"v":"{}"}}"#, &value[9..]);
     for first in numbers.clone().step_by(PIPELINE as usize) {
         let (batch, mut requests) = (first..numbers.end.min(first + PIPELINE), Vec::new());
-        batch.clone().for_each(|number| encode(&["SET", &key(number), &value], &mut requests));
+        batch.clone().for_each(|number| match number % 4 {
+            0 => encode(&["JSON.SET", &key(number), "$", &document], &mut requests),
+            _ => encode(&["SET", &key(number), &value], &mut requests),
+        });
         client.send(&requests)?;
         for _ in batch {
             match client.receive()? {

@@ -76,7 +76,7 @@ struct Upgrade<'a> {
 impl Upgrade<'_> {
     fn under_load(&mut self, random: &mut Random) -> Result<()> {
         let (nodes, stop) = (self.cluster.addresses(), AtomicBool::new(false));
-        let registers = Registers::new("upgrade", WRITERS * REGISTERS_PER_WRITER);
+        let registers = Registers::of_strings("upgrade", WRITERS * REGISTERS_PER_WRITER);
         std::thread::scope(|scope| {
             for node in &nodes {
                 let (registers, stop, random) = (&registers, &stop, Random::seeded(random.next_u64()));
