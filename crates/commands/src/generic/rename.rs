@@ -141,7 +141,7 @@ fn rename_key(ctx: &mut WriteCtx<'_>, args: Args<'_>, only_free: bool) -> Outcom
 
 /// The database that COPY copies to, if its arguments say so.
 pub(crate) fn destination_of_copy(args: Args<'_>) -> Option<u8> {
-    let at = args.tail(3).iter().position(|arg| arg.eq_ignore_ascii_case(b"db"))?;
+    let at = args.tail(3).iter().rposition(|arg| arg.eq_ignore_ascii_case(b"db"))?;
     database(args.get(4 + at)?).ok()
 }
 

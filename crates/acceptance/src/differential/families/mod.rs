@@ -84,7 +84,7 @@ const KEYS: &[&str] = &[
     "RENAME %j %j",
     "RENAMENX %j %j",
     "COPY %j %j [ REPLACE ]",
-    "COPY %j %j DB %d [ REPLACE ]",
+    "COPY %j %j DB %d [ REPLACE ] [ DB %d ]",
     "MOVE %j %d",
     "KEYS %p",
     "KEYS *",
