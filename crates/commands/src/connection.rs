@@ -4,6 +4,7 @@
 //! READONLY, READWRITE and ASKING are accepted whether or not redirects are on: a smart client sends them to
 //! any node that answers CLUSTER SLOTS.
 
+use crate::acl::Permission;
 use crate::acl::{DEFAULT_USER, LogContext, Reason, Refused};
 use crate::client::{INVALID_NAME, list, valid_name};
 use crate::info::REDIS_VERSION;
@@ -82,6 +83,7 @@ pub const COMMANDS: &[Command] = &[
         since: "1.0.0",
         summary: "Changes the selected database.",
         properties: Properties::CHANGES_CLIENT_INFO.with(Properties::SELECTS_DB),
+        permission: Permission::DatabasesFrom(1),
         run: Run::Session(select),
         ..BASE
     },

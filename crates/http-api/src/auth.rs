@@ -4,6 +4,7 @@
 use super::Server;
 use super::backend::Reply;
 use super::failure::Failure;
+use crate::node_backend::DB;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use commands::Args;
@@ -106,7 +107,7 @@ fn split(pair: &[u8]) -> Option<(&[u8], &[u8])> {
 /// Whether a user may run a command.
 pub(crate) fn permits(user: &User, words: &[&[u8]]) -> bool {
     let args = Args::new(words);
-    commands::find(args).is_ok_and(|command| check_command(user, command, args).is_ok())
+    commands::find(args).is_ok_and(|command| check_command(user, DB, command, args).is_ok())
 }
 
 /// Refuses a request whose user may not run the equivalent command, and records that in ACL LOG.
@@ -117,7 +118,7 @@ pub(crate) fn demand(server: &Server, user: &User, words: &[&[u8]]) -> Result<()
     let args = Args::new(words);
     let refused = |text: &str| Failure::from_reply(Some(Reply::Error(text)));
     let command = commands::find(args).map_err(|error| refused(&error.to_string()))?;
-    check_command(user, command, args).map_err(|denial| {
+    check_command(user, DB, command, args).map_err(|denial| {
         let client = node::CALLER.to_owned();
         server.gate.refused(Refused::command(&denial, user.name(), LogContext::Toplevel, client));
         refused(&denial.error(user))

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The database of the cache API.
-const DB: u8 = 0;
+pub(crate) const DB: u8 = 0;
 /// What a witness answers to every command.
 const WITNESS: &[u8] =
     b"-WITNESS this node is a witness: it holds no data and serves none, ask another member\r\n";

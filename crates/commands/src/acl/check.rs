@@ -24,6 +24,10 @@ pub enum Permission {
     WritesUnlessGets,
     /// Like `Keys`, and read access to all keys for the patterns of BY and GET (SORT).
     KeyPatterns,
+    /// Like `Keys`, and as a database every number from this argument on.
+    DatabasesFrom(u8),
+    /// Every database.
+    AllDatabases,
     /// The channel in argument 1.
     Channel,
     /// Every argument as a channel.
@@ -37,7 +41,7 @@ pub enum Permission {
 pub struct Denial {
     /// Which check failed.
     pub reason: Reason,
-    /// The denied command name, key or channel.
+    /// The denied command name, database, key or channel.
     pub object: Vec<u8>,
     /// The command's full name.
     command: &'static str,
@@ -45,33 +49,36 @@ pub struct Denial {
     text: Option<&'static str>,
 }
 
-/// Whether a user may run a command. The caller has already checked its arity.
+/// Whether a user may run a command with database `db` selected. The caller has already checked its arity.
 #[inline]
-pub fn check_command(user: &User, command: &Command, args: Args<'_>) -> Result<(), Denial> {
-    if user.is_unrestricted() { Ok(()) } else { check(user, command, args) }
+pub fn check_command(user: &User, db: u8, command: &Command, args: Args<'_>) -> Result<(), Denial> {
+    if user.is_unrestricted() { Ok(()) } else { check(user, db, command, args) }
 }
 
-fn check(user: &User, command: &Command, args: Args<'_>) -> Result<(), Denial> {
+fn check(user: &User, db: u8, command: &Command, args: Args<'_>) -> Result<(), Denial> {
     let (keys, channels) = (keys_of(command, args), channels_of(command, args));
     let mut worst = (Reason::Command, 0);
     for selector in user.all_selectors() {
-        match selector.check(command, args, &keys, &channels) {
-            Ok(()) => return check_patterns(user, command, args),
+        match selector.check(db, command, args, &keys, &channels) {
+            Ok(()) => return check_patterns(user, db, command, args),
             Err(found) => worst = worst.max(found),
         }
     }
     let (reason, at) = worst;
     let object = match reason {
         Reason::Command | Reason::Auth => command.name.as_bytes().to_vec(),
-        Reason::Key | Reason::Channel => args.get(at).unwrap_or_default().to_vec(),
+        Reason::Database if command.permission == Permission::AllDatabases => b"*".to_vec(),
+        Reason::Database if at == 0 => db.to_string().into_bytes(),
+        Reason::Database | Reason::Key | Reason::Channel => args.get(at).unwrap_or_default().to_vec(),
     };
     Err(Denial { reason, object, command: command.name, text: None })
 }
 
 /// BY and GET of SORT read keys that the arguments do not name, so they need read access to all keys.
-fn check_patterns(user: &User, command: &Command, args: Args<'_>) -> Result<(), Denial> {
-    let reads_all =
-        |selector: &Selector| selector.reads_all_keys() && selector.check(command, args, &[], &[]).is_ok();
+fn check_patterns(user: &User, db: u8, command: &Command, args: Args<'_>) -> Result<(), Denial> {
+    let reads_all = |selector: &Selector| {
+        selector.reads_all_keys() && selector.check(db, command, args, &[], &[]).is_ok()
+    };
     if command.permission != Permission::KeyPatterns || user.all_selectors().any(reads_all) {
         return Ok(());
     }
@@ -161,6 +168,7 @@ impl Denial {
         }
         match self.reason {
             Reason::Command | Reason::Auth => format!("NOPERM {}", self.explain(user)),
+            Reason::Database => "NOPERM No permissions to access database".to_owned(),
             Reason::Key => "NOPERM No permissions to access a key".to_owned(),
             Reason::Channel => "NOPERM No permissions to access a channel".to_owned(),
         }
@@ -173,6 +181,7 @@ impl Denial {
             Reason::Command | Reason::Auth => {
                 format!("User {name} has no permissions to run the '{}' command", self.command)
             }
+            Reason::Database => format!("User {name} has no permissions to access database {object}"),
             Reason::Key => format!("User {name} has no permissions to access the '{object}' key"),
             Reason::Channel => format!("User {name} has no permissions to access the '{object}' channel"),
         }
@@ -188,6 +197,7 @@ impl Denial {
     pub fn error_in_exec(&self) -> String {
         let reason = match self.reason {
             Reason::Command => "no permission to execute the command or subcommand",
+            Reason::Database => "no permission to access the database",
             Reason::Key => "no permission to touch the specified keys",
             Reason::Channel => "no permission to access one of the channels used as arguments to the command",
             Reason::Auth => "no permission",
@@ -210,9 +220,25 @@ mod tests {
         }
         let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let command = crate::table::find(Args::new(&argv)).expect(line);
-        let outcome = check_command(&user, command, Args::new(&argv));
+        let outcome = check_command(&user, 0, command, Args::new(&argv));
         let text = outcome.map_or_else(|denial| denial.explain(&user), |()| "OK".to_owned());
         assert_eq!(text, expected, "{rules}: {line}");
+    }
+
+    #[test]
+    fn databases_that_are_selected_or_named() {
+        let denied = |db: &str| format!("User u has no permissions to access database {db}");
+        for line in ["get a", "dbsize", "scan 0", "flushdb", "watch a", "eval x 0", "move a 1"] {
+            check("+@all;~*;&*;db=1", line, &denied("0"));
+            check("+@all;~*;db=0,1", line, "OK");
+        }
+        for line in ["select 2", "move 3 2", "copy 3 4 db 1 db 2", "swapdb 1 2"] {
+            check("+@all;~*;db=0,1", line, &denied("2"));
+        }
+        check("+@all;db=0", "flushall", &denied("*"));
+        check("+@all;db=0", "sync", &denied("*"));
+        check("+@all;&*;resetdbs", "spublish a b", "OK");
+        check("+@all;db=1;(+get ~* db=0)", "get a", "OK");
     }
 
     #[test]

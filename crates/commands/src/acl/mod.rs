@@ -17,6 +17,7 @@
 
 mod check;
 mod commands;
+mod databases;
 mod log;
 mod password;
 mod permitted;

@@ -19,6 +19,8 @@ pub enum RuleError {
     BadHash,
     /// A first argument of a subcommand.
     OfSubcommand,
+    /// A number that no database can have.
+    DatabaseRange,
 }
 
 impl fmt::Display for RuleError {
@@ -26,6 +28,7 @@ impl fmt::Display for RuleError {
         f.write_str(match self {
             RuleError::Unknown => "Unknown command or category name in ACL",
             RuleError::Syntax => "Syntax error",
+            RuleError::DatabaseRange => "The provided database ID is out of range",
             RuleError::AllKeys => {
                 "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any \
                  effect. Try 'resetkeys' to start with an empty list of patterns"

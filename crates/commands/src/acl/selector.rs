@@ -1,5 +1,6 @@
 //! A selector: one set of a user's permissions. A command runs if any one selector allows all of it.
 
+use super::databases::Databases;
 use super::permitted::Permitted;
 use super::rule::{RuleError, has_blanks};
 use crate::flags::{Flags, KeyFlags};
@@ -50,6 +51,8 @@ pub(super) enum Form {
 pub enum Reason {
     /// The command itself.
     Command,
+    /// A database.
+    Database,
     /// A key.
     Key,
     /// A failed authentication: only in the log.
@@ -63,6 +66,7 @@ impl Reason {
     pub fn name(self) -> &'static str {
         match self {
             Reason::Command => "command",
+            Reason::Database => "database",
             Reason::Key => "key",
             Reason::Auth => "auth",
             Reason::Channel => "channel",
@@ -71,7 +75,7 @@ impl Reason {
 
     /// The reason of this name.
     pub fn by_name(name: &[u8]) -> Option<Reason> {
-        let all = [Reason::Command, Reason::Key, Reason::Auth, Reason::Channel];
+        let all = [Reason::Command, Reason::Database, Reason::Key, Reason::Auth, Reason::Channel];
         all.into_iter().find(|reason| reason.name().as_bytes() == name)
     }
 }
@@ -80,6 +84,8 @@ impl Reason {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Selector {
     pub(super) commands: Permitted,
+    /// `None`: all databases.
+    pub(super) databases: Option<Databases>,
     /// `None`: all keys.
     keys: Option<Vec<(Access, Vec<u8>)>>,
     /// `None`: all channels.
@@ -91,6 +97,7 @@ impl Selector {
     pub(super) fn none(all_channels: bool) -> Selector {
         Selector {
             commands: Permitted::none(),
+            databases: None,
             keys: Some(Vec::new()),
             channels: if all_channels { None } else { Some(Vec::new()) },
         }
@@ -98,12 +105,12 @@ impl Selector {
 
     /// Allows everything.
     pub(super) fn all() -> Selector {
-        Selector { commands: Permitted::all(), keys: None, channels: None }
+        Selector { commands: Permitted::all(), databases: None, keys: None, channels: None }
     }
 
     /// Whether nothing at all has to be checked.
     pub(super) fn is_unrestricted(&self) -> bool {
-        self.commands.is_all() && self.keys.is_none() && self.channels.is_none()
+        self.commands.is_all() && self.databases.is_none() && self.keys.is_none() && self.channels.is_none()
     }
 
     /// Applies one rule.
@@ -113,6 +120,9 @@ impl Selector {
             b"resetkeys" => self.keys = Some(Vec::new()),
             b"allchannels" | b"&*" => self.channels = None,
             b"resetchannels" => self.channels = Some(Vec::new()),
+            b"alldbs" => self.databases = None,
+            b"resetdbs" => self.databases = Some(Databases::default()),
+            [b'd', b'b', b'=', list @ ..] => self.databases = Some(Databases::parse(list)?),
             b"allcommands" | b"+@all" => self.commands = Permitted::all(),
             b"nocommands" | b"-@all" => self.commands = Permitted::none(),
             _ => match rule {
@@ -161,6 +171,7 @@ impl Selector {
     /// Whether a command may run; the error is the reason and the index of the denied argument.
     pub(super) fn check(
         &self,
+        db: u8,
         command: &Command,
         args: Args<'_>,
         keys: &[KeyUse],
@@ -168,6 +179,9 @@ impl Selector {
     ) -> Result<(), (Reason, usize)> {
         if !command.flags.has(Flags::NO_AUTH) && !self.commands.allows(command, args.get(1)) {
             return Err((Reason::Command, 0));
+        }
+        if let Some(index) = self.databases.as_ref().and_then(|allowed| allowed.denied(db, command, args)) {
+            return Err((Reason::Database, index));
         }
         let arg = |index: usize| args.get(index).unwrap_or_default();
         if let Some((index, _)) = keys.iter().find(|(index, access)| !self.allows_key(arg(*index), *access)) {
@@ -229,6 +243,10 @@ impl Selector {
         if !channels.is_empty() {
             text.push(b' ');
         }
+        if let Some(databases) = &self.databases {
+            text.extend_from_slice(databases.rule().as_bytes());
+            text.push(b' ');
+        }
         text.extend_from_slice(&self.commands.describe());
         text
     }
@@ -275,6 +293,11 @@ mod tests {
         check("~a %R~b %W~b %RW~c %r~d ~a", "~a ~b ~c %R~d resetchannels -@all");
         check("~a allkeys &x &x &y", "~* resetchannels &x &y -@all");
         check("~* resetkeys &x allchannels +@all", "&* +@all");
+        check("db=3 DB=2,1,2", "resetchannels db=1,2 -@all");
+        check("resetdbs", "resetchannels resetdbs -@all");
+        check("db=1 alldbs", "resetchannels -@all");
+        assert_eq!(selector("db=1,"), Err(RuleError::Syntax));
+        assert_eq!(selector("db=-1"), Err(RuleError::DatabaseRange));
         assert_eq!(selector("~* ~a"), Err(RuleError::AllKeys));
         assert_eq!(selector("~* %Q~a"), Err(RuleError::AllKeys));
         assert_eq!(selector("&* &a"), Err(RuleError::AllChannels));

@@ -75,7 +75,7 @@ pub(super) fn list(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>)
 pub(super) fn get_user(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let users = ctx.host.users();
     let Some(user) = users.get(args.at(2)) else { return reply.null() };
-    reply.map(6);
+    reply.map(6 + usize::from(user.root().databases.is_some()));
     reply.bulk(b"flags");
     reply.set(user.flags().count());
     user.flags().for_each(|flag| reply.bulk(flag.as_bytes()));
@@ -86,7 +86,7 @@ pub(super) fn get_user(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Rep
     reply.bulk(b"selectors");
     reply.array(user.selectors().len());
     for selector in user.selectors() {
-        reply.map(3);
+        reply.map(3 + usize::from(selector.databases.is_some()));
         write_selector(selector, reply);
     }
 }
@@ -98,6 +98,10 @@ fn write_selector(selector: &Selector, reply: &mut Reply<'_>) {
     reply.bulk(&selector.describe_keys(Form::Shown));
     reply.bulk(b"channels");
     reply.bulk(&selector.describe_channels());
+    if let Some(databases) = &selector.databases {
+        reply.bulk(b"databases");
+        reply.bulk(databases.rule().as_bytes());
+    }
 }
 
 /// `ACL LOG [count | RESET]`.
@@ -125,7 +129,7 @@ pub(super) fn dry_run(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Repl
     match table::find(argv) {
         Err(arity @ (FindError::Arity(_) | FindError::Uneven(_))) => reply.error(&arity.to_string()),
         Err(_) => reply.error(&format!("ERR Command '{}' not found", String::from_utf8_lossy(argv.name()))),
-        Ok(command) => match check_command(user, command, argv) {
+        Ok(command) => match check_command(user, ctx.session.db, command, argv) {
             Ok(()) => reply.ok(),
             Err(denial) => reply.bulk(denial.explain(user).as_bytes()),
         },

@@ -1,6 +1,7 @@
 //! Commands over every key of a database: they run in each partition and gather.
 
 use super::ROW;
+use crate::acl::Permission;
 use crate::error::CommandError;
 use crate::table::{Categories, Group};
 use crate::{Args, Command, Flags, Gather, Merge, Run, WriteCtx, glob};
@@ -67,6 +68,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(N) where N is the total number of keys in all databases",
         summary: "Removes all keys from all databases.",
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
+        permission: Permission::AllDatabases,
         run: Run::Partitions { local: flushall, merge: Merge::Ok, validate: flush_arguments },
         ..ROW
     },
@@ -79,6 +81,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "4.0.0",
         complexity: "O(N) where N is the count of clients watching or blocking on keys from both databases.",
         summary: "Swaps two Redis databases.",
+        permission: Permission::DatabasesFrom(1),
         run: Run::Partitions { local: swapdb, merge: Merge::Ok, validate: swap_arguments },
         ..ROW
     },

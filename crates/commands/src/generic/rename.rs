@@ -3,6 +3,7 @@
 
 use super::ROW;
 use super::payload::Restored;
+use crate::acl::Permission;
 use crate::error::{CommandError, Outcome, answer, answer_integer, copies, integer};
 use crate::string::INTEGER_TEXT_BYTES_MAX;
 use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys};
@@ -57,6 +58,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Copies the value of a key to a new key.",
         event: EventRule::OWN.named("copy_to"),
         cross_shard: CrossShard::CopiesToDb(destination_of_copy),
+        permission: Permission::DatabasesFrom(3),
         run: Run::Write(|ctx, args, reply| answer_integer(copy_key(ctx, args).map(i64::from), reply)),
         ..ROW
     },
@@ -70,6 +72,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Moves a key to another database.",
         event: EventRule::key_move("move_from", "move_to"),
         properties: Properties::WAKES_CLIENTS,
+        permission: Permission::DatabasesFrom(2),
         run: Run::Write(|ctx, args, reply| answer_integer(move_to(ctx, args).map(i64::from), reply)),
         ..ROW
     },

@@ -2,6 +2,7 @@
 
 use super::refused::SYNCS;
 use super::rows::{ADMIN, EMPTY};
+use crate::acl::Permission;
 use crate::acl::check_command;
 use crate::session::{Session, SessionCtx};
 use crate::{Args, Command, ConnectionOp, Flags, Run, find};
@@ -29,6 +30,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         flags: SYNCS,
         since: "1.0.0",
         summary: "An internal command used in replication.",
+        permission: Permission::AllDatabases,
         run: Run::Connection(ConnectionOp::Sync),
         ..EMPTY
     },
@@ -51,7 +53,7 @@ impl SyncOptions {
     /// The error if the session's user may not read what these options ask for.
     pub fn refusal_for(self, session: &Session) -> Option<&'static str> {
         let list = Args::new(&[b"acl", b"list"]);
-        let may_list = find(list).is_ok_and(|row| check_command(&session.user, row, list).is_ok());
+        let may_list = find(list).is_ok_and(|row| check_command(&session.user, 0, row, list).is_ok());
         (self.has_users && !may_list).then_some(NO_USERS)
     }
 }

@@ -91,7 +91,7 @@ impl Backend for Store {
     fn call(&self, user: &Arc<User>, words: &[&[u8]], respond: Respond) {
         self.calls.fetch_add(1, Ordering::Relaxed);
         let args = Args::new(words);
-        if let Err(denial) = check_command(user, commands::find(args).expect("a command"), args) {
+        if let Err(denial) = check_command(user, 0, commands::find(args).expect("a command"), args) {
             return respond(format!("-{}\r\n", denial.error(user)).into_bytes());
         }
         if !self.is_mute.load(Ordering::Relaxed) {

@@ -395,7 +395,7 @@ pub(crate) fn denied(reason: Reason) -> Counter {
     match reason {
         Reason::Auth => Counter::DeniedAuthentications,
         Reason::Command => Counter::DeniedCommands,
-        Reason::Key => Counter::DeniedKeys,
+        Reason::Database | Reason::Key => Counter::DeniedKeys,
         Reason::Channel => Counter::DeniedChannels,
     }
 }

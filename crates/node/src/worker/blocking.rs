@@ -183,7 +183,9 @@ impl Worker {
         let request = blocked.request.clone();
         let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
         let args = Args::new(&argv);
-        if let Some(error) = self.clients.refusal_of_waiting(&self.env, blocked_for, command, args) {
+        if let Some(error) =
+            self.clients.refusal_of_waiting(&self.env, blocked_for, request.db, command, args)
+        {
             let mut out = Vec::new();
             Reply::new(&mut out, request.version).error(&error);
             return self.answer_blocked(key, out);

@@ -179,8 +179,8 @@ impl Worker {
         let has_scripts = transaction.queue.iter().any(|queued| matches!(queued.command.run, Run::Script(_)));
         let mut argv = encode_watches(&watches);
         let keyed = (&mut partitions, &mut argv);
-        let refusal = |command: &Command, args: Args<'_>| {
-            let denial = check_command(&connection.session.user, command, args).err()?;
+        let refusal = |db, command: &Command, args: Args<'_>| {
+            let denial = check_command(&connection.session.user, db, command, args).err()?;
             self.env.note_denial(connection, &denial, LogContext::Multi);
             Some(denial.error_in_exec())
         };
@@ -490,14 +490,14 @@ fn entries_of(
     count: u16,
     (partitions, argv): (&mut Vec<PartitionId>, &mut Argv),
     has_callers: bool,
-    refusal: impl Fn(&Command, Args<'_>) -> Option<String>,
+    refusal: impl Fn(u8, &Command, Args<'_>) -> Option<String>,
 ) -> Vec<Entry> {
     let mut entries = Vec::with_capacity(queue.len());
     for Queued { command, db, argv: queued } in queue {
         let list: SmallVec<[&[u8]; 16]> = queued.iter().collect();
         let args = Args::new(&list);
         let incomplete = || command.check_words(args.len()).err().map(|error| error.to_string());
-        if let Some(error) = refusal(command, args).or_else(incomplete) {
+        if let Some(error) = refusal(db, command, args).or_else(incomplete) {
             entries.push(Entry::Refused(error));
             continue;
         }

@@ -236,3 +236,33 @@ fn a_command_is_counted_where_the_client_is() {
     });
     assert_eq!(counts, [Some(true), None, None]);
 }
+
+#[test]
+fn a_user_stays_in_its_databases_on_every_path() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let (client, here, there) = (cluster.connect(0), cluster.key_on(0, "a"), cluster.key_on(1, "b"));
+    cluster.check(client, "ACL SETUSER app on nopass +@all ~* &* db=1 (+select db=2)", "OK");
+    cluster.check(client, "AUTH app x", "OK");
+    let mut check = |line: &str, expected: &str| {
+        let reply = text(&cluster.call(client, line));
+        assert!(reply.contains(expected), "{line}: {reply}");
+    };
+    let denied = "No permissions to access database";
+    check(&format!("GET {here}"), denied);
+    check(&format!("GET {there}"), denied);
+    check("MULTI", "OK");
+    check("SELECT 1", "QUEUED");
+    check(&format!("SET {there} kept"), "QUEUED");
+    check("EXEC", "OK");
+    check(&format!("GET {there}"), "kept");
+    for keys in [format!("1 {here}"), format!("1 {there}"), format!("2 {here} {there}")] {
+        check(&format!("EVAL redis.call('SELECT',0) {keys}"), denied);
+        check(&format!("EVAL redis.call('SELECT',2);redis.call('GET',KEYS[1]) {keys}"), denied);
+        let asks = "return(tostring(redis.acl_check_cmd('GET','k')))";
+        check(&format!("EVAL {asks} {keys}"), "true");
+        check(&format!("EVAL redis.call('SELECT',2);{asks} {keys}"), "false");
+    }
+    check("MULTI", "OK");
+    check("SELECT 2", "QUEUED");
+    check(&format!("GET {there}"), denied);
+}

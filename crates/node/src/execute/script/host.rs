@@ -53,7 +53,7 @@ impl Host for ScriptHost<'_, '_> {
             self.rules
                 .caller
                 .as_ref()
-                .is_none_or(|caller| check_command(&caller.user, command, args).is_ok()),
+                .is_none_or(|caller| check_command(&caller.user, self.executor.db, command, args).is_ok()),
         )
     }
 
@@ -100,7 +100,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         if self.ran.is_given_up {
             return Err(GIVEN_UP.to_owned());
         }
-        let command = self.rules.find(self.executor.shared, args, self.executor.refused)?;
+        let command = self.rules.find(self.executor.shared, self.executor.db, args, self.executor.refused)?;
         let (started, before) = (self.executor.shared.clock.mono(), reply.len());
         if !command.run.is_keyed() {
             self.ask_node(command, args, reply);

@@ -35,6 +35,7 @@ impl Rules {
     pub(crate) fn find(
         &self,
         shared: &Shared,
+        db: u8,
         args: Args<'_>,
         refused: &mut Vec<Refused>,
     ) -> Result<&'static Command, String> {
@@ -45,7 +46,7 @@ impl Rules {
         if command.flags.has(Flags::NOSCRIPT) {
             Err(Refusal::NotFromScript.text().to_owned())
         } else if let Some(Caller { user, client }) = &self.caller
-            && let Err(denial) = check_command(user, command, args)
+            && let Err(denial) = check_command(user, db, command, args)
         {
             refused.push(Refused::command(&denial, user.name(), LogContext::Lua, client.clone()));
             Err(denial.error_in_script(user))

@@ -38,7 +38,8 @@ pub(crate) enum Question {
 pub(crate) use scripting::Tick as Verdict;
 
 enum Answer {
-    Reply(Vec<u8>),
+    /// With the database that is selected afterwards.
+    Reply(Vec<u8>, u8),
     Tick(Tick),
 }
 
@@ -118,7 +119,7 @@ impl Suspended {
             let argv: SmallVec<[&[u8]; 16]> = argv.iter().collect();
             let (keys, arguments) = argv.split_at(keys);
             let (prepared, mut reply) = (Prepared { code, keys, arguments, is_read_only }, Vec::new());
-            let mut host = Asking { ask, user, clock, is_given_up: false };
+            let mut host = Asking { ask, user, db, clock, is_given_up: false };
             runner.run(&prepared, libraries, &mut host, &mut Reply::new(&mut reply, version));
             (runner, reply)
         });
@@ -150,7 +151,7 @@ impl Suspended {
     }
 
     pub(crate) fn answer(&mut self, reply: Vec<u8>) {
-        self.answer = Some(Answer::Reply(reply));
+        self.answer = Some(Answer::Reply(reply, self.db));
     }
 
     pub(crate) fn answer_tick(&mut self) {
@@ -175,6 +176,7 @@ struct Asking<'a> {
     ask: &'a dyn Fn(Question) -> Option<Answer>,
     /// The user that it runs as; `None` if unrestricted.
     user: Option<Arc<User>>,
+    db: u8,
     clock: Clock,
     is_given_up: bool,
 }
@@ -190,7 +192,10 @@ impl Asking<'_> {
 impl Host for Asking<'_> {
     fn call(&mut self, argv: &[&[u8]], reply: &mut Reply<'_>) {
         match self.ask(Question::Call(Called { argv: Argv::copy_of(argv), version: reply.version() })) {
-            Some(Answer::Reply(answer)) => reply.raw(&answer),
+            Some(Answer::Reply(answer, db)) => {
+                self.db = db;
+                reply.raw(&answer);
+            }
             _ => reply.error(GIVEN_UP),
         }
     }
@@ -198,7 +203,7 @@ impl Host for Asking<'_> {
     fn acl_check(&mut self, argv: &[&[u8]]) -> Option<bool> {
         let args = Args::new(argv);
         let command = commands::find(args).ok()?;
-        Some(self.user.as_ref().is_none_or(|user| check_command(user, command, args).is_ok()))
+        Some(self.user.as_ref().is_none_or(|user| check_command(user, self.db, command, args).is_ok()))
     }
 
     fn log(&mut self, level: Level, text: &[u8]) {

@@ -19,8 +19,14 @@ impl Env {
     }
 
     /// Checks whether `user` may run an in-process call; the error is the complete error reply.
-    pub(crate) fn check_call(&self, user: &User, command: &Command, args: Args<'_>) -> Result<(), String> {
-        commands::acl::check_command(user, command, args).map_err(|denial| {
+    pub(crate) fn check_call(
+        &self,
+        user: &User,
+        db: u8,
+        command: &Command,
+        args: Args<'_>,
+    ) -> Result<(), String> {
+        commands::acl::check_command(user, db, command, args).map_err(|denial| {
             let context = LogContext::Toplevel;
             self.refused(Refused::command(
                 &denial,
@@ -72,6 +78,7 @@ impl Clients {
         &self,
         env: &Env,
         reply_to: ReplyTo,
+        db: u8,
         command: &Command,
         args: Args<'_>,
     ) -> Option<String> {
@@ -80,7 +87,7 @@ impl Clients {
         let connection = self.get(key)?;
         let users = env.shared.users.users();
         let user = users.get(connection.session.user.name())?;
-        let denial = commands::acl::check_command(user, command, args).err()?;
+        let denial = commands::acl::check_command(user, db, command, args).err()?;
         env.note_denial(connection, &denial, LogContext::Toplevel);
         Some(denial.error(user))
     }
@@ -91,16 +98,17 @@ impl Clients {
         env: &Env,
         reply_to: ReplyTo,
         scope: Scope,
+        db: u8,
         command: &Command,
         args: Args<'_>,
     ) -> Option<String> {
         if scope != Scope::Transaction {
-            return self.refusal_of_waiting(env, reply_to, command, args);
+            return self.refusal_of_waiting(env, reply_to, db, command, args);
         }
         let queued = decode_transaction(args)?.commands;
         queued.iter().find_map(|queued| {
             let (argv, _) = script_caller::split(queued.argv, queued.has_caller);
-            self.refusal_of_waiting(env, reply_to, queued.command.as_ref().ok()?, Args::new(argv))
+            self.refusal_of_waiting(env, reply_to, queued.db, queued.command.as_ref().ok()?, Args::new(argv))
         })
     }
 }

@@ -84,7 +84,14 @@ impl Worker {
         } else if request.scope == Scope::Follow {
             self.env.answer_follow(args, &mut out)
         } else if let Some(command) = find(request.scope, args) {
-            match self.clients.refusal_of_deferred(&self.env, reply_to, request.scope, command, args) {
+            match self.clients.refusal_of_deferred(
+                &self.env,
+                reply_to,
+                request.scope,
+                request.db,
+                command,
+                args,
+            ) {
                 Some(error) => {
                     Reply::new(&mut out, request.version).error(&error);
                     Some(Outcome::Ready)

@@ -139,11 +139,12 @@ impl Cron {
         };
         connection.session.last_command = command.name;
         let session = &connection.session;
+        let db = connection.transaction.as_ref().map_or(session.db, |transaction| transaction.db);
         let refusal = if !session.authenticated && !command.flags.has(Flags::NO_AUTH) {
             Some("NOAUTH Authentication required.".to_owned())
         } else if connection.transaction.is_some() && command.flags.has(Flags::NO_MULTI) {
             Some(texts::NOT_IN_TRANSACTION.to_owned())
-        } else if let Err(denial) = check_command(&session.user, command, args) {
+        } else if let Err(denial) = check_command(&session.user, db, command, args) {
             let in_multi = connection.transaction.is_some();
             let context = if in_multi { LogContext::Multi } else { LogContext::Toplevel };
             env.note_denial(connection, &denial, context);

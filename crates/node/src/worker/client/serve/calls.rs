@@ -122,7 +122,7 @@ impl Env {
     ) -> Result<&'static Command, String> {
         let command = commands::find(args).map_err(|error| error.to_string())?;
         if let Some(user) = &call.user {
-            self.check_call(user, command, args)?;
+            self.check_call(user, call.db, command, args)?;
         }
         if self.shared.is_too_new(command, args) {
             return Err(crate::base::errors::TOO_NEW.to_owned());

@@ -30,7 +30,7 @@ impl FastPath<'_> {
         if user.is_unrestricted() && !has_events {
             return steps;
         }
-        steps.start..first_left_out(user, has_events, batch, input, steps)
+        steps.start..first_left_out((user, connection.session.db), has_events, batch, input, steps)
     }
 
     /// Whether this connection may use the fast path: it is in no special state, and nothing needs to observe
@@ -68,7 +68,7 @@ fn fits(batch: &ParsedBatch, step: &Step) -> bool {
 /// The first of `steps` that `user` may not run, or that writes while command events are on; else their end.
 #[inline(never)]
 fn first_left_out(
-    user: &User,
+    (user, db): (&User, u8),
     has_events: bool,
     batch: &ParsedBatch,
     input: &[u8],
@@ -82,7 +82,7 @@ fn first_left_out(
         };
         if !user.is_unrestricted() {
             batch.argv(index, input, &mut argv);
-            if check_command(user, command, Args::new(&argv)).is_err() {
+            if check_command(user, db, command, Args::new(&argv)).is_err() {
                 return index;
             }
         }
