@@ -23,6 +23,8 @@ const COMPARED_MIN: f64 = 440.0;
 
 /// Commands, and the facts in which they differ on purpose. `docs/compatibility.md` gives the reasons.
 const KEPT: &[(&[&str], &[&str])] = &[
+    (&["hotkeys"], &["arity -1", "arity -2", "category @admin", "category @dangerous"]),
+    (&["hotkeys"], &["flag admin", "flag loading", "flag noscript", "flag stale"]),
     (&["subscribe", "psubscribe", "ssubscribe"], &["flag denyoom"]),
     (&["wait", "waitaof"], &["flag blocking", "category @blocking"]),
 ];

@@ -145,7 +145,9 @@ impl Maker {
             let waits = WAITING.iter().any(|name| name.as_bytes() == words[0]);
             // The lexical order of members with different scores is unspecified.
             let is_lexical = words[0] == b"ZADD" && family.name == "lexical";
-            if self.random.chance(0.04) && !waits && !is_lexical && family.name != OF_VALKEY {
+            // With GET, Redis answers a malformed digest twice.
+            let has_digest = shape.contains("%h") && shape.contains("GET");
+            if self.random.chance(0.04) && !has_digest && !waits && !is_lexical && family.name != OF_VALKEY {
                 self.slip(&mut words);
             }
             return words;
