@@ -160,6 +160,15 @@ pub(super) const RULES: &[Rule] = &[
         },
     },
     Rule {
+        name: "lrem-count",
+        parts: true,
+        explains: |call| {
+            call.is_one_of(&["LREM"])
+                && call.has("-9223372036854775808")
+                && call.theirs_is_error("ERR value is out of range")
+        },
+    },
+    Rule {
         name: "client-name",
         parts: true,
         explains: |call| {
