@@ -86,7 +86,7 @@ fn overwritten_keys_and_changed_fields_are_told() {
         assert_eq!(heard(&mut cluster, listener), expected, "{command}");
     }
     cluster.check(client, "CONFIG SET notify-keyspace-events Sh", "OK");
-    cluster.check(client, &format!("HDEL {key} bb x a"), "2");
+    cluster.check(client, &format!("HDEL {key} bb x a"), "(2)");
     let heard = heard(&mut cluster, listener);
     assert!(matches!(&heard[..], [message] if message.contains("hdel|2:bb,1:a")), "{heard:?}");
 }
