@@ -219,7 +219,8 @@ fn the_first_of_several_keys_that_has_something_gives_it() {
         (
             "EXEC",
             "[-ERR timeout is not a float or out of range -ERR timeout is negative -ERR syntax error \
-                     -ERR Unbalanced 'xread' list of streams: for each stream key an ID or '$' must be specified. nil]",
+                     -ERR Unbalanced 'xread' list of streams: for each stream key an ID, '+', or '$' \
+                     must be specified. nil]",
         ),
         ("ZADD $c 1 x 2 y", "(2)"),
         ("ZMPOP 3 $a $b $c MAX", "[\"$c\" [[\"y\" \"2\"]]]"),
