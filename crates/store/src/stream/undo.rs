@@ -1,8 +1,8 @@
 //! The inverse of a change of a stream.
 //!
 //! Blocks are restored byte for byte, since their boundaries decide what an approximate trim removes. Changes
-//! of groups and producers set absolute state, so their inverses are changes too; only a removed group is kept
-//! as it is.
+//! of groups and producers set absolute state, so their inverses are changes too; only a removed group is
+//! kept as it is.
 
 use super::block::{Block, BlockUndo};
 use super::{Group, SINGLE_BLOCKS_MAX, Stream, StreamParts};

@@ -8,7 +8,8 @@ pub(super) const STREAMS: &[&str] = &[
     "XADD %k 20-*|30-* %f %v",
     "XADD %k 32-* %f %v",
     "XADD %k 32-* { %f %v }",
-    "XADD %k [ NOMKSTREAM ] [ KEEPREF|DELREF|ACKED ] [ MAXLEN|MINID|maxlen [ =|≈|%z ] %n [ LIMIT %n ] ] 31-*|32-*|%q { %f %v }",
+    "XADD %k [ NOMKSTREAM ] [ KEEPREF|DELREF|ACKED ] [ MAXLEN|MINID|maxlen [ =|≈|%z ] %n [ LIMIT %n ] ] \
+        31-*|32-*|%q { %f %v }",
     "XADD %k MAXLEN|MINID %z %q %f %v",
     "XADD %k %q %f",
     "XLEN %k",
@@ -42,7 +43,8 @@ pub(super) const STREAMS: &[&str] = &[
     "XPENDING %k g1|g2|g3",
     "XPENDING %k g1|g2 %u %u %n [ alice|bob|carol ]",
     "XPENDING %k g1|g2 IDLE 0|10000000|%z - + %n [ alice|bob ]",
-    "XCLAIM %k g1|g2 alice|bob|carol 0|10000000|%z { %q } [ IDLE~0|IDLE~5000000|TIME~1700000000000|RETRYCOUNT~%n ] [ FORCE ] [ JUSTID ]",
+    "XCLAIM %k g1|g2 alice|bob|carol 0|10000000|%z { %q } \
+        [ IDLE~0|IDLE~5000000|TIME~1700000000000|RETRYCOUNT~%n ] [ FORCE ] [ JUSTID ]",
     "XCLAIM %k g1|g2 alice|bob 0 { %q } FORCE|LASTID~%q|JUSTID|%z",
     "XAUTOCLAIM %k g1|g2 alice|bob|carol 0|10000000 %u [ COUNT %n ] [ JUSTID ]",
     "XAUTOCLAIM %k g1|g2 alice %z %q COUNT|JUSTID|%z",
@@ -63,12 +65,13 @@ pub(super) const STREAMS: &[&str] = &[
     "OBJECT ENCODING %k",
 ];
 
-/// Few IDs, so that deliveries, claims and deletions meet. A script puts the stream ahead of the clock for `*`.
+/// Few IDs, so that deliveries, claims and deletions meet. A script puts the stream ahead of the clock
+/// for `*`.
 pub(super) const DELIVERIES: &[&str] = &[
-    "EVAL redis.pcall('XADD',KEYS[1],'9000000000000-0','f','v')␣return␣redis.pcall('XADD',KEYS[1],unpack(ARGV)) \
-        1 %k IDMP p|q a|b|c|d [ MAXLEN %n ] * %f %v",
-    "EVAL redis.pcall('XADD',KEYS[1],'9000000000000-0','f','v')␣return␣redis.pcall('XADD',KEYS[1],unpack(ARGV)) \
-        1 %k IDMPAUTO p|q * a|b 1 [ a|b 1 ]",
+    "EVAL redis.pcall('XADD',KEYS[1],'9000000000000-0','f','v')␣\
+        return␣redis.pcall('XADD',KEYS[1],unpack(ARGV)) 1 %k IDMP p|q a|b|c|d [ MAXLEN %n ] * %f %v",
+    "EVAL redis.pcall('XADD',KEYS[1],'9000000000000-0','f','v')␣\
+        return␣redis.pcall('XADD',KEYS[1],unpack(ARGV)) 1 %k IDMPAUTO p|q * a|b 1 [ a|b 1 ]",
     "EVAL for␣i=1,math.min(ARGV[1],130)␣do␣redis.pcall('XADD',KEYS[1],'9000000000000-*','f',i)␣end \
         1 %k 4|8|8|130",
     "XADD %k 9000000000000-* %f %v",
