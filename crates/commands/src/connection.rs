@@ -14,7 +14,6 @@ use crate::table::{Categories, Group};
 use crate::{Args, Command, Flags, Properties, Run};
 use protocol::{Reply, Version};
 use std::sync::Arc;
-use stdx::limits::DATABASES;
 
 /// Reply to everything but the handshake before authentication.
 pub const NOAUTH: &str = "NOAUTH Authentication required.";
@@ -84,6 +83,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Changes the selected database.",
         properties: Properties::CHANGES_CLIENT_INFO.with(Properties::SELECTS_DB),
         permission: Permission::DatabasesFrom(1),
+        feature_level: crate::dialect::level_of_databases,
         run: Run::Session(select),
         ..BASE
     },
@@ -246,11 +246,11 @@ fn select(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         return reply.error("ERR value is out of range, value must between -2147483648 and 2147483647");
     }
     match u8::try_from(index) {
-        Ok(db) if db < DATABASES => {
+        Ok(db) => {
             ctx.session.db = db;
             reply.ok();
         }
-        _ => reply.error("ERR DB index is out of range"),
+        Err(_) => reply.error("ERR DB index is out of range"),
     }
 }
 

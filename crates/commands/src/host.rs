@@ -5,6 +5,7 @@
 //! that span nodes (`PUBLISH`, `PUBSUB CHANNELS`) each node answers for itself and the dispatcher merges.
 
 use crate::acl::{AclLog, Refused, Users};
+use crate::dialect::{self, Dialect};
 use crate::info::{CommandStats, InfoData, ReplicationInfo};
 use crate::other_nodes::{Asked, Question};
 use crate::session::{Buffers, ChannelKind, Traffic};
@@ -16,6 +17,10 @@ use stdx::{Mono, Slot, Wall};
 
 /// The node, as seen by commands.
 pub trait Host {
+    /// The command names and databases that this node offers.
+    fn dialect(&self) -> &Dialect {
+        &dialect::DEFAULT
+    }
     /// The wall clock.
     fn wall(&self) -> Wall;
     /// The wall clock in microseconds since the epoch. It stands still while a script runs.

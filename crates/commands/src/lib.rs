@@ -17,6 +17,7 @@ pub mod config_commands;
 pub mod connection;
 pub mod context;
 pub mod cross_shard;
+pub mod dialect;
 mod distinct;
 pub mod docs;
 pub mod error;

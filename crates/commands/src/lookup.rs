@@ -91,7 +91,7 @@ fn is_complete(command: &Command, argc: usize) -> bool {
 
 /// Finds a command by the name that a client sent; `container|subcommand` is not accepted.
 #[inline]
-fn lookup_top_level(name: &[u8]) -> Option<&'static Command> {
+pub(crate) fn lookup_top_level(name: &[u8]) -> Option<&'static Command> {
     lookup(name).filter(|command| !command.name.as_bytes().contains(&b'|'))
 }
 
@@ -243,8 +243,9 @@ fn echo(arg: &[u8], bytes_max: usize) -> String {
     String::from_utf8_lossy(echoed(arg, bytes_max)).replace(['\r', '\n'], " ")
 }
 
+/// The error for a name that is no command.
 #[cold]
-fn unknown_command(args: Args<'_>) -> FindError {
+pub fn unknown_command(args: Args<'_>) -> FindError {
     let (mut listed, mut bytes) = (String::new(), 0);
     for arg in args.iter().skip(1) {
         if bytes >= ECHO_BYTES_MAX {

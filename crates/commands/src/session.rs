@@ -19,7 +19,7 @@ use stdx::Mono;
 pub struct Session {
     /// Id of the connection in the cluster; 0 in a script, and in a command of another node.
     pub id: u64,
-    /// Selected database, 0 to 15.
+    /// Selected database.
     pub db: u8,
     /// Protocol version that replies are written in.
     pub version: Version,

@@ -22,9 +22,7 @@ pub fn convert(path: &Path) -> Result<(String, Vec<String>), Vec<Mistake>> {
         document[directive.name] = match settings.value(index) {
             _ if matches!(directive.kind, Kind::Memory) => value(&settings.notes.maxmemory),
             Value::Bytes(bytes) => value(short_bytes(*bytes)),
-            Value::Secret(users) if directive.name == "user" => {
-                value(Array::from_iter(users.expose().lines()))
-            }
+            Value::Secret(lines) if directive.has_lines() => value(Array::from_iter(lines.expose().lines())),
             other => rewrite::toml(other),
         };
     }

@@ -10,6 +10,7 @@ pub mod acl_file;
 mod advertise;
 mod bind;
 mod convert;
+mod dialect;
 mod document;
 mod limits;
 mod live;
@@ -45,7 +46,7 @@ pub use value::{HostPort, Kind, NAME_LEN_MAX, Refusal, Secret, Value};
 
 use table::index_of;
 
-/// Number of databases that SELECT can choose; the directive `databases` is fixed to it.
+/// Number of databases that SELECT can choose unless the directive `databases` is set.
 pub const DATABASES: u16 = 16;
 
 /// Most threads that `io-threads auto` starts.

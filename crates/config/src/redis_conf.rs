@@ -80,6 +80,14 @@ impl Reader<'_> {
             match name.as_str() {
                 "save" | "join" if !text.is_empty() => text = format!("{before} {text}").trim().to_owned(),
                 "user" => text = format!("{before}\n{text}").trim().to_owned(),
+                "rename-command" => {
+                    let [command, new] = values else {
+                        return Err("rename-command takes a command and its new name, or \"\"".to_owned());
+                    };
+                    text = format!("{before}\n{command} \"{}\"", text_file::to_bytes(new).escape_ascii())
+                        .trim()
+                        .to_owned();
+                }
                 _ => {}
             }
         }

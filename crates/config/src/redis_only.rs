@@ -65,8 +65,6 @@ pub(crate) const UNSUPPORTED: &[Unsupported] = &[
         "nodes replicate by themselves once they `join` a cluster; `hypercache import` follows a Redis"),
     row("cluster-enabled", &["no"], "form a cluster with `join`; cluster clients work without this"),
     row("sentinel", &[], "nodes fail over by themselves once they `join` a cluster"),
-    row("rename-command", &[],
-        "deny the command with an ACL rule such as `-flushall`, in `user` or `aclfile`"),
     row("loadmodule", &[], "remove it; modules cannot be loaded, and JSON and filters are built in"),
     row("include", &[], "use it in a file in Redis's format"),
     row("import-mode", &["no"], "use `hypercache import`"),

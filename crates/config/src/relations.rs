@@ -46,6 +46,9 @@ pub(super) fn contradictions(settings: &Settings) -> Vec<Mistake> {
             "bootstrap-expect needs join, through which the nodes find each other".to_owned(),
         );
     }
+    if let Err(text) = crate::dialect::of(settings) {
+        report(&[crate::dialect::RENAME], text);
+    }
     exposure(settings, &mut report);
     mistakes
 }

@@ -175,9 +175,9 @@ impl Settings {
         }
     }
 
-    /// Applies flags. The last of a repeated flag wins, except that `join` and `user` collect them all.
+    /// Applies flags. The last of a repeated flag wins, but `join`, `user` and `rename-command` add up.
     pub fn apply_flags(&mut self, flags: &[(String, String)], mistakes: &mut Vec<Mistake>) {
-        let (mut seeds, mut users): (Vec<HostPort>, Vec<String>) = Default::default();
+        let (mut seeds, mut lines): (Vec<HostPort>, BTreeMap<usize, Vec<&str>>) = Default::default();
         for (name, text) in flags {
             let place = Place::Flag(name.clone());
             let Some(index) = table::find(name) else {
@@ -189,9 +189,10 @@ impl Settings {
             } else if let Value::HostPorts(more) = self.value(index) {
                 seeds.extend(more.iter().cloned());
                 self.set(index, Value::HostPorts(seeds.clone()), place);
-            } else if name == "user" {
-                users.push(text.clone());
-                self.set(index, Value::Secret(Secret::new(users.join("\n"))), place);
+            } else if DIRECTIVES[index].has_lines() {
+                let lines = lines.entry(index).or_default();
+                lines.push(text);
+                self.set(index, Value::Secret(Secret::new(lines.join("\n"))), place);
             }
         }
     }
@@ -391,7 +392,7 @@ fn text_of(directive: &Directive, value: &DeValue<'_>) -> Result<String, String>
         (Kind::Fixed { accepted, .. }, DeValue::Boolean(false)) if accepted.contains(&"no") => {
             Ok("no".to_string())
         }
-        (Kind::Secret, DeValue::Array(items)) if directive.name == "user" => {
+        (Kind::Secret, DeValue::Array(items)) if directive.has_lines() => {
             let texts: Option<Vec<&str>> = items.iter().map(|item| item.get_ref().as_str()).collect();
             texts.map_or_else(|| wrong("only strings in its array"), |texts| Ok(texts.join("\n")))
         }

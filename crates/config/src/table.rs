@@ -118,7 +118,12 @@ impl Directive {
     /// Whether its value may be several words without quotes, in Redis's format and as a flag.
     pub fn takes_several_words(&self) -> bool {
         matches!(self.kind, Kind::Address | Kind::HostPorts | Kind::BufferLimits | Kind::SavePoints)
-            || self.name == "user"
+            || self.has_lines()
+    }
+
+    /// Whether its value has a line for each time that it is given.
+    pub(crate) fn has_lines(&self) -> bool {
+        matches!(self.name, "user" | "rename-command")
     }
 
     /// The environment variable of this directive.
@@ -224,8 +229,9 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Node, "io-backend", Kind::Enum(&["auto", "uring", "epoll", "mio"]), "auto",
         "How those threads wait for the network: `uring` is io_uring (Linux 6.0 and later, unless a container forbids \
          it), `epoll` works on every Linux, `mio` on macOS too, `auto` takes the first that works."),
-    Directive::new(Node, "databases", Kind::Fixed { accepted: &["16"], why: "the number of databases is fixed at 16" }, "16",
-        "Number of databases that SELECT can choose. Fixed at 16.").redis(),
+    Directive::new(Node, "databases", Kind::Number { min: 1, max: 256 }, "16",
+        "Number of databases that this node's clients and scripts can select. Keys in higher ones are kept, \
+         replicated and backed up all the same, until FLUSHALL.").redis(),
     Directive::new(Node, "daemonize", Kind::Bool, "no",
         "Whether the node runs in the background. The command returns once the node listens, or fails with \
          its error. Without logfile, the rest of the log is lost.").redis(),
@@ -284,6 +290,9 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Network, "user", Kind::Secret, "",
         "Users that the node begins with, each as `NAME RULE ...` of ACL SETUSER: an array in the file, repeatable as a flag. Not together with \
          aclfile. CONFIG GET never shows it."),
+    Directive::new(Network, "rename-command", Kind::Secret, "",
+        "Commands with [other names](security.md#rename-or-disable-commands), each as `COMMAND NAME`; an \
+         empty name disables it. An array in the file, repeatable as a flag. CONFIG GET never shows it."),
     Directive::new(Network, "aclfile", Kind::Path, "",
         "File of users that the node begins with, in Redis's format; ACL LOAD reads it again and ACL SAVE writes it. What was changed \
          by ACL SETUSER or DELUSER is kept by the cluster and comes over it.").redis(),

@@ -6,7 +6,7 @@
 use crate::varint::{Reader, write_bytes, write_varint};
 use crate::{Cause, Corrupt, Effect, Elements, Hashes, JsonSplice, Kind, stream_codec};
 use stdx::Wall;
-use stdx::limits::{BULK_BYTES_MAX, DATABASES};
+use stdx::limits::BULK_BYTES_MAX;
 
 const SET_STRING: u8 = 0x01;
 const SET_STRING_EXPIRING: u8 = 0x02;
@@ -37,7 +37,6 @@ const LAST: u8 = SPLICE_JSON;
 
 /// Appends `effect` to `out`.
 pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
-    debug_assert!(effect.db() < DATABASES, "an effect names one of {DATABASES} databases");
     match *effect {
         Effect::SetString { db, key, value, expire_at } => {
             out.extend_from_slice(&[if expire_at.is_some() { SET_STRING_EXPIRING } else { SET_STRING }, db]);
@@ -196,9 +195,6 @@ fn decode_one<'a>(reader: &mut Reader<'a>) -> Result<Effect<'a>, Corrupt> {
         return Err(reader.corrupt("unknown tag"));
     }
     let db = reader.byte()?;
-    if db >= DATABASES {
-        return Err(reader.corrupt("no such database"));
-    }
     Ok(match tag {
         SET_STRING => Effect::SetString { db, key: reader.bytes()?, value: reader.bytes()?, expire_at: None },
         SET_STRING_EXPIRING => {
@@ -391,7 +387,7 @@ mod tests {
         check_corrupt(b"\x12\0\x01\x01k\x02\x01f", "cut short");
         check_corrupt(b"\x0d\0\0\x01k\x04\0\0\0\0", "part of a hash");
         check_corrupt(b"\x0f\0\0\x01k\x02h", "cut short");
-        check_corrupt(b"\x09\x10", "no such database");
+        assert!(matches!(crate::decode(b"\x09\xff").next(), Some(Ok(Effect::Flush { db: 255 }))));
         check_corrupt(b"\x04\0\x02k", "cut short");
         check_corrupt(b"\x03\0\x80\x80\x80\x80\x02\x01k\x01x", "splice beyond the longest string");
     }

@@ -9,7 +9,7 @@ use stdx::Wall;
 pub enum Effect<'a> {
     /// Sets the key to this string, replacing its value and TTL.
     SetString {
-        /// Database, 0 to 15.
+        /// Database.
         db: u8,
         /// The key.
         key: &'a [u8],
@@ -21,7 +21,7 @@ pub enum Effect<'a> {
     /// Overwrites the string at `offset`, padding with zeros; creates a missing key and keeps the TTL
     /// (APPEND, SETRANGE, SETBIT).
     Splice {
-        /// Database, 0 to 15.
+        /// Database.
         db: u8,
         /// The key.
         key: &'a [u8],
@@ -33,7 +33,7 @@ pub enum Effect<'a> {
     /// Sets the key to this filter, replacing its value and TTL (RESTORE, COPY, snapshots). For a filter that
     /// is being loaded, the bytes are a prefix.
     SetFilter {
-        /// Database, 0 to 15.
+        /// Database.
         db: u8,
         /// The key.
         key: &'a [u8],
@@ -44,7 +44,7 @@ pub enum Effect<'a> {
     },
     /// Sets the key to an empty filter, replacing its value and TTL.
     CreateFilter {
-        /// Database, 0 to 15.
+        /// Database.
         db: u8,
         /// The key.
         key: &'a [u8],
@@ -53,7 +53,7 @@ pub enum Effect<'a> {
     },
     /// Adds these items to the filter, in order; keeps the TTL. A key without a filter is unchanged.
     AddToFilter {
-        /// Database, 0 to 15.
+        /// Database.
         db: u8,
         /// The key.
         key: &'a [u8],
@@ -64,7 +64,7 @@ pub enum Effect<'a> {
     },
     /// Deletes these items from the filter; otherwise as [`Effect::AddToFilter`].
     DeleteFromFilter {
-        /// Database, 0 to 15.
+        /// Database.
         db: u8,
         /// The key.
         key: &'a [u8],
@@ -75,7 +75,7 @@ pub enum Effect<'a> {
     },
     /// The next piece of a filter that is being loaded (LOADCHUNK); keeps the TTL.
     LoadFilter {
-        /// Database, 0 to 15.
+        /// Database.
         db: u8,
         /// The key.
         key: &'a [u8],
@@ -86,7 +86,7 @@ pub enum Effect<'a> {
     },
     /// Sets the key to this collection, replacing its value and TTL (RESTORE, COPY, SUNIONSTORE, snapshots).
     SetCollection {
-        /// Database, 0 to 15.
+        /// Database.
         db: u8,
         /// The key.
         key: &'a [u8],
@@ -101,7 +101,7 @@ pub enum Effect<'a> {
     },
     /// Adds or replaces these elements; creates a missing key, keeps the TTL, ignores another kind.
     PutElements {
-        /// Database, 0 to 15.
+        /// Database.
         db: u8,
         /// The key.
         key: &'a [u8],
@@ -114,7 +114,7 @@ pub enum Effect<'a> {
     /// Removes these elements; keeps the TTL and the key: a command that takes the last element removes the
     /// key instead. A key of another kind is unchanged.
     DropElements {
-        /// Database, 0 to 15.
+        /// Database.
         db: u8,
         /// The key.
         key: &'a [u8],
@@ -126,7 +126,7 @@ pub enum Effect<'a> {
     /// Sets the expiry time of these hash fields; `None` clears it. Missing fields stay missing, and a key of
     /// another kind is unchanged. [`Effect::PutElements`] clears the TTLs of the fields that it sets.
     ExpireFields {
-        /// Database, 0 to 15.
+        /// Database.
         db: u8,
         /// The key.
         key: &'a [u8],
@@ -138,7 +138,7 @@ pub enum Effect<'a> {
     /// Replaces a range of the list by these elements; creates a missing key and keeps the TTL. Pushes, pops,
     /// insertions and updates are all splices.
     SpliceList {
-        /// Database, 0 to 15.
+        /// Database.
         db: u8,
         /// The key.
         key: &'a [u8],
@@ -153,7 +153,7 @@ pub enum Effect<'a> {
     },
     /// Changes the stream; keeps the TTL. A key of another kind is unchanged.
     ChangeStream {
-        /// Database, 0 to 15.
+        /// Database.
         db: u8,
         /// The key.
         key: &'a [u8],
@@ -171,7 +171,7 @@ pub enum Effect<'a> {
     },
     /// The key is gone.
     Remove {
-        /// Database, 0 to 15.
+        /// Database.
         db: u8,
         /// The key.
         key: &'a [u8],
@@ -180,7 +180,7 @@ pub enum Effect<'a> {
     },
     /// Sets the key's expiry time; `None` makes it persistent.
     ExpireAt {
-        /// Database, 0 to 15.
+        /// Database.
         db: u8,
         /// The key.
         key: &'a [u8],
@@ -189,7 +189,7 @@ pub enum Effect<'a> {
     },
     /// Every key of the database (in this partition) is gone.
     Flush {
-        /// Database, 0 to 15.
+        /// Database.
         db: u8,
     },
     /// The partition has this record of a transaction now. No key changes.

@@ -103,10 +103,10 @@ impl Backend for NodeBackend {
 
     fn figures(&self) -> Figures {
         let stats = self.shared.stats();
-        let items = |db| self.shared.keys_as_primary(db).0;
+        let info = self.shared.info();
         Figures {
-            info: self.shared.info(),
-            items: (0..stdx::limits::DATABASES).map(items).sum(),
+            items: info.keyspace.iter().map(|database| database.keys).sum(),
+            info,
             held_back: stats.total(Counter::HeldBack),
             in_doubt: stats.total(Counter::InDoubt),
             full_syncs: stats.total(Counter::FullSyncs),

@@ -4,6 +4,7 @@ use crate::lazy_free::LazyFreeThread;
 use crate::shutdown::Shutdown;
 use cluster::MapCommand;
 use commands::acl::Users;
+use commands::dialect::Dialect;
 use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
 use commands::info::InfoData;
 use commands::stream::idempotence::IdempotenceLimits;
@@ -69,6 +70,7 @@ pub struct ServerPlatform {
     directives: Arc<Directives>,
     allow_insecure_bind: bool,
     first_users: Users,
+    dialect: Dialect,
     users_file: Option<PathBuf>,
     config_file: String,
     ports: Ports,
@@ -112,6 +114,7 @@ impl ServerPlatform {
         Ok(ServerPlatform {
             allow_insecure_bind: config.allow_insecure_bind,
             first_users,
+            dialect: config.directives.dialect()?,
             users_file,
             directives: Arc::clone(&config.directives),
             config_file: config
@@ -246,6 +249,10 @@ impl Platform for ServerPlatform {
 
     fn config_rewrite(&self) -> Result<(), String> {
         self.directives.rewrite_file()
+    }
+
+    fn dialect(&self) -> Dialect {
+        self.dialect.clone()
     }
 
     fn first_users(&self) -> Users {

@@ -61,6 +61,7 @@ use crate::shared::notifications::KeyspaceEvents;
 use crate::shared::telemetry::Telemetry;
 use crate::shared::topology::Topology;
 use commands::acl::Users;
+use commands::dialect::Dialect;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -103,6 +104,7 @@ pub struct Shared {
     /// The wall clock, in nanoseconds, when the monotonic clock read 0.
     pub(crate) wall_origin: u64,
     pub(crate) platform: Arc<dyn Platform>,
+    pub(crate) dialect: Arc<Dialect>,
     pub(crate) lease: Lease,
     pub(crate) registry: Registry,
     pub(crate) remote_subscriptions: RwLock<remote_subscriptions::RemoteSubscriptions>,
@@ -177,6 +179,7 @@ impl Shared {
             topology: Topology::new(&config),
             stats: AllStats::new(config.workers),
             mailboxes: (0..config.workers).map(|_| mailbox()).collect(),
+            dialect: Arc::new(platform.dialect()),
             lease: Lease::default(),
             registry: Registry::default(),
             remote_subscriptions: RwLock::default(),
@@ -245,7 +248,7 @@ impl Shared {
         let started = self.clock.mono();
         let (routing, cells) = (self.routing(), self.cells());
         let count = routing.partitions();
-        if count == 0 || self.is_paused() || self.is_tracking_hot_keys() {
+        if count == 0 || self.is_paused() || self.is_tracking_hot_keys() || self.dialect.is_renamed(b"get") {
             return None;
         }
         let partition = PartitionId::of_key(key, count);

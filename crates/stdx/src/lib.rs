@@ -17,9 +17,11 @@ pub mod random;
 
 mod carryless;
 mod cursor;
+mod database_set;
 
 pub use clock::{Clock, Mono, Wall};
 pub use cursor::{Cursor, Part};
+pub use database_set::DatabaseSet;
 pub use id::{Epoch, MapVersion, NodeId, PartitionId, Seq, Slot};
 pub use planted::planted;
 pub use random::Random;

@@ -2,8 +2,10 @@
 
 /// Capacity that an empty partition or connection queue keeps, so bursts do not stay in `maxmemory`.
 pub const QUEUE_KEPT_MAX: usize = 256;
-/// Databases of a server, as in Redis's default configuration.
-pub const DATABASES: u8 = 16;
+/// Databases that clients can select by default, as in Redis; all that there are below feature level 5.
+pub const DATABASES_DEFAULT: u16 = 16;
+/// Databases that every node can hold, whatever its clients can select: any `u8` names one.
+pub const DATABASES_MAX: u16 = 256;
 /// Longest key or string value, as Redis's `proto-max-bulk-len` default (512 MiB).
 pub const BULK_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// Most value bytes that one command may copy to other keys or take out of one; a script or transaction makes

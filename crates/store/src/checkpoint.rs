@@ -10,11 +10,11 @@ mod tests;
 use crate::entry::is_expired;
 use crate::hash_range::{place, place_of};
 use crate::key_record::KeyRecord;
+use crate::table::POSITIONS;
 use crate::{EntryRef, Locator, PLACE_END, Partition};
-use std::collections::BTreeSet;
-use stdx::Wall;
+use std::collections::{BTreeMap, BTreeSet};
 use stdx::hash::hash64;
-use stdx::limits::DATABASES;
+use stdx::{DatabaseSet, Wall};
 
 /// Largest database whose unread keys are encoded when it is flushed; a larger one breaks the checkpoint.
 const FLUSHED_BYTES_MAX: usize = 128 * 1024;
@@ -59,10 +59,10 @@ pub(crate) struct Checkpoint {
     cursor: u64,
     /// Keys from the cursor on that are encoded already, or did not exist.
     marks: BTreeSet<Mark>,
-    /// Databases that were flushed, as bits.
-    flushed: u16,
+    /// Databases that were flushed.
+    flushed: DatabaseSet,
     /// Old values that were not read yet, by database.
-    copies: [Vec<u8>; DATABASES as usize],
+    copies: BTreeMap<u8, Vec<u8>>,
     largest_copy_bytes: usize,
     /// The database and key whose value is partly read, and the position in it.
     partial: Option<(u8, Vec<u8>, u64)>,
@@ -79,8 +79,8 @@ impl Partition {
             at,
             cursor: 0,
             marks: BTreeSet::new(),
-            flushed: 0,
-            copies: Default::default(),
+            flushed: DatabaseSet::default(),
+            copies: BTreeMap::new(),
             largest_copy_bytes: 0,
             partial: None,
             rest: Vec::new(),
@@ -111,7 +111,7 @@ impl Partition {
     /// The memory that a checkpoint holds, and how much of that is its largest value.
     pub fn checkpoint_bytes(&mut self, id: u128) -> Option<(usize, usize)> {
         self.with_checkpoint(id, |_, Checkpoint { marks, copies, rest, largest_copy_bytes, .. }| {
-            let bytes = marks.len() * MARK_BYTES + copies.iter().map(Vec::len).sum::<usize>() + rest.len();
+            let bytes = marks.len() * MARK_BYTES + copies.values().map(Vec::len).sum::<usize>() + rest.len();
             (bytes, rest.len().max(*largest_copy_bytes))
         })
     }
@@ -166,7 +166,7 @@ impl Checkpoint {
                 return Reached::End;
             };
             if self.is_flushed(db) {
-                self.cursor = place(db + 1, 0);
+                self.cursor = place(db, POSITIONS);
                 continue;
             }
             let mut visited = 0;
@@ -224,17 +224,17 @@ impl Checkpoint {
         } else if self.marks.insert(partition.checkpoint_mark(db, key))
             && let Some(record) = partition.record(db, key)
         {
-            let mut copies = std::mem::take(&mut self.copies[usize::from(db)]);
+            let mut copies = self.copies.remove(&db).unwrap_or_default();
             let before = copies.len();
             self.encode(record, 0, usize::MAX, &mut copies);
             self.largest_copy_bytes = self.largest_copy_bytes.max(copies.len() - before);
-            self.copies[usize::from(db)] = copies;
+            self.copies.insert(db, copies);
         }
     }
 
     /// False if that would take too long.
     fn copy_database(&mut self, partition: &Partition, db: u8) -> bool {
-        let is_unread = self.cursor < place(db + 1, 0) && !self.is_flushed(db);
+        let is_unread = self.cursor < place(db, POSITIONS) && !self.is_flushed(db);
         if let Some(database) = partition.database(db).filter(|_| is_unread) {
             if database.bytes() > FLUSHED_BYTES_MAX {
                 return false;
@@ -243,18 +243,20 @@ impl Checkpoint {
                 self.copy(partition, db, key, partition.hash(key).into());
             }
         }
-        self.flushed |= 1 << db;
+        self.flushed.insert(db);
         true
     }
 
     fn is_flushed(&self, db: u8) -> bool {
-        self.flushed >> db & 1 == 1
+        self.flushed.contains(db)
     }
 
     fn take_copies(&mut self, out: &mut Vec<u8>) {
-        for (db, copies) in (0..).zip(&mut self.copies).filter(|(_, copies)| !copies.is_empty()) {
+        for (db, copies) in
+            std::mem::take(&mut self.copies).into_iter().filter(|(_, copies)| !copies.is_empty())
+        {
             (self.encoding.database)(db, out);
-            out.extend_from_slice(&std::mem::take(copies));
+            out.extend_from_slice(&copies);
         }
         self.largest_copy_bytes = 0;
     }

@@ -8,7 +8,6 @@ use crate::Partition;
 use crate::key_record::KeyRecord;
 use crate::raw::LargeValue;
 use stdx::allocator::CLASSED_BYTES_MAX;
-use stdx::limits::DATABASES;
 
 /// Cost of examining a slot, in bytes copied.
 const SLOT_COST_BYTES: usize = 512;
@@ -26,11 +25,14 @@ impl Partition {
     /// evictor. Returns the number of keys moved, and where to resume unless it has finished.
     pub fn defragment(&mut self, mut at: DefragCursor, bytes: usize) -> (u64, Option<DefragCursor>) {
         let (mut keys, mut cost) = (0, 0);
-        while at.db < DATABASES && cost < bytes {
+        while cost < bytes {
             cost += SLOT_COST_BYTES;
             let database = self.database_mut_if_any(at.db);
             at = match database.and_then(|database| database.table_mut().nth_segment_mut(at.segment)) {
-                None => DefragCursor { db: at.db + 1, segment: 0, slot: 0 },
+                None => match self.used_databases().find(|db| *db > at.db) {
+                    Some(db) => DefragCursor { db, segment: 0, slot: 0 },
+                    None => return (keys, None),
+                },
                 Some(segment) if at.slot >= segment.slots() => {
                     DefragCursor { segment: at.segment + 1, slot: 0, ..at }
                 }
@@ -42,7 +44,7 @@ impl Partition {
                 }
             };
         }
-        (keys, (at.db < DATABASES).then_some(at))
+        (keys, Some(at))
     }
 }
 

@@ -12,7 +12,6 @@ use effect::Effect;
 use std::cell::Cell;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use stdx::limits::DATABASES;
 use stdx::{PartitionId, Random, Wall};
 
 /// Keys of one sample.
@@ -74,7 +73,7 @@ impl Partition {
     /// Existing keys are reported by [`Partition::enrol`]. Call this when the policy is set, and when the
     /// partition's keys become evictable on this node or cease to be.
     pub fn watch(&mut self, access_clock: Option<(Arc<AccessClock>, PartitionId)>) {
-        (0..DATABASES).for_each(|db| self.note_flush(db));
+        self.used_databases().for_each(|db| self.note_flush(db));
         let access_clock = access_clock.filter(|(access_clock, _)| access_clock.tracked().is_some());
         let enrolled = if self.is_empty() { PLACE_END } else { 0 };
         self.set_hooks(access_clock.map(|(access_clock, id)| EvictionHooks {
@@ -155,7 +154,7 @@ impl Partition {
 
     /// Keys of all databases.
     pub fn len_all(&self) -> u64 {
-        (0..DATABASES).map(|db| self.len(db)).sum()
+        self.used_databases().map(|db| self.len(db)).sum()
     }
 
     /// Visits `count` keys, eight at most, of one database; none if the partition is empty. Each key of the
@@ -189,7 +188,7 @@ impl Partition {
 
     /// The earliest expiry time of any database, and its key's token. `id` is this partition's.
     pub fn soonest_token(&mut self, id: PartitionId) -> Option<(Wall, Token)> {
-        let soonest = (0..DATABASES).filter_map(|db| {
+        let soonest = self.used_databases().filter_map(|db| {
             let (at, hash) = self.database_mut_if_any(db)?.soonest()?;
             Some((at, Token::new(id, db, hash)))
         });

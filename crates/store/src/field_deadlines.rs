@@ -7,7 +7,6 @@ use crate::key_record::KeyRecord;
 use crate::memory::allocation_bytes;
 use std::collections::BTreeSet;
 use stdx::Wall;
-use stdx::limits::DATABASES;
 
 /// The expired fields of one hash.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -95,7 +94,7 @@ impl Partition {
     pub fn expired_fields(&self, now: Wall, budget: usize) -> Vec<DueFields> {
         let mut found = Vec::new();
         let mut left = budget;
-        for db in 0..DATABASES {
+        for db in self.used_databases() {
             let Some(database) = self.database(db) else { continue };
             for (key, hash, fields) in database.due_fields(now) {
                 if left == 0 {

@@ -16,7 +16,6 @@ use crate::table::POSITIONS;
 use effect::{Cause, Effect, RecordBuilder};
 use stdx::Wall;
 use stdx::hash::mix64;
-use stdx::limits::DATABASES;
 
 /// The place after all keys.
 pub const PLACE_END: u64 = u64::MAX;
@@ -127,7 +126,8 @@ impl Partition {
     /// The first existing database at or after place `at`, with `at` or that database's first place.
     pub(crate) fn database_from(&self, at: u64) -> Option<(u8, &Database, u64)> {
         let first = u8::try_from(at >> MARK_BITS).ok()?;
-        (first..DATABASES).find_map(|db| Some((db, self.database(db)?, at.max(place(db, 0)))))
+        let from = |db| Some((db, self.database(db)?, at.max(place(db, 0))));
+        from(first).or_else(|| self.used_databases().filter(|db| *db > first).find_map(from))
     }
 }
 
@@ -291,7 +291,7 @@ mod tests {
                 at = hash_range.to;
             }
             assert_eq!(one.digest(), other.digest(), "seed {seed}");
-            assert_eq!(model.len() as u64, (0..DATABASES).map(|db| other.len(db)).sum::<u64>());
+            assert_eq!(model.len() as u64, other.len_all());
             assert!(share > 0.0 || replaced == 0);
         }
     }

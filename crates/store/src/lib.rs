@@ -1,6 +1,6 @@
 //! Partitions: keys, values, expiry; applies effects.
 //!
-//! A [`Partition`] is one partition's share of the data: up to 16 databases, each a table of key records and
+//! A [`Partition`] is one partition's share of the data: up to 256 databases, each a table of key records and
 //! an expiry index. [`Partition::apply`] is the only thing that changes keys and values, so replaying the
 //! effects of a partition elsewhere gives the same content. Must not know protocol, disk or cluster.
 //!

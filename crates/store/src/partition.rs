@@ -1,9 +1,10 @@
-//! One partition: 16 databases, allocated when first written, and the garbage that changes leave.
+//! One partition: its databases, allocated when first written, and the garbage that changes leave.
 //!
 //! Callers hold a partition's lock while they use it, so nothing here blocks or takes long: see the limits in
 //! `table` and `segment`. Reads are given the command's time and hide keys that have expired by then; only
 //! [`Effect::Remove`] removes them.
 
+mod databases;
 mod recording;
 #[cfg(test)]
 mod tests;
@@ -22,14 +23,13 @@ use crate::key_record::KeyRecord;
 use crate::table::POSITIONS;
 use crate::undo::Inverse;
 use crate::{EntryRef, Filter, FilterMut, FilterTotals, Garbage, Locator, Undo};
+use databases::Databases;
 use effect::{Effect, Elements, Kind};
 use std::cell::Cell;
 use stdx::hash::{hash64, mix64};
-use stdx::limits::DATABASES;
 use stdx::{Random, Wall};
 use transactions::Transactions;
 
-const DATABASES_LEN: usize = DATABASES as usize;
 /// Home slots that one SCAN step looks at per key asked for, as Redis's limit of empty buckets.
 const SCAN_HOMES_PER_KEY: usize = 10;
 
@@ -47,9 +47,7 @@ pub struct Partition {
     is_recording: bool,
     /// It is recording or has a checkpoint: one test for every write.
     keeps_old_values: bool,
-    databases: [Option<Box<Database>>; DATABASES_LEN],
-    /// No database from this number on was ever allocated.
-    databases_end: u8,
+    databases: Databases,
     hash_seed: u64,
     /// Where the next search for expired keys begins, so that no database starves.
     expiry_turn: u8,
@@ -66,8 +64,7 @@ impl Partition {
             hash_seed,
             noise: Cell::new(mix64(hash_seed)),
             expiry_turn: 0,
-            databases: [const { None }; DATABASES_LEN],
-            databases_end: 0,
+            databases: Databases::default(),
             garbage: Garbage::default(),
             hooks: None,
             is_recording: false,
@@ -194,7 +191,7 @@ impl Partition {
             }
             Effect::Remove { db, key, .. } => self.remove(db, key, at.mark()),
             Effect::ExpireAt { db, key, at: deadline } => {
-                if let Some(database) = self.databases[usize::from(db)].as_mut() {
+                if let Some(database) = self.databases.get_mut(db) {
                     database.expire_at(at, key, deadline);
                 }
             }
@@ -302,7 +299,7 @@ impl Partition {
         let at = locator.into();
         self.copy_on_write(db, key, at);
         let mut undo = self.needs_inverse(db, key, at).then(FilterUndo::default);
-        let database = self.databases.get_mut(usize::from(db))?.as_mut()?;
+        let database = self.databases.get_mut(db)?;
         let remains = &mut self.garbage.remains;
         let changed = database.change_filter(at, key, moment, |filter| {
             change(&mut FilterMut { filter, remains, undo: undo.as_mut() })
@@ -339,9 +336,14 @@ impl Partition {
         self.database(db).map_or(0, |database| database.deadlines().len())
     }
 
+    /// The databases that were ever written, in ascending order.
+    pub fn used_databases(&self) -> impl Iterator<Item = u8> + Clone + use<> {
+        self.databases.used().iter()
+    }
+
     /// For each allocated database: its number, its keys (as [`Partition::len`]) and its keys with a TTL.
     pub fn lens(&self) -> impl Iterator<Item = (u8, u64, u64)> {
-        let used = (0..).zip(&self.databases).filter_map(|(db, database)| Some((db, database.as_ref()?)));
+        let used = self.used_databases().filter_map(|db| Some((db, self.database(db)?)));
         used.map(|(db, database)| (db, database.table().len(), database.deadlines().len()))
     }
 
@@ -352,19 +354,18 @@ impl Partition {
 
     /// Whether no database has a key.
     pub fn is_empty(&self) -> bool {
-        (0..DATABASES).all(|db| self.len(db) == 0)
+        self.used_databases().all(|db| self.len(db) == 0)
     }
 
     /// Memory that keys, values and tables take, as an allocator would count it; garbage, undo logs and
     /// transaction records are not in it.
     pub fn memory_bytes(&self) -> u64 {
-        let used = self.databases.iter().take(usize::from(self.databases_end)).flatten();
-        used.map(|database| database.bytes()).sum::<usize>() as u64
+        self.databases.iter().map(Database::bytes).sum::<usize>() as u64
     }
 
     /// Filter metrics over all databases.
     pub fn filter_totals(&self) -> FilterTotals {
-        self.databases.iter().flatten().fold(FilterTotals::default(), |mut totals, database| {
+        self.databases.iter().fold(FilterTotals::default(), |mut totals, database| {
             totals += database.filters();
             totals
         })
@@ -419,12 +420,13 @@ impl Partition {
     /// roughly the earliest first. They stay until the caller applies their [`Effect::Remove`]. The cost
     /// depends on what is due, not on what is stored.
     pub fn expired(&mut self, now: Wall, budget: usize, visit: &mut dyn FnMut(u8, &[u8], u64)) -> usize {
-        let first = self.expiry_turn;
-        self.expiry_turn = (first + 1) % DATABASES;
+        let used = self.used_databases();
+        let first =
+            used.clone().find(|db| *db >= self.expiry_turn).or_else(|| used.clone().next()).unwrap_or(0);
+        self.expiry_turn = first.wrapping_add(1);
         let mut visited = 0;
-        for turn in 0..DATABASES {
-            let db = (first + turn) % DATABASES;
-            let Some(database) = self.databases[usize::from(db)].as_mut() else { continue };
+        for db in used.clone().filter(|db| *db >= first).chain(used.filter(|db| *db < first)) {
+            let Some(database) = self.databases.get_mut(db) else { continue };
             visited += database.due(now, budget - visited, &mut |key, hash| visit(db, key, hash));
         }
         visited
@@ -433,13 +435,13 @@ impl Partition {
     /// A lower bound on all expiry times; it may be that of a key removed or changed since the last
     /// [`Partition::expired`]. `None` if no key has a TTL.
     pub fn next_deadline(&self) -> Option<Wall> {
-        self.databases.iter().flatten().filter_map(|database| database.deadlines().bound()).min()
+        self.databases.iter().filter_map(|database| database.deadlines().bound()).min()
     }
 
     /// Removes everything, leaving the state of [`Partition::new`] plus garbage.
     pub fn clear(&mut self) {
         self.clear_transactions();
-        for db in 0..DATABASES {
+        for db in self.used_databases() {
             self.copy_on_flush(db);
             self.flush(db);
             self.note_flush(db);
@@ -448,7 +450,7 @@ impl Partition {
 
     #[inline]
     pub(crate) fn database(&self, db: u8) -> Option<&Database> {
-        self.databases.get(usize::from(db))?.as_deref()
+        self.databases.get(db)
     }
 
     #[inline]
@@ -486,15 +488,12 @@ impl Partition {
 
     #[inline]
     pub(crate) fn database_mut_if_any(&mut self, db: u8) -> Option<&mut Database> {
-        self.databases.get_mut(usize::from(db))?.as_deref_mut()
+        self.databases.get_mut(db)
     }
 
     #[inline]
     fn database_mut(&mut self, db: u8) -> &mut Database {
-        self.databases[usize::from(db)].get_or_insert_with(|| {
-            self.databases_end = self.databases_end.max(db + 1);
-            Box::new(Database::new(self.hash_seed))
-        })
+        self.databases.get_or_create(db, self.hash_seed)
     }
 
     fn remove(&mut self, db: u8, key: &[u8], mark: u32) {
@@ -504,7 +503,7 @@ impl Partition {
 
     /// Removes a key and returns its record.
     pub(crate) fn unlink(&mut self, db: u8, key: &[u8], mark: u32) -> Option<KeyRecord> {
-        let database = self.databases[usize::from(db)].as_mut()?;
+        let database = self.databases.get_mut(db)?;
         let removed = database.remove(mark, key);
         // After its last key, a big table is freed as a whole; a small one is kept for reuse.
         if database.table().len() == 0 && database.table().is_big() {
@@ -528,7 +527,7 @@ impl Partition {
     }
 
     fn flush(&mut self, db: u8) {
-        self.garbage.databases.extend(self.databases[usize::from(db)].take().map(|database| *database));
+        self.garbage.databases.extend(self.databases.take(db).map(|database| *database));
     }
 
     #[inline]

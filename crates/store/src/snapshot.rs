@@ -16,7 +16,6 @@ use crate::{Partition, ValueRef};
 use effect::{Effect, Elements, Kind, RecordBuilder};
 use std::ops::{ControlFlow, Range};
 use stdx::hash::{hash64, mix64};
-use stdx::limits::DATABASES;
 use stdx::{Cursor, Part, Wall};
 
 /// Seed of content digests: the same everywhere, unlike that of look-ups.
@@ -29,7 +28,7 @@ const COLLECTION: u64 = 0x5e17_0f3a_9c44_d2b6;
 impl Partition {
     /// Every key as the effect that sets it, in no particular order.
     pub fn for_each(&self, visit: &mut dyn FnMut(Effect<'_>)) {
-        for db in 0..DATABASES {
+        for db in self.used_databases() {
             let records = self.database(db).into_iter().flat_map(|database| database.table().iter());
             records.for_each(|record| with_effect(db, record, visit));
         }

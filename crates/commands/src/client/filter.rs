@@ -10,7 +10,6 @@ use crate::session::SessionCtx;
 use protocol::parse_i64;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use stdx::limits::DATABASES;
 
 /// The flags that Valkey knows; no connection here has some of them.
 const FLAG_LETTERS: &[u8] = b"ABEIMNOPRSTUbcdeirtux";
@@ -135,9 +134,9 @@ fn condition<'a>(
             Box::new(move |client| kind == Some(client.kind))
         }
         "DB" => {
-            let db = integer(option, value)?;
-            if !(0..i64::from(DATABASES)).contains(&db) {
-                return Err(format!("ERR {option} number should be between 0 and {}", DATABASES - 1));
+            let (db, databases) = (integer(option, value)?, ctx.host.dialect().databases());
+            if !(0..i64::from(databases)).contains(&db) {
+                return Err(format!("ERR {option} number should be between 0 and {}", databases - 1));
             }
             Box::new(move |client| i64::from(client.db) == db)
         }

@@ -82,6 +82,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(N) where N is the count of clients watching or blocking on keys from both databases.",
         summary: "Swaps two Redis databases.",
         permission: Permission::DatabasesFrom(1),
+        feature_level: crate::dialect::level_of_databases,
         run: Run::Partitions { local: swapdb, merge: Merge::Ok, validate: swap_arguments },
         ..ROW
     },
@@ -136,7 +137,7 @@ fn flushdb(ctx: &mut WriteCtx<'_>, _args: Args<'_>, _gather: &mut Gather) {
 }
 
 fn flushall(ctx: &mut WriteCtx<'_>, _args: Args<'_>, _gather: &mut Gather) {
-    for db in 0..limits::DATABASES {
+    for db in ctx.only().used_databases() {
         flush(ctx, db);
     }
 }
@@ -155,10 +156,7 @@ fn swapped(args: Args<'_>) -> Result<(u8, u8), String> {
     };
     let first = number(1, "ERR invalid first DB index")?;
     let second = number(2, "ERR invalid second DB index")?;
-    let database = |number: i32| {
-        let number = u8::try_from(number).ok().filter(|number| *number < limits::DATABASES);
-        number.ok_or_else(|| CommandError::DatabaseRange.to_string())
-    };
+    let database = |number: i32| u8::try_from(number).map_err(|_| CommandError::DatabaseRange.to_string());
     Ok((database(first)?, database(second)?))
 }
 

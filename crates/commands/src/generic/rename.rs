@@ -10,7 +10,7 @@ use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
 use effect::{Cause, Effect, Kind};
 use protocol::Reply;
-use stdx::{Wall, limits};
+use stdx::Wall;
 use store::{EntryRef, ValueRef};
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -59,6 +59,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         event: EventRule::OWN.named("copy_to"),
         cross_shard: CrossShard::CopiesToDb(destination_of_copy),
         permission: Permission::DatabasesFrom(3),
+        feature_level: crate::dialect::level_of_databases,
         run: Run::Write(|ctx, args, reply| answer_integer(copy_key(ctx, args).map(i64::from), reply)),
         ..ROW
     },
@@ -73,6 +74,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         event: EventRule::key_move("move_from", "move_to"),
         properties: Properties::WAKES_CLIENTS,
         permission: Permission::DatabasesFrom(2),
+        feature_level: crate::dialect::level_of_databases,
         run: Run::Write(|ctx, args, reply| answer_integer(move_to(ctx, args).map(i64::from), reply)),
         ..ROW
     },
@@ -193,5 +195,5 @@ fn database(arg: &[u8]) -> Outcome<u8> {
     let number = i32::try_from(integer(arg)?).map_err(|_| {
         CommandError::Other("value is out of range, value must between -2147483648 and 2147483647")
     })?;
-    u8::try_from(number).ok().filter(|db| *db < limits::DATABASES).ok_or(CommandError::DatabaseRange)
+    u8::try_from(number).map_err(|_| CommandError::DatabaseRange)
 }

@@ -7,10 +7,11 @@ use super::rows::{
     EMPTY, LOADING_STALE, NONDETERMINISTIC_ORDER, SYNTAX_ERROR, reply_help, subcommand_syntax_error,
 };
 use crate::acl::only_reads;
+use crate::dialect::Dialect;
 use crate::flags::{Categories, Flags, KeyFlags};
 use crate::session::SessionCtx;
 use crate::string::compare::Comparison;
-use crate::table::{self, Find, KeySpec, Keys, Permission, lookup, lookup_subcommand};
+use crate::table::{Find, KeySpec, Keys, Permission, lookup_subcommand};
 use crate::{Args, Command, Properties, Run, glob, syntax};
 use protocol::Reply;
 
@@ -26,7 +27,7 @@ pub(super) const COMMAND: Command = Command {
     summary: "Returns detailed information about all commands.",
     tips: NONDETERMINISTIC_ORDER,
     subcommands: SUBCOMMANDS,
-    run: Run::Session(|_, _, reply| every_info(reply)),
+    run: Run::Session(|ctx, _, reply| every_info(ctx.host.dialect(), reply)),
     ..BASE
 };
 
@@ -36,7 +37,7 @@ const SUBCOMMANDS: &[Command] = &[
         arity: 2,
         since: "2.8.13",
         summary: "Returns a count of commands.",
-        run: Run::Session(|_, _, reply| reply.integer(table::table().count() as i64)),
+        run: Run::Session(|ctx, _, reply| reply.integer(ctx.host.dialect().table().count() as i64)),
         ..BASE
     },
     Command {
@@ -54,7 +55,7 @@ const SUBCOMMANDS: &[Command] = &[
         since: "2.8.13",
         complexity: "O(N) where N is the number of arguments to the command",
         summary: "Extracts the key names from an arbitrary command.",
-        run: Run::Session(|_, args, reply| keys(args, false, reply)),
+        run: Run::Session(|ctx, args, reply| keys(ctx.host.dialect(), args, false, reply)),
         ..BASE
     },
     Command {
@@ -63,7 +64,7 @@ const SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         complexity: "O(N) where N is the number of arguments to the command",
         summary: "Extracts the key names and access flags for an arbitrary command.",
-        run: Run::Session(|_, args, reply| keys(args, true, reply)),
+        run: Run::Session(|ctx, args, reply| keys(ctx.host.dialect(), args, true, reply)),
         ..BASE
     },
     BASE.help("command|help", "5.0.0", |_, _, reply| reply_help(reply, "COMMAND", HELP)),
@@ -108,21 +109,21 @@ const HELP: &[&str] = &[
     "    Return the keys and the access flags from a full Redis command.",
 ];
 
-fn every_info(reply: &mut Reply<'_>) {
-    reply.array(table::table().count());
-    for command in table::table() {
+fn every_info(dialect: &Dialect, reply: &mut Reply<'_>) {
+    reply.array(dialect.table().count());
+    for command in dialect.table() {
         write_info(reply, command);
     }
 }
 
 /// `COMMAND INFO [name ...]`: null for an unknown name.
-fn info(_: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+fn info(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     if args.len() == 2 {
-        return every_info(reply);
+        return every_info(ctx.host.dialect(), reply);
     }
     reply.array(args.len() - 2);
     for name in args.tail(2) {
-        match lookup(name) {
+        match ctx.host.dialect().lookup(name) {
             Some(command) => write_info(reply, command),
             None => reply.null(),
         }
@@ -225,10 +226,10 @@ fn write_step(reply: &mut Reply<'_>, step: &str, how: &str) {
 }
 
 /// `COMMAND DOCS [name ...]`: unknown names are left out.
-fn docs(_: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+fn docs(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let commands: Vec<&Command> = match args.len() {
-        2 => table::table().collect(),
-        _ => args.tail(2).iter().filter_map(|name| lookup(name)).collect(),
+        2 => ctx.host.dialect().table().collect(),
+        _ => args.tail(2).iter().filter_map(|name| ctx.host.dialect().lookup(name)).collect(),
     };
     reply.map(commands.len());
     for command in commands {
@@ -263,12 +264,12 @@ fn write_docs(reply: &mut Reply<'_>, command: &Command) {
 }
 
 /// `COMMAND LIST [FILTERBY MODULE name|ACLCAT category|PATTERN pattern]`; subcommands are listed too.
-fn list(_: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+fn list(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let names: Vec<&str> = if args.len() == 2 {
-        table::all().iter().map(|command| command.name).collect()
+        ctx.host.dialect().all().map(|command| command.name).collect()
     } else if args.len() == 5 && args.is(2, "filterby") {
         let value = args.at(4);
-        let rows = table::all().iter();
+        let rows = ctx.host.dialect().all();
         if args.is(3, "module") {
             // There are no modules.
             Vec::new()
@@ -295,9 +296,9 @@ fn list(_: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 /// `COMMAND GETKEYS command [arg ...]` and `COMMAND GETKEYSANDFLAGS command [arg ...]`.
-fn keys(args: Args<'_>, with_flags: bool, reply: &mut Reply<'_>) {
+fn keys(dialect: &Dialect, args: Args<'_>, with_flags: bool, reply: &mut Reply<'_>) {
     let argv = Args::new(args.tail(2));
-    let Some(command) = find_leaf(argv) else { return reply.error("ERR Invalid command specified") };
+    let Some(command) = find_leaf(dialect, argv) else { return reply.error("ERR Invalid command specified") };
     let specs: Vec<&'static KeySpec> =
         command.keys.specs().iter().filter(|spec| !spec.flags.has(KeyFlags::NOT_KEY)).collect();
     if specs.is_empty() {
@@ -358,8 +359,8 @@ fn flags_of(command: &Command, argv: Args<'_>, spec: &KeySpec) -> KeyFlags {
 }
 
 /// The row for the arguments of a command, whatever their number.
-fn find_leaf(argv: Args<'_>) -> Option<&'static Command> {
-    let command = lookup(argv.name())?;
+fn find_leaf(dialect: &Dialect, argv: Args<'_>) -> Option<&'static Command> {
+    let command = dialect.lookup(argv.name())?;
     match argv.get(1) {
         Some(arg) if !command.subcommands.is_empty() => lookup_subcommand(command, arg),
         _ => Some(command),

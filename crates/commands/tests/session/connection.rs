@@ -67,7 +67,7 @@ fn ping_echo_select_quit() {
     client.check("ECHO \"\"", "$0\r\n\r\n");
     client.check("SELECT 15", "+OK\r\n");
     assert_eq!(client.session.db, 15);
-    client.check("SELECT 16", "-ERR DB index is out of range\r\n");
+    client.check("SELECT 256", "-ERR DB index is out of range\r\n");
     client.check("SELECT -1", "-ERR DB index is out of range\r\n");
     client.check("SELECT abc", "-ERR value is not an integer or out of range\r\n");
     client.check(

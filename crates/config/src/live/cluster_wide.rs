@@ -9,7 +9,15 @@ use crate::{Kind, Place, Value};
 
 const SCOPE: usize = index_of("config-scope");
 /// Directives that should be the same on all nodes, besides the live ones and the timings.
-const ALSO_COMPARED: &[&str] = &["acks", "appendonly", "appendfsync", "tls-cluster", "forward-timeout-ms"];
+const ALSO_COMPARED: &[&str] = &[
+    "acks",
+    "appendonly",
+    "appendfsync",
+    "tls-cluster",
+    "forward-timeout-ms",
+    "databases",
+    "rename-command",
+];
 
 impl Directives {
     /// Whether a change of `name` is passed between this node and the others.

@@ -27,6 +27,11 @@ impl Directives {
         self.shard_port().map(|own| mapped.filter(|port| *port != 0).unwrap_or(own))
     }
 
+    /// The command names and databases that the node offers. Fails for settings that were not checked.
+    pub fn dialect(&self) -> Result<commands::dialect::Dialect, String> {
+        crate::dialect::of(&self.configured)
+    }
+
     /// Connections that may wait to be accepted.
     pub fn tcp_backlog(&self) -> i32 {
         i32::try_from(self.number(const { index_of("tcp-backlog") })).expect("the table's range fits i32")

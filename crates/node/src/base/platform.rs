@@ -7,6 +7,7 @@ use super::proposal::ProposalAnswer;
 use crate::base::SlabId;
 use cluster::{LastCopyPolicy, MapCommand};
 use commands::acl::Users;
+use commands::dialect::Dialect;
 use commands::events::Events;
 use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
 use commands::info::InfoData;
@@ -47,6 +48,10 @@ pub trait Platform: Send + Sync {
     fn config_adopt(&self, _values: &[(&str, Option<&str>)]) {}
     /// Writes the configuration back to its file.
     fn config_rewrite(&self) -> Result<(), String>;
+    /// The command names and databases that this node offers; read once.
+    fn dialect(&self) -> Dialect {
+        Dialect::default()
+    }
     /// The initial users, from this node's configuration.
     fn first_users(&self) -> Users {
         Users::default()

@@ -10,6 +10,7 @@ use crate::shared::{ClientRecord, Mail, Shared, libraries};
 use crate::wire::query::{Query, change_code};
 use cluster::Role as MapRole;
 use commands::acl::{AclLog, Refused, Users};
+use commands::dialect::Dialect;
 use commands::host::{
     ClientInfo, ClusterView, CommandLog, ConfigError, Host, LatencyEvent, LibraryInfo, LibraryText, Pause,
     Restore, RunningScript, SaveError, ShutdownMode, SlowlogEntry, Unblock,
@@ -182,6 +183,10 @@ fn text_of(error: ScriptError) -> String {
 }
 
 impl Host for NodeHost<'_> {
+    fn dialect(&self) -> &Dialect {
+        &self.shared.dialect
+    }
+
     fn wall(&self) -> Wall {
         self.shared.clock.wall()
     }

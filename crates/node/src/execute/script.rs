@@ -95,15 +95,14 @@ pub(crate) struct ScriptCall<'w> {
 pub(crate) struct Ran {
     /// It needs a transaction, and has to be undone.
     pub(crate) is_given_up: bool,
-    /// The databases that it has used, as bits.
-    databases: u32,
+    /// The databases that it has used.
+    databases: stdx::DatabaseSet,
 }
 
 impl Ran {
     /// The databases that it has used.
     pub(crate) fn databases(&self) -> impl Iterator<Item = u8> + use<> {
-        let bits = self.databases;
-        (0..stdx::limits::DATABASES).filter(move |db| bits & 1 << db != 0)
+        self.databases.iter()
     }
 }
 

@@ -8,7 +8,6 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 use std::time::Duration;
 use stdx::PartitionId;
-use stdx::limits::DATABASES;
 
 /// Pauses between two steps, and between two scans.
 const BETWEEN_STEPS: Duration = Duration::from_millis(10);
@@ -95,13 +94,11 @@ impl Shared {
                 };
                 *cursor = state.store.scan(*db, *cursor, STEP_KEYS, now, &mut visit);
             } else {
-                (*db, *cursor) = (DATABASES, 0);
+                *cursor = 0;
             }
             if *cursor == 0 {
-                *db += 1;
-            }
-            if *db >= DATABASES {
-                (*partition, *db) = (*partition + 1, 0);
+                let next = state.store.used_databases().find(|next| next > db);
+                (*partition, *db) = next.map_or((*partition + 1, 0), |next| (*partition, next));
             }
             if seen >= STEP_KEYS / 2 {
                 break;

@@ -47,7 +47,7 @@ impl Shared {
         };
         self.fill_hypercache(&mut info, &routing, now);
         info.replication = self.replication(&figures);
-        for (db, (keys, expires)) in (0..).zip(figures.keys) {
+        for (&db, &(keys, expires)) in &figures.keys {
             if keys > 0 {
                 info.keyspace.push(KeyspaceInfo { db, keys, expires, avg_ttl_ms: 0, cluster_keys: None });
             }

@@ -17,8 +17,7 @@ impl Shared {
 
     /// Keys on this node in all databases, whatever its role.
     pub fn keys_held(&self) -> u64 {
-        let of = |state: &State| -> u64 { (0..stdx::limits::DATABASES).map(|db| state.store.len(db)).sum() };
-        self.cells().iter().map(|cell| of(&cell.state.lock())).sum()
+        self.cells().iter().map(|cell| cell.state.lock().store.len_all()).sum()
     }
 
     /// Bytes of keys, values and tables on this node, whatever its role.
@@ -80,7 +79,7 @@ fn add_lag(lags: &mut Lags, state: &mut State) {
 #[derive(Debug, Default)]
 pub(crate) struct Totals {
     /// Per database: the keys that this node is primary of, and those of them with a TTL.
-    pub(crate) keys: [(u64, u64); stdx::limits::DATABASES as usize],
+    pub(crate) keys: BTreeMap<u8, (u64, u64)>,
     /// Bytes of keys, values and tables, whatever the role.
     pub(crate) data_bytes: u64,
     /// By database with keys: the bytes of its tables and of its expiry indexes, whatever the role.
@@ -119,7 +118,7 @@ impl Totals {
         };
         if let Role::Primary(_) = state.role {
             for (db, keys, expires) in state.store.lens() {
-                let total = &mut self.keys[usize::from(db)];
+                let total = self.keys.entry(db).or_default();
                 *total = (total.0 + keys, total.1 + expires);
             }
         }

@@ -221,7 +221,7 @@ impl Operation {
         let [is_exclusive, is_resp3, touch, is_uncounted] = flags_of(*flags);
         let operation = Operation {
             action: *ACTIONS.get(usize::from(*action))?,
-            db: Some(*db).filter(|db| *db < stdx::limits::DATABASES)?,
+            db: *db,
             mode: Mode::exclusive_if(is_exclusive),
             version: if is_resp3 { Version::Resp3 } else { Version::Resp2 },
             touch,

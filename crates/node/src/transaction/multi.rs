@@ -96,7 +96,7 @@ pub(crate) fn decode_transaction(args: Args<'_>) -> Option<WirePlan<'_>> {
         let has_caller = *has_caller != 0;
         let argv = usize::try_from(u64::from_le_bytes(argv.try_into().ok()?)).ok()?;
         let (argv, tail) = tail.split_at_checked(argv)?;
-        if script_caller::split(argv, has_caller).0.is_empty() || *db >= stdx::limits::DATABASES {
+        if script_caller::split(argv, has_caller).0.is_empty() {
             return None;
         }
         commands.push(WireCommand::new(*db, has_caller, argv));

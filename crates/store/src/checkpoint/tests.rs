@@ -29,7 +29,7 @@ fn keys_in(lines: &[u8]) -> Vec<String> {
 
 fn content(partition: &Partition) -> Vec<String> {
     let mut lines = Vec::new();
-    for db in 0..DATABASES {
+    for db in 0..=u8::MAX {
         (LINES.database)(db, &mut lines);
         partition
             .visit_all(db, NOW, &mut |key, entry| _ = (LINES.key)(key, entry, 0, usize::MAX, &mut lines));

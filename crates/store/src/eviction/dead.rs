@@ -3,7 +3,7 @@
 use crate::eviction::entries::{Entries, Facts};
 use crate::eviction::removed::Removed;
 use crate::eviction::token::{GENERATIONS, Token};
-use stdx::limits::DATABASES;
+use std::collections::BTreeMap;
 
 /// Removed keys, and the generation of every database.
 #[derive(Debug, Default)]
@@ -11,8 +11,8 @@ pub(crate) struct Dead {
     removed: Removed,
     /// Keys without a token, because they were chosen as victims or found missing; their removal is expected.
     given_out: Removed,
-    /// By partition and database; databases that were never flushed may be beyond the end.
-    generations: Vec<u8>,
+    /// By database and partition; those that were never flushed may be missing.
+    generations: BTreeMap<u8, Vec<u8>>,
 }
 
 impl Dead {
@@ -22,7 +22,9 @@ impl Dead {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.removed.bytes() + self.given_out.bytes() + self.generations.capacity()
+        self.removed.bytes()
+            + self.given_out.bytes()
+            + self.generations.values().map(Vec::capacity).sum::<usize>()
     }
 
     /// The token with its database's current generation, as it is queued.
@@ -80,20 +82,18 @@ impl Dead {
 
     /// All keys of a database are gone.
     pub(crate) fn flush(&mut self, token: Token) {
-        let at = place(token);
-        if at >= self.generations.len() {
-            self.generations.resize(at + 1, 0);
+        let (generations, at) =
+            (self.generations.entry(token.db()).or_default(), usize::from(token.partition().0));
+        if at >= generations.len() {
+            generations.resize(at + 1, 0);
         }
-        self.generations[at] = (self.generations[at] + 1) % GENERATIONS;
+        generations[at] = (generations[at] + 1) % GENERATIONS;
     }
 
     fn generation(&self, token: Token) -> u8 {
-        self.generations.get(place(token)).copied().unwrap_or(0)
+        let generations = self.generations.get(&token.db());
+        generations.and_then(|all| all.get(usize::from(token.partition().0))).copied().unwrap_or(0)
     }
-}
-
-fn place(token: Token) -> usize {
-    usize::from(token.partition().0) * usize::from(DATABASES) + usize::from(token.db())
 }
 
 #[cfg(test)]

@@ -2,8 +2,8 @@
 
 use stdx::PartitionId;
 
-const HASH_BITS: u32 = 38;
-const DB_BITS: u32 = 4;
+const HASH_BITS: u32 = 34;
+const DB_BITS: u32 = 8;
 const TICK_BITS: u32 = 6;
 const GENERATION_BITS: u32 = 2;
 const DB_SHIFT: u32 = HASH_BITS;
@@ -13,7 +13,7 @@ const PARTITION_SHIFT: u32 = GENERATION_SHIFT + GENERATION_BITS;
 const MARK_SHIFT: u32 = HASH_BITS - 32;
 
 const _: () = assert!(stdx::limits::PARTITIONS_MAX as u64 <= 1 << (64 - PARTITION_SHIFT));
-const _: () = assert!(stdx::limits::DATABASES as u64 <= 1 << DB_BITS);
+const _: () = assert!(stdx::limits::DATABASES_MAX as u64 <= 1 << DB_BITS);
 
 /// Ticks that a token and an entry can tell apart.
 pub(crate) const TICKS: u32 = 1 << TICK_BITS;
@@ -23,9 +23,9 @@ pub(crate) const GENERATIONS: u8 = 1 << GENERATION_BITS;
 /// Partition, database and the upper bits of a key's hash.
 ///
 /// ```text
-/// | partition (14) | generation (2) | tick (6) | database (4) | hash (38) |
+/// | partition (14) | generation (2) | tick (6) | database (8) | hash (34) |
 /// ```
-/// Two keys of one database share a token about once in 2^38 / keys; the store then finds either of them,
+/// Two keys of one partition share a token about once in 2^34 / keys; the store then finds either of them,
 /// which is acceptable for eviction. Generation and tick are bookkeeping of the queue that holds the token.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Token(u64);
@@ -50,7 +50,7 @@ impl Token {
     /// The database of the key.
     #[inline]
     pub fn db(self) -> u8 {
-        (self.0 >> DB_SHIFT) as u8 & ((1 << DB_BITS) - 1)
+        (self.0 >> DB_SHIFT) as u8
     }
 
     /// Whether a key with this hash may be the one.
@@ -124,13 +124,13 @@ mod tests {
     #[test]
     fn parts_do_not_touch_each_other() {
         let hash = 0xfedc_ba98_7654_3210;
-        for (partition, db, tick, generation) in [(0, 0, 63, 3), (16_383, 15, 0, 0), (300, 7, 33, 2)] {
+        for (partition, db, tick, generation) in [(0, 0, 63, 3), (16_383, 255, 0, 0), (300, 7, 33, 2)] {
             let plain = Token::new(PartitionId(partition), db, hash);
             let token = plain.with_tick(tick).with_generation(generation);
             assert_eq!((token.partition().0, token.db()), (partition, db));
             assert_eq!((token.tick(), token.generation()), (tick, generation));
             assert_eq!(token.mark(), 0xfedc_ba98);
-            assert!(token.is_of(hash) && !token.is_of(hash ^ 1 << 26) && token.is_of(hash ^ 1 << 25));
+            assert!(token.is_of(hash) && !token.is_of(hash ^ 1 << 30) && token.is_of(hash ^ 1 << 29));
             assert_eq!((token.key(), token.with_tick(0).with_generation(0)), (plain.key(), plain));
             assert_eq!(Token::from_words(token.to_words()), token);
         }

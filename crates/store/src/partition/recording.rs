@@ -63,7 +63,7 @@ impl Partition {
         } else if let Effect::Flush { .. } = effect {
             self.copy_on_flush(db);
             if self.is_recording {
-                let former = self.databases[usize::from(db)].take();
+                let former = self.databases.take(db);
                 self.undo.push(db, &[], 0, Inverse::Database(former));
             }
         }
@@ -149,7 +149,9 @@ impl Partition {
         match inverse {
             Inverse::Database(former) => {
                 self.flush(db);
-                self.databases[usize::from(db)] = former;
+                if let Some(former) = former {
+                    self.databases.insert(db, former);
+                }
                 return self.note_restored(db);
             }
             Inverse::Key(None) => self.remove(db, key, at.mark()),
@@ -176,7 +178,7 @@ impl Partition {
         change: impl FnOnce(&mut KeyRecord, &mut Vec<Remains>) -> T,
     ) -> T {
         let remains = &mut self.garbage.remains;
-        let database = self.databases[usize::from(db)].as_mut();
+        let database = self.databases.get_mut(db);
         let changed =
             database.and_then(|database| database.change_record(at, key, |record| change(record, remains)));
         changed.expect("nobody else removes a key of an undo log")

@@ -8,7 +8,7 @@ const NOW: Wall = Wall(1_000_000);
 fn apply(partition: &mut Partition, effect: Effect<'_>) {
     let hash = effect.key().map_or(0, |key| partition.hash(key));
     partition.apply(&effect, hash, NOW);
-    partition.databases.iter().flatten().for_each(|database| {
+    partition.databases.iter().for_each(|database| {
         if database.table().len() < 100 {
             database.check();
         }
@@ -88,23 +88,23 @@ fn uses_are_counted_by_get_alone() {
 #[cfg_attr(miri, ignore)]
 fn no_database_starves_of_expiry() {
     let mut partition = Partition::new(1);
-    for (db, keys) in [(0u8, 100), (7, 1)] {
+    for (db, keys) in [(0u8, 100), (7, 100), (255, 1)] {
         for i in 0..keys {
             let key = format!("key:{i}");
             let expire_at = Some(Wall(NOW.0 - 1));
             apply(&mut partition, Effect::SetString { db, key: key.as_bytes(), value: b"1", expire_at });
         }
     }
-    let mut met = [0; DATABASES_LEN];
-    (0..DATABASES).for_each(|_| {
+    let mut met = [0; 256];
+    (0..3).for_each(|_| {
         let visited = partition.expired(NOW, 5, &mut |db, _, _| met[usize::from(db)] += 1);
         assert_eq!(visited, 5);
     });
-    assert!(met[7] > 0 && met[0] > 0);
+    assert!(met[255] > 0 && met[7] > 0 && met[0] > 0);
 }
 
 #[test]
-fn databases_out_of_range_are_empty() {
+fn unused_databases_are_empty() {
     let mut partition = Partition::new(1);
     set(&mut partition, b"a", b"1", None);
     let hash = partition.hash(b"a");

@@ -16,6 +16,8 @@ pub(super) struct Contents {
     keys: u64,
     /// Keys that cannot expire.
     pub(super) lasting_keys: u64,
+    /// The highest database that has a key.
+    pub(super) last_database: usize,
     libraries: u64,
     /// Name and rules of each.
     pub(super) users: Vec<Vec<u8>>,
@@ -43,10 +45,10 @@ impl Contents {
         }
         loop {
             match reader.next_record()? {
-                Record::Key { expire_at, code, .. } => {
-                    contents.count(expire_at.is_some() || has_field_ttls(code));
+                Record::Key { db, expire_at, code, .. } => {
+                    contents.count(db, expire_at.is_some() || has_field_ttls(code));
                 }
-                Record::Part(part) if part.is_last => contents.count(part.expire_at.is_some()),
+                Record::Part(part) if part.is_last => contents.count(part.db, part.expire_at.is_some()),
                 Record::Part(_) => {}
                 Record::Unreadable { key, .. } => contents.oversized.push(key.escape_ascii().to_string()),
                 Record::Library(_) => contents.libraries += 1,
@@ -66,7 +68,8 @@ impl Contents {
         }
     }
 
-    fn count(&mut self, may_expire: bool) {
+    fn count(&mut self, db: usize, may_expire: bool) {
+        self.last_database = self.last_database.max(db);
         self.keys += 1;
         self.lasting_keys += u64::from(!may_expire);
     }

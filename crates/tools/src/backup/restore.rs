@@ -57,6 +57,12 @@ impl Checked {
         let mut target = Target::connect(address, options.connections)?;
         target.must_serve_all_keys()?;
         ensure!(
+            self.contents.last_database < target.databases,
+            "the backup uses database {}, and {address} has {}: raise `databases` there; nothing was changed",
+            self.contents.last_database,
+            target.databases
+        );
+        ensure!(
             options.existing != Existing::Refuse || target.keys_before == 0,
             "{address} holds {} keys: --flush deletes them first; --replace keeps those that the backup does not have",
             target.keys_before

@@ -279,6 +279,6 @@ fn database(words: &[&[u8]], databases: usize) -> Result<usize> {
     let db = words.get(1).and_then(|db| protocol::parse_i64(db)).and_then(|db| usize::try_from(db).ok());
     db.filter(|db| *db < databases).with_context(|| {
         let db = words.get(1).unwrap_or(&&b""[..]).escape_ascii();
-        format!("the source writes to database {db}, and the target has {databases}")
+        format!("the source writes to database {db}, and the target has `databases {databases}`")
     })
 }

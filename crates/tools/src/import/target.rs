@@ -304,7 +304,7 @@ impl Target {
         (code, value): (u8, &[u8]),
     ) -> Result<()> {
         if db >= self.databases {
-            let why = format!("it is in database {db}, and the target has {}", self.databases);
+            let why = format!("it is in database {db}, and the target has `databases {}`", self.databases);
             self.refusals.add(&[key], &why);
             return Ok(());
         }

@@ -21,7 +21,12 @@ pub const ERROR_FIELD: &str = "hypercache-error";
 pub(super) const FILTER_FIELD: &str = "hypercache-filter";
 
 /// Keys as RDB records.
-pub const RECORDS: Encoding = Encoding { database: |db, out| out.extend_from_slice(&[SELECT, db]), key };
+pub const RECORDS: Encoding = Encoding { database, key };
+
+fn database(db: u8, out: &mut Vec<u8>) {
+    out.push(SELECT);
+    encode_length(db.into(), out);
+}
 
 /// The RDB version of Redis 7.0. Redis refuses a version above its own, but reads all its types under any.
 const MAGIC: &[u8] = b"REDIS0010";

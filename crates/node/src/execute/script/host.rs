@@ -11,12 +11,12 @@ use commands::acl::check_command;
 use commands::generic::sort;
 use commands::{Args, Command, Flags};
 use protocol::Reply;
-use scripting::{Host, Level, Tick};
+use scripting::{Host, Level, Refusal, Tick};
 use smallvec::SmallVec;
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
-use stdx::{Mono, PartitionId};
+use stdx::{DatabaseSet, Mono, PartitionId};
 
 /// Target interval between two clock readings.
 const TICK_TIME: Duration = Duration::from_millis(1);
@@ -40,14 +40,19 @@ pub(super) struct ScriptHost<'h, 'a> {
 impl Host for ScriptHost<'_, '_> {
     fn call(&mut self, argv: &[&[u8]], reply: &mut Reply<'_>) {
         let before = reply.len();
-        if let Err(refused) = self.run(Args::new(argv), reply) {
+        let ran = match self.executor.shared.dialect.translate(argv) {
+            Some(argv) => self.run(Args::new(&argv), reply),
+            None => Err(Refusal::UnknownCommand.text().to_owned()),
+        };
+        if let Err(refused) = ran {
             reply.truncate(before);
             reply.error(&refused);
         }
     }
 
     fn acl_check(&mut self, argv: &[&[u8]]) -> Option<bool> {
-        let args = Args::new(argv);
+        let argv = self.executor.shared.dialect.translate(argv)?;
+        let args = Args::new(&argv);
         let command = commands::find(args).ok()?;
         Some(
             self.rules
@@ -82,7 +87,8 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         reached: &'h mut LockSet<'a>,
         rules: Rules,
     ) -> ScriptHost<'h, 'a> {
-        let (ran, now) = (Ran { is_given_up: false, databases: 1 << executor.db }, executor.now);
+        let (ran, now) =
+            (Ran { is_given_up: false, databases: DatabaseSet::from_iter([executor.db]) }, executor.now);
         ScriptHost {
             executor,
             reached,
@@ -166,6 +172,6 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
             ..NodeHost::new(shared, reply_to.worker, outgoing, shared.clock.mono())
         };
         self.rules.ask_node(&mut host, db, published, (command, args), reply);
-        self.ran.databases |= 1 << *db;
+        self.ran.databases.insert(*db);
     }
 }

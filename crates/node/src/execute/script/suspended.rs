@@ -6,6 +6,7 @@ use crate::execute::{Prepared, Rules, Runner};
 use crate::shared::running_scripts::ScriptTurn;
 use crate::transaction::plan::Next;
 use commands::acl::{User, check_command};
+use commands::dialect::Dialect;
 use commands::{Args, Command};
 use protocol::{Reply, Version};
 use scripting::{Host, Level, Libraries, Tick};
@@ -106,7 +107,7 @@ impl Suspended {
         libraries: Arc<Libraries>,
         rules: Rules,
         (db, version, began_at): (u8, Version, Mono),
-        clock: Clock,
+        (clock, dialect): (Clock, Arc<Dialect>),
         interpreters: &mut Interpreters,
     ) -> io::Result<Suspended> {
         let Prepared { code, keys, arguments, is_read_only } = prepared;
@@ -119,7 +120,7 @@ impl Suspended {
             let argv: SmallVec<[&[u8]; 16]> = argv.iter().collect();
             let (keys, arguments) = argv.split_at(keys);
             let (prepared, mut reply) = (Prepared { code, keys, arguments, is_read_only }, Vec::new());
-            let mut host = Asking { ask, user, db, clock, is_given_up: false };
+            let mut host = Asking { ask, user, db, clock, dialect, is_given_up: false };
             runner.run(&prepared, libraries, &mut host, &mut Reply::new(&mut reply, version));
             (runner, reply)
         });
@@ -178,6 +179,7 @@ struct Asking<'a> {
     user: Option<Arc<User>>,
     db: u8,
     clock: Clock,
+    dialect: Arc<Dialect>,
     is_given_up: bool,
 }
 
@@ -191,7 +193,10 @@ impl Asking<'_> {
 
 impl Host for Asking<'_> {
     fn call(&mut self, argv: &[&[u8]], reply: &mut Reply<'_>) {
-        match self.ask(Question::Call(Called { argv: Argv::copy_of(argv), version: reply.version() })) {
+        let Some(argv) = self.dialect.translate(argv) else {
+            return reply.error(scripting::Refusal::UnknownCommand.text());
+        };
+        match self.ask(Question::Call(Called { argv: Argv::copy_of(&argv), version: reply.version() })) {
             Some(Answer::Reply(answer, db)) => {
                 self.db = db;
                 reply.raw(&answer);
@@ -201,7 +206,8 @@ impl Host for Asking<'_> {
     }
 
     fn acl_check(&mut self, argv: &[&[u8]]) -> Option<bool> {
-        let args = Args::new(argv);
+        let argv = self.dialect.translate(argv)?;
+        let args = Args::new(&argv);
         let command = commands::find(args).ok()?;
         Some(self.user.as_ref().is_none_or(|user| check_command(user, self.db, command, args).is_ok()))
     }

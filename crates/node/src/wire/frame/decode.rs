@@ -40,7 +40,7 @@ pub(crate) fn decode_single_key(bytes: &[u8]) -> Option<(SingleKeyRequest<'_>, u
         left += 1;
         seen += arg.len() + 4;
     }
-    if left != count || seen != rest.len() || db >= stdx::limits::DATABASES {
+    if left != count || seen != rest.len() {
         return None;
     }
     let (version, touch) = versions_of(bits);
@@ -126,9 +126,6 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
     };
     let db = reader.u8()?;
     let bits = reader.u8()?;
-    if db >= stdx::limits::DATABASES {
-        return Err(Malformed);
-    }
     let (version, touch) = versions_of(bits);
     let count = reader.u32()? as usize;
     let mut routes: SmallVec<[Route; 1]> = SmallVec::with_capacity(count.min(reader.bytes.len() / 10));

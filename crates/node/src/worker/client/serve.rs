@@ -127,11 +127,16 @@ impl Worker {
             let mut argv = parsed_batch::Argv::new();
             batch.argv(next, input, &mut argv);
             let locations = self.env.prefetched_locations(batch, step);
+            if step.command.is_none() && !self.env.translate(connection, &mut argv) {
+                (*at, next) = (step.span.end, next + 1);
+                continue;
+            }
             let args = Args::new(&argv);
+            let command = step.command.or_else(|| commands::find(args).ok());
             let (unsent, awaited) = (connection.unsent_bytes(), connection.in_flight + connection.deferred);
-            match self.handle(conn_id, connection, args, step.command, &locations) {
+            match self.handle(conn_id, connection, args, command, &locations) {
                 Next::Continue => {
-                    if let Some(command) = step.command {
+                    if let Some(command) = command {
                         self.env.note_request(connection, command, args, step.span.len());
                         if connection.in_flight + connection.deferred > awaited {
                             self.env.expect_reply(connection, command, args);

@@ -11,6 +11,7 @@ use crate::partition::CachedGuard;
 use crate::shared::Routing;
 use crate::worker::client::connection::Connection;
 use crate::worker::{Clients, Env};
+use commands::dialect::Dialect;
 use commands::{Command, FastOp, Run};
 use protocol::{Args as ParsedArgs, Limits as ParseLimits, Parsed, Parser, ProtocolError, Shape, ShapedArgs};
 use smallvec::SmallVec;
@@ -54,7 +55,7 @@ pub(crate) struct ParsedBatch {
 
 /// One command.
 pub(crate) struct Step {
-    /// Its command table row; if `None`, `commands::find` says why.
+    /// Its command table row; `None` if it is wrong, or has to be translated first.
     pub(crate) command: Option<&'static Command>,
     /// Whether it can take the fast path: see [`Command::is_single_key_fast`] and [`FastOp`].
     pub(crate) is_single_key_fast: bool,
@@ -356,7 +357,7 @@ impl ParsedBatch {
         let source = input.get(span.start..).unwrap_or_default();
         let (parsed, start, from) = (&parsed[index], locations.len(), count(locations));
         let (arg, argc) = (|index| parsed.get(source, index), parsed.len());
-        let command = arg(0).and_then(|name| commands::find_row(name, arg(1), argc));
+        let command = arg(0).and_then(|name| placing.dialect.find_untranslated(name, arg(1), argc));
         let mut is_single_key_fast = command.is_some_and(Command::is_single_key_fast);
         let mut fast_op = FastOp::No;
         if let Some(command) = command {
@@ -398,9 +399,10 @@ impl ParsedBatch {
     }
 }
 
-/// What is needed to locate a key.
+/// What is needed to find a command and locate its keys.
 struct Placing<'a> {
     routing: &'a Routing,
+    dialect: &'a Dialect,
     partitions: u16,
     seed: u64,
     db: u8,
@@ -460,6 +462,7 @@ impl Env {
         let most = if connection.session.authenticated { usize::MAX } else { 1 };
         let placing = Placing {
             routing: &self.routing,
+            dialect: &self.shared.dialect,
             partitions: self.routing.partitions(),
             seed: self.shared.hash_seed(),
             db: connection.session.db,

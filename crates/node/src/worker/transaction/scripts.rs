@@ -48,7 +48,7 @@ impl TransactionRunner<'_> {
             context.is_full,
         );
         let at = (statement.db, context.operation.version, self.env.now);
-        let clock = self.env.shared.clock.clone();
+        let clock = (self.env.shared.clock.clone(), std::sync::Arc::clone(&self.env.shared.dialect));
         let begun =
             Suspended::new(prepared, libraries, rules, at, clock, &mut self.transactions.interpreters);
         begun.map_err(|error| format!("ERR no memory for the script's stack: {error}"))

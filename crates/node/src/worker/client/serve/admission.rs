@@ -5,9 +5,11 @@ use crate::base::{OUT_OF_MEMORY, SlabId};
 use crate::partition::NO_REPLICAS;
 use crate::wire::frame::Argv;
 use crate::worker::client::connection::Connection;
+use crate::worker::fast_path::parsed_batch;
 use crate::worker::{Cron, Env, Queued, Queues, may_write};
 use commands::acl::{LogContext, check_command};
 use commands::host::Pause;
+use commands::lookup::unknown_command;
 use commands::server::{debug, monitor};
 use commands::session::ReplyMode;
 use commands::table::lookup;
@@ -17,6 +19,21 @@ use commands::{
 use protocol::Reply;
 
 impl Env {
+    /// Applies `rename-command` and `databases`. If the name is hidden, answers and returns false.
+    pub(super) fn translate(&self, connection: &mut Connection, argv: &mut parsed_batch::Argv<'_>) -> bool {
+        let translated = self.shared.dialect.translate(argv);
+        if let Some(translated) = translated {
+            *argv = parsed_batch::Argv::from_slice(&translated);
+            return true;
+        }
+        if let Some(transaction) = &mut connection.transaction {
+            transaction.spoiled = true;
+        }
+        let mode = connection.session.reply_mode;
+        self.answer_error(connection, &unknown_command(Args::new(argv)).to_string(), mode);
+        false
+    }
+
     /// Notes whether some partition may be short of `min-replicas-to-write`.
     pub(crate) fn note_missing_replicas(&mut self) {
         let is_short =
@@ -89,7 +106,7 @@ impl Env {
         let db = transaction.db;
         if command.has(Properties::SELECTS_DB) {
             let chosen = args.get(1).and_then(protocol::parse_i64).and_then(|db| u8::try_from(db).ok());
-            transaction.db = chosen.filter(|db| *db < stdx::limits::DATABASES).unwrap_or(db);
+            transaction.db = chosen.unwrap_or(db);
         }
         let argv = Argv::copy_of(args.as_slice());
         transaction.bytes += argv.len_bytes();

@@ -123,6 +123,10 @@ impl Env {
         let command = commands::find(args).map_err(|error| error.to_string())?;
         if let Some(user) = &call.user {
             self.check_call(user, call.db, command, args)?;
+            // An HTTP route cannot show that its caller knows the new name.
+            if self.shared.dialect.is_renamed(args.name()) {
+                return Err(format!("NOPERM the '{}' command is hidden by rename-command", command.name));
+            }
         }
         if self.shared.is_too_new(command, args) {
             return Err(crate::base::errors::TOO_NEW.to_owned());
