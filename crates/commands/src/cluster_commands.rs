@@ -20,9 +20,6 @@ use std::net::IpAddr;
 use stdx::Slot;
 use stdx::crc16::SLOTS;
 
-/// Most keys that GETKEYSINSLOT returns in one call.
-pub const KEYS_IN_SLOT_MAX: usize = 1_000_000;
-
 /// Merges adjacent ranges with the same owners, and omits ranges whose primary is unknown.
 fn merged(view: &ClusterView) -> Vec<SlotRange> {
     let mut merged: Vec<SlotRange> = Vec::new();
@@ -303,7 +300,7 @@ fn get_keys_in_slot(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<
     let (Some(slot), Ok(count)) = (slot(number), usize::try_from(count)) else {
         return reply.error("ERR Invalid slot or number of keys");
     };
-    let keys = ctx.host.keys_in_slot(slot, count.min(KEYS_IN_SLOT_MAX));
+    let keys = ctx.host.keys_in_slot(slot, count);
     reply.array(keys.len());
     for key in &keys {
         reply.bulk(key);

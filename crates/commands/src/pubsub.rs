@@ -13,7 +13,7 @@ use crate::{Args, Command, Flags, Merge, Properties, Run, glob};
 use protocol::Reply;
 
 /// Most names a connection may be subscribed to, all kinds together.
-pub const SUBSCRIPTIONS_MAX: usize = 1_000_000;
+pub const SUBSCRIPTIONS_MAX: usize = stdx::limits::ARGUMENTS_MAX;
 
 /// The properties of the commands that subscribe or unsubscribe.
 const SUBSCRIPTION: Properties = Properties::ALLOWED_WHILE_SUBSCRIBED
@@ -246,7 +246,7 @@ pub fn confirmation(reply: &mut Reply<'_>, arg: &str, name: Option<&[u8]>, count
 fn subscribe(ctx: &mut SessionCtx<'_>, kind: ChannelKind, args: Args<'_>, reply: &mut Reply<'_>) {
     let session = &mut *ctx.session;
     if session.subscriptions.total() + args.len() > SUBSCRIPTIONS_MAX {
-        return reply.error("ERR too many subscriptions");
+        return reply.error(&format!("ERR too many subscriptions: a client has at most {SUBSCRIPTIONS_MAX}"));
     }
     let arg = match kind {
         ChannelKind::Channel => "subscribe",

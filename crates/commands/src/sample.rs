@@ -18,7 +18,10 @@ pub(crate) fn count_of(arg: &[u8]) -> Outcome<i64> {
         i64::MIN => Err(CommandError::Other(
             "value is out of range, value must between -9223372036854775807 and 9223372036854775807",
         )),
-        count if count < -REPEATED_MAX => Err(CommandError::Other("value is out of range")),
+        count if count < -(i64::MAX / 2) => Err(CommandError::Other("value is out of range")),
+        count if count < -REPEATED_MAX => {
+            Err(CommandError::Other("value is out of range: a reply has at most 16777216 repeated elements"))
+        }
         count => Ok(count),
     }
 }

@@ -10,8 +10,12 @@ use std::fmt;
 /// Why a request cannot be read. The connection cannot go on: nothing says where the next command starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ProtocolError {
-    /// The number after `*` is not a number, or too large.
+    /// The number after `*` is not a number.
     InvalidMultibulkLength,
+    /// The number after `*` is too large.
+    TooManyArguments,
+    /// The number after `$` is above `proto-max-bulk-len`.
+    BulkTooLong,
     /// The number after `*` is more than a client may send before it authenticates.
     UnauthenticatedMultibulkLength,
     /// The number after `$` is not a number, negative, or too large.
@@ -34,7 +38,7 @@ pub enum ProtocolError {
 }
 
 impl ProtocolError {
-    /// The text that Redis 7.2 sends after `-ERR `.
+    /// The text that Redis 7.2 sends after `-ERR `, followed by the limit if one was exceeded.
     ///
     /// An unexpected byte above 127 is shown as the Latin-1 character of that number, since a text is UTF-8.
     pub fn message(&self) -> Cow<'static, str> {
@@ -43,6 +47,10 @@ impl ProtocolError {
             ProtocolError::UnauthenticatedMultibulkLength => {
                 "Protocol error: unauthenticated multibulk length"
             }
+            ProtocolError::TooManyArguments => {
+                "Protocol error: invalid multibulk length: a command has at most 2147483647 arguments"
+            }
+            ProtocolError::BulkTooLong => "Protocol error: invalid bulk length: above proto-max-bulk-len",
             ProtocolError::InvalidBulkLength => "Protocol error: invalid bulk length",
             ProtocolError::UnauthenticatedBulkLength => "Protocol error: unauthenticated bulk length",
             ProtocolError::ExpectedBulk { got } => {

@@ -304,7 +304,7 @@ fn missing(len: usize, next: usize, arrived: usize, limits: &Limits) -> Result<u
 #[cold]
 fn multibulk_refusal(count: usize, limits: &Limits) -> ProtocolError {
     if limits.authenticated || count > stdx::limits::ARGUMENTS_MAX {
-        ProtocolError::InvalidMultibulkLength
+        ProtocolError::TooManyArguments
     } else {
         ProtocolError::UnauthenticatedMultibulkLength
     }
@@ -313,7 +313,7 @@ fn multibulk_refusal(count: usize, limits: &Limits) -> ProtocolError {
 #[cold]
 fn bulk_refusal(len: usize, limits: &Limits) -> ProtocolError {
     if limits.authenticated || len > stdx::limits::BULK_BYTES_MAX {
-        ProtocolError::InvalidBulkLength
+        ProtocolError::BulkTooLong
     } else {
         ProtocolError::UnauthenticatedBulkLength
     }

@@ -104,8 +104,10 @@ fn malformed() {
         (b"*01\r\n".to_vec(), "Protocol error: invalid multibulk length"),
         (b"*+1\r\n".to_vec(), "Protocol error: invalid multibulk length"),
         (b"*1 \r\n".to_vec(), "Protocol error: invalid multibulk length"),
-        (b"*1048577\r\n".to_vec(), "Protocol error: invalid multibulk length"),
-        (b"*1000000000\r\n".to_vec(), "Protocol error: invalid multibulk length"),
+        (
+            b"*2147483648\r\n".to_vec(),
+            "Protocol error: invalid multibulk length: a command has at most 2147483647 arguments",
+        ),
         (b"*99999999999999999999999\r\n".to_vec(), "Protocol error: invalid multibulk length"),
         (b"*3\r\n$3\r\nSET\r\n$1\r\nx\r\nfooz\r\n".to_vec(), "Protocol error: expected '$', got 'f'"),
         (b"*1\r\n:5\r\n".to_vec(), "Protocol error: expected '$', got ':'"),
@@ -119,9 +121,12 @@ fn malformed() {
         (b"*1\r\n\0\0\0\0\r\n".to_vec(), "Protocol error: expected '$', got '\0'"),
         (b"*1\r\n$-1\r\n".to_vec(), "Protocol error: invalid bulk length"),
         (b"*1\r\n$-5\r\n".to_vec(), "Protocol error: invalid bulk length"),
-        (b"*1\r\n$536870913\r\n".to_vec(), "Protocol error: invalid bulk length"),
-        (b"*1\r\n$2000000000\r\n".to_vec(), "Protocol error: invalid bulk length"),
-        (b"*1\r\n$9223372036854775807\r\n".to_vec(), "Protocol error: invalid bulk length"),
+        (b"*1\r\n$536870913\r\n".to_vec(), "Protocol error: invalid bulk length: above proto-max-bulk-len"),
+        (b"*1\r\n$2000000000\r\n".to_vec(), "Protocol error: invalid bulk length: above proto-max-bulk-len"),
+        (
+            b"*1\r\n$9223372036854775807\r\n".to_vec(),
+            "Protocol error: invalid bulk length: above proto-max-bulk-len",
+        ),
         (long("*", b'1'), "Protocol error: too big mbulk count string"),
         (long("*1\r\n$", b'1'), "Protocol error: too big bulk count string"),
         (long("*1\r\n", b'x'), "Protocol error: too big bulk count string"),
@@ -140,9 +145,12 @@ fn unauthenticated() {
     for (input, expect) in [
         (&b"*11\r\n"[..], "Protocol error: unauthenticated multibulk length"),
         (b"*1000000\r\n", "Protocol error: unauthenticated multibulk length"),
-        (b"*1000000000\r\n", "Protocol error: invalid multibulk length"),
+        (
+            b"*2147483648\r\n",
+            "Protocol error: invalid multibulk length: a command has at most 2147483647 arguments",
+        ),
         (b"*1\r\n$16385\r\n", "Protocol error: unauthenticated bulk length"),
-        (b"*1\r\n$536870913\r\n", "Protocol error: invalid bulk length"),
+        (b"*1\r\n$536870913\r\n", "Protocol error: invalid bulk length: above proto-max-bulk-len"),
     ] {
         check_error(input, &limits, expect);
     }

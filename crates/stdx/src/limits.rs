@@ -12,8 +12,8 @@ pub const BULK_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// no further changes after this many bytes. With one command's arguments on top, a record then fits a frame
 /// between nodes and in the log, whose lengths have four bytes.
 pub const COPIED_BYTES_MAX: usize = 1024 * 1024 * 1024;
-/// Most arguments of one command, as Redis's (1024 * 1024).
-pub const ARGUMENTS_MAX: usize = 1024 * 1024;
+/// Most arguments of one command, as Redis's; `client-query-buffer-limit` is reached long before.
+pub const ARGUMENTS_MAX: usize = i32::MAX as usize;
 /// Longest inline command, as Redis's `PROTO_INLINE_MAX_SIZE` (64 KiB).
 pub const INLINE_BYTES_MAX: usize = 64 * 1024;
 /// Most partitions of a cluster: one slot each.

@@ -1,6 +1,7 @@
 //! Real nodes with the directives, data files and large requests of a Redis installation.
 
 mod dialect;
+mod limits;
 #[path = "../quorum/process.rs"]
 #[allow(dead_code, reason = "shared with other tests")]
 mod process;

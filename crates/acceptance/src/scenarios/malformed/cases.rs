@@ -75,8 +75,7 @@ fn truncated(random: &mut Random) -> Case {
 }
 
 fn bad_count(random: &mut Random) -> Case {
-    const COUNTS: &[&str] =
-        &["1000000000", "1048577", "2147483648", "99999999999999999999", "abc", "1x", " 1", "+-1", "0x10"];
+    const COUNTS: &[&str] = &["2147483648", "99999999999999999999", "abc", "1x", " 1", "+-1", "0x10"];
     let count = COUNTS[random.below(COUNTS.len() as u64) as usize];
     case(format!("*{count}\r\n$4\r\nPING\r\n"), Expect::ProtocolError("invalid multibulk length"))
 }
@@ -103,7 +102,7 @@ fn bad_length(random: &mut Random) -> Case {
 /// Sizes within the limits that never arrive: nothing may be allocated for them.
 fn large_but_allowed(random: &mut Random) -> Case {
     const FRAMES: &[&str] = &[
-        "*1048576\r\n$3\r\nSET\r\n",
+        "*2147483647\r\n$3\r\nSET\r\n",
         "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$536870912\r\nx",
         "*2\r\n$536870912\r\n",
         "*1000000\r\n",

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const SMALL_BYTES_MAX: u64 = 16 * 1024;
 /// Most keys that follow from the content of others (SORT with BY or GET).
 const DERIVED_KEYS_MAX: usize = 4 * 1024 * 1024;
-const TOO_MANY_KEYS: &str = "ERR BY and GET of SORT name too many keys of other slots";
+const TOO_MANY_KEYS: &str = "ERR BY and GET of SORT name too many keys of other slots: at most 4194304";
 const CORRUPT: &str = "ERR a node sent a value that is corrupt";
 
 /// Such a command in progress.

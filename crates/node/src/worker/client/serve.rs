@@ -74,7 +74,7 @@ impl Worker {
                 Tail::Incomplete { needed } => {
                     // A large value arrives in many pieces.
                     missing = needed;
-                    connection.closing |= input.len() - at > self.env.limits.query_bytes_max;
+                    self.env.limit_query(&mut connection, input.len() - at);
                     break;
                 }
                 Tail::Broken(error) => {

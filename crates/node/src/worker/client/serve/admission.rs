@@ -66,6 +66,23 @@ impl Env {
         connection.reply(&bytes);
     }
 
+    /// Whether a client may have this many bytes of requests waiting. If not, it is told so and closed.
+    pub(super) fn limit_query(&self, connection: &mut Connection, bytes: usize) -> bool {
+        let limit = self.limits.query_bytes_max;
+        if bytes > limit {
+            // A client that is still sending may never read the error.
+            tracing::warn!(
+                client = connection.session.addr,
+                limit,
+                "above client-query-buffer-limit: closed"
+            );
+            let mode = connection.session.reply_mode;
+            self.answer_error(connection, "ERR the request is above client-query-buffer-limit", mode);
+            connection.closing = true;
+        }
+        bytes <= limit
+    }
+
     /// Whether CLIENT PAUSE suspends this command, or one that EXEC would run on this connection.
     pub(crate) fn paused(
         &self,
@@ -118,10 +135,10 @@ impl Env {
                 self.shared.scripts.lock().get(args.at(1)).map_or(0, |script| script.body().len());
         }
         // Like Redis, count queued commands against the query buffer limit.
-        connection.closing |= transaction.bytes > self.limits.query_bytes_max;
+        let bytes = transaction.bytes;
         transaction.queue.push(Queued { command, db, argv });
         connection.session.multi_len = transaction.queue.len();
-        if !connection.discards(mode) {
+        if self.limit_query(connection, bytes) && !connection.discards(mode) {
             connection.reply(protocol::reply::QUEUED);
         }
         Next::Continue
