@@ -388,7 +388,7 @@ fn changed(current: &Settings, pairs: &[(&str, &str)]) -> Result<Settings, SetEr
     let mut seen = BTreeSet::new();
     for (index, (name, text)) in indices.iter().zip(pairs) {
         let directive = &DIRECTIVES[*index];
-        let is_same = || directive.kind.parse(text, None).is_ok_and(|value| value == *current.value(*index));
+        let is_same = || directive.parse(text, None).is_ok_and(|value| value == *current.value(*index));
         if !directive.live && !is_same() {
             return Err(failed(name, "can't set immutable config"));
         }
@@ -401,7 +401,7 @@ fn changed(current: &Settings, pairs: &[(&str, &str)]) -> Result<Settings, SetEr
     }
     let mut candidate = current.clone();
     for (index, (name, text)) in indices.iter().zip(pairs) {
-        let value = DIRECTIVES[*index].kind.parse(text, Some(candidate.value(*index)));
+        let value = DIRECTIVES[*index].parse(text, Some(candidate.value(*index)));
         candidate.set(*index, value.map_err(|refusal| failed(name, &refusal.redis))?, Place::Command);
     }
     match (relations::contradictions(&candidate).first(), pairs.first()) {

@@ -160,13 +160,7 @@ impl Settings {
         if matches!(directive.kind, Kind::Memory) {
             text.clone_into(&mut self.notes.maxmemory);
         }
-        // Words of Redis and Valkey, and the nearest that this server has.
-        let text = match (directive.name, text) {
-            ("loglevel", "nothing") => "warning",
-            ("log-format", "legacy") => "text",
-            _ => text,
-        };
-        match directive.kind.parse(text, Some(self.value(index))) {
+        match directive.parse(text, Some(self.value(index))) {
             Ok(value) => {
                 self.set(index, value, place);
                 Ok(())

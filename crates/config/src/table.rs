@@ -5,7 +5,7 @@
 //! here, plus a field of [`Config`](super::Config) or a getter of [`Directives`](super::Directives);
 //! [`index_of`] makes a misspelt name there a compile-time error.
 
-use super::value::Kind;
+use super::value::{Kind, Refusal, Value};
 
 /// Where a directive belongs; the order in which the documentation shows them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -124,6 +124,16 @@ impl Directive {
     /// Whether its value has a line for each time that it is given.
     pub(crate) fn has_lines(&self) -> bool {
         matches!(self.name, "user" | "rename-command")
+    }
+
+    /// Like [`Kind::parse`], but takes words of Redis and Valkey for the nearest that this server has.
+    pub(crate) fn parse(&self, text: &str, current: Option<&Value>) -> Result<Value, Refusal> {
+        let text = match self.name {
+            "loglevel" if text.eq_ignore_ascii_case("nothing") => "warning",
+            "log-format" if text.eq_ignore_ascii_case("legacy") => "text",
+            _ => text,
+        };
+        self.kind.parse(text, current)
     }
 
     /// The environment variable of this directive.

@@ -166,3 +166,10 @@ fn a_rewrite_keeps_everything_else() {
     files.write("a", "user default on nopass");
     assert!(rewrite(&[("requirepass", "x")]).expect_err("it would be lost").contains("user default"));
 }
+
+#[test]
+fn config_set_takes_the_words_that_files_take() {
+    let directives = config::Config::with(&[]).expect("valid").directives;
+    assert_eq!(directives.set_all(&[("loglevel", "NOTHING"), ("log-format", "legacy")]), Ok(()));
+    assert_eq!(directives.loglevel(), "warning");
+}
