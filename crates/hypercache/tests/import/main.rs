@@ -171,3 +171,10 @@ fn resharding_ends_the_import() {
         import.says("during resharding");
     }
 }
+
+#[test]
+fn a_scan_names_a_lacking_type() {
+    let mut import = Import::start(&Source::start(EMPTY), &["--scan"]);
+    import.exits(1);
+    import.says("ring: it is an array");
+}

@@ -84,6 +84,11 @@ fn serve(mut connection: TcpStream, state: &Mutex<State>) -> io::Result<()> {
                 "+OK".to_owned()
             }
             [b"PING"] | [b"REPLCONF", b"capa", ..] => "+OK".to_owned(),
+            // To SCAN, it holds one array.
+            [b"SELECT", b"0"] => "+OK".to_owned(),
+            [b"DBSIZE"] | [b"PTTL", _] => ":1".to_owned(),
+            [b"SCAN", ..] => "*2\r\n$1\r\n0\r\n*1\r\n$4\r\nring".to_owned(),
+            [b"DUMP", _] => bulk(format!("\x1c{}", "\0".repeat(12))),
             [b"EXISTS", _] => ":0".to_owned(),
             [b"INFO"] => bulk(format!("cluster_enabled:{}", u8::from(!state.cluster.is_empty()))),
             [b"INFO", _] => bulk(format!("master_repl_offset:{}", state.stream.len())),
@@ -98,7 +103,7 @@ fn serve(mut connection: TcpStream, state: &Mutex<State>) -> io::Result<()> {
                 state.replica = Some(connection.try_clone()?);
                 continue;
             }
-            _ => "-ERR unknown".to_owned(),
+            _ => "-ERR unknown command".to_owned(),
         };
         connection.write_all(format!("{reply}\r\n").as_bytes())?;
     }

@@ -7,7 +7,7 @@ use super::progress::Progress;
 use super::shared::Shared;
 use super::target::{Target, sizes};
 use anyhow::{Result, anyhow};
-use commands::generic::payload::{finish, rdb_value, restore_libraries};
+use commands::generic::payload::{finish, lacking_type, rdb_value, restore_libraries};
 use protocol::{Item, Value};
 use stdx::Clock;
 
@@ -87,6 +87,10 @@ fn copy(source: &mut Link, db: usize, keys: &[&[u8]], target: &mut Target) -> Re
             _ => None,
         };
         let Some(value) = value else { return Err(unexpected(source, "DUMP")) };
+        if let Some(why) = lacking_type(value.0, value.1) {
+            target.refusals.add(&[*key], why);
+            continue;
+        }
         let deadline = u64::try_from(left).map_or(0, |left| now + left.max(1));
         target.restore(db, key, deadline, value)?;
     }

@@ -28,7 +28,7 @@ pub use cbor::parse_cbor;
 pub use collections::{dump_collection, with_field_deadlines};
 pub use functions::{dump_libraries, restore_libraries};
 pub(crate) use json::holds_json;
-pub use rdb::{Part, RdbError, RdbReader, Record, payload_of, rdb_value};
+pub use rdb::{Part, RdbError, RdbReader, Record, lacking_type, payload_of, rdb_value};
 pub use streams::dump_stream;
 pub(crate) use streams::is_stream_of_redis_8;
 

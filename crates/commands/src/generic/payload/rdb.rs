@@ -271,24 +271,8 @@ impl<R: BufRead> RdbReader<R> {
             return Ok(Record::Unreadable { db, key, why });
         }
         let value = self.input.record.get(start..).unwrap_or_default();
-        if code == extent::ARRAY {
-            return Ok(Record::Unreadable { db, key, why: "it is an array".to_owned() });
-        }
-        if code == extent::MODULE && Reader(value).length().is_some_and(super::json::is_json) {
-            if let Err(cause) = super::json::restore(&mut Reader(value)) {
-                return Ok(Record::Unreadable {
-                    db,
-                    key,
-                    why: format!("it is JSON that cannot be read: {cause}"),
-                });
-            }
-        } else if code == extent::MODULE {
-            let module = Reader(value).length().map(module_name).unwrap_or_default();
-            return Ok(Record::Unreadable {
-                db,
-                key,
-                why: format!("it is a value of the module type {module}"),
-            });
+        if let Some(why) = lacking_type(code, value) {
+            return Ok(Record::Unreadable { db, key, why });
         }
         Ok(Record::Key { db, key, expire_at, code, value })
     }
@@ -315,6 +299,24 @@ impl<R: BufRead> RdbReader<R> {
             None => what,
         };
         RdbError::Damaged { offset: self.input.offset, what: what.to_owned() }
+    }
+}
+
+/// Why an encoded value cannot be restored, if this server lacks its type.
+pub fn lacking_type(code: u8, value: &[u8]) -> Option<String> {
+    match code {
+        extent::ARRAY => Some("it is an array".to_owned()),
+        // The type follows it; RESTORE will judge.
+        extent::KEY_METADATA => None,
+        extent::MODULE if Reader(value).length().is_some_and(super::json::is_json) => {
+            let cause = super::json::restore(&mut Reader(value)).err()?;
+            Some(format!("it is JSON that cannot be read: {cause}"))
+        }
+        extent::MODULE => {
+            let module = Reader(value).length().map(module_name).unwrap_or_default();
+            Some(format!("it is a value of the module type {module}"))
+        }
+        _ => (!extent::is_value(code)).then(|| format!("it has the unknown RDB type {code}")),
     }
 }
 
