@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 const INCLUDE_DEPTH_MAX: usize = 16;
 const INCLUDED_FILES_MAX: usize = 1024;
 const WILDCARDS: [char; 3] = ['*', '?', '['];
+/// What Redis does with a file that has no `save`.
+const REDIS_SAVE_POINTS: &str = "3600 1 300 100 60 10000";
 const DIR: usize = index_of("dir");
 
 /// Whether a file is in Redis's format. Its first directive decides, as TOML files may have any name.
@@ -25,7 +27,13 @@ pub(crate) fn is_format_of(path: &Path, text: &str) -> bool {
 pub(crate) fn apply(settings: &mut Settings, path: &Path, text: &str, mistakes: &mut Vec<Mistake>) -> usize {
     let mut reader = Reader { settings, mistakes, open: Vec::new(), files: 0, directives: 0 };
     reader.read(path, text);
-    reader.directives
+    let directives = reader.directives;
+    // A file without directives is also valid TOML, whose default is not to save.
+    if directives > 0 && *settings.place(const { index_of("save") }) == Place::Default {
+        let place = Place::File { path: path.to_owned(), line: 1, column: 1 };
+        mistakes.extend(settings.assign("save", REDIS_SAVE_POINTS, place).err());
+    }
+    directives
 }
 
 /// Makes the relative paths of a Redis file start at `dir`, which is Redis's working directory.

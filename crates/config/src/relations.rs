@@ -8,10 +8,8 @@ use super::source::{Mistake, Place, Settings};
 use super::table::{DIRECTIVES, index_of};
 use super::value::Value;
 
-const APPENDONLY: usize = index_of("appendonly");
 const EXPECT: usize = index_of("bootstrap-expect");
 const JOIN: usize = index_of("join");
-const SAVE: usize = index_of("save");
 const SECRET: usize = index_of("cluster-secret");
 const SECRET_ALSO: usize = index_of("cluster-secret-also");
 const TLS_CLUSTER: usize = index_of("tls-cluster");
@@ -28,11 +26,6 @@ pub(super) fn contradictions(settings: &Settings) -> Vec<Mistake> {
     numbers(settings, &mut report);
     ports(settings, &mut report);
     tls(settings, &mut report);
-    let saves = matches!(settings.value(SAVE), Value::SavePoints(points) if !points.0.is_empty());
-    if saves && settings.value(APPENDONLY) == &Value::Bool(false) {
-        let text = "save needs appendonly yes: snapshots shorten the log, and without one this node keeps nothing on disk";
-        report(&[SAVE, APPENDONLY], text.to_owned());
-    }
     if settings.value(TLS_CLUSTER) == &Value::Bool(true) && settings.secret(SECRET).is_empty() {
         let text = "tls-cluster needs cluster-secret, by which nodes prove who they are: without it they would encrypt for anybody";
         report(&[TLS_CLUSTER, SECRET], text.to_owned());

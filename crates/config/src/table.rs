@@ -460,10 +460,11 @@ pub const DIRECTIVES: &[Directive] = &[
          second, or when the system likes. What a crash of the machine can lose follows from it; a crash of the process loses \
          only what was written in the last moment, or nothing with `always`.").redis(),
     Directive::new(Persistence, "appenddirname", Kind::Name, "appendonlydir",
-        "Directory of the log and of snapshots, within `dir`.").redis(),
+        "Directory of the log and of its snapshots, within `dir`.").redis(),
     Directive::new(Persistence, "save", Kind::SavePoints, "",
-        "When all data is saved to a snapshot, beside `appendonly yes`: pairs of seconds since the last save and records written since. \
-         Empty means never; SAVE and BGSAVE work all the same.").live().redis(),
+        "When all data is saved to a snapshot: pairs of seconds since the last save and records written \
+         since. Without `appendonly`, also at shutdown. Empty means never; SAVE and BGSAVE \
+         work all the same.").live().redis(),
     Directive::new(Persistence, "auto-aof-rewrite-percentage", Kind::Number { min: 0, max: 1_000_000 }, "100",
         "A snapshot replaces the log once it has grown by this share of the data saved last. 0 means never.").unit("percent").live().redis(),
     Directive::new(Persistence, "auto-aof-rewrite-min-size", Kind::Bytes { min: 0, max: u64::MAX / 2 }, "64mb",

@@ -21,12 +21,6 @@ pub(super) fn of_sources(settings: &Settings) -> Vec<String> {
         }
     }
     let is_omitted = |index| settings.notes.is_redis_file && *settings.place(index) == Place::Default;
-    let has_log = *settings.value(const { index_of("appendonly") }) == Value::Bool(true);
-    if is_omitted(const { index_of("save") }) && !has_log {
-        let text = "Redis would save snapshots with this file, but this node keeps no data on disk: set \
-                    appendonly yes to keep it, or save \"\" to confirm";
-        warnings.push(text.to_owned());
-    }
     if is_omitted(const { index_of("bind") }) {
         warnings.push("without bind, this node listens only on 127.0.0.1, unlike Redis".to_owned());
     }

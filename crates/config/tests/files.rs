@@ -47,6 +47,10 @@ fn values_are_read_as_they_are_meant() {
         (br#"requirepass "a \x41\"\t#=""#, "requirepass", "a A\"\t#="),
         (br"requirepass 'a\'\n'", "requirepass", r"a'\n"),
         (b"appendonly yes\nsave 1 1\nsave ''\nsave 2 2\nsave 3 3", "save", "2 2 3 3"),
+        (b"save 60 1", "save", "60 1"),
+        (b"port 1", "save", "3600 1 300 100 60 10000"),
+        (b"port = 1", "save", ""),
+        (b"# nothing", "save", ""),
         (b"logfile a.log\ndir /data", "logfile", "/data/a.log"),
         (b"replicaof no one\ncommandlog-slow-execution-max-len 5", "slowlog-max-len", "5"),
     ] {
@@ -72,7 +76,6 @@ fn mistakes_name_their_cause_and_no_secret() {
         (b"tls-protocols TLSv1.3", "not supported"),
         (b"databases 257", "1 to 256"),
         (b"databases 0", "1 to 256"),
-        (b"save 60 1", "needs appendonly yes"),
         (b"bind 127.0.0.1 -::*", "requirepass is empty"),
         (b"port 0\nunixsocket s\njoin 127.0.0.1:1", "join needs port or tls-port"),
         (b"shard-port 6379", "shard-port and port are both 6379"),
@@ -92,7 +95,7 @@ fn surprises_get_a_warning() {
     for text in ["requirepass = '${HUSH}'", "requirepass $HUSH"] {
         assert!(warnings(text).contains("HYPERCACHE_REQUIREPASS") && !warnings(text).contains("HUSH"));
     }
-    assert!(warnings("port 1").contains("keeps no data on disk"));
+    assert!(warnings("port 1").contains("listens only on"));
     assert_eq!(
         warnings("bind ::1\nsave ''\nrequirepass pa$$\nrepl-timeout 1\nrepl-timeout 2\nrdbchecksum yes"),
         "these Redis directives have no effect here: repl-timeout"
@@ -133,7 +136,11 @@ fn includes_are_converted_in_order() {
     files.write("1.inc", "hz 1\nport 1\nuser a on >x");
     let (toml, _) =
         config::convert(&files.write("a", "include ^/*.inc\nport 3\nmaxmemory 75%")).expect("valid");
-    assert_eq!(toml, "port = 3\nuser = [\"a on >x\", \"b off\"]\nmaxmemory = \"75%\"\nhz = 2\n");
+    assert_eq!(
+        toml,
+        "port = 3\nuser = [\"a on >x\", \"b off\"]\nmaxmemory = \"75%\"\n\
+         save = \"3600 1 300 100 60 10000\"\nhz = 2\n"
+    );
     assert_eq!(value(&files.write("a.toml", toml), "hz"), "2");
 }
 

@@ -56,7 +56,7 @@ impl From<&Config> for Settings {
             lease: config.lease,
             lease_renew: config.lease_renew,
             failover_margin: config.failover_margin,
-            keeps_log: config.appendonly,
+            keeps_log: config.appendonly || !config.directives.save().0.is_empty(),
             joins: !config.join.is_empty(),
             bootstrap_expect: config.directives.bootstrap_expect() as usize,
             forget_after: match config.directives.forget_member_after() {

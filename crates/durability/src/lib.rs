@@ -6,6 +6,8 @@
 //!          partitions --copy, piece by piece--> aof-saver --> snapshot  (on request, `save`, log growth)
 //! ```
 //!
+//! Without `appendonly` there is no journal, and each snapshot is a directory of its own.
+//!
 //! The `persistence` crate owns the file formats and crash recovery. This one has the threads, the
 //! directives, and the interface to the cluster. See docs/design/0009 (files) and 0008 (journal and cluster).
 //!
@@ -17,6 +19,7 @@ mod load;
 mod saver;
 #[cfg(feature = "test-support")]
 pub mod simulated;
+mod snapshot_dir;
 mod state;
 
 use commands::host::SaveError;
@@ -28,7 +31,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use stdx::NodeId;
 use stdx::random::entropy_u64;
@@ -37,9 +40,10 @@ use stdx::{Epoch, PartitionId, Wall};
 use cluster::ClusterMap;
 use config::{Config, Directives, Fsync};
 use journal::LogJournal;
-use load::Read;
+use load::{Loaded, Read};
 use process::critical_thread;
-use saver::Saver;
+use saver::{BesideLog, Saver, Standalone};
+use snapshot_dir::SnapshotDir;
 
 /// A segment of the log that is longer is ended.
 const SEGMENT_BYTES_MAX: u64 = 256 * 1024 * 1024;
@@ -55,6 +59,16 @@ type AnyError = Box<dyn Error + Send + Sync>;
 
 /// Called once, with the reason, when the log can no longer be written.
 pub(crate) type OnFailure = Box<dyn Fn(&str) + Send + Sync>;
+
+fn log_options(compress: bool, room_bytes: usize) -> Options {
+    Options {
+        segment_bytes_max: SEGMENT_BYTES_MAX,
+        snapshots_kept: SNAPSHOTS_KEPT,
+        compress,
+        room_bytes,
+        new_log_id: entropy_u64(),
+    }
+}
 
 /// What to do about a damaged directory.
 fn advice(dir: &Path) -> String {
@@ -72,8 +86,11 @@ fn unreadable(dir: &Path, error: &RecoveryError) -> String {
 }
 
 /// Frees space on a full disk: removes unneeded files that an earlier run left in the log's directory, and
-/// returns whether there were any. No other process may be using the directory.
+/// returns whether to try again. No other process may be using the directory.
 pub fn make_room(config: &Config) -> bool {
+    if !config.appendonly {
+        return SnapshotDir(config.dir.clone()).tidy().is_ok();
+    }
     let dir = config.dir.join(&config.appenddirname);
     let removed = RealDisk::open(&dir).map(|disk| persistence::make_room(&disk));
     match removed {
@@ -92,6 +109,12 @@ fn has_files(dir: &Path) -> bool {
         file.path().extension().is_some_and(|it| it == "aof" || it == "rdb" || it == "manifest")
     };
     std::fs::read_dir(dir).is_ok_and(|mut files| files.any(|file| !file.is_ok_and(is_of_redis)))
+}
+
+/// Whether the node has a log or a snapshot of its own.
+pub fn has_data(config: &Config) -> bool {
+    config.dir.join(&config.appenddirname).join(persistence::MANIFEST).exists()
+        || SnapshotDir(config.dir.clone()).exists()
 }
 
 /// The log that this node kept at its last run is not in the configured directory.
@@ -127,6 +150,12 @@ pub type OnlyHere<'a> = &'a (dyn Fn(PartitionId) -> bool + Sync);
 /// The persistence of one process.
 pub struct Persistence {
     dir: PathBuf,
+    has_log: bool,
+    snapshot: SnapshotDir,
+    /// Whether that was there at the start.
+    had_snapshot: bool,
+    /// See [`Persistence::is_behind`].
+    is_behind: AtomicBool,
     policy: SyncPolicy,
     compress: bool,
     threads: usize,
@@ -141,7 +170,7 @@ pub struct Persistence {
 
 /// What there is once everything is loaded.
 struct Running {
-    journal: Arc<LogJournal>,
+    journal: Option<Arc<LogJournal>>,
     saver: Arc<Saver>,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
@@ -163,8 +192,22 @@ impl Persistence {
                 false => Ok(None),
             };
         }
-        Ok(Some(Arc::new(Persistence {
-            dir,
+        Ok(Some(Persistence::of(config, shared)))
+    }
+
+    /// Like [`Persistence::new`], but without `appendonly` it is one that keeps only snapshots.
+    pub fn with_or_without_log(config: &Config, shared: &Arc<Shared>) -> Result<Arc<Persistence>, AnyError> {
+        Ok(Persistence::new(config, shared)?.unwrap_or_else(|| Persistence::of(config, shared)))
+    }
+
+    fn of(config: &Config, shared: &Arc<Shared>) -> Arc<Persistence> {
+        let snapshot = SnapshotDir(config.dir.clone());
+        Arc::new(Persistence {
+            dir: if config.appendonly { config.dir.join(&config.appenddirname) } else { snapshot.path() },
+            has_log: config.appendonly,
+            had_snapshot: snapshot.exists(),
+            snapshot,
+            is_behind: AtomicBool::new(false),
             policy: match config.appendfsync {
                 Fsync::Always => SyncPolicy::Always,
                 Fsync::EverySecond => SyncPolicy::EverySecond,
@@ -179,7 +222,7 @@ impl Persistence {
             keys_loaded: AtomicU64::new(0),
             running: OnceLock::new(),
             on_failure: OnceLock::new(),
-        })))
+        })
     }
 
     /// Loads the directory into the partitions, then logs every change. Call it before the node joins its
@@ -193,11 +236,65 @@ impl Persistence {
         is_only_here: OnlyHere<'_>,
         no_cluster: bool,
     ) -> Result<Vec<(PartitionId, Epoch)>, AnyError> {
+        if !self.has_log && !self.had_snapshot {
+            // There is nothing to load, so no client gets LOADING.
+            return self.start_without_log(is_only_here, no_cluster);
+        }
         *self.loading_since.lock() = Some(self.shared.clock().wall());
         self.shared.set_loading(true);
+        let whole = if self.has_log {
+            if self.had_snapshot {
+                self.snapshot.move_to_log(&self.dir).map_err(|error| self.at_snapshot(error))?;
+            }
+            let (plan, loaded) = self.load(is_only_here, no_cluster)?;
+            let room_bytes = if self.policy == SyncPolicy::Always { ROOM_BYTES } else { 0 };
+            let log = plan
+                .begin(&loaded.lost, log_options(self.compress, room_bytes))
+                .map_err(|error| error.to_string())?;
+            self.run(log, loaded.read)?;
+            loaded.whole
+        } else {
+            self.start_without_log(is_only_here, no_cluster)?
+        };
+        *self.loading_since.lock() = None;
+        self.shared.set_loading(false);
+        Ok(whole)
+    }
+
+    fn start_without_log(
+        &self,
+        is_only_here: OnlyHere<'_>,
+        no_cluster: bool,
+    ) -> Result<Vec<(PartitionId, Epoch)>, AnyError> {
+        self.snapshot.tidy().map_err(|error| self.at_snapshot(error))?;
+        let mut whole = Vec::new();
+        if self.had_snapshot {
+            whole = self.load(is_only_here, no_cluster)?.1.whole;
+        }
+        let was_final = self.snapshot.take_final().map_err(|error| self.at_snapshot(error))?;
+        self.is_behind.store(!was_final, Ordering::Relaxed);
+        let saver = Saver::new(
+            Arc::clone(&self.shared),
+            Standalone::new(self.snapshot.clone(), &self.shared),
+            Arc::clone(&self.directives),
+            (self.snapshot.0.clone(), Read::default()),
+        );
+        self.run_saver(saver, None)?;
+        Ok(whole)
+    }
+
+    fn at_snapshot(&self, error: impl std::fmt::Display) -> String {
+        format!("{}: {error}", self.snapshot.path().display())
+    }
+
+    fn load(&self, is_only_here: OnlyHere<'_>, no_cluster: bool) -> Result<(Plan, Loaded), AnyError> {
         let disk = RealDisk::open(&self.dir).map_err(|error| format!("{}: {error}", self.dir.display()))?;
         let plan = Plan::read(Arc::new(disk), Arc::clone(&self.progress))
             .map_err(|error| unreadable(&self.dir, &error))?;
+        if !self.has_log && plan.tail().is_some() {
+            let advice = advice(&self.dir);
+            return Err(self.at_snapshot(format!("its log is cut short. {advice}")).into());
+        }
         if let Some(tail) = plan.tail() {
             tracing::warn!(
                 file = tail.file,
@@ -220,18 +317,30 @@ impl Persistence {
             )
             .into());
         }
-        let options = Options {
-            segment_bytes_max: SEGMENT_BYTES_MAX,
-            snapshots_kept: SNAPSHOTS_KEPT,
-            compress: self.compress,
-            room_bytes: if self.policy == SyncPolicy::Always { ROOM_BYTES } else { 0 },
-            new_log_id: entropy_u64(),
-        };
-        let log = plan.begin(&loaded.lost, options).map_err(|error| error.to_string())?;
-        self.run(log, loaded.read)?;
-        *self.loading_since.lock() = None;
-        self.shared.set_loading(false);
-        Ok(loaded.whole)
+        Ok((plan, loaded))
+    }
+
+    /// Whether the node was loaded from a snapshot after which it had gone on serving.
+    pub fn is_behind(&self) -> bool {
+        self.is_behind.load(Ordering::Relaxed)
+    }
+
+    /// Whether the node has no log, but a snapshot or save points.
+    pub fn relies_on_snapshots(&self) -> bool {
+        let has_saved = || self.running.get().is_some_and(|running| running.saver.has_saved());
+        !self.has_log && (self.had_snapshot || has_saved() || !self.directives.save().0.is_empty())
+    }
+
+    /// After [`Persistence::stop`]: saves all data, unless it is in the log.
+    pub fn save_final(&self) -> Result<(), AnyError> {
+        let Some(running) = self.running.get().filter(|_| !self.has_log) else { return Ok(()) };
+        let summary = running.saver.save_final().map_err(|error| self.at_snapshot(error))?;
+        // A node that has not rejoined since its start still holds what it had loaded.
+        if !self.is_behind() || self.shared.map().is_bootstrapped() {
+            self.snapshot.mark_final().map_err(|error| self.at_snapshot(error))?;
+        }
+        tracing::info!(bytes = summary.file_bytes, partitions = summary.partitions, "saved");
+        Ok(())
     }
 
     /// Bytes loaded so far, and how many there are.
@@ -244,13 +353,16 @@ impl Persistence {
         let persistence::Log { appender, flusher, snapshots } = log;
         let journal = Arc::new(LogJournal::new(appender, self.policy));
         let flusher = Arc::new(Mutex::new(flusher));
-        let saver = Arc::new(Saver::new(
+        let saver = Saver::new(
             Arc::clone(&self.shared),
-            Arc::clone(&journal),
-            Arc::clone(&flusher),
+            BesideLog {
+                journal: Arc::clone(&journal),
+                flusher: Arc::clone(&flusher),
+                snapshots: Mutex::new(snapshots),
+            },
             Arc::clone(&self.directives),
             (self.dir.clone(), read),
-        ));
+        );
         self.shared.set_journal(Arc::clone(&journal) as Arc<dyn node::Journal>);
         let writer = {
             let (persistence, journal, flusher) =
@@ -261,11 +373,20 @@ impl Persistence {
                 }
             })?
         };
+        self.run_saver(saver, Some((journal, writer)))
+    }
+
+    fn run_saver(
+        &self,
+        saver: Saver,
+        log: Option<(Arc<LogJournal>, JoinHandle<()>)>,
+    ) -> Result<(), AnyError> {
+        let (saver, (journal, writer)) = (Arc::new(saver), log.unzip());
         let saving = {
             let saver = Arc::clone(&saver);
-            critical_thread::spawn("aof-saver", move || saver.run(snapshots))?
+            critical_thread::spawn("aof-saver", move || saver.run())?
         };
-        let threads = Mutex::new(vec![saving, writer]);
+        let threads = Mutex::new([saving].into_iter().chain(writer).collect());
         if self.running.set(Running { journal, saver, threads }).is_err() {
             return Err("persistence was started twice".into());
         }
@@ -284,7 +405,7 @@ impl Persistence {
 
     /// Why the log can no longer be written, if so.
     pub fn failure(&self) -> Option<String> {
-        self.running.get()?.journal.failure()
+        self.running.get()?.journal.as_ref()?.failure()
     }
 
     fn fail(&self, reason: &str) {
@@ -312,7 +433,9 @@ impl Persistence {
     pub fn stop(&self) {
         let Some(running) = self.running.get() else { return };
         running.saver.stop();
-        running.journal.stop();
+        if let Some(journal) = &running.journal {
+            journal.stop();
+        }
         for thread in std::mem::take(&mut *running.threads.lock()) {
             if thread.join().is_err() {
                 tracing::error!("a thread of the append-only log panicked");
@@ -329,11 +452,12 @@ impl Persistence {
         info.keys_loaded = self.keys_loaded.load(Ordering::Relaxed);
         let Some(running) = self.running.get() else { return };
         (info.saving, info.last_save) = running.saver.info();
+        let Some(journal) = &running.journal else { return };
         let (bytes, base_bytes) = running.saver.log_bytes();
         info.log = Some(LogInfo {
             bytes,
             base_bytes,
-            buffered_bytes: running.journal.appender().waiting_bytes().unwrap_or(0) as u64,
+            buffered_bytes: journal.appender().waiting_bytes().unwrap_or(0) as u64,
             failure: self.failure(),
         });
     }

@@ -1,18 +1,24 @@
 //! Snapshots of all partitions, written at a bounded rate while commands run, on request or when due.
 
+mod beside_log;
+mod standalone;
+
+pub(crate) use beside_log::BesideLog;
+pub(crate) use standalone::Standalone;
+
 use commands::host::SaveError;
 use commands::info::SavingInfo;
-use node::{Ended, LiveCopy, NoCopy, Shared};
+use node::{Ended, LiveCopy, NoCopy, Shared, Tail};
 use parking_lot::{Condvar, Mutex};
-use persistence::{Failure, Flusher, SnapshotError, SnapshotSummary, SnapshotWriter, Snapshots};
+use persistence::{Failure, RecoveryError, SnapshotError, SnapshotSummary, SnapshotWriter};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-use stdx::{Mono, PartitionId, Wall};
+use stdx::{Mono, PartitionId, Seq, Wall};
 
-use super::journal::LogJournal;
 use super::load::Read;
+use super::state::PartitionState;
 use config::Directives;
 
 /// How often to check whether a save is due.
@@ -31,7 +37,11 @@ const WRITTEN_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Why a save that had begun did not complete.
 #[derive(Debug, thiserror::Error)]
-enum SaveFailure {
+pub(crate) enum SaveFailure {
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error(transparent)]
+    Directory(#[from] RecoveryError),
     #[error(transparent)]
     Log(#[from] Failure),
     #[error(transparent)]
@@ -46,16 +56,38 @@ enum SaveFailure {
     DiskFull,
 }
 
+/// Where snapshots go: beside the append-only log, or to a directory of their own.
+pub(crate) trait Destination: Send + Sync {
+    /// Records written, and bytes given to the log, since the start. Takes no partition's lock.
+    fn written(&self) -> (u64, u64);
+    /// Brings [`Destination::written`] up to date.
+    fn refresh(&self) {}
+    /// Writes one snapshot, by [`Saver::write_partitions`].
+    fn save(&self, saver: &Saver) -> Result<SnapshotSummary, SaveFailure>;
+}
+
+/// The log that gets the marks of a snapshot.
+trait MarkedLog {
+    /// Runs under the lock of a partition with this last record, just before its mark.
+    fn before_mark(&mut self, _partition: PartitionId, _last: Seq) -> Result<Option<Tail>, SnapshotError> {
+        Ok(None)
+    }
+    /// Runs between the steps of a save.
+    fn after_step(&mut self) -> Result<(), Failure> {
+        Ok(())
+    }
+}
+
 /// Writes snapshots on a thread of its own.
 pub(crate) struct Saver {
     dir: PathBuf,
     shared: Arc<Shared>,
-    journal: Arc<LogJournal>,
-    flusher: Arc<Mutex<Flusher>>,
+    destination: Box<dyn Destination>,
     directives: Arc<Directives>,
     desk: Mutex<SaverState>,
     changed: Condvar,
     partitions_done: AtomicU64,
+    has_saved: AtomicBool,
 }
 
 /// Save requests and their outcomes.
@@ -64,6 +96,8 @@ struct SaverState {
     requested: bool,
     cancelled: bool,
     stopping: bool,
+    /// The node no longer serves, so a save need not spare it, and no sync will end.
+    is_final: bool,
     /// When the save in progress began.
     running: Option<Mono>,
     /// The callback for the outcome of the requested save.
@@ -86,16 +120,14 @@ struct SaverState {
 impl Saver {
     pub(crate) fn new(
         shared: Arc<Shared>,
-        journal: Arc<LogJournal>,
-        flusher: Arc<Mutex<Flusher>>,
+        destination: impl Destination + 'static,
         directives: Arc<Directives>,
         (dir, read): (PathBuf, Read),
     ) -> Saver {
         Saver {
             dir,
             shared,
-            journal,
-            flusher,
+            destination: Box::new(destination),
             directives,
             desk: Mutex::new(SaverState {
                 base_bytes: read.from_snapshot,
@@ -104,6 +136,7 @@ impl Saver {
             }),
             changed: Condvar::new(),
             partitions_done: AtomicU64::new(0),
+            has_saved: AtomicBool::new(false),
         }
     }
 
@@ -145,9 +178,14 @@ impl Saver {
             took: desk.took,
             failed: desk.failure.is_some(),
             saves: desk.saves,
-            changes: self.journal.records() - desk.records,
+            changes: self.destination.written().0 - desk.records,
         };
         (info, desk.saved_at.map(|(_, wall)| wall))
+    }
+
+    /// Whether a save has succeeded since the start.
+    pub(crate) fn has_saved(&self) -> bool {
+        self.has_saved.load(Ordering::Relaxed)
     }
 
     /// Bytes of log since the last save, and of what was saved then.
@@ -157,9 +195,12 @@ impl Saver {
     }
 
     /// Saves when asked and when due, until [`Saver::stop`]; on a thread of its own.
-    pub(crate) fn run(&self, mut snapshots: Snapshots) {
+    pub(crate) fn run(&self) {
         let started = self.now();
         loop {
+            if !self.directives.save().0.is_empty() {
+                self.destination.refresh();
+            }
             let mut desk = self.desk.lock();
             if !desk.requested && !desk.stopping {
                 self.changed.wait_for(&mut desk, LOOK_PERIOD);
@@ -179,13 +220,9 @@ impl Saver {
             let now = self.now();
             (desk.running, desk.begun_at) = (Some(now), Some(now));
             drop(desk);
-            let (records, bytes) = (self.journal.records(), self.journal.position_bytes());
-            let outcome = self.save(&mut snapshots);
-            if outcome.is_err() {
-                // What was written so far is of no use, and may be what fills the disk.
-                snapshots.remove_unneeded();
-            }
-            self.ended(outcome, records, bytes);
+            self.destination.refresh();
+            let (records, bytes) = self.destination.written();
+            self.ended(self.destination.save(self), records, bytes);
         }
     }
 
@@ -195,7 +232,7 @@ impl Saver {
 
     /// Bytes of log that a snapshot would replace.
     fn grown(&self, desk: &SaverState) -> u64 {
-        self.journal.position_bytes().saturating_sub(desk.log_bytes) + desk.found_bytes
+        self.destination.written().1.saturating_sub(desk.log_bytes) + desk.found_bytes
     }
 
     fn is_due(&self, desk: &SaverState, started: Mono) -> bool {
@@ -204,10 +241,11 @@ impl Saver {
         if desk.failure.is_some() && desk.begun_at.is_some_and(|at| now.since(at) < FAILURE_PAUSE) {
             return false;
         }
-        let changes = self.journal.records() - desk.records;
+        let changes = self.destination.written().0 - desk.records;
         let grown = self.grown(desk);
         let percentage = self.directives.auto_aof_rewrite_percentage();
         let is_large = percentage > 0
+            && grown > 0
             && grown >= self.directives.auto_aof_rewrite_min_size()
             && u128::from(grown) * 100 >= u128::from(desk.base_bytes) * u128::from(percentage);
         is_large || self.directives.save().is_due(since, changes)
@@ -221,6 +259,7 @@ impl Saver {
         match outcome {
             Ok(summary) => {
                 desk.saves += 1;
+                self.has_saved.store(true, Ordering::Relaxed);
                 desk.failure = None;
                 (desk.records, desk.log_bytes, desk.base_bytes) = (records, bytes, summary.effect_bytes);
                 desk.found_bytes = 0;
@@ -253,30 +292,26 @@ impl Saver {
         }
     }
 
-    /// Writes one snapshot. Only a failure of the log itself is permanent, and the writer reports that.
-    fn save(&self, snapshots: &mut Snapshots) -> Result<SnapshotSummary, SaveFailure> {
-        self.sync()?;
-        self.flusher.lock().rotate()?;
-        let mut writer = snapshots.begin()?;
+    /// Saves on the calling thread, after [`Saver::run`] has returned and the node has stopped serving.
+    pub(crate) fn save_final(&self) -> Result<SnapshotSummary, SaveFailure> {
+        let mut desk = self.desk.lock();
+        (desk.stopping, desk.cancelled, desk.is_final) = (false, false, true);
+        drop(desk);
+        self.destination.save(self)
+    }
+
+    fn write_partitions(
+        &self,
+        writer: &mut SnapshotWriter,
+        log: &mut dyn MarkedLog,
+    ) -> Result<(), SaveFailure> {
         self.partitions_done.store(0, Ordering::Relaxed);
         let mut pace = Pace { directives: Arc::clone(&self.directives), began: self.now(), bytes: 0 };
-        for partition in (0..self.shared.map().partitions).map(PartitionId) {
-            self.save_partition(partition, &mut writer, &mut pace)?;
+        for partition in (0..self.shared.cluster_of_data().1).map(PartitionId) {
+            self.save_partition(partition, writer, log, &mut pace)?;
             self.partitions_done.fetch_add(1, Ordering::Relaxed);
         }
-        self.may_go_on()?;
-        // The marks have to be on the disk before the manifest relies on them.
-        self.sync()?;
-        loop {
-            let mut flusher = self.flusher.lock();
-            flusher.write().and_then(|_| flusher.sync())?;
-            drop(flusher);
-            match snapshots.commit(&mut writer) {
-                // A partition has begun anew since then: the log has to be durable up to there as well.
-                Err(SnapshotError::NotDurable(_)) => {}
-                committed => return Ok(committed?),
-            }
-        }
+        self.may_go_on()
     }
 
     /// A save that fills the disk would take the log down with it.
@@ -286,18 +321,10 @@ impl Saver {
         free < FREE_BYTES_MIN.min(all / FREE_SHARE)
     }
 
-    /// Syncs most of the log in the background, so that a sync that blocks the writer has little to do.
-    fn sync(&self) -> Result<(), SaveFailure> {
-        let sync = self.flusher.lock().begin_sync();
-        let Some(sync) = sync else { return Ok(()) };
-        let synced = sync.run()?;
-        Ok(self.flusher.lock().synced(synced)?)
-    }
-
     /// Waits until then, or until the save is cancelled or the server stops.
     fn pause(&self, until: Mono) {
         let mut desk = self.desk.lock();
-        while !desk.stopping && !desk.cancelled && self.now() < until {
+        while !desk.stopping && !desk.cancelled && !desk.is_final && self.now() < until {
             self.changed.wait_for(&mut desk, until.since(self.now()));
         }
     }
@@ -306,6 +333,7 @@ impl Saver {
         &self,
         partition: PartitionId,
         writer: &mut SnapshotWriter,
+        log: &mut dyn MarkedLog,
         pace: &mut Pace,
     ) -> Result<(), SaveFailure> {
         let mut began = self.now();
@@ -313,13 +341,14 @@ impl Saver {
             self.may_go_on()?;
             match self.shared.begin_copy(partition) {
                 Ok(copy) => {
-                    if self.write_copy(partition, copy, writer, pace)? {
+                    if self.write_copy(partition, copy, writer, log, pace)? {
                         return Ok(());
                     }
                     began = self.now();
                 }
                 Err(NoCopy::NotHeld) => return Ok(()),
-                Err(NoCopy::NotNow) => {}
+                Err(NoCopy::NotNow) if self.desk.lock().is_final => return Ok(()),
+                Err(NoCopy::NotNow) => log.after_step()?,
             }
             if self.now().since(began) >= PARTITION_TIMEOUT {
                 return Err(SaveFailure::Syncing(partition));
@@ -334,15 +363,19 @@ impl Saver {
         partition: PartitionId,
         mut copy: LiveCopy,
         writer: &mut SnapshotWriter,
+        log: &mut dyn MarkedLog,
         pace: &mut Pace,
     ) -> Result<bool, SaveFailure> {
-        writer.begin_partition(partition, &self.journal.state(copy.born()))?;
+        let (cluster_id, partitions) = self.shared.cluster_of_data();
+        let state = PartitionState { cluster_id, partitions, born: copy.born() }.encode();
+        writer.begin_partition(partition, &state)?;
         while !copy.is_complete() {
             self.may_go_on()?;
             // One string is one piece however long it is, and no key is to be evicted for that.
             self.shared.set_apart(true);
-            let step = write_pieces(&mut copy, writer);
+            let step = write_pieces(&mut copy, writer, |last| log.before_mark(partition, last));
             self.shared.set_apart(false);
+            log.after_step()?;
             let Some(bytes) = step? else {
                 return Ok(writer.abandon_partition().map(|()| false)?);
             };
@@ -369,9 +402,20 @@ impl Saver {
 }
 
 /// Writes the snapshot's next pieces; returns the bytes read from the partition, or `None` if it is lost.
-fn write_pieces(copy: &mut LiveCopy, writer: &mut SnapshotWriter) -> Result<Option<usize>, SnapshotError> {
+fn write_pieces(
+    copy: &mut LiveCopy,
+    writer: &mut SnapshotWriter,
+    before_mark: impl FnOnce(Seq) -> Result<Option<Tail>, SnapshotError>,
+) -> Result<Option<usize>, SnapshotError> {
     let (mut marked, before) = (Ok(()), copy.written_bytes());
-    let Ok(pieces) = copy.take(|| marked = writer.mark().map(drop)) else { return Ok(None) };
+    let mark = |last| {
+        let tail = before_mark(last).and_then(|tail| writer.mark().map(|_| tail));
+        tail.unwrap_or_else(|error| {
+            marked = Err(error);
+            None
+        })
+    };
+    let Ok(pieces) = copy.take_with_tail(mark) else { return Ok(None) };
     marked?;
     pieces.iter().try_for_each(|piece| writer.chunk(piece))?;
     Ok(Some(pieces.iter().map(Vec::len).sum::<usize>() - (copy.written_bytes() - before)))

@@ -2,7 +2,7 @@
 
 use crate::lazy_free::LazyFreeThread;
 use crate::shutdown::Shutdown;
-use cluster::MapCommand;
+use cluster::{LastCopyPolicy, MapCommand};
 use commands::acl::Users;
 use commands::dialect::Dialect;
 use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
@@ -320,7 +320,15 @@ impl Platform for ServerPlatform {
             piece_bytes: Limits::default().piece_bytes,
             replicas_min: size(replicas_min),
             replica_lag_max: Duration::from_secs(lag_seconds),
-            on_last_copy_lost: directives.on_last_copy_lost(),
+            on_last_copy_lost: match directives.on_last_copy_lost() {
+                // After a crash, snapshots are older copies.
+                LastCopyPolicy::Empty
+                    if self.persistence.get().is_some_and(|it| it.relies_on_snapshots()) =>
+                {
+                    LastCopyPolicy::OlderCopy
+                }
+                policy => policy,
+            },
             copy_delay: Duration::from_secs(directives.maxmemory_copy_delay()),
             idle_seconds_max: directives.timeout(),
             acl_log_len_max: size(directives.acllog_max_len()),
@@ -398,9 +406,7 @@ impl Platform for ServerPlatform {
     fn save(&self, ended: Option<Ended>) -> Result<(), SaveError> {
         match self.persistence.get() {
             Some(persistence) => persistence.save(ended),
-            None => Err(SaveError::Failed(
-                "this node keeps nothing on disk: it was started with appendonly no".to_owned(),
-            )),
+            None => Err(SaveError::Failed("this node keeps nothing on disk".to_owned())),
         }
     }
 
@@ -409,6 +415,7 @@ impl Platform for ServerPlatform {
     }
 
     fn shutdown(&self, mode: ShutdownMode, asker: Option<Ended>) {
+        self.shutdown.set_mode(mode);
         if mode.save != Some(true) {
             return self.shutdown.ask(mode.now, asker);
         }
@@ -426,7 +433,7 @@ impl Platform for ServerPlatform {
                 tracing::error!(%reason, "SHUTDOWN SAVE could not save");
                 self.shutdown.saved(mode.now, !mode.force);
             }
-            // What another save does not have is in the log.
+            // What another save does not have is in the log, or will be in the final snapshot.
             Err(SaveError::InProgress) => self.shutdown.saved(mode.now, false),
         }
     }

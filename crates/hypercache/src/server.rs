@@ -13,6 +13,7 @@
 //! Control has a thread of its own so that no load of clients delays a lease renewal or a heartbeat.
 
 mod advertise;
+mod data;
 mod files;
 mod listeners;
 pub(crate) mod systemd;
@@ -22,7 +23,8 @@ use crate::platform::{Ports, ServerPlatform};
 use crate::shutdown::Shutdown;
 use config::{Acks, Config, Fsync};
 use control::{Control, StartConfig};
-use durability::{OnlyHere, Persistence};
+use data::LoadingPage;
+use durability::Persistence;
 use http_api::{HttpState, NodeBackend, UsersGate};
 use net::io;
 use net::tls::{Session, Tls};
@@ -36,7 +38,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
-use stdx::{Clock, Epoch, PartitionId};
+use stdx::Clock;
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{Notify, mpsc, watch};
@@ -105,11 +107,9 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     control::refuse_copy(&last_map, disk.node_id, addresses.http)?;
     let users = shared.users();
     shared.follow_settings(&last_map);
-    let persistence = Persistence::new(&config, &shared)?;
+    let persistence = Persistence::with_or_without_log(&config, &shared)?;
     durability::miss_no_log(&config, disk.node_id, disk.log_kept.as_deref(), &last_map)?;
-    if let Some(persistence) = &persistence {
-        platform.set_persistence(Arc::clone(persistence));
-    }
+    platform.set_persistence(Arc::clone(&persistence));
     let threads = io::start(settings, bound.resp, &shared, wanted)?;
     platform.set_io(&threads);
     let http_runtime = Builder::new_multi_thread()
@@ -117,18 +117,12 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
         .thread_name("http")
         .enable_all()
         .build()?;
-    let recovered = match &persistence {
-        Some(persistence) => {
-            let is_only_here = |partition| {
-                last_map.assignment(partition).is_none_or(|assignment| assignment.in_sync == [disk.node_id])
-            };
-            load(
-                persistence,
-                (&is_only_here, !last_map.is_bootstrapped()),
-                (&http_runtime, &bound.http, &config.node_id),
-            )?
-        }
-        None => Vec::new(),
+    let progress = Arc::clone(&persistence);
+    let page = LoadingPage { runtime: &http_runtime, listener: &bound.http, node_name: &config.node_id };
+    let load = || data::load(&persistence, &last_map, node_id);
+    let recovered = match durability::has_data(&config) {
+        true => page.during(move || progress.loaded_bytes(), load)?,
+        false => load()?,
     };
     disk.keep_log(config.appendonly.then_some(&config.appenddirname))?;
 
@@ -147,10 +141,8 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     };
     let control = control_runtime.block_on(Control::start(start, Arc::clone(&shared)))?;
     platform.set_facts(Box::new(control.clone()));
-    if let Some(persistence) = &persistence {
-        let control = control.clone();
-        persistence.on_failure(Box::new(move |reason| control.fence(reason)));
-    }
+    let fenced = control.clone();
+    persistence.on_failure(Box::new(move |reason| fenced.fence(reason)));
     let (ended, control_may_end) = watch::channel(false);
     let control_thread = drive_control(control_runtime, control.clone(), control_may_end)?;
     let stopping_control = control.clone();
@@ -213,10 +205,10 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
         Err(error) => tracing::error!(%error, "HTTP"),
     }
     threads.join();
-    if let Some(persistence) = persistence {
-        persistence.stop();
-    }
+    persistence.stop();
+    let saved = http_runtime.block_on(data::save_at_shutdown(&persistence, &config, &shutdown));
     http_runtime.shutdown_timeout(Duration::from_millis(100));
+    saved?;
     tracing::info!("bye");
     Ok(ExitCode::SUCCESS)
 }
@@ -234,24 +226,6 @@ pub fn run_logged(config: Config, warnings: &[String], allocator: Allocator) -> 
         }
         ExitCode::FAILURE
     })
-}
-
-/// Loads what is on the disk, while the HTTP port says so.
-fn load(
-    persistence: &Arc<Persistence>,
-    (is_only_here, no_cluster): (OnlyHere<'_>, bool),
-    (runtime, listener, node_name): (&Runtime, &TcpListener, &str),
-) -> Result<Vec<(PartitionId, Epoch)>, AnyError> {
-    let progress = Arc::clone(persistence);
-    let progress = move || progress.loaded_bytes();
-    let loading_server =
-        runtime.spawn(http_api::loading::serve(listener.try_clone()?, node_name.to_owned(), progress));
-    let loaded = persistence.start(is_only_here, no_cluster);
-    loading_server.abort();
-    if let Ok(Err(error)) = runtime.block_on(loading_server) {
-        tracing::error!(%error, "HTTP while loading");
-    }
-    loaded
 }
 
 /// Whether replies wait for their writes to commit: on replicas, or on disk.

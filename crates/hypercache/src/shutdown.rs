@@ -3,6 +3,7 @@
 //! A signal and `SHUTDOWN` mean the same: exit once other nodes have this one's last copies; `SHUTDOWN ABORT`
 //! cancels that. A second signal or `SHUTDOWN NOW` skips that wait; a further one skips draining clients.
 
+use commands::host::ShutdownMode;
 use node::Ended;
 use parking_lot::Mutex;
 use std::future::Future;
@@ -30,15 +31,25 @@ pub struct Shutdown {
     stage: watch::Sender<Stage>,
     /// Clients that sent SHUTDOWN. They get a reply only if it is aborted.
     askers: Mutex<Vec<Ended>>,
+    /// The options of the last SHUTDOWN, unless it was aborted.
+    mode: Mutex<Option<ShutdownMode>>,
 }
 
 impl Default for Shutdown {
     fn default() -> Shutdown {
-        Shutdown { stage: watch::Sender::new(Stage::None), askers: Mutex::default() }
+        Shutdown { stage: watch::Sender::new(Stage::None), askers: Mutex::default(), mode: Mutex::default() }
     }
 }
 
 impl Shutdown {
+    pub(crate) fn set_mode(&self, mode: ShutdownMode) {
+        *self.mode.lock() = Some(mode);
+    }
+
+    pub(crate) fn mode(&self) -> Option<ShutdownMode> {
+        *self.mode.lock()
+    }
+
     /// Requests shutdown: `now`, or once other nodes have this one's last copies.
     pub fn ask(&self, now: bool, asker: Option<Ended>) {
         self.askers.lock().extend(asker);
@@ -75,6 +86,7 @@ impl Shutdown {
             can_be
         });
         if is_aborted {
+            *self.mode.lock() = None;
             self.answer_askers(ABORTED);
         }
         is_aborted

@@ -31,7 +31,7 @@ pub use base::platform::{Ended, Fragmentation, Limits, Platform, SoftLimit, Unre
 pub use base::proposal::{ProposalAnswer, ProposalOutcome, replace_users};
 pub use base::slab::{SlabId, SlabId as Key};
 pub use base::stats;
-pub use partition::journal::Journal;
+pub use partition::journal::{Journal, Tail};
 pub use shared::backup::BackupStats;
 pub use shared::coordinator::Coordinator;
 pub use shared::memory::{LARGE_BYTES, Reservation, STALL_MAX};

@@ -304,7 +304,7 @@ impl State {
             }
         }
         if let Some(copying) = &mut self.copying {
-            copying.written.extend_from_slice(record.bytes());
+            copying.note(primary.last(), record.bytes());
         }
         if let Some(invalidations) = &mut self.invalidations {
             invalidations.note(record.bytes());

@@ -47,6 +47,7 @@ pub use flusher::{BackgroundSync, Flusher, SyncPolicy, Synced, Turn};
 pub use frame::{FRAME_HEADER_BYTES, Kind};
 pub use log::{Appender, Position};
 pub use manifest::SNAPSHOTS_KEPT_MAX;
+pub use names::{MANIFEST, MANIFEST_NEW};
 pub use recovery::{
     Log, Options, Plan, Progress, Recoverable, Recovered, RecoverySink, Share, Tail, make_room,
 };

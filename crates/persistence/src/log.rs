@@ -250,6 +250,13 @@ impl Appender {
         self.push_at_last(Kind::State, partition, state)
     }
 
+    /// From here on the partition is held and complete as of `seq`, without a frame that says so. Its next
+    /// frame must be the mark of a snapshot, and the log cannot be recovered before that is committed.
+    pub fn continued(&self, partition: PartitionId, seq: Seq) -> Result<(), Failure> {
+        self.shared.lock()?.place(partition).track = Track { hold: Hold::Whole, last: Some(seq) };
+        Ok(())
+    }
+
     /// The position of everything appended so far.
     pub fn appended(&self) -> Result<Position, Failure> {
         Ok(self.shared.lock()?.end)

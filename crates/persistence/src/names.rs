@@ -1,9 +1,9 @@
 //! Names of files: which is a segment, which a snapshot.
 
 /// The manifest.
-pub(crate) const MANIFEST: &str = "manifest";
+pub const MANIFEST: &str = "manifest";
 /// The manifest while it is written.
-pub(crate) const MANIFEST_NEW: &str = "manifest.tmp";
+pub const MANIFEST_NEW: &str = "manifest.tmp";
 
 /// `aof-0000000001.log`.
 pub(crate) fn segment(number: u64) -> String {

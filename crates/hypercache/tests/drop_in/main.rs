@@ -5,6 +5,7 @@ mod limits;
 #[path = "../quorum/process.rs"]
 #[allow(dead_code, reason = "shared with other tests")]
 mod process;
+mod snapshots;
 #[path = "../support/mod.rs"]
 mod support;
 
@@ -25,6 +26,11 @@ fn ready(node: &Process) -> Client {
             && status["feature_level"] == status["feature_level_supported"]
     });
     node.client()
+}
+
+/// A path in the node's `dir`.
+fn path(node: &Process, name: &str) -> std::path::PathBuf {
+    std::path::Path::new(&node.file("beside", "")).with_file_name("data").join(name)
 }
 
 /// Starts a stopped node again.

@@ -93,8 +93,14 @@ impl Process {
     /// Ends the process as supervisors do, by SIGTERM.
     pub(crate) fn terminate(&mut self) {
         self.signal(Signal::TERM);
+        self.exits(0);
+    }
+
+    /// Waits until the process ends with this code.
+    #[track_caller]
+    pub(crate) fn exits(&mut self, code: i32) {
         let mut child = self.child.take().expect("it runs");
-        assert!(wait(&mut child).success(), "{}", self.log());
+        assert_eq!(wait(&mut child).code(), Some(code), "{}", self.log());
     }
 
     /// SIGSTOP.

@@ -82,4 +82,18 @@ impl Kept {
 pub(crate) struct Copying {
     /// Effects since the last chunk.
     pub(crate) written: Vec<u8>,
+    /// Set once the last chunk is taken, if later records belong to the snapshot too.
+    pub(crate) tail: Option<Tail>,
+}
+
+/// Takes a partition's records after the last chunk of its snapshot, under the partition's lock.
+pub type Tail = Box<dyn Fn(Seq, &[u8]) + Send>;
+
+impl Copying {
+    pub(crate) fn note(&mut self, seq: Seq, effects: &[u8]) {
+        match &self.tail {
+            Some(tail) => tail(seq, effects),
+            None => self.written.extend_from_slice(effects),
+        }
+    }
 }

@@ -56,7 +56,7 @@ impl Applier for Copy<'_> {
             journal.record(*partition, seq, effects);
         }
         if let Some(copying) = self.copying {
-            copying.written.extend_from_slice(effects);
+            copying.note(seq, effects);
         }
         applied
     }

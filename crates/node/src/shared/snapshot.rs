@@ -3,10 +3,12 @@
 //! Applied in order, its chunks and the writes between them give the partition as it was at the end. Chunks
 //! are handed out as they are taken, because one partition may be all of a node's data.
 
+use crate::partition::journal::Tail;
 use crate::partition::{Copying, PartitionLocks};
 use crate::shared::Shared;
+use crate::wire::Route;
 use std::sync::Arc;
-use stdx::{Cursor, Epoch, PartitionId};
+use stdx::{Cursor, Epoch, PartitionId, Seq};
 
 /// Chunk bytes taken per call, in percent of the bytes written meanwhile; above 100, to catch up.
 const CATCH_UP_PERCENT: usize = 150;
@@ -45,6 +47,26 @@ impl Shared {
         Ok(LiveCopy { cells, partition, born, cursor: Some(Cursor::default()), written_bytes: 0 })
     }
 
+    /// Ends the snapshots of all partitions at one moment.
+    pub fn end_copies(&self) {
+        let cells = self.cells();
+        let routes: Vec<_> =
+            cells.iter().map(|cell| Route { partition: cell.id, primary_epoch: Epoch(0) }).collect();
+        if let Some(mut locked) = cells.lock(&routes) {
+            locked.states(&routes).into_iter().for_each(|(_, state)| state.copying = None);
+        }
+    }
+
+    /// The id of the cluster whose data this node holds, and its number of partitions; known before any map.
+    pub fn cluster_of_data(&self) -> (u64, u16) {
+        (self.cluster_of_cells(), self.cells().len())
+    }
+
+    /// For each partition, the counter of the last record that this node holds.
+    pub fn record_counters(&self) -> Vec<u64> {
+        self.cells().iter().map(|cell| cell.state.lock().last().counter).collect()
+    }
+
     /// All chunks of a partition's snapshot at once.
     /// Fails when this node does not have the partition's complete data, or loses it meanwhile.
     pub fn copy_partition(&self, partition: PartitionId) -> Result<Vec<Vec<u8>>, NoCopy> {
@@ -77,6 +99,18 @@ impl LiveCopy {
     /// chunk at a time. With the last, `at_end` runs under the lock, at the snapshot's point in time.
     /// Fails when the partition has changed roles or restarted empty meanwhile: all chunks so far are void.
     pub fn take(&mut self, at_end: impl FnOnce()) -> Result<Vec<Vec<u8>>, NoCopy> {
+        self.take_with_tail(|_| {
+            at_end();
+            None
+        })
+    }
+
+    /// Like [`LiveCopy::take`]. `at_end` gets the last record's sequence, and may ask for all later records
+    /// until [`Shared::end_copies`] or a change of role.
+    pub fn take_with_tail(
+        &mut self,
+        at_end: impl FnOnce(Seq) -> Option<Tail>,
+    ) -> Result<Vec<Vec<u8>>, NoCopy> {
         let cell = self.cells.get(self.partition).ok_or(NoCopy::NotHeld)?;
         let (mut pieces, mut taken_bytes, mut owed_bytes) = (Vec::new(), 0, None);
         while let Some(cursor) = self.cursor.filter(|_| owed_bytes.is_none_or(|owed| taken_bytes < owed)) {
@@ -91,8 +125,8 @@ impl LiveCopy {
             pieces.extend([written, piece].into_iter().filter(|bytes| !bytes.is_empty()));
             self.cursor = next;
             if next.is_none() {
-                state.copying = None;
-                at_end();
+                state.copying =
+                    at_end(state.last()).map(|tail| Copying { tail: Some(tail), ..Copying::default() });
                 break;
             }
         }

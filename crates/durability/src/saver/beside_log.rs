@@ -1,0 +1,65 @@
+//! Snapshots that replace the older part of the append-only log.
+
+use super::{Destination, MarkedLog, SaveFailure, Saver};
+use crate::journal::LogJournal;
+use parking_lot::Mutex;
+use persistence::{Flusher, SnapshotError, SnapshotSummary, Snapshots};
+use std::sync::Arc;
+
+/// The directory of the node's log.
+pub(crate) struct BesideLog {
+    pub(crate) journal: Arc<LogJournal>,
+    pub(crate) flusher: Arc<Mutex<Flusher>>,
+    pub(crate) snapshots: Mutex<Snapshots>,
+}
+
+/// The node's log gets every record anyway, and has a thread that writes it.
+struct NodeLog;
+
+impl MarkedLog for NodeLog {}
+
+impl Destination for BesideLog {
+    fn written(&self) -> (u64, u64) {
+        (self.journal.records(), self.journal.position_bytes())
+    }
+
+    fn save(&self, saver: &Saver) -> Result<SnapshotSummary, SaveFailure> {
+        let mut snapshots = self.snapshots.lock();
+        let outcome = self.write(saver, &mut snapshots);
+        if outcome.is_err() {
+            // What was written so far is of no use, and may be what fills the disk.
+            snapshots.remove_unneeded();
+        }
+        outcome
+    }
+}
+
+impl BesideLog {
+    /// Only a failure of the log itself is permanent, and the writer reports that.
+    fn write(&self, saver: &Saver, snapshots: &mut Snapshots) -> Result<SnapshotSummary, SaveFailure> {
+        self.sync()?;
+        self.flusher.lock().rotate()?;
+        let mut writer = snapshots.begin()?;
+        saver.write_partitions(&mut writer, &mut NodeLog)?;
+        // The marks have to be on the disk before the manifest relies on them.
+        self.sync()?;
+        loop {
+            let mut flusher = self.flusher.lock();
+            flusher.write().and_then(|_| flusher.sync())?;
+            drop(flusher);
+            match snapshots.commit(&mut writer) {
+                // A partition has begun anew since then: the log has to be durable up to there as well.
+                Err(SnapshotError::NotDurable(_)) => {}
+                committed => return Ok(committed?),
+            }
+        }
+    }
+
+    /// Syncs most of the log in the background, so that a sync that blocks the writer has little to do.
+    fn sync(&self) -> Result<(), SaveFailure> {
+        let sync = self.flusher.lock().begin_sync();
+        let Some(sync) = sync else { return Ok(()) };
+        let synced = sync.run()?;
+        Ok(self.flusher.lock().synced(synced)?)
+    }
+}
