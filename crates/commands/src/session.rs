@@ -33,6 +33,8 @@ pub struct Session {
     pub follows_redirects: bool,
     /// May run commands other than those without authentication (HELLO, AUTH, QUIT, RESET).
     pub authenticated: bool,
+    /// The server loads data through it at its start.
+    pub is_loader: bool,
     /// The user as it was when the node last looked.
     pub user: Arc<User>,
     /// The users' generation at that time, for the node.
@@ -165,6 +167,7 @@ impl Session {
             authenticated: default_user.is_open(),
             user: default_user,
             users_seen: 0,
+            is_loader: false,
             addr,
             laddr,
             fd: -1,

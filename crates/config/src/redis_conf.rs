@@ -13,6 +13,8 @@ const INCLUDED_FILES_MAX: usize = 1024;
 const WILDCARDS: [char; 3] = ['*', '?', '['];
 /// What Redis does with a file that has no `save`.
 const REDIS_SAVE_POINTS: &str = "3600 1 300 100 60 10000";
+/// Paths that are within `dir` in every format.
+const FILE_NAMES: [usize; 2] = [index_of("dbfilename"), index_of("appendfilename")];
 const DIR: usize = index_of("dir");
 
 /// Whether a file is in Redis's format. Its first directive decides, as TOML files may have any name.
@@ -38,7 +40,7 @@ pub(crate) fn apply(settings: &mut Settings, path: &Path, text: &str, mistakes: 
 
 /// Makes the relative paths of a Redis file start at `dir`, which is Redis's working directory.
 pub(crate) fn resolve_paths(settings: &mut Settings) {
-    for index in (0..DIRECTIVES.len()).filter(|index| *index != DIR) {
+    for index in (0..DIRECTIVES.len()).filter(|index| *index != DIR && !FILE_NAMES.contains(index)) {
         if settings.notes.is_redis_file
             && let (Some(path), place @ Place::File { .. }) = (settings.path(index), settings.place(index))
         {

@@ -6,8 +6,8 @@
 pub(crate) const IGNORED: &str = "
     active-defrag-cycle-max active-defrag-cycle-min active-defrag-cycle-us active-defrag-max-scan-fields
     active-defrag-threshold-upper active-expire-effort activerehashing always-show-logo
-    aof-load-corrupt-tail-max-size aof-load-truncated aof-rewrite-cpulist aof-rewrite-incremental-fsync
-    aof-timestamp-enabled aof-use-rdb-preamble aof_rewrite_cpulist appendfilename array-slice-size
+    aof-load-corrupt-tail-max-size aof-rewrite-cpulist aof-rewrite-incremental-fsync
+    aof-timestamp-enabled aof-use-rdb-preamble aof_rewrite_cpulist array-slice-size
     array-sparse-kmax array-sparse-kmin availability-zone bgsave-cpulist bgsave_cpulist bio-cpulist
     bio_cpulist busy-reply-threshold cluster-allow-pubsubshard-when-down cluster-allow-replica-migration
     cluster-announce-human-nodename cluster-blacklist-ttl cluster-compatibility-sample-ratio
@@ -17,7 +17,7 @@ pub(crate) const IGNORED: &str = "
     cluster-require-full-coverage cluster-slave-no-failover cluster-slave-validity-factor
     cluster-slot-migration-handoff-max-lag-bytes cluster-slot-migration-log-max-len
     cluster-slot-migration-write-pause-timeout cluster-slot-stats-enabled
-    crash-log-enabled crash-memcheck-enabled dbfilename dual-channel-replication-enabled dynamic-hz
+    crash-log-enabled crash-memcheck-enabled dual-channel-replication-enabled dynamic-hz
     enable-module-command enable-protected-configs events-per-io-thread extended-redis-compatibility
     hash-max-listpack-entries hash-max-listpack-value hash-max-ziplist-entries hash-max-ziplist-value
     hash-seed hide-user-data-from-log hll-sparse-max-bytes ignore-warnings io-threads-do-reads

@@ -461,6 +461,12 @@ pub const DIRECTIVES: &[Directive] = &[
          only what was written in the last moment, or nothing with `always`.").redis(),
     Directive::new(Persistence, "appenddirname", Kind::Name, "appendonlydir",
         "Directory of the log and of its snapshots, within `dir`.").redis(),
+    Directive::new(Persistence, "dbfilename", Kind::Path, "dump.rdb",
+        "Redis's RDB file in `dir`, which a new node loads. It is never written.").redis(),
+    Directive::new(Persistence, "appendfilename", Kind::Path, "appendonly.aof",
+        "Base name of Redis's append-only files, which a new node loads. They are never written.").redis(),
+    Directive::new(Persistence, "aof-load-truncated", Kind::Bool, "yes",
+        "Whether Redis's append-only files are loaded if their last command is cut short.").live().redis(),
     Directive::new(Persistence, "save", Kind::SavePoints, "",
         "When all data is saved to a snapshot: pairs of seconds since the last save and records written \
          since. Without `appendonly`, also at shutdown. Empty means never; SAVE and BGSAVE \

@@ -106,7 +106,9 @@ pub fn make_room(config: &Config) -> bool {
 /// Whether a directory holds files other than Redis's, whose directory has the same default name.
 fn has_files(dir: &Path) -> bool {
     let is_of_redis = |file: std::fs::DirEntry| {
-        file.path().extension().is_some_and(|it| it == "aof" || it == "rdb" || it == "manifest")
+        file.path()
+            .extension()
+            .is_some_and(|it| ["aof", "rdb", "manifest", "incr"].iter().any(|theirs| it == *theirs))
     };
     std::fs::read_dir(dir).is_ok_and(|mut files| files.any(|file| !file.is_ok_and(is_of_redis)))
 }

@@ -1,6 +1,7 @@
 //! The process around the node: directives, secrets and facts about memory and processor time.
 
 use crate::lazy_free::LazyFreeThread;
+use crate::server::redis_data;
 use crate::shutdown::Shutdown;
 use cluster::{LastCopyPolicy, MapCommand};
 use commands::acl::Users;
@@ -84,6 +85,7 @@ pub struct ServerPlatform {
     facts: OnceLock<Box<dyn ClusterFacts>>,
     io: OnceLock<(Backend, io::Handle)>,
     persistence: OnceLock<Arc<Persistence>>,
+    redis_data: OnceLock<Option<Arc<redis_data::Load>>>,
     allocator: Allocator,
     memory_peak: AtomicU64,
     /// The allocator slot of the thread whose memory is not counted, or [`NOBODY`]. Every write reads it.
@@ -136,6 +138,7 @@ impl ServerPlatform {
             facts: OnceLock::new(),
             io: OnceLock::new(),
             persistence: OnceLock::new(),
+            redis_data: OnceLock::new(),
             memory_peak: AtomicU64::new(0),
             apart: AtomicUsize::new(NOBODY),
             apart_before: AtomicI64::new(0),
@@ -157,6 +160,11 @@ impl ServerPlatform {
         if self.persistence.set(persistence).is_err() {
             tracing::error!("persistence was set twice");
         }
+    }
+
+    /// Sets the load of Redis's files that INFO reports.
+    pub(crate) fn set_redis_data(&self, load: Option<Arc<redis_data::Load>>) {
+        self.redis_data.get_or_init(|| load);
     }
 
     /// Sets the I/O threads' backend and handle, once they run.
@@ -396,6 +404,9 @@ impl Platform for ServerPlatform {
         }
         if let Some(persistence) = self.persistence.get() {
             persistence.complete_info(&mut info.persistence);
+        }
+        if let Some(Some(load)) = self.redis_data.get() {
+            load.complete_info(&mut info.persistence);
         }
     }
 

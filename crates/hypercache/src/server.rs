@@ -16,6 +16,7 @@ mod advertise;
 mod data;
 mod files;
 mod listeners;
+pub(crate) mod redis_data;
 pub(crate) mod systemd;
 
 use crate::open_files;
@@ -73,7 +74,6 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     let node_id = disk.node_id;
     let bound = listeners::bind(&config)?;
     let _pid_file = files::write_pid(&config);
-    files::warn_of_redis_data(&config);
     let ports = bound.ports;
     for (name, port) in [("http-port", ports.http), ("gossip-port", ports.gossip)] {
         config.directives.port_bound(name, port);
@@ -110,6 +110,8 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     let persistence = Persistence::with_or_without_log(&config, &shared)?;
     durability::miss_no_log(&config, disk.node_id, disk.log_kept.as_deref(), &last_map)?;
     platform.set_persistence(Arc::clone(&persistence));
+    let redis_data = redis_data::Load::prepare(&config, &last_map, &shared)?;
+    platform.set_redis_data(redis_data.clone());
     let threads = io::start(settings, bound.resp, &shared, wanted)?;
     platform.set_io(&threads);
     let http_runtime = Builder::new_multi_thread()
@@ -146,6 +148,17 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     let (ended, control_may_end) = watch::channel(false);
     let control_thread = drive_control(control_runtime, control.clone(), control_may_end)?;
     let stopping_control = control.clone();
+    if let Some(load) = redis_data {
+        let progress = Arc::clone(&load);
+        let loaded =
+            page.during(move || progress.bytes(), || load.run(&config, threads.handle(), &persistence));
+        if let Err(error) = loaded {
+            stop_control(&ended, control_thread);
+            threads.join();
+            persistence.stop();
+            return Err(error);
+        }
+    }
 
     let state = HttpState {
         backend: Arc::new(NodeBackend::new(Arc::clone(&shared), config.is_witness())),
@@ -195,10 +208,7 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
         shutdown.finish(finish).await;
         close_http.send_replace(true);
     });
-    ended.send_replace(true);
-    if control_thread.join().is_err() {
-        tracing::error!("the control thread panicked");
-    }
+    stop_control(&ended, control_thread);
     match http_runtime.block_on(http_done) {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::error!(%error, "HTTP"),
@@ -257,6 +267,13 @@ fn drive_control(
         });
         runtime.shutdown_timeout(Duration::from_millis(200));
     })
+}
+
+fn stop_control(ended: &watch::Sender<bool>, thread: std::thread::JoinHandle<()>) {
+    ended.send_replace(true);
+    if thread.join().is_err() {
+        tracing::error!("the control thread panicked");
+    }
 }
 
 /// Drains the clients: serves what they have already sent, until all are gone.

@@ -10,6 +10,8 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use support::{Client, Wait, free_ports, program};
 
+const RDB: &[u8] = b"REDIS0004\xff";
+
 /// Kills the process in this pidfile if a test fails.
 struct Daemon(PathBuf);
 
@@ -48,7 +50,7 @@ fn a_daemon_starts_from_a_redis_conf() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let file = |name| dir.path().join(name);
         let read = |name| std::fs::read_to_string(file(name)).expect(name);
-        std::fs::write(file("dump.rdb"), "REDIS").expect("written");
+        std::fs::write(file("dump.rdb"), RDB).expect("written");
         std::fs::create_dir(file("appendonlydir")).expect("created");
         for name in ["appendonly.aof.1.base.rdb", "appendonly.aof.1.incr.aof", "appendonly.aof.manifest"] {
             std::fs::write(file("appendonlydir").join(name), "").expect("written");
@@ -65,8 +67,8 @@ fn a_daemon_starts_from_a_redis_conf() {
         ping(std::net::TcpStream::connect(("127.0.0.2", port)).expect("it listens"));
         ping(UnixStream::connect(file("sock")).expect("it listens"));
         assert_eq!(file("sock").metadata().expect("there").permissions().mode() & 0o777, 0o660);
-        assert!(read("log").contains("hypercache import ./dump.rdb") && read("log").contains("repl-timeout"));
-        assert!(read("log").contains("incr.aof is Redis's and is not loaded"));
+        assert!(read("log").contains("loading ./dump.rdb") && read("log").contains("repl-timeout"));
+        assert!(read("log").contains("aof.manifest is not loaded"));
 
         std::fs::rename(file("log"), file("log.1")).expect("rotated");
         let mut client = Client::connect(port).expect("it listens");
@@ -80,7 +82,7 @@ fn a_daemon_starts_from_a_redis_conf() {
         while file("pid").exists() || file("sock").exists() {
             assert!(wait.goes_on(), "its files are not removed");
         }
-        assert_eq!(read("dump.rdb"), "REDIS");
+        assert_eq!(std::fs::read(file("dump.rdb")).expect("there"), RDB);
     }
 }
 

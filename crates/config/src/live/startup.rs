@@ -32,6 +32,21 @@ impl Directives {
         crate::dialect::of(&self.configured)
     }
 
+    /// The name of Redis's RDB file, if any.
+    pub fn dbfilename(&self) -> Option<PathBuf> {
+        self.configured.path(const { index_of("dbfilename") })
+    }
+
+    /// The base name of Redis's append-only files, if any.
+    pub fn appendfilename(&self) -> Option<PathBuf> {
+        self.configured.path(const { index_of("appendfilename") })
+    }
+
+    /// Whether those may end within a command or a transaction.
+    pub fn aof_load_truncated(&self) -> bool {
+        self.number(const { index_of("aof-load-truncated") }) != 0
+    }
+
     /// Connections that may wait to be accepted.
     pub fn tcp_backlog(&self) -> i32 {
         i32::try_from(self.number(const { index_of("tcp-backlog") })).expect("the table's range fits i32")

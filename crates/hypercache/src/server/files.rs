@@ -1,4 +1,4 @@
-//! Files around a running node: its log, its process id, and data that a Redis has left in `dir`.
+//! Files around a running node: its log and its process id.
 
 use super::AnyError;
 use config::Config;
@@ -70,25 +70,4 @@ pub(super) fn write_pid(config: &Config) -> Option<PidFile> {
     }
     // /dev/null must not be removed.
     path.is_file().then(|| PidFile(path))
-}
-
-/// Warns of RDB and append-only files of Redis, which an operator may expect this node to load.
-pub(super) fn warn_of_redis_data(config: &Config) {
-    if let Some(path) = file_with_extension(&config.dir, "rdb") {
-        let path = path.display();
-        tracing::warn!("{path} is not loaded: to load it, run `hypercache import {path}`");
-    }
-    let dirs = [config.dir.join(&config.appenddirname), config.dir.join("appendonlydir"), config.dir.clone()];
-    if let Some(path) = dirs.iter().find_map(|dir| file_with_extension(dir, "aof")) {
-        tracing::warn!(
-            "{} is Redis's and is not loaded: start Redis on it and run \
-             `hypercache import redis://HOST:PORT`",
-            path.display()
-        );
-    }
-}
-
-fn file_with_extension(dir: &Path, extension: &str) -> Option<PathBuf> {
-    let paths = dir.read_dir().ok()?.flatten().map(|entry| entry.path());
-    paths.filter(|path| path.extension().is_some_and(|it| it == extension)).min()
 }

@@ -5,6 +5,7 @@ mod limits;
 #[path = "../quorum/process.rs"]
 #[allow(dead_code, reason = "shared with other tests")]
 mod process;
+mod redis_files;
 mod snapshots;
 #[path = "../support/mod.rs"]
 mod support;

@@ -2,7 +2,7 @@
 
 use crate::base::{Delivery, ReplyTo};
 use crate::shared::{Mail, Shared};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use stdx::{Mono, planted};
 
 /// What decides, beside the lease, whether this node serves.
@@ -15,14 +15,17 @@ pub(crate) struct Serving {
     is_fenced: AtomicBool,
     /// The node is about to stop: its coordinator hands over every partition that has a replica.
     hands_over_all: AtomicBool,
-    is_loading: AtomicBool,
+    /// Loads in progress.
+    loads: AtomicU32,
+    /// The socket of the next connection through which the process loads data.
+    pub(crate) loader_socket: parking_lot::Mutex<Option<i32>>,
 }
 
 impl Shared {
     /// See [`Shared::set_loading`].
     #[inline]
     pub(crate) fn is_loading(&self) -> bool {
-        self.serving.is_loading.load(Ordering::Acquire)
+        self.serving.loads.load(Ordering::Acquire) > 0
     }
 
     /// Stops serving until a restart, whatever map and lease say: acknowledged writes would not be durable.
@@ -94,8 +97,18 @@ impl Shared {
         self.serving.is_fenced.load(Ordering::SeqCst)
     }
 
-    /// While data is being loaded, most commands are refused with LOADING.
+    /// While data is being loaded, most commands are refused with LOADING. Loads may be nested.
     pub fn set_loading(&self, loading: bool) {
-        self.serving.is_loading.store(loading, Ordering::Release);
+        if loading {
+            self.serving.loads.fetch_add(1, Ordering::AcqRel);
+        } else if self.is_loading() {
+            self.serving.loads.fetch_sub(1, Ordering::AcqRel);
+        }
+    }
+
+    /// Exempts the connection that is about to be accepted with this socket from LOADING, ACLs, `maxclients`
+    /// and `rename-command`. The process itself must hold the other end.
+    pub fn expect_loader(&self, fd: i32) {
+        *self.serving.loader_socket.lock() = Some(fd);
     }
 }

@@ -3,7 +3,9 @@
 use super::stream::Trust;
 use anyhow::{Context, Result, bail};
 use net::percent;
-use std::fmt;
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::{fmt, io};
 
 const DEFAULT_PORT: u16 = 6379;
 
@@ -20,11 +22,34 @@ pub(crate) struct Address {
     pub(crate) password: Option<String>,
     /// The TLS settings, if the server uses TLS.
     pub(crate) tls: Option<Trust>,
+    /// Set for the node of this process, which is reached without the network.
+    pub(crate) local: Option<Local>,
+}
+
+/// Opens a connection to the node of this process.
+#[derive(Clone)]
+pub(crate) struct Local(pub(crate) Arc<dyn Fn() -> io::Result<TcpStream> + Send + Sync>);
+
+impl PartialEq for Local {
+    fn eq(&self, other: &Local) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for Local {}
+
+impl fmt::Debug for Local {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("this node")
+    }
 }
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.host, self.port)
+        match &self.local {
+            Some(local) => write!(f, "{local:?}"),
+            None => write!(f, "{}:{}", self.host, self.port),
+        }
     }
 }
 
@@ -56,7 +81,7 @@ impl Address {
             Some((user, password)) => (text_of(user)?, text_of(password)?),
             None => (None, None),
         };
-        Ok(Address { host: host.to_owned(), port, user, password, tls: None })
+        Ok(Address { host: host.to_owned(), port, user, password, tls: None, local: None })
     }
 
     /// Sets the password if there is none: `PASSWORD`, or `USER:PASSWORD` if no user was named.
@@ -89,7 +114,7 @@ mod tests {
     fn urls() {
         let check = |text: &str, host: &str, port: u16, user: Option<&str>, password: Option<&str>| {
             let (user, password) = (user.map(str::to_owned), password.map(str::to_owned));
-            let expected = Address { host: host.to_owned(), port, user, password, tls: None };
+            let expected = Address { host: host.to_owned(), port, user, password, tls: None, local: None };
             assert_eq!(Address::of_url(text).and_then(Result::ok), Some(expected), "{text}");
         };
         check("redis://cache", "cache", 6379, None, None);

@@ -30,7 +30,8 @@ Examples:
 /// The subcommand.
 pub fn command() -> Command {
     let source = Arg::new("source").value_name("SOURCE").required(true).help(
-        "An RDB file, or redis://[USER:PASSWORD@]HOST[:PORT], rediss:// over TLS [default password: the environment's REDISCLI_AUTH]",
+        "An RDB file, an .aof file or its .manifest, or redis://[USER:PASSWORD@]HOST[:PORT], rediss:// \
+         over TLS [default password: the environment's REDISCLI_AUTH]",
     );
     Command::new("import")
         .about("Bring the data of a running Redis or Valkey, or of an RDB file, into HyperCache")

@@ -166,7 +166,7 @@ impl<'a> Follower<'a> {
         }
         let has_caught_up = self.source_before.replace(source).is_some_and(|before| self.done >= before);
         if let (true, Stage::Behind(delay)) = (has_caught_up, &self.stage) {
-            let scan = RestoreScan::begin(self.route, *delay, self.has_field_ttls)?;
+            let scan = RestoreScan::begin(self.route, (*delay, Delay::MARGIN), self.has_field_ttls)?;
             self.stage = Stage::Restoring(Box::new(scan));
             self.primary.link.set_read_timeout(READ_TIMEOUT_BUSY)?;
         }
@@ -215,19 +215,7 @@ impl<'a> Follower<'a> {
                 Stage::Restoring(scan) => scan.prepare_for(self.db, &name, &words).map(|()| Delay::MARGIN)?,
                 Stage::CaughtUp => Delay::MARGIN,
             };
-            let mut push = |words: &[&[u8]], command: &[u8]| match delay.of_command(words) {
-                Some(postponed) => {
-                    self.has_field_ttls |= postponed.has_field_ttls;
-                    self.connection.push(&postponed.command);
-                }
-                None => self.connection.push(command),
-            };
-            match rewrite::replacements(&name, &words) {
-                Some(commands) => commands.iter().for_each(|words| {
-                    push(&words.iter().map(AsRef::as_ref).collect::<Vec<_>>(), &encoded(words));
-                }),
-                None => push(&words, command),
-            }
+            self.has_field_ttls |= push_write(&mut self.connection, delay, (&name, &words, command));
             if self.connection.is_full() {
                 self.execute()?;
             }
@@ -274,8 +262,32 @@ impl<'a> Follower<'a> {
     }
 }
 
+/// Adds a write of the source, given as its name in upper case, its words and its bytes, with its TTLs
+/// postponed. Returns whether it has TTLs of hash fields.
+pub(super) fn push_write(
+    connection: &mut TargetConnection,
+    delay: Delay,
+    (name, words, command): (&[u8], &[&[u8]], &[u8]),
+) -> bool {
+    let mut has_field_ttls = false;
+    let mut push = |words: &[&[u8]], command: &[u8]| match delay.of_command(words) {
+        Some(postponed) => {
+            has_field_ttls |= postponed.has_field_ttls;
+            connection.push(&postponed.command);
+        }
+        None => connection.push(command),
+    };
+    match rewrite::replacements(name, words) {
+        Some(commands) => commands.iter().for_each(|words| {
+            push(&words.iter().map(AsRef::as_ref).collect::<Vec<_>>(), &encoded(words));
+        }),
+        None => push(words, command),
+    }
+    has_field_ttls
+}
+
 /// The database that a SELECT of the source names.
-fn database(words: &[&[u8]], databases: usize) -> Result<usize> {
+pub(super) fn database(words: &[&[u8]], databases: usize) -> Result<usize> {
     let db = words.get(1).and_then(|db| protocol::parse_i64(db)).and_then(|db| usize::try_from(db).ok());
     db.filter(|db| *db < databases).with_context(|| {
         let db = words.get(1).unwrap_or(&&b""[..]).escape_ascii();

@@ -67,8 +67,13 @@ impl Link {
     pub(crate) fn connect(address: &Address) -> anyhow::Result<Link> {
         let name = address.to_string();
         let refused = || format!("cannot connect to {name}");
-        let addresses: Vec<_> = name.to_socket_addrs().with_context(refused)?.collect();
-        let stream = crate::load::connect(&addresses).with_context(refused)?;
+        let stream = match &address.local {
+            Some(local) => local.0().with_context(refused)?,
+            None => {
+                let addresses: Vec<_> = name.to_socket_addrs().with_context(refused)?.collect();
+                crate::load::connect(&addresses).with_context(refused)?
+            }
+        };
         stream.set_read_timeout(Some(SILENCE_MAX)).with_context(refused)?;
         stream.set_write_timeout(Some(SILENCE_MAX)).with_context(refused)?;
         let stream = match &address.tls {

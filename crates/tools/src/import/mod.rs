@@ -10,13 +10,16 @@
 //! that the target rejects are listed at the end. Each primary of a Redis Cluster gets a thread of its own.
 //!
 //! An import keeps no state: after any failure, the next run starts over. So it first checks that the target
-//! is empty. Not supported: partial resynchronisation, and append-only files without a snapshot.
+//! is empty. Not supported: partial resynchronisation.
 
 pub(crate) mod address;
+mod aof;
 mod cluster;
 pub mod command;
+pub mod files;
 mod follow;
 pub(crate) mod link;
+mod manifest;
 pub(crate) mod primary;
 pub(crate) mod progress;
 mod restore_scan;
@@ -36,17 +39,13 @@ use link::Link;
 use primary::Primary;
 use progress::{Progress, bytes};
 use shared::Shared;
-use std::fs::File;
-use std::io::{BufRead, BufReader};
-use std::path::{Path, PathBuf};
+use std::io::BufRead;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use stdx::Clock;
 use target::Target;
 use ttls::Delay;
-
-/// Bytes of a file that are read at once.
-const READ_BYTES: usize = 1024 * 1024;
 
 /// Where the data comes from.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -110,7 +109,7 @@ fn run(options: &Options) -> Result<Outcome> {
     progress.end_line();
     match followed {
         Ok(followed) => Ok(import.outcome(&target, followed, &progress)),
-        Err(error) if target.keys == 0 => Err(error),
+        Err(error) if target.keys == 0 && import.replayed == 0 => Err(error),
         Err(error) => {
             let flag = if options.existing == Existing::Replace { "--replace" } else { "--flush" };
             Err(anyhow!(
@@ -141,11 +140,6 @@ fn inspect_source(options: &Options, target: &mut Target, progress: &Progress) -
     Ok(shards)
 }
 
-fn open(path: &Path) -> Result<BufReader<File>> {
-    let file = File::open(path).with_context(|| format!("{}", path.display()))?;
-    Ok(BufReader::with_capacity(READ_BYTES, file))
-}
-
 /// A flag that SIGINT and SIGTERM set.
 pub(crate) fn stop_flag() -> Result<Arc<AtomicBool>> {
     let stop = Arc::new(AtomicBool::new(false));
@@ -171,7 +165,9 @@ pub(crate) struct Import {
     has_field_ttls: bool,
     /// Keys that were skipped because they had expired.
     expired: u64,
-    /// Set if the source's replication stream will follow.
+    /// Commands of append-only files that were sent.
+    replayed: u64,
+    /// Set if commands will follow the snapshot.
     delay: Option<Delay>,
 }
 
@@ -224,16 +220,11 @@ impl Import {
     ) -> Result<Option<u64>> {
         match &options.source {
             Source::File(path) => {
-                let mut file = open(path)?;
-                let length = file.get_ref().metadata().map(|metadata| metadata.len()).ok();
-                self.snapshot(RdbReader::new(&mut file), length, target, progress)?;
-                if file.fill_buf().is_ok_and(|rest| !rest.is_empty()) {
-                    bail!(
-                        "the file has data after its snapshot, as append-only files do: create a \
-                         plain RDB file with SAVE and import that"
-                    );
+                let files = files::RedisFiles::at(path)?;
+                if let Some(warning) = files.send(self, &options.target, target, progress)? {
+                    progress.warn(&warning);
                 }
-                Ok(None)
+                Ok(self.delay.map(|_| self.replayed))
             }
             Source::Scan(address) => {
                 let mut source = Link::connect(shard.map_or(address, |shard| &shard.address))?;

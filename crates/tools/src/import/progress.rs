@@ -16,6 +16,8 @@ pub(crate) struct Progress {
     /// What was counted when the last line was written.
     counted: u64,
     is_terminal: bool,
+    /// No line is ever due.
+    is_silent: bool,
     /// Begins each line.
     label: String,
 }
@@ -31,6 +33,7 @@ impl Progress {
             said: began,
             counted: 0,
             is_terminal: stderr().is_terminal(),
+            is_silent: false,
             label: String::new(),
         }
     }
@@ -38,6 +41,11 @@ impl Progress {
     /// Begins now, for one of several sources.
     pub(crate) fn of(source: &impl std::fmt::Display) -> Progress {
         Progress { label: format!("{source}: "), ..Progress::begin() }
+    }
+
+    /// Begins now, for a server, whose standard error is its log.
+    pub(crate) fn silent() -> Progress {
+        Progress { is_silent: true, ..Progress::begin() }
     }
 
     /// Time since the beginning.
@@ -49,7 +57,7 @@ impl Progress {
     pub(crate) fn is_due(&mut self, count: u64) -> Option<Rate> {
         let now = self.clock.mono();
         let passed = now.since(self.said);
-        if passed < PERIOD {
+        if passed < PERIOD || self.is_silent {
             return None;
         }
         let per_second = count.saturating_sub(self.counted) as f64 / passed.as_secs_f64();

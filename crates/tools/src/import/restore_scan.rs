@@ -20,6 +20,8 @@ pub(super) struct RestoreScan<'a> {
     link: Link,
     route: Route<'a>,
     delay: Delay,
+    /// What is added to the real expiry times.
+    margin: Delay,
     /// Whether hashes have to be scanned as well.
     has_field_ttls: bool,
     db: usize,
@@ -28,9 +30,13 @@ pub(super) struct RestoreScan<'a> {
 
 impl<'a> RestoreScan<'a> {
     /// Starts at the first key.
-    pub(super) fn begin(route: Route<'a>, delay: Delay, has_field_ttls: bool) -> Result<RestoreScan<'a>> {
+    pub(super) fn begin(
+        route: Route<'a>,
+        (delay, margin): (Delay, Delay),
+        has_field_ttls: bool,
+    ) -> Result<RestoreScan<'a>> {
         let link = Link::connect(route.target)?;
-        Ok(RestoreScan { link, route, delay, has_field_ttls, db: 0, cursor: b"0".to_vec() })
+        Ok(RestoreScan { link, route, delay, margin, has_field_ttls, db: 0, cursor: b"0".to_vec() })
     }
 
     /// Processes the next batch of keys; true when all are done.
@@ -86,7 +92,7 @@ impl<'a> RestoreScan<'a> {
     fn correct_keys(&mut self, keys: &[&[u8]]) -> Result<()> {
         let deadlines = self.pipeline(keys.iter().map(|key| encoded(&[b"PEXPIRETIME", *key])).collect())?;
         let corrections = keys.iter().zip(&deadlines).filter_map(|(key, deadline)| {
-            Some(encoded(&[b"PEXPIREAT", *key, corrected(self.delay, deadline)?.as_bytes()]))
+            Some(encoded(&[b"PEXPIREAT", *key, corrected(self.delay, self.margin, deadline)?.as_bytes()]))
         });
         self.pipeline(corrections.collect()).map(drop)
     }
@@ -126,7 +132,7 @@ impl<'a> RestoreScan<'a> {
         for ((key, fields), reply) in hashes.iter().zip(self.pipeline(questions.collect())?) {
             let Value::Array(deadlines) = reply else { continue };
             for (field, deadline) in fields.iter().zip(&deadlines) {
-                if let Some(right) = corrected(self.delay.for_fields(), deadline) {
+                if let Some(right) = corrected(self.delay.for_fields(), self.margin, deadline) {
                     corrections.push(encoded(&[
                         b"HPEXPIREAT",
                         *key,
@@ -165,7 +171,7 @@ impl<'a> RestoreScan<'a> {
 }
 
 /// The expiry time to write, if the one in this reply is suspended.
-fn corrected(delay: Delay, deadline: &Value) -> Option<String> {
+fn corrected(delay: Delay, margin: Delay, deadline: &Value) -> Option<String> {
     let right = delay.right(u64::try_from(deadline.as_integer()?).ok()?)?;
-    Some(Delay::MARGIN.postpone(right).to_string())
+    Some(margin.postpone(right).to_string())
 }

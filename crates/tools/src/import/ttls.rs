@@ -31,6 +31,9 @@ impl Delay {
     /// For a target that has caught up.
     pub(super) const MARGIN: Delay = Delay(MARGIN_MS);
 
+    /// For a source that sends nothing more.
+    pub(super) const NONE: Delay = Delay(0);
+
     /// For a target that lags; differs for every import.
     pub(super) fn new() -> Delay {
         Delay((1 + Random::system().below(CENTURIES)) * CENTURY_MS)

@@ -28,7 +28,10 @@ impl Worker {
     pub fn accept(&mut self, addr: String, laddr: String, fd: i32) -> Result<SlabId, &'static [u8]> {
         let peer = addr.parse::<SocketAddr>();
         let mut clients = self.env.shared.clients.records.lock();
+        let is_loader = self.env.shared.is_loading()
+            && self.env.shared.serving.loader_socket.lock().take_if(|socket| *socket == fd).is_some();
         let refusal = match peer {
+            _ if is_loader => None,
             Ok(peer) if self.env.shared.refuses(peer.ip()) => Some(PROTECTED),
             _ if clients.len() >= self.env.limits.clients_max => Some(MAX_CLIENTS_REACHED),
             _ => None,
@@ -45,6 +48,10 @@ impl Worker {
         session.users_seen = generation;
         session.fd = fd;
         session.worker = self.env.worker();
+        if is_loader {
+            (session.is_loader, session.authenticated, session.no_evict) = (true, true, true);
+            session.user = Arc::new(commands::acl::User::unrestricted());
+        }
         let (info, is_authenticated) = (session.describe(self.env.now), session.authenticated);
         let port = session.local_port();
         let connection = self.clients.connections.insert(Some(Box::new(Connection::new(session))));

@@ -119,7 +119,7 @@ impl BlockedCommands {
     pub(crate) fn refresh_user(&self, env: &Env, conn_id: SlabId, connection: &mut Connection) {
         let generation = env.shared.users.generation();
         let session = &mut connection.session;
-        if session.users_seen == generation {
+        if session.users_seen == generation || session.is_loader {
             return;
         }
         let was_uninformed = env.shared.users.was_uninformed(session.users_seen);

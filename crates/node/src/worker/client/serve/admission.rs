@@ -21,7 +21,10 @@ use protocol::Reply;
 impl Env {
     /// Applies `rename-command` and `databases`. If the name is hidden, answers and returns false.
     pub(super) fn translate(&self, connection: &mut Connection, argv: &mut parsed_batch::Argv<'_>) -> bool {
-        let translated = self.shared.dialect.translate(argv);
+        let translated = match connection.session.is_loader {
+            true => Some(self.shared.dialect.limit_databases(argv.as_slice().into())),
+            false => self.shared.dialect.translate(argv),
+        };
         if let Some(translated) = translated {
             *argv = parsed_batch::Argv::from_slice(&translated);
             return true;
@@ -187,7 +190,7 @@ impl Cron {
             Some(pubsub::refused_while_subscribed(command.name))
         } else if session.monitoring && !monitor::allows(command) {
             Some(monitor::NO_KEYS.to_owned())
-        } else if env.shared.is_loading() && !command.flags.has(Flags::LOADING) {
+        } else if env.shared.is_loading() && !command.flags.has(Flags::LOADING) && !session.is_loader {
             Some("LOADING Redis is loading the dataset in memory".to_owned())
         } else if env.shared.is_too_new(command, args) {
             Some(crate::base::errors::TOO_NEW.to_owned())

@@ -1,0 +1,140 @@
+//! Nodes that start in a directory with Redis's data.
+
+use crate::process::Process;
+use crate::{again, has, path, ready, start, tool};
+use std::fs;
+
+/// Holds `a` = 1.
+const RDB: &[u8] = b"REDIS0004\0\x01a\x011\xff";
+const MANIFEST: &str = "appendonlydir/appendonly.aof.manifest";
+
+/// Commands separated by `;`, as in an append-only file.
+fn aof(commands: &str) -> Vec<u8> {
+    let mut bytes = b"#TS:1700000000\r\n".to_vec();
+    commands.split(';').for_each(|it| protocol::encode_command(&mut bytes, &Vec::from_iter(it.split(' '))));
+    bytes
+}
+
+/// A node that has started in a directory with only these files.
+fn start_with(files: &[(&str, &[u8])], flags: &[&str]) -> Process {
+    let mut node = start(flags);
+    node.kill();
+    if path(&node, "").exists() {
+        fs::remove_dir_all(path(&node, "")).expect("removed");
+    }
+    fs::create_dir_all(path(&node, "appendonlydir")).expect("created");
+    files.iter().for_each(|(name, bytes)| fs::write(path(&node, name), bytes).expect("written"));
+    node.restart();
+    node
+}
+
+#[test]
+fn a_dump_is_loaded_until_the_node_has_data_of_its_own() {
+    let mut node = start_with(&[("my.rdb", RDB)], &["--dbfilename", "my.rdb", "--save", ""]);
+    ready(&node).check(&[("INCR a", "2")]);
+    node.terminate();
+    node.set_flag("--save", "3600 1");
+    again(&mut node).check(&[("INCR a", "2")]);
+    node.kill();
+    again(&mut node).check(&[("GET a", "1"), ("DEL a", "1")]);
+    node.terminate();
+    again(&mut node).check(&[("DBSIZE", "0")]);
+    has(&node.log(), "my.rdb is not loaded, because this node has state of its own");
+    assert_eq!(fs::read(path(&node, "my.rdb")).expect("there"), RDB);
+}
+
+#[test]
+fn the_load_needs_no_permission_and_leaves_none() {
+    let flags = ["--requirepass", "pw", "--rename-command", "RESTORE", "", "--maxclients", "1"];
+    let node = start_with(&[("dump.rdb", RDB)], &flags);
+    crate::process::wait_until(&node, |node| node.log().contains("listens"));
+    crate::process::wait_until(&node, |node| {
+        let mut client = node.client();
+        client.ask(&["GET", "a"]).starts_with("-NOAUTH")
+            && client.ask(&["AUTH", "pw"]) == "OK"
+            && client.ask(&["GET", "a"]) == "1"
+    });
+}
+
+#[test]
+fn append_only_files_are_replayed_in_order_with_exact_ttls() {
+    let manifest = b"file gone seq 1 type h\nfile \"the base\" seq 2 type b\nfile 1.aof seq 1 type i\n\
+                     file 2.aof seq 2 type i startoffset 7\n";
+    let first = aof("SET renewed 1 PXAT 5;SET expired 1 PXAT 5;INCR expired;SELECT 20;SET far 1");
+    let second = aof("MULTI;INCR a;PEXPIREAT renewed 3000000000000;EXEC;MULTI;INCR a");
+    let files = [
+        (MANIFEST, &manifest[..]),
+        ("appendonlydir/the base", RDB),
+        ("appendonlydir/1.aof", &first),
+        ("appendonlydir/2.aof", &second),
+        ("dump.rdb", b"not chosen"),
+    ];
+    let expected = [
+        ("MGET a expired", "2 (nil)"),
+        ("PEXPIRETIME renewed", "3000000000000"),
+        ("SELECT 20", "OK"),
+        ("GET far", "1"),
+    ];
+    let mut node = start_with(&files, &["--appendonly", "yes", "--databases", "21"]);
+    ready(&node).check(&expected);
+    has(&node.log(), "2.aof is cut short");
+    node.kill();
+    again(&mut node).check(&expected);
+    let manifest = path(&node, MANIFEST).display().to_string();
+    assert_eq!(tool(&["import", &manifest, "--flush", "--to"], &node).0, Some(0));
+    node.client().check(&expected);
+    files.iter().for_each(|(name, bytes)| assert_eq!(fs::read(path(&node, name)).expect("there"), *bytes));
+}
+
+#[test]
+fn an_unfinished_load_leaves_no_keys() {
+    let sound = [RDB, &aof("INCR n")].concat();
+    for is_repaired in [true, false] {
+        let mut node = start_with(
+            &[("appendonly.aof", &[&sound[..], &aof("NOSUCH k")].concat())],
+            &["--appendonly", "yes"],
+        );
+        node.exits(1);
+        node.restart();
+        node.exits(1);
+        let file = path(&node, "appendonly.aof");
+        if is_repaired { fs::write(file, &sound) } else { fs::remove_file(file) }.expect("changed");
+        again(&mut node).check(&[("MGET a n", if is_repaired { "1 1" } else { "(nil) (nil)" })]);
+    }
+}
+
+#[test]
+fn what_cannot_be_loaded_stops_the_start() {
+    for (file, bytes, cause) in [
+        ("dump.rdb", &RDB[..12], "cut short"),
+        ("dump.rdb", include_bytes!("../import/redis-8.8-lacking-types.rdb"), "ring: it is an array"),
+        ("appendonly.aof", &aof("SELECT 16"), "`databases 16`"),
+        ("appendonly.aof", b"*1\r\n$2\r\nPING\r\n", "at byte 0 is damaged"),
+        ("appendonly.aof", b"*1\r\n$4000000000\r\nPI", "aof-load-truncated is no"),
+        ("appendonlydir/appendonly.aof.1.base.rdb", RDB, "manifest: No such file"),
+        (MANIFEST, b"", "names no file"),
+        (MANIFEST, b"file lost seq 1 type b", "lost: No such file"),
+        (MANIFEST, b"file ../a seq 1 type b", "not a path"),
+        (MANIFEST, b"file a seq 2 type i\nfile b seq 1 type i", "line 2: `seq` does not increase"),
+    ] {
+        let mut node = start_with(&[(file, bytes)], &["--aof-load-truncated", "no"]);
+        node.exits(1);
+        has(&node.log(), cause);
+    }
+}
+
+#[test]
+fn only_a_new_single_node_loads() {
+    let mut seed = start(&[]);
+    ready(&seed);
+    seed.terminate();
+    fs::write(path(&seed, "dump.rdb"), RDB).expect("written");
+    again(&mut seed).check(&[("DBSIZE", "0")]);
+    has(&seed.log(), "dump.rdb is not loaded");
+
+    let mut node = start_with(&[("dump.rdb", RDB)], &["--join", &format!("127.0.0.1:{}", seed.ports[2])]);
+    node.exits(1);
+    node.restart();
+    node.exits(1);
+    has(&node.log(), "`hypercache import");
+}
