@@ -69,7 +69,8 @@ impl Dialect {
         second: Option<&[u8]>,
         argc: usize,
     ) -> Option<&'static Command> {
-        lookup::find_row(name, second, argc).filter(|row| row.first_database().is_none() && !self.is_renamed(name))
+        lookup::find_row(name, second, argc)
+            .filter(|row| row.first_database().is_none() && !self.is_renamed(name))
     }
 
     /// The arguments as all nodes understand them; `None` if their command no longer has this name.

@@ -84,3 +84,16 @@ fn commands_have_the_names_of_the_node_that_takes_them() {
         others[0].client().check(&[(&format!("GET {key}"), "1")]);
     }
 }
+
+#[test]
+fn high_databases_wait_for_the_feature_level() {
+    let seed = start(&[]);
+    ready(&seed);
+    seed.pause();
+    let node = Process::start("server", "b", Some(&seed), &["--databases", "17"]);
+    crate::process::wait_until(&node, Process::has_clients_port);
+    node.client().check(&[("SELECT 15", "OK")]);
+    has(&node.client().ask(&["SELECT", "16"]), "-TRYAGAIN");
+    seed.resume();
+    ready(&node).check(&[("SELECT 16", "OK")]);
+}

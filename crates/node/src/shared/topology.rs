@@ -7,7 +7,7 @@ use cluster::{Assignment, ClusterMap, FeatureLevel, MemberState};
 use commands::{Args, Command};
 use parking_lot::RwLock;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use stdx::{Epoch, NodeId, PartitionId, Seq};
 
 /// Deliveries for the clients of each worker.
@@ -22,6 +22,8 @@ pub(crate) struct Topology {
     routing_version: AtomicU64,
     /// The number of the feature level; 0 until this node knows its cluster.
     feature_level: AtomicU32,
+    /// See [`Shared::expect_older_nodes`].
+    expects_older_nodes: AtomicBool,
 }
 
 impl Topology {
@@ -32,6 +34,7 @@ impl Topology {
             routing: RwLock::new(Arc::new(Routing::new(Arc::default(), config.node))),
             routing_version: AtomicU64::new(0),
             feature_level: AtomicU32::new(0),
+            expects_older_nodes: AtomicBool::new(false),
         }
     }
 }
@@ -222,11 +225,20 @@ impl Shared {
         self.topology.feature_level.load(Ordering::Relaxed) >= FeatureLevel::TRANSACTIONS.number()
     }
 
+    /// Refuses databases above 15 until the feature level is known, because no primary checks a SELECT again.
+    pub fn expect_older_nodes(&self) {
+        self.topology.expects_older_nodes.store(true, Ordering::Relaxed);
+    }
+
     /// Whether some member may not understand this call. A node that does not know its cluster yet lets the
     /// call pass, so the primary checks writes again.
     #[inline]
     pub(crate) fn is_too_new(&self, command: &Command, args: Args<'_>) -> bool {
         let level = self.topology.feature_level.load(Ordering::Relaxed);
+        if level == 0 && command.first_database().is_some() {
+            return self.topology.expects_older_nodes.load(Ordering::Relaxed)
+                && (command.feature_level)(args) > 1;
+        }
         (1..FeatureLevel::LATEST.number()).contains(&level) && (command.feature_level)(args) > level
     }
 }
