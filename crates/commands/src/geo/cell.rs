@@ -74,7 +74,7 @@ impl Cell {
         Cell::in_range(position, step, LATITUDES)
     }
 
-    /// Up to four cells that cover a box: those of its corners, at a step where a cell is larger than the box.
+    /// Up to four cells that cover a box: those of its corners, at a step where cells are larger than it.
     pub(super) fn covering(south_west: Position, north_east: Position) -> Vec<Cell> {
         let width = (north_east.longitude - south_west.longitude) / (LONGITUDES.max - LONGITUDES.min);
         let height = (north_east.latitude - south_west.latitude) / (LATITUDES.max - LATITUDES.min);
