@@ -334,7 +334,7 @@ impl<'a> Executor<'a> {
                 reply.error(TOO_MUCH);
             }
             Run::Write(_) if self.shared.is_too_new(command, args) => {
-                reply.error(crate::base::errors::TOO_NEW)
+                reply.error(crate::base::errors::TOO_NEW);
             }
             Run::Write(write) => {
                 let mut context = WriteCtx::new(self.db, self.wall, self.cells.len(), accesses);

@@ -40,7 +40,7 @@ impl Calls {
         let failed = u64::from(reply.starts_with(b"-"));
         match self.tallies.iter_mut().find(|it| std::ptr::eq(it.command, command)) {
             Some(it) => {
-                (it.calls, it.nanos, it.failed) = (it.calls + 1, it.nanos + nanos, it.failed + failed)
+                (it.calls, it.nanos, it.failed) = (it.calls + 1, it.nanos + nanos, it.failed + failed);
             }
             None => self.tallies.push(Tally { command, calls: 1, nanos, failed }),
         }

@@ -1,13 +1,11 @@
 //! Clients: connections that write commands and read replies.
 
+pub(crate) use super::platform::SHARD_PORT;
 use super::{Cluster, PATIENCE};
 use node::{SlabId, Worker};
 use protocol::Value;
 use std::collections::VecDeque;
 use stdx::Random;
-
-/// The shard port of every node.
-pub(crate) const SHARD_PORT: u16 = 2;
 
 /// A client's number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -22,9 +22,12 @@ pub(crate) struct TestPlatform {
     pub(crate) purges: Arc<AtomicU64>,
 }
 
+/// The shard port of every node.
+pub(crate) const SHARD_PORT: u16 = 2;
+
 impl Platform for TestPlatform {
     fn shard_port(&self) -> Option<u16> {
-        Some(super::client::SHARD_PORT)
+        Some(SHARD_PORT)
     }
 
     fn advertised_shard_port(&self) -> Option<u16> {

@@ -61,7 +61,7 @@ fn idempotent_add<'a>(words: &[&'a [u8]]) -> Option<Vec<Words<'a>>> {
             b"NOMKSTREAM" => rest = &rest[1..],
             b"KEEPREF" | b"DELREF" | b"ACKED" => trim.extend_from_slice(rest.split_off(..1)?),
             b"MAXLEN" | b"MINID" if is_any(rest.get(1)?, &["=", "~"]) => {
-                trim.extend_from_slice(rest.split_off(..3)?)
+                trim.extend_from_slice(rest.split_off(..3)?);
             }
             b"MAXLEN" | b"MINID" | b"LIMIT" => trim.extend_from_slice(rest.split_off(..2)?),
             _ => break,

@@ -149,8 +149,9 @@ fn only<'a>(values: &[Json<'a>]) -> Option<Json<'a>> {
 
 /// Integers stay exact while they fit; division is that of floats.
 fn calculate(operator: char, left: Json<'_>, right: Json<'_>) -> Option<Json<'static>> {
+    type Exact = fn(i64, i64) -> Option<i64>;
     let (x, y) = (as_float(left)?, as_float(right)?);
-    let (exact, float): (fn(i64, i64) -> Option<i64>, f64) = match operator {
+    let (exact, float): (Exact, f64) = match operator {
         '+' => (i64::checked_add, x + y),
         '-' => (i64::checked_sub, x - y),
         '*' => (i64::checked_mul, x * y),

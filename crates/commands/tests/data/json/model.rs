@@ -88,7 +88,7 @@ impl Tree {
         match step {
             Step::Twice => found.extend(found.clone()),
             Step::Descend(_) | Step::DescendAll => {
-                found.extend((0..entries.len()).flat_map(|at| below(at, steps)))
+                found.extend((0..entries.len()).flat_map(|at| below(at, steps)));
             }
             _ => {}
         }
@@ -175,7 +175,7 @@ impl Tree {
         for place in self.targets(steps) {
             match self.at(&place) {
                 _ if !clears => {
-                    drop(self.at(&place[..place.len() - 1]).entries().remove(place[place.len() - 1]))
+                    drop(self.at(&place[..place.len() - 1]).entries().remove(place[place.len() - 1]));
                 }
                 Tree::Number(number) if *number != 0 => *number = 0,
                 Tree::Nest(_, entries) if !entries.is_empty() => entries.clear(),

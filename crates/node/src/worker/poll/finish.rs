@@ -40,7 +40,7 @@ impl Worker {
             Then::Invalidated { client, target } => match answers.replies[..] {
                 [(_, Value::Integer(1))] => {}
                 [(_, Value::Integer(0))] => {
-                    self.clients.break_redirect(&self.env, &mut self.queues, client, target)
+                    self.clients.break_redirect(&self.env, &mut self.queues, client, target);
                 }
                 // The target may be open and have missed it. A client drops its cache with its connection.
                 _ => self.clients.kill(&self.env, &mut self.queues, client),
@@ -83,7 +83,7 @@ fn answers_of(env: &Env, targets: Vec<Target>) -> Answers {
         match state {
             State::Answered(value) => answers.replies.push((node, value)),
             State::Unsent | State::Sent => {
-                answers.silent.extend(env.routing.map.member(node).map(|it| it.name.clone()))
+                answers.silent.extend(env.routing.map.member(node).map(|it| it.name.clone()));
             }
             State::Gone => {}
         }

@@ -109,7 +109,7 @@ impl Worker {
     fn await_disk(&mut self, reply_to: ReplyTo) {
         match self.env.shared.durability.journal.read().as_ref() {
             Some(journal) => {
-                self.polls.awaiting_disk.push((journal.position(), reply_to, self.env.deadline()))
+                self.polls.awaiting_disk.push((journal.position(), reply_to, self.env.deadline()));
             }
             None => self.queues.deliveries.push_back((reply_to, Delivery::Bytes(NO.to_vec()))),
         }
