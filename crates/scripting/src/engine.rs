@@ -148,6 +148,6 @@ mod tests {
     fn versions_are_numbers_too() {
         let settings = Settings { version: "7.0.15", ..Settings::default() };
         assert_eq!(settings.version_number(), 458_767);
-        assert_eq!(Settings::default().version_number(), 0x07_02_04);
+        assert_eq!(Settings::default().version_number(), 0x08_06_02);
     }
 }

@@ -263,7 +263,8 @@ mod tests {
         for seed in 0..50 {
             let (program, again) = (generate(seed, &[]), generate(seed, &[]));
             assert_eq!(format!("{program:?}"), format!("{again:?}"));
-            assert!(program.lines.len() as u64 >= LENGTH_MIN);
+            // With events, the lines whose events cannot be compared are left out.
+            assert!(program.has_events || program.lines.len() as u64 >= LENGTH_MIN);
             let edges = program.lines.iter().filter(|line| line.is_edge).count();
             assert!(edges.is_multiple_of(2), "transactions end");
         }

@@ -210,7 +210,7 @@ mod tests {
     use stdx::{PartitionId, Random};
 
     fn token(number: u64) -> Token {
-        Token::new(PartitionId(1), 0, number << 26)
+        Token::new(PartitionId(1), 0, number << 30)
     }
 
     fn drain(chunks: &mut Chunks, queue: &mut Queue) -> Vec<Token> {

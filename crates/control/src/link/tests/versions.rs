@@ -37,7 +37,10 @@ async fn an_older_release_is_refused_in_both_directions_once_the_level_has_risen
     let (http, _results) = serve_by(acceptor("hush", false), raised_map).await;
     let older = dialer(11, "hush", 0).up_to(Version::OLDEST);
     let refused = older.dial(target(http), Kind::Control).await.expect_err("too old").to_string();
-    assert!(refused.contains("409") && refused.contains("feature level 4"), "{refused}");
+    assert!(
+        refused.contains("409") && refused.contains(&format!("feature level {}", FeatureLevel::LATEST)),
+        "{refused}"
+    );
 
     let dialer = dialer(10, "hush", 7);
     dialer.set_feature_level(FeatureLevel::LATEST);
