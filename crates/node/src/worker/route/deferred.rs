@@ -84,14 +84,8 @@ impl Worker {
         } else if request.scope == Scope::Follow {
             self.env.answer_follow(args, &mut out)
         } else if let Some(command) = find(request.scope, args) {
-            match self.clients.refusal_of_deferred(
-                &self.env,
-                reply_to,
-                request.scope,
-                request.db,
-                command,
-                args,
-            ) {
+            let Request { scope, db, .. } = request;
+            match self.clients.refusal_of_deferred(&self.env, reply_to, scope, db, command, args) {
                 Some(error) => {
                     Reply::new(&mut out, request.version).error(&error);
                     Some(Outcome::Ready)
@@ -107,8 +101,7 @@ impl Worker {
             }
             None => {
                 drop(argv);
-                let blocker = self.queues.blocker.take();
-                return Some(Deferred { request, reply_to, deadline, blocker });
+                return Some(Deferred { request, reply_to, deadline, blocker: self.queues.blocker.take() });
             }
             Some(Outcome::Ready) => self.queues.deliveries.push_back((reply_to, Delivery::Bytes(out))),
             Some(Outcome::Gated(gates)) => {
