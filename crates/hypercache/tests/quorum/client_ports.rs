@@ -40,6 +40,12 @@ fn cluster_clients_are_told_the_shard_ports() {
         let key = (0..100).map(|key| key.to_string()).find(|key| shard.ask(&["GET", key]).ends_with(&moved));
         assert_eq!(node.client().ask(&["GET", &key.expect("a key of the other node")]), "(nil)");
     }
+    a.client().check(&[("SET kept 1", "OK")]);
+    let (from, to) = (format!("redis://127.0.0.1:{}", a.ports[0]), format!("127.0.0.1:{port}"));
+    let mut import = std::process::Command::new(env!("CARGO_BIN_EXE_hypercache"));
+    let refused = import.args(["import", &from, "--flush", "--to", &to]).output().expect("it runs");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("not its `shard-port`"), "{refused:?}");
+    a.client().check(&[("GET kept", "1")]);
     b.kill();
     b.set_flag("--shard-port", "-1");
     b.restart();

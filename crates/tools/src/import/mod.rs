@@ -90,6 +90,7 @@ pub(crate) struct Outcome {
 /// Runs an import.
 fn run(options: &Options) -> Result<Outcome> {
     let mut target = Target::connect(&options.target, options.connections)?;
+    target.must_serve_all_keys()?;
     if options.existing == Existing::Refuse && target.keys_before > 0 {
         bail!(
             "{} holds {} keys: --flush deletes them first, as a replica of Redis does; --replace keeps those that the \

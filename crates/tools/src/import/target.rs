@@ -39,7 +39,10 @@ const TEMPORARY_ERRORS: &[&str] = &["TRYAGAIN", "CLUSTERDOWN", "INDOUBT", "LOADI
 /// Errors that every further command would get as well, and advice for each.
 const FATAL_ERRORS: &[(&str, &str)] = &[
     ("OOM", "it has too little memory: raise its maxmemory"),
-    ("MOVED", "it redirects clients to other nodes: set its `redirect` directive to `no` during the import"),
+    (
+        "MOVED",
+        "it redirects clients to other nodes: use its `port`, not its `shard-port`, with `redirect no`",
+    ),
     ("NOAUTH", "it requires a password: use --requirepass"),
     ("NOPERM", "this user lacks the ACL permission"),
     ("READONLY", "it is a replica"),
@@ -269,7 +272,10 @@ impl Target {
     pub(crate) fn must_serve_all_keys(&mut self) -> Result<()> {
         let connection = self.connections.get_mut(self.current).context(NO_CONNECTION)?;
         (0..KEYS_PROBED).for_each(|key| connection.push(&encoded(&["EXISTS", &key.to_string()])));
-        connection.finish(&mut self.refusals)
+        connection.send()?;
+        // Other errors say nothing about the real keys: a user may be limited to those.
+        let moved = connection.collect()?.into_iter().find(|failed| failed.error.starts_with("MOVED"));
+        moved.map_or(Ok(()), |failed| failed.note(connection.link.name(), &mut self.refusals))
     }
 
     /// The number of keys in all databases.
