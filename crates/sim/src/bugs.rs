@@ -34,7 +34,7 @@ pub const BUGS: &[Bug] = &[
         what: "a lost replica is not waited for before the map drops it",
         seed: None,
     },
-    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(9) },
+    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(72) },
     Bug { name: "serve-without-lease", what: "a node serves although its lease is over", seed: Some(12) },
     Bug { name: "vote-for-two-founders", what: "two nodes each create a cluster", seed: Some(77) },
     Bug { name: "count-the-lease-from-receipt", what: "a lease counts from its arrival", seed: None },
@@ -42,9 +42,9 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "fail-over-at-once",
         what: "a node is failed over while its lease may still hold",
-        seed: Some(4),
+        seed: Some(0),
     },
-    Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(20) },
+    Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(15) },
     Bug {
         name: "keep-the-old-membership",
         what: "a node without its memory keeps its roles",
@@ -156,12 +156,12 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "forget-a-prepare-at-failover",
         what: "a new primary does not take over prepared transactions",
-        seed: Some(11),
+        seed: Some(12),
     },
     Bug {
         name: "recover-without-locks",
         what: "a new primary serves keys of transactions that are undecided",
-        seed: Some(29),
+        seed: Some(1),
     },
     Bug {
         name: "skip-the-watch",
@@ -176,13 +176,13 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "trust-an-unlocked-read",
         what: "a read of several nodes counts although its keys have just changed",
-        seed: Some(39),
+        seed: Some(35),
     },
-    Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: Some(1) },
+    Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: Some(2) },
     Bug {
         name: "run-a-command-through-locks",
         what: "a command outside of transactions ignores locks",
-        seed: Some(4),
+        seed: Some(5),
     },
     Bug {
         name: "share-an-exclusive-lock",
@@ -197,22 +197,22 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "abort-what-is-in-doubt",
         what: "a coordinator starts again although all participants may have prepared",
-        seed: Some(81),
+        seed: Some(82),
     },
     Bug {
         name: "abort-a-prepare-alone",
         what: "a participant aborts a prepared transaction without asking the others",
-        seed: Some(21),
+        seed: Some(5),
     },
     Bug {
         name: "commit-without-all-votes",
         what: "a participant commits although others have not answered",
-        seed: Some(14),
+        seed: Some(1),
     },
     Bug {
         name: "commit-without-prepare",
         what: "a primary logs a write to several partitions without a prepare",
-        seed: Some(51),
+        seed: Some(29),
     },
     Bug {
         name: "acknowledge-an-unconfirmed-prepare",
@@ -222,7 +222,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "forget-the-outcome-at-once",
         what: "a participant keeps no record that it has committed",
-        seed: Some(3),
+        seed: Some(4),
     },
     Bug {
         name: "prepare-behind-the-fence",
@@ -237,16 +237,16 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "drop-the-slow-replica",
         what: "the only replica is dropped because it is busy",
-        seed: Some(1),
+        seed: Some(14),
     },
     Bug {
         name: "purge-before-the-snapshot",
         what: "the Raft log is purged on disk before the snapshot that covers it is stored",
-        seed: Some(617),
+        seed: Some(21),
     },
     Bug {
         name: "stop-the-clock-in-suspend",
         what: "a lease does not run out while its machine is suspended",
-        seed: Some(74),
+        seed: Some(17),
     },
 ];
