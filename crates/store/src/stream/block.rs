@@ -40,6 +40,8 @@ pub(crate) struct Block {
     /// How many were added, those that were removed included.
     added: u32,
     listpack_bytes: u32,
+    /// The id of its last entry, even if that was removed since.
+    pub(super) last: StreamId,
 }
 
 /// A block before a change at one place.
@@ -54,6 +56,7 @@ pub(super) struct BlockUndo {
     count: u32,
     added: u32,
     listpack_bytes: u32,
+    last: StreamId,
 }
 
 impl Block {
@@ -66,7 +69,7 @@ impl Block {
         // The counts of entries and of those that were removed, that of the fields, and an end.
         let numbers = 3 * integer_bytes(0) + integer_bytes((fields.len() / 2) as i64);
         let (head_len, listpack_bytes) = (bytes.len() as u32, (FRAME_BYTES + numbers + names) as u32);
-        let mut block = Block { bytes, head_len, count: 0, added: 0, listpack_bytes };
+        let mut block = Block { bytes, head_len, count: 0, added: 0, listpack_bytes, last: id };
         block.push(id, id, fields);
         block
     }
@@ -89,6 +92,7 @@ impl Block {
         encoded.push_to(&mut self.bytes);
         self.count += 1;
         self.added += 1;
+        self.last = id;
         self.listpack_bytes += listpack_bytes(first, id, fields, is_alike) as u32;
     }
 
@@ -110,6 +114,7 @@ impl Block {
         self.bytes.splice(at..at, bytes);
         self.count += 1;
         self.added += 1;
+        self.last = self.last.max(id);
         self.listpack_bytes += listpack_bytes(first, id, fields, is_alike) as u32;
         true
     }
@@ -181,6 +186,7 @@ impl Block {
         self.bytes.splice(undo.at..self.bytes.len() - undo.behind, undo.entries);
         self.bytes.shrink_to(undo.capacity);
         (self.count, self.added, self.listpack_bytes) = (undo.count, undo.added, undo.listpack_bytes);
+        self.last = undo.last;
     }
 
     /// How many entries there are.
@@ -201,9 +207,18 @@ impl Block {
     }
 
     fn before_bytes(&self, range: Range<usize>) -> BlockUndo {
-        let Block { count, added, listpack_bytes, .. } = *self;
+        let Block { count, added, listpack_bytes, last, .. } = *self;
         let (at, behind, capacity) = (range.start, self.bytes.len() - range.end, self.bytes.capacity());
-        BlockUndo { at, entries: self.bytes[range].into(), behind, capacity, count, added, listpack_bytes }
+        BlockUndo {
+            at,
+            entries: self.bytes[range].into(),
+            behind,
+            capacity,
+            count,
+            added,
+            listpack_bytes,
+            last,
+        }
     }
 
     /// Whether these are the fields of its first entry.

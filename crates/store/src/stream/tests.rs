@@ -290,3 +290,14 @@ fn a_trim_around_needed_entries_ends_with_the_first_block_that_cannot_go_whole()
     assert_eq!([99, 109, 110].map(|limit| removed(Trim::Length(0), limit)), [0, 10, 110]);
     assert_eq!(removed(Trim::Before(StreamId { ms: 121, seq: 0 }), u64::MAX), 30);
 }
+
+#[test]
+fn a_deleted_entry_keeps_its_block_from_an_approximate_trim() {
+    let mut pair = Pair::new();
+    (1..=3).for_each(|ms| pair.append(id(ms, 0), vec![(b"f".to_vec(), b"v".to_vec())]));
+    pair.delete(&[id(3, 0)]);
+    let count = |ms, is_approximate| {
+        pair.stream.trimmed(Trim::Before(id(ms, 0)), is_approximate, None).map(|it| it.count)
+    };
+    assert_eq!([count(3, true), count(3, false), count(4, true)], [None, Some(2), Some(2)]);
+}

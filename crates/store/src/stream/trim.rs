@@ -72,10 +72,7 @@ impl Stream {
             }
             let is_whole = match trim {
                 Trim::Length(len) => self.len - count - entries >= len,
-                Trim::Before(id) => {
-                    blocks.peek().is_some_and(|(next, _)| **next <= id)
-                        || block.entries(first).last().is_some_and(|entry| entry.id() < id)
-                }
+                Trim::Before(id) => blocks.peek().is_some_and(|(next, _)| **next <= id) || block.last < id,
             };
             if is_whole {
                 count += entries;
