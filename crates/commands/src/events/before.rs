@@ -89,13 +89,15 @@ fn with_key_events(events: &[Event], types: &Types<'_>, ctx: &WriteCtx<'_>) -> V
         let former = if is_first { types.get(&key).copied() } else { type_of(ctx, key) };
         // The `expire` that MSETEX emits before `set` follows the events added here.
         let expire = all.pop_if(|last: &mut Event| (last.name, event.name) == ("expire", "set"));
-        if is_first && (replaces || former.is_none()) {
+        // A string whose expiry time has passed is gone at once, so setting it again creates it again.
+        let is_set = event.name == "set";
+        if is_first && replaces || (is_first || is_set) && former.is_none() {
             all.push(named("new", Events::NEW));
         }
         let start = all.len();
-        if former.is_some() && (replaces || event.name == "set" || event.name.ends_with("store")) {
+        if former.is_some() && (replaces || is_set || event.name.ends_with("store")) {
             all.push(named("overwritten", Events::OVERWRITTEN));
-            if former != type_of(ctx, key) {
+            if former != is_set.then_some("string").or_else(|| type_of(ctx, key)) {
                 all.push(named("type_changed", Events::TYPE_CHANGED));
             }
         }

@@ -225,5 +225,7 @@ pub(crate) fn add(
 
 /// The keyspace event of ZADD.
 fn zadd_event(args: Args<'_>, _: &effect::Effect<'_>) -> &'static str {
-    if args.tail(2).iter().any(|arg| arg.eq_ignore_ascii_case(b"incr")) { "zincr" } else { "zadd" }
+    // A member may be called `incr` too.
+    let is_option = |at: &usize| ["nx", "xx", "gt", "lt", "ch", "incr"].iter().any(|name| args.is(*at, name));
+    if (2..args.len()).take_while(is_option).any(|at| args.is(at, "incr")) { "zincr" } else { "zadd" }
 }

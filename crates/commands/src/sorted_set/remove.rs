@@ -234,5 +234,7 @@ pub(super) fn parse_end(arg: &[u8]) -> Outcome<End> {
 
 /// The keyspace event of ZMPOP and BZMPOP.
 pub(super) fn mpop_event(args: Args<'_>, _: &Effect<'_>) -> &'static str {
-    if args.iter().any(|arg| arg.eq_ignore_ascii_case(b"MAX")) { "zpopmax" } else { "zpopmin" }
+    // The side follows the keys, which may be called `min` or `max` too.
+    let side = (0..args.len()).rfind(|at| args.is(*at, "min") || args.is(*at, "max"));
+    if side.is_some_and(|at| args.is(at, "max")) { "zpopmax" } else { "zpopmin" }
 }

@@ -78,6 +78,8 @@ fn overwritten_keys_and_changed_fields_are_told() {
         (format!("SET {key} 1"), &[][..]),
         (format!("INCR {key}"), &[]),
         (format!("SET {key} 3"), &["overwritten"]),
+        (format!("MSETEX 1 {key} 4 EXAT 1"), &["overwritten"]),
+        (format!("SET {key} 5"), &[]),
         (format!("HSET {other} a 1 bb 2"), &[]),
         (format!("RENAME {other} {key}"), &["overwritten", "type_changed"]),
     ] {
@@ -292,5 +294,21 @@ fn wishes_at_several_nodes_at_once_leave_all_with_the_same() {
             heard(&mut cluster, clients[0]).concat().replace(&key, "")
         });
         assert!(told.iter().all(|one| !one.is_empty() && *one == told[0]), "seed {seed}: {told:?}");
+    }
+}
+
+#[test]
+fn a_member_or_key_that_is_named_like_an_option_does_not_change_the_event() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let (client, listener) = (cluster.connect(0), cluster.connect(1));
+    cluster.check(client, "CONFIG SET notify-keyspace-events Ez", "OK");
+    cluster.call(listener, "PSUBSCRIBE *");
+    for (command, event) in [
+        ("ZADD key NX 1 INCR 2 c", "zadd"),
+        ("ZADD key XX INCR 1 c", "zincr"),
+        ("ZMPOP 2 key max MIN", "zpopmin"),
+    ] {
+        cluster.call(client, command);
+        assert_eq!(heard(&mut cluster, listener), [message(event, "key")], "{command}");
     }
 }
