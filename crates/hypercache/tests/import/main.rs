@@ -178,3 +178,15 @@ fn a_scan_names_a_lacking_type() {
     import.exits(1);
     import.says("ring: it is an array");
 }
+
+#[test]
+fn a_write_to_a_database_that_the_target_lacks_is_named_and_the_rest_arrives() {
+    let source = Source::start(EMPTY);
+    for line in ["SET old 1", "SELECT 20", "FLUSHALL", "SET far 1", "SELECT 0", "SET after 2"] {
+        source.write(line);
+    }
+    let mut import = Import::start(&source, &[]);
+    import.says("refused: SET far: it is in database 20");
+    import.says("incomplete:");
+    import.interrupt().exits(1).check(&[("KEYS *", "after")]);
+}

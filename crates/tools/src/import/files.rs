@@ -5,7 +5,7 @@
 use super::Import;
 use super::address::{Address, Local};
 use super::aof::{AofReader, Next};
-use super::follow::{Route, database, push_write};
+use super::follow::{Route, database, in_missing_database, push_write};
 use super::link::arguments_of;
 use super::manifest::Manifest;
 use super::progress::Progress;
@@ -181,6 +181,7 @@ impl Sender<'_> {
 
     fn replay(&mut self, mut reader: AofReader<impl BufRead>, delay: Delay) -> Result<Option<u64>> {
         let mut connection = TargetConnection::connect(self.address)?;
+        let mut db = 0;
         let cut_at = loop {
             let (offset, next) = (reader.offset, reader.read()?);
             self.import.shared.flush_once(self.target)?;
@@ -193,7 +194,13 @@ impl Sender<'_> {
                 let words = arguments_of(&command);
                 let name = words.first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
                 if name == b"SELECT" {
-                    database(&words, self.target.databases)?;
+                    db = database(&words)?;
+                }
+                if let Some(failed) = in_missing_database(&name, &command, db, self.target.databases) {
+                    if name != b"SELECT" {
+                        failed.note(connection.link.name(), &mut self.target.refusals)?;
+                    }
+                    continue;
                 }
                 self.import.has_field_ttls |= push_write(&mut connection, delay, (&name, &words, &command));
                 self.import.replayed += 1;

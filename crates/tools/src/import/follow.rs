@@ -190,12 +190,18 @@ impl<'a> Follower<'a> {
                     self.must_acknowledge = true;
                     continue;
                 }
-                b"SELECT" => self.db = database(&words, self.route.databases)?,
+                b"SELECT" => self.db = database(&words)?,
                 b"MULTI" | b"EXEC" => {
                     self.in_transaction = name == b"MULTI";
                     continue;
                 }
                 _ => {}
+            }
+            if let Some(failed) = in_missing_database(&name, command, self.db, self.route.databases) {
+                if name != b"SELECT" {
+                    self.note(&failed)?;
+                }
+                continue;
             }
             self.commands += 1;
             if let Some(shard) = self.route.shard {
@@ -287,10 +293,22 @@ pub(super) fn push_write(
 }
 
 /// The database that a SELECT of the source names.
-pub(super) fn database(words: &[&[u8]], databases: usize) -> Result<usize> {
+pub(super) fn database(words: &[&[u8]]) -> Result<usize> {
     let db = words.get(1).and_then(|db| protocol::parse_i64(db)).and_then(|db| usize::try_from(db).ok());
-    db.filter(|db| *db < databases).with_context(|| {
-        let db = words.get(1).unwrap_or(&&b""[..]).escape_ascii();
-        format!("the source writes to database {db}, and the target has `databases {databases}`")
+    db.context("the source sent a SELECT without a database number")
+}
+
+/// The refusal of a command that needs database `db`, if the target lacks it.
+pub(super) fn in_missing_database(
+    name: &[u8],
+    command: &[u8],
+    db: usize,
+    databases: usize,
+) -> Option<Failed> {
+    let needs_none =
+        matches!(name, b"FLUSHALL" | b"FUNCTION" | b"SCRIPT" | b"SWAPDB" | b"PUBLISH" | b"SPUBLISH");
+    (db >= databases && !needs_none).then(|| Failed {
+        command: command.to_vec(),
+        error: format!("it is in database {db}, and the target has `databases {databases}`"),
     })
 }
