@@ -61,11 +61,19 @@ impl Load {
                 source.is_none() && path.extension().is_some_and(|it| it == "rdb" || it == "aof")
             });
         if let Some(path) = found.map(|it| it.path).chain(others).next() {
-            let why = match loads {
-                true => "dbfilename, appendfilename and appendonly do not choose it",
-                false => "this node has state of its own",
-            };
-            tracing::warn!("{0} is not loaded, because {why}: see `hypercache import {0}`", path.display());
+            let (path, own) = (path.display(), &config.appenddirname);
+            if loads {
+                tracing::warn!(
+                    "{path} is not loaded, because dbfilename, appendfilename and appendonly do not choose \
+                     it: see `hypercache import {path}`"
+                );
+            } else {
+                tracing::warn!(
+                    "{path} is not loaded, because this node has state of its own. If it never was, see \
+                     `hypercache import`. When you remove Redis's files, keep the directory {own}: this \
+                     node's own log is written there"
+                );
+            }
         }
         if source.is_none() && !is_unfinished {
             if was_loaded {
@@ -159,7 +167,9 @@ impl Load {
 }
 
 fn refusal(path: &Path, why: impl std::fmt::Display) -> AnyError {
-    let advice = "Move Redis's files away to start without them; `hypercache import FILE` loads what it can";
+    let advice = "Move Redis's files away to start without them; `hypercache import FILE` loads what it can. \
+                  If it names keys of a type that HyperCache lacks, delete them in Redis, then run SAVE or \
+                  BGREWRITEAOF there";
     format!("{} is not loaded, so this node does not start: {why:#}. {advice}", path.display()).into()
 }
 
