@@ -88,3 +88,16 @@ fn errors_in_transactions_and_of_incomplete_commands_are_counted() {
         assert!(stats.contains(expected), "{expected} in {stats}");
     }
 }
+
+#[test]
+fn expired_keys_are_hidden_but_stay_while_writes_are_paused() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let (client, key) = (cluster.connect(0), cluster.key_on(1, "key"));
+    cluster.check(client, &format!("SET {key} 1 PX 100"), "OK");
+    cluster.check(client, "CLIENT PAUSE 1000 WRITE", "OK");
+    cluster.run(Duration::from_millis(600));
+    cluster.check(client, &format!("EXISTS {key}"), "(0)");
+    cluster.check(client, "DBSIZE", "(1)");
+    cluster.run(Duration::from_millis(1_000));
+    cluster.check(client, "DBSIZE", "(0)");
+}

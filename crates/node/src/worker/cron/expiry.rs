@@ -92,7 +92,7 @@ impl Cron {
         let mine = usize::from(cells.len()).saturating_sub(me).div_ceil(workers);
         let mut budget = self.expiry.budget(env.now);
         while budget > 0 {
-            if self.expiry.clean >= mine || !env.shared.may_serve(env.now) {
+            if self.expiry.clean >= mine || !env.shared.may_serve(env.now) || env.shared.is_paused() {
                 return self.expiry.end();
             }
             let index = self.expiry.next % mine;
