@@ -138,8 +138,8 @@ bit_set! {
         UNSUBSCRIBES,
         /// Publishes to a shard channel.
         PUBLISHES_TO_SHARD,
-        /// A subcommand of PUBSUB. A node that redirects clients answers it for itself only.
-        PUBSUB_SUBCOMMAND,
+        /// Cluster clients send it to each node. A node that redirects clients answers it for itself only.
+        PER_SHARD,
         /// Counts subscribed names. A sum over the nodes would count a name once for each that has it.
         COUNTS_DISTINCT_NAMES,
         /// A subcommand of CLIENT. It sees an up-to-date client list, and does not use up CLIENT CACHING.

@@ -29,7 +29,7 @@ const PUBLISH_BASE: Command = Command {
 const QUESTION: Command = Command {
     flags: LOADING_STALE.with(Flags::PUBSUB),
     since: "2.8.0",
-    properties: Properties::PUBSUB_SUBCOMMAND,
+    properties: Properties::PER_SHARD,
     ..BASE
 };
 

@@ -162,7 +162,7 @@ fn whole_families_have_their_properties() {
     for row in table::all() {
         let name = row.name;
         assert_eq!(row.has(Properties::CLIENT_SUBCOMMAND), name.starts_with("client|"), "{name}");
-        assert_eq!(row.has(Properties::PUBSUB_SUBCOMMAND), name.starts_with("pubsub|"), "{name}");
+        assert_eq!(row.has(Properties::PER_SHARD), name.starts_with("pubsub|"), "{name}");
         assert_eq!(row.has(Properties::CONFIRMS_SUBSCRIPTION), name.ends_with("subscribe"), "{name}");
         assert_eq!(row.has(Properties::DEBUG), name.starts_with("debug"), "{name}");
     }

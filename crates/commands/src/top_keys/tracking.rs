@@ -3,7 +3,7 @@
 
 use crate::host::Host;
 use crate::server::rows::{EMPTY, reply_help};
-use crate::{Args, Command, Flags, Merge, Run};
+use crate::{Args, Command, Flags, Merge, Properties, Run};
 use protocol::Reply;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -67,6 +67,7 @@ const BASE: Command = Command {
     since: "8.6.0",
     tips: &["request_policy:special"],
     feature_level: |_| 5,
+    properties: Properties::PER_SHARD,
     ..EMPTY
 };
 

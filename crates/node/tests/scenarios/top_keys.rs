@@ -103,3 +103,13 @@ fn tracking_counts_only_the_selected_slots() {
     let report = text(&cluster.call(client, "HOTKEYS GET"));
     assert!(report.ends_with(r#"[[(1) (2)] [(12182)]] "by-net-bytes" ["foo" (27)]]]"#), "{report}");
 }
+
+#[test]
+fn a_cluster_client_starts_tracking_at_every_shard() {
+    let mut cluster = Cluster::settled(Setup::default());
+    for node in 0..3 {
+        let client = cluster.connect_to(node, crate::harness::client::SHARD_PORT);
+        cluster.check(client, "HOTKEYS START METRICS 1 NET", "OK");
+        assert!(cluster.call(client, "HOTKEYS START METRICS 1 CPU").is_error());
+    }
+}

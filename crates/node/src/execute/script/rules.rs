@@ -86,8 +86,7 @@ impl Rules {
             }
             Run::Nodes { local, .. } => {
                 // As outside scripts, a cluster client gets PUBSUB of one node.
-                host.counts_all_subscribers =
-                    !(command.has(Properties::PUBSUB_SUBCOMMAND) && host.cluster_enabled());
+                host.counts_all_subscribers = !(command.has(Properties::PER_SHARD) && host.cluster_enabled());
                 local(host, args, reply);
                 if let [_, channel, message] = args.as_slice()
                     && command.flags.has(Flags::PUBSUB.with(Flags::MAY_REPLICATE))

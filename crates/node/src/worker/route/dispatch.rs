@@ -132,7 +132,7 @@ impl Worker {
             ) => self.attempt_script(call, scripted, out),
             // A cluster-aware client asks every node itself.
             (Scope::Keys, Run::Nodes { .. })
-                if command.has(Properties::PUBSUB_SUBCOMMAND) && self.is_shard_for(reply_to) =>
+                if command.has(Properties::PER_SHARD) && self.is_shard_for(reply_to) =>
             {
                 self.run_here(&Invocation { meta: &Meta { scope: Scope::Node, ..*meta }, ..*call }, &[], out)
                     .ok()
