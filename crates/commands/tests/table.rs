@@ -162,7 +162,9 @@ fn whole_families_have_their_properties() {
     for row in table::all() {
         let name = row.name;
         assert_eq!(row.has(Properties::CLIENT_SUBCOMMAND), name.starts_with("client|"), "{name}");
-        assert_eq!(row.has(Properties::PER_SHARD), name.starts_with("pubsub|"), "{name}");
+        let is_per_shard =
+            name.starts_with("pubsub|") || name.starts_with("hotkeys|") && name != "hotkeys|help";
+        assert_eq!(row.has(Properties::PER_SHARD), is_per_shard, "{name}");
         assert_eq!(row.has(Properties::CONFIRMS_SUBSCRIPTION), name.ends_with("subscribe"), "{name}");
         assert_eq!(row.has(Properties::DEBUG), name.starts_with("debug"), "{name}");
     }

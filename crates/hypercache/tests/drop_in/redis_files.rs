@@ -108,7 +108,7 @@ fn what_cannot_be_loaded_stops_the_start() {
     for (file, bytes, cause) in [
         ("dump.rdb", &RDB[..12], "cut short"),
         ("dump.rdb", include_bytes!("../import/redis-8.8-lacking-types.rdb"), "ring: it is an array"),
-        ("appendonly.aof", &aof("SELECT 16"), "`databases 16`"),
+        ("appendonly.aof", &[aof("SELECT 16"), aof("SET a 1")].concat(), "`databases 16`"),
         ("appendonly.aof", b"*1\r\n$2\r\nPING\r\n", "at byte 0 is damaged"),
         ("appendonly.aof", b"*1\r\n$4000000000\r\nPI", "aof-load-truncated is no"),
         ("appendonlydir/appendonly.aof.1.base.rdb", RDB, "manifest: No such file"),
