@@ -131,7 +131,30 @@ fn both(
     Ok(Ok(theirs))
 }
 
-fn unequal(words: &Words, theirs: Value, ours: Value, judge: &Judge, rules: &mut Rules) -> Option<Unequal> {
+/// Whether this names a field of XINFO STREAM that Redis 8.8 has and Valkey lacks.
+fn is_field_of_redis(name: &Value) -> bool {
+    let prefixes = ["idmp-", "pids-", "iids-", "nacked-"];
+    name.bytes().is_some_and(|name| prefixes.iter().any(|prefix| name.starts_with(prefix.as_bytes())))
+}
+
+fn remove_fields_of_redis(value: &mut Value) {
+    let Value::Array(items) = value else { return };
+    while let Some(at) = items.windows(2).position(|field| is_field_of_redis(&field[0])) {
+        items.drain(at..at + 2);
+    }
+    items.iter_mut().for_each(remove_fields_of_redis);
+}
+
+fn unequal(
+    words: &Words,
+    theirs: Value,
+    mut ours: Value,
+    judge: &Judge,
+    rules: &mut Rules,
+) -> Option<Unequal> {
+    if words[0] == b"XINFO" && !theirs.elements().unwrap_or_default().iter().any(is_field_of_redis) {
+        remove_fields_of_redis(&mut ours);
+    }
     match judge.judge_reply(words, &theirs, &ours, rules) {
         Verdict::Differs(_) => {
             let asked =
