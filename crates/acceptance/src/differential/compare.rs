@@ -32,6 +32,8 @@ pub(super) struct Judge {
     pub(super) queued: [Vec<Words>; super::servers::CONNECTIONS],
     /// A ZADD has named more members than a small sorted set has.
     pub(super) has_long_zadd: bool,
+    /// An LINSERT may not have found its pivot.
+    pub(super) has_missed_pivot: bool,
 }
 
 impl Judge {
@@ -49,6 +51,8 @@ impl Judge {
         rules: &mut Rules,
     ) -> Verdict {
         self.has_long_zadd |= words.len() > SMALL_ZADD_WORDS_MAX && words[0].eq_ignore_ascii_case(b"ZADD");
+        self.has_missed_pivot |= words[0].eq_ignore_ascii_case(b"LINSERT")
+            && matches!(theirs, Value::Integer(-1) | Value::Simple(_));
         let queued = std::mem::take(&mut self.queued[connection]);
         if *theirs == Value::Simple(b"QUEUED".to_vec()) {
             self.queued[connection] = queued;
@@ -102,6 +106,11 @@ impl Judge {
     ) -> Verdict {
         if self.has_long_zadd && theirs.bytes() == Some(b"skiplist") && ours.bytes() == Some(b"listpack") {
             rules.note("sorted-set-sized");
+            return Verdict::Same;
+        }
+        if self.has_missed_pivot && theirs.bytes() == Some(b"quicklist") && ours.bytes() == Some(b"listpack")
+        {
+            rules.note("list-sized");
             return Verdict::Same;
         }
         let check = check_of(words);

@@ -88,6 +88,7 @@ fn by_hand(_: &Call<'_>) -> bool {
 /// All rules.
 pub(super) const RULES: &[Rule] = &[
     Rule { name: "sorted-set-sized", parts: false, explains: by_hand },
+    Rule { name: "list-sized", parts: false, explains: by_hand },
     Rule { name: "hyperloglog-estimate", parts: false, explains: by_hand },
     Rule {
         name: "expired-keys-counted",
