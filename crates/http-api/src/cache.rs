@@ -113,7 +113,7 @@ async fn set(
     // Before a body that may be long, and takes memory.
     auth::demand(server, user, &[b"SET", key, b""])?;
     let (body, _room) = body::read(server, request).await?;
-    let store = value::parse(&body)?;
+    let store = value::parse(&body, request.uri().query().unwrap_or_default())?;
     drop(body);
     let place = server.backend.place_of(key);
     note(server, correlation, ("SET", key), &place);
@@ -124,7 +124,7 @@ async fn set(
     }
     words.extend(condition.map(Condition::word));
     let reply = call(server, user, &words);
-    drop(store);
+    drop(store.value);
     let reply = reply.await?;
     match Reply::parse(&reply) {
         Some(Reply::Simple) => {}
@@ -141,6 +141,10 @@ async fn set(
     let mut out = Vec::with_capacity(ENVELOPE_BYTES);
     out.extend_from_slice(b"{\"success\":true,\"message\":");
     json::string(&mut out, message);
+    if let Some(warning) = &store.warning {
+        out.extend_from_slice(b",\"warning\":");
+        json::string(&mut out, warning);
+    }
     write_nodes(&mut out, server, Some(&place));
     out.push(b'}');
     Ok(respond::json(StatusCode::OK, out))

@@ -44,6 +44,7 @@ mod service;
 mod slots;
 mod stream;
 mod top_keys;
+mod ttl;
 mod value;
 
 pub use admin::{Admin, EventFeed, Pending};

@@ -11,11 +11,13 @@
 
 use super::failure::Failure;
 use super::json;
+use super::ttl::Ttl;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde::Deserialize;
+use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
+use std::fmt;
 
 /// What follows the JSON text of a stored value that is not a string. `0xFF` occurs in no UTF-8 text.
 pub const JSON_MARK: &[u8] = b"\xffjson";
@@ -29,36 +31,61 @@ pub(crate) struct Store {
     pub(crate) value: Vec<u8>,
     /// Milliseconds to live, at least 1; `None`: for ever.
     pub(crate) ttl_ms: Option<u64>,
+    /// Names what looked like a TTL and was ignored.
+    pub(crate) warning: Option<String>,
 }
 
-/// The body of a request to store something; unknown fields are ignored.
-#[derive(Deserialize)]
-#[serde(expecting = "an object with the field \"value\"")]
+/// The body of a request to store something. A `null` is a value here, and only an absent field is none.
+#[derive(Default)]
 struct Wire<'a> {
-    // Not an `Option` to serde: a `null` is a value here, and only an absent field is none.
-    #[serde(borrow, default, deserialize_with = "present")]
     value: Option<&'a RawValue>,
-    #[serde(borrow, default, deserialize_with = "present")]
-    ttl: Option<&'a RawValue>,
-    #[serde(borrow, default, deserialize_with = "present")]
     encoding: Option<&'a RawValue>,
+    ttl: Ttl,
 }
 
-fn present<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Option<&'de RawValue>, D::Error> {
-    <&RawValue>::deserialize(input).map(Some)
+impl<'a> Deserialize<'a> for Wire<'a> {
+    fn deserialize<D: Deserializer<'a>>(input: D) -> Result<Wire<'a>, D::Error> {
+        input.deserialize_map(Wire::default())
+    }
 }
 
-/// Reads the body of a request to store something.
+impl<'a> Visitor<'a> for Wire<'a> {
+    type Value = Wire<'a>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object with the field \"value\"")
+    }
+
+    fn visit_map<M: MapAccess<'a>>(mut self, mut fields: M) -> Result<Wire<'a>, M::Error> {
+        let mut has_ttl = false;
+        while let Some((name, raw)) = fields.next_entry::<String, &RawValue>()? {
+            let is_repeated = match name.as_str() {
+                "value" => self.value.replace(raw).is_some(),
+                "encoding" => self.encoding.replace(raw).is_some(),
+                _ => {
+                    self.ttl.offer(&name, raw.get());
+                    name == "ttl" && std::mem::replace(&mut has_ttl, true)
+                }
+            };
+            if is_repeated {
+                return Err(Error::custom(format!("duplicate field `{name}`")));
+            }
+        }
+        Ok(self)
+    }
+}
+
+/// Reads the body and query of a request to store something.
 /// The error is a 400 that says what is wrong and, for syntax, where.
-pub(crate) fn parse(body: &[u8]) -> Result<Store, Failure> {
-    // serde takes an array for a struct, field by field; users do not.
+pub(crate) fn parse(body: &[u8], query: &str) -> Result<Store, Failure> {
     if body.trim_ascii_start().first().is_some_and(|&byte| byte != b'{') {
         return Err(Failure::bad_request("the body must be a JSON object with the field \"value\""));
     }
-    let wire: Wire<'_> = serde_json::from_slice(body)
+    let mut wire: Wire<'_> = serde_json::from_slice(body)
         .map_err(|error| Failure::bad_request(format!("the body is not valid JSON: {error}")))?;
     let value = wire.value.ok_or_else(|| Failure::bad_request("the field \"value\" is missing"))?;
-    let ttl_ms = wire.ttl.map_or(Ok(None), |ttl| parse_ttl(ttl.get()))?;
+    wire.ttl.offer_query(query);
+    let (ttl_ms, warning) = wire.ttl.finish()?;
     let value = stored(value.get())?;
     let value = match wire.encoding.map(RawValue::get) {
         None | Some("null") => value,
@@ -67,7 +94,7 @@ pub(crate) fn parse(body: &[u8]) -> Result<Store, Failure> {
         })?,
         Some(_) => return Err(Failure::bad_request("the field \"encoding\" can only be \"base64\"")),
     };
-    Ok(Store { value, ttl_ms })
+    Ok(Store { value, ttl_ms, warning })
 }
 
 /// The bytes to store for the JSON text of a value.
@@ -81,31 +108,6 @@ fn stored(text: &str) -> Result<Vec<u8>, Failure> {
     let mut bytes = json::compact(text);
     bytes.extend_from_slice(JSON_MARK);
     Ok(bytes)
-}
-
-/// Milliseconds of a time to live in seconds; `null` and 0 are none.
-fn parse_ttl(text: &str) -> Result<Option<u64>, Failure> {
-    let refused = |why: &str| {
-        let shown: String = text.chars().take(40).collect();
-        Failure::bad_request(format!(
-            "the field \"ttl\" must be a number of seconds from 0 to {TTL_SECONDS_MAX}: {shown} {why}"
-        ))
-    };
-    if text == "null" {
-        return Ok(None);
-    }
-    if !text.starts_with(|first: char| first == '-' || first.is_ascii_digit()) {
-        return Err(refused("is not a number"));
-    }
-    let seconds: f64 = text.parse().map_err(|_| refused("is not a number"))?;
-    if seconds < 0.0 {
-        return Err(refused("is negative"));
-    }
-    if seconds > TTL_SECONDS_MAX as f64 {
-        return Err(refused("is too large"));
-    }
-    // Rounded up: a time to live that was asked for never becomes none.
-    Ok(Some((seconds * 1_000.0).ceil() as u64).filter(|&ms| ms > 0))
 }
 
 /// Appends the JSON of stored bytes, and a field `encoding` if they had to be encoded.
@@ -138,6 +140,10 @@ fn valid_json(bytes: &[u8]) -> Option<&str> {
 mod tests {
     use super::*;
     use serde_json::{Value, json};
+
+    fn parse(body: &[u8]) -> Result<Store, Failure> {
+        super::parse(body, "")
+    }
 
     fn parsed(body: &str) -> Store {
         parse(body.as_bytes()).expect("a good body")

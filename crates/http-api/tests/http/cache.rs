@@ -232,3 +232,27 @@ fn a_delete_can_demand_that_the_key_is_there() {
     assert_eq!((delete("If-Match: \"tag\"\r\n"), delete("If-None-Match: *\r\n")), (412, 412));
     assert_eq!((delete("If-Match: *\r\n"), delete("")), (200, 200));
 }
+
+#[test]
+fn a_ttl_in_the_query_or_in_another_spelling_is_used_or_reported() {
+    let server = Server::start();
+    let mut client = server.client();
+    for (query, field, ms, ignored) in [
+        ("ttl=60", r#""bottle":1"#, Some(60_000), None),
+        ("x=%&TTL=1%2E5", r#""ttl":null"#, Some(1_500), None),
+        ("", r#""TTL":60"#, Some(60_000), None),
+        ("", r#""ttl_seconds":60"#, Some(60_000), None),
+        ("", r#""ttlMs":60"#, Some(60), None),
+        ("ttl=5", r#""TTL":"x","ttl":60"#, Some(60_000), Some("TTL, ttl")),
+        ("ex=5", r#""expires_at":60"#, None, Some("expires_at, ex")),
+    ] {
+        let answer = client.put(&format!("/api/cache/k?{query}"), &format!(r#"{{"value":1,{field}}}"#));
+        let warning = ignored.map(|it| format!("ignored: {it}. Give the TTL once, as ttl, in seconds"));
+        assert_eq!((answer.status, &answer.json()["warning"]), (200, &json!(warning)), "{query} {field}");
+        assert_eq!(server.store.values.lock()[&b"k"[..]].1, ms, "{query} {field}");
+    }
+    for query in ["ttl", "ttl=", "ttl=1m", "ttl=-1", "ttl=NaN", "ttl=inf", "ttl=%", "ttl_ms=1e99"] {
+        assert_eq!(client.put(&format!("/api/cache/no?{query}"), r#"{"value":1}"#).status, 400, "{query}");
+    }
+    assert_eq!(client.get("/api/cache/no").status, 404);
+}

@@ -1,0 +1,95 @@
+//! The TTL of a write, from its body or query. One that is misspelt is used or reported, never dropped.
+
+use super::failure::Failure;
+use super::value::TTL_SECONDS_MAX;
+use net::percent;
+
+/// Characters of a name or value that a message repeats.
+const SHOWN_CHARS_MAX: usize = 40;
+/// Ignored names that a warning lists.
+const IGNORED_MAX: usize = 8;
+
+/// Collects the fields and query parameters of a write that may give a TTL.
+#[derive(Default)]
+pub(crate) struct Ttl {
+    /// The name that counts, and its milliseconds.
+    chosen: Option<(String, Result<Option<u64>, Failure>)>,
+    ignored: Vec<String>,
+}
+
+impl Ttl {
+    /// Considers a name and the text of its value. The first `ttl` counts, or else the first other spelling.
+    pub(crate) fn offer(&mut self, name: &str, text: &str) {
+        if text == "null" {
+            return;
+        }
+        let name: String = name.chars().take(SHOWN_CHARS_MAX).collect();
+        let unit_ms = match name.to_ascii_lowercase().replace(['_', '-', ' '], "").as_str() {
+            "ttl" | "ttlsec" | "ttlsecs" | "ttlseconds" | "ttlinseconds" => 1_000,
+            "ttlms" | "ttlmillis" | "ttlmilliseconds" => 1,
+            // Their unit, or whether they are a duration at all, would be a guess.
+            "ex" | "px" | "exp" | "exat" | "pxat" | "maxage" | "timeout" | "timetolive" | "lifetime" => {
+                return self.ignore(name);
+            }
+            other if other.starts_with("ttl") || other.ends_with("ttl") || other.contains("expir") => {
+                return self.ignore(name);
+            }
+            _ => return,
+        };
+        if self.chosen.as_ref().is_some_and(|(chosen, _)| chosen == "ttl" || name != "ttl") {
+            return self.ignore(name);
+        }
+        let ms = milliseconds(&name, text, unit_ms);
+        if let Some((former, _)) = self.chosen.replace((name, ms)) {
+            self.ignore(former);
+        }
+    }
+
+    /// Considers every parameter of a query string.
+    pub(crate) fn offer_query(&mut self, query: &str) {
+        let decoded = |text: &str| match percent::decode(text) {
+            Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+            // Not a number either, so it is refused if it counts.
+            Err(_) => text.to_owned(),
+        };
+        for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
+            let (name, text) = parameter.split_once('=').unwrap_or((parameter, ""));
+            self.offer(&decoded(name), &decoded(text));
+        }
+    }
+
+    fn ignore(&mut self, name: String) {
+        if self.ignored.len() < IGNORED_MAX {
+            self.ignored.push(name);
+        }
+    }
+
+    /// The milliseconds to live, if limited, and a warning that names what was ignored.
+    pub(crate) fn finish(self) -> Result<(Option<u64>, Option<String>), Failure> {
+        let warning = (!self.ignored.is_empty())
+            .then(|| format!("ignored: {}. Give the TTL once, as ttl, in seconds", self.ignored.join(", ")));
+        Ok((self.chosen.map_or(Ok(None), |(_, ms)| ms)?, warning))
+    }
+}
+
+/// The milliseconds of a number of units; 0 is none.
+fn milliseconds(name: &str, text: &str, unit_ms: u64) -> Result<Option<u64>, Failure> {
+    let (max, unit) =
+        (TTL_SECONDS_MAX * 1_000 / unit_ms, if unit_ms == 1 { "milliseconds" } else { "seconds" });
+    let refused = |why: &str| {
+        let shown: String = text.chars().take(SHOWN_CHARS_MAX).collect();
+        Failure::bad_request(format!(
+            "the field \"{name}\" must be a number of {unit} from 0 to {max}: {shown} {why}"
+        ))
+    };
+    let number = text.parse::<f64>().ok().filter(|number| !number.is_nan());
+    let number = number.ok_or_else(|| refused("is not a number"))?;
+    if number < 0.0 {
+        return Err(refused("is negative"));
+    }
+    if number > max as f64 {
+        return Err(refused("is too large"));
+    }
+    // Rounded up: a time to live that was asked for never becomes none.
+    Ok(Some((number * unit_ms as f64).ceil() as u64).filter(|&ms| ms > 0))
+}
