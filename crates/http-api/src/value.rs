@@ -78,6 +78,7 @@ impl<'a> Visitor<'a> for Wire<'a> {
 /// Reads the body and query of a request to store something.
 /// The error is a 400 that says what is wrong and, for syntax, where.
 pub(crate) fn parse(body: &[u8], query: &str) -> Result<Store, Failure> {
+    let body = &*as_utf8(body)?;
     if body.trim_ascii_start().first().is_some_and(|&byte| byte != b'{') {
         return Err(Failure::bad_request("the body must be a JSON object with the field \"value\""));
     }
@@ -95,6 +96,21 @@ pub(crate) fn parse(body: &[u8], query: &str) -> Result<Store, Failure> {
         Some(_) => return Err(Failure::bad_request("the field \"encoding\" can only be \"base64\"")),
     };
     Ok(Store { value, ttl_ms, warning })
+}
+
+/// A body without its byte order mark. Windows tools write one, often with UTF-16.
+fn as_utf8(body: &[u8]) -> Result<Cow<'_, [u8]>, Failure> {
+    let (is_little_endian, (pairs, odd)) = match body {
+        [0xff, 0xfe, rest @ ..] => (true, rest.as_chunks::<2>()),
+        [0xfe, 0xff, rest @ ..] => (false, rest.as_chunks()),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => return Ok(Cow::Borrowed(rest)),
+    };
+    let units =
+        pairs.iter().copied().map(if is_little_endian { u16::from_le_bytes } else { u16::from_be_bytes });
+    match char::decode_utf16(units).collect::<Result<String, _>>() {
+        Ok(text) if odd.is_empty() => Ok(Cow::Owned(text.into_bytes())),
+        _ => Err(Failure::bad_request("the body is not valid UTF-16, as its byte order mark says")),
+    }
 }
 
 /// The bytes to store for the JSON text of a value.
@@ -243,6 +259,18 @@ mod tests {
                 "{ttl}: {}",
                 failure.message
             );
+        }
+    }
+
+    #[test]
+    fn a_byte_order_mark_names_the_encoding() {
+        let text = "\u{feff}{\"value\":\"\u{1f600}\"}";
+        assert_eq!(parsed(text).value, "\u{1f600}".as_bytes());
+        for encode in [u16::to_le_bytes, u16::to_be_bytes] {
+            let mut body: Vec<u8> = text.encode_utf16().flat_map(encode).collect();
+            assert_eq!(parse(&body).expect("a good body"), parsed(text));
+            body.push(b' ');
+            assert!(parse(&body).expect_err("half a unit").message.contains("UTF-16"));
         }
     }
 
