@@ -424,6 +424,9 @@ pub const DIRECTIVES: &[Directive] = &[
         "Most idempotent IDs that a new stream remembers of one producer. XCFGSET changes it for one stream.").live().redis(),
     Directive::new(Clients, "http-max-body", Kind::Bytes { min: 1024, max: GB }, "64mb",
         "Largest body of an HTTP request.").unit("bytes"),
+    Directive::new(Clients, "http-json-mark", Kind::Bool, "yes",
+        "Whether `/api/cache` marks stored JSON values other than strings, so that they keep their type. \
+         With `no`, Redis clients can parse them, and HTTP reads them as strings."),
 
     Directive::new(Memory, "maxmemory", Kind::Memory, "0",
         "Memory that this node may take beyond what it starts with, for data, copies for other nodes and overhead. At the limit keys are \

@@ -28,6 +28,10 @@ pub trait Backend: Send + Sync + 'static {
     fn reserve(&self, _bytes: u64, _waker: Waker) -> Option<Reservation> {
         None
     }
+    /// Whether JSON values other than strings are stored with [`crate::JSON_MARK`].
+    fn marks_json(&self) -> bool {
+        true
+    }
     /// The metrics for `/metrics`.
     fn figures(&self) -> Figures;
     /// The metrics for `/api/filter/stats`.

@@ -113,7 +113,7 @@ async fn set(
     // Before a body that may be long, and takes memory.
     auth::demand(server, user, &[b"SET", key, b""])?;
     let (body, _room) = body::read(server, request).await?;
-    let store = value::parse(&body, request.uri().query().unwrap_or_default())?;
+    let store = value::parse(&body, request.uri().query().unwrap_or_default(), server.backend.marks_json())?;
     drop(body);
     let place = server.backend.place_of(key);
     note(server, correlation, ("SET", key), &place);

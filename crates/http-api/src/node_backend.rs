@@ -22,12 +22,19 @@ pub struct NodeBackend {
     shared: Arc<Shared>,
     next_worker: AtomicUsize,
     is_witness: bool,
+    marks_json: bool,
 }
 
 impl NodeBackend {
     /// Commands go to the workers in turn, or are refused if the node is a witness.
     pub fn new(shared: Arc<Shared>, is_witness: bool) -> NodeBackend {
-        NodeBackend { shared, next_worker: AtomicUsize::new(0), is_witness }
+        NodeBackend { shared, next_worker: AtomicUsize::new(0), is_witness, marks_json: true }
+    }
+
+    /// Sets `http-json-mark`, which is on by default.
+    #[must_use]
+    pub fn with_json_mark(self, marks_json: bool) -> NodeBackend {
+        NodeBackend { marks_json, ..self }
     }
 
     fn post(&self, user: &Arc<User>, words: &[&[u8]], has_room: bool, respond: Respond) {
@@ -99,6 +106,10 @@ impl Backend for NodeBackend {
 
     fn reserve(&self, bytes: u64, waker: Waker) -> Option<Reservation> {
         self.shared.reserve(bytes, || waker)
+    }
+
+    fn marks_json(&self) -> bool {
+        self.marks_json
     }
 
     fn figures(&self) -> Figures {

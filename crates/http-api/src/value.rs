@@ -4,7 +4,7 @@
 //! is stored as its compact JSON text followed by [`JSON_MARK`]. The mark begins with a byte that UTF-8 never
 //! contains, so no JSON string can be mistaken for a marked value, nothing needs escaping, and both
 //! directions are exact. (A mark of valid text could not do that: some string would end with it.) It comes
-//! last so that RESP clients see the JSON text first.
+//! last so that RESP clients see the JSON text first. `http-json-mark no` leaves it out.
 //!
 //! Read over HTTP, bytes with the mark after valid JSON are that value; other UTF-8 is a JSON string;
 //! anything else is given in base64, and said to be so.
@@ -77,7 +77,7 @@ impl<'a> Visitor<'a> for Wire<'a> {
 
 /// Reads the body and query of a request to store something.
 /// The error is a 400 that says what is wrong and, for syntax, where.
-pub(crate) fn parse(body: &[u8], query: &str) -> Result<Store, Failure> {
+pub(crate) fn parse(body: &[u8], query: &str, marks_json: bool) -> Result<Store, Failure> {
     let body = &*as_utf8(body)?;
     if body.trim_ascii_start().first().is_some_and(|&byte| byte != b'{') {
         return Err(Failure::bad_request("the body must be a JSON object with the field \"value\""));
@@ -87,7 +87,8 @@ pub(crate) fn parse(body: &[u8], query: &str) -> Result<Store, Failure> {
     let value = wire.value.ok_or_else(|| Failure::bad_request("the field \"value\" is missing"))?;
     wire.ttl.offer_query(query);
     let (ttl_ms, warning) = wire.ttl.finish()?;
-    let value = stored(value.get())?;
+    // With the mark, a number such as 1234 cannot pass for Base64.
+    let value = stored(value.get(), marks_json || wire.encoding.is_some_and(|it| it.get() != "null"))?;
     let value = match wire.encoding.map(RawValue::get) {
         None | Some("null") => value,
         Some("\"base64\"") => STANDARD.decode(value).map_err(|error| {
@@ -114,7 +115,7 @@ fn as_utf8(body: &[u8]) -> Result<Cow<'_, [u8]>, Failure> {
 }
 
 /// The bytes to store for the JSON text of a value.
-fn stored(text: &str) -> Result<Vec<u8>, Failure> {
+fn stored(text: &str, marks_json: bool) -> Result<Vec<u8>, Failure> {
     if text.starts_with('"') {
         let decoded: Result<Cow<'_, str>, _> = serde_json::from_str(text);
         let unpaired =
@@ -122,7 +123,9 @@ fn stored(text: &str) -> Result<Vec<u8>, Failure> {
         return decoded.map(|string| string.into_owned().into_bytes()).map_err(unpaired);
     }
     let mut bytes = json::compact(text);
-    bytes.extend_from_slice(JSON_MARK);
+    if marks_json {
+        bytes.extend_from_slice(JSON_MARK);
+    }
     Ok(bytes)
 }
 
@@ -158,7 +161,7 @@ mod tests {
     use serde_json::{Value, json};
 
     fn parse(body: &[u8]) -> Result<Store, Failure> {
-        super::parse(body, "")
+        super::parse(body, "", true)
     }
 
     fn parsed(body: &str) -> Store {

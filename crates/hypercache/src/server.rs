@@ -166,7 +166,10 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     }
 
     let state = HttpState {
-        backend: Arc::new(NodeBackend::new(Arc::clone(&shared), config.is_witness())),
+        backend: Arc::new(
+            NodeBackend::new(Arc::clone(&shared), config.is_witness())
+                .with_json_mark(config.directives.http_json_mark()),
+        ),
         admin: Arc::new(control),
         gate: Arc::new(UsersGate(Arc::clone(&shared))),
         clock,

@@ -47,6 +47,11 @@ impl Directives {
         self.number(const { index_of("aof-load-truncated") }) != 0
     }
 
+    /// Whether the HTTP API marks stored JSON values.
+    pub fn http_json_mark(&self) -> bool {
+        self.number(const { index_of("http-json-mark") }) != 0
+    }
+
     /// Connections that may wait to be accepted.
     pub fn tcp_backlog(&self) -> i32 {
         i32::try_from(self.number(const { index_of("tcp-backlog") })).expect("the table's range fits i32")

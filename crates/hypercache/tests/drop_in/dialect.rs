@@ -97,3 +97,15 @@ fn high_databases_wait_for_the_feature_level() {
     seed.resume();
     ready(&node).check(&[("SELECT 16", "OK")]);
 }
+
+#[test]
+fn without_the_json_mark_redis_clients_use_what_http_wrote() {
+    use serde_json::json;
+    let node = start(&["--http-json-mark", "no"]);
+    let mut client = ready(&node);
+    let stores =
+        |key, body| node.http().post(&format!("/api/cache/{key}"), &body).expect("an answer").is_success();
+    assert!(stores("n", json!({"value": 41})) && stores("o", json!({"value": {"a": [1]}})));
+    assert!(!stores("n", json!({"value": 1234, "encoding": "base64"})));
+    client.check(&[("INCR n", "42"), ("GET o", r#"{"a":[1]}"#)]);
+}
