@@ -46,6 +46,9 @@ impl ClusterMap {
     fn dispatch(&mut self, command: &MapCommand, effects: &mut Effects) -> Result<(), Refusal> {
         match command {
             &MapCommand::Bootstrap { cluster_id, partitions, replication_factor } => {
+                self.bootstrap(cluster_id, partitions, replication_factor, FeatureLevel::STORES, effects)
+            }
+            &MapCommand::BootstrapAtLevel5 { cluster_id, partitions, replication_factor } => {
                 self.bootstrap(cluster_id, partitions, replication_factor, FeatureLevel::REDIS_8, effects)
             }
             &MapCommand::BootstrapAtLevel4 { cluster_id, partitions, replication_factor } => {

@@ -27,8 +27,10 @@ impl FeatureLevel {
     pub const OPERATIONS: FeatureLevel = FeatureLevel(4);
     /// The commands of Redis 8, JSON, more than 16 databases, and `CLIENT` commands over all nodes.
     pub const REDIS_8: FeatureLevel = FeatureLevel(5);
+    /// Stores, tags, prefix deletion and cache leases.
+    pub const STORES: FeatureLevel = FeatureLevel(6);
     /// The highest level that this build supports.
-    pub const LATEST: FeatureLevel = FeatureLevel::REDIS_8;
+    pub const LATEST: FeatureLevel = FeatureLevel::STORES;
 
     /// Its number.
     pub const fn number(self) -> u32 {

@@ -12,6 +12,7 @@
 //! | 9 | the votes of `bootstrap-expect` |
 //! | 10 | feature level 4: cluster-wide settings, backups, correlation ids |
 //! | 11 | feature level 5: the commands of Redis 8, JSON, more databases, `CLIENT` over all nodes |
+//! | 12 | feature level 6: stores, tags, prefix deletion, cache leases |
 
 use cluster::FeatureLevel;
 use std::fmt;
@@ -36,12 +37,16 @@ impl Version {
     pub(in super::super) const OPERATIONS: Version = Version(10);
     /// The first whose nodes support [`FeatureLevel::REDIS_8`].
     pub(in super::super) const REDIS_8: Version = Version(11);
+    /// The first whose nodes support [`FeatureLevel::STORES`].
+    pub(in super::super) const STORES: Version = Version(12);
     /// The newest that this build speaks.
-    pub(in super::super) const LATEST: Version = Version::REDIS_8;
+    pub(in super::super) const LATEST: Version = Version::STORES;
 
     /// The highest feature level that both ends of such a link support.
     pub(in super::super) fn feature_level(self) -> FeatureLevel {
-        if self >= Version::REDIS_8 {
+        if self >= Version::STORES {
+            FeatureLevel::STORES
+        } else if self >= Version::REDIS_8 {
             FeatureLevel::REDIS_8
         } else if self >= Version::OPERATIONS {
             FeatureLevel::OPERATIONS
