@@ -156,6 +156,7 @@ const SUBCOMMANDS: &[Command] = &[
         since: "3.2.0",
         summary: "Instructs the server whether to reply to commands.",
         run: Run::Session(reply_mode),
+        properties: BASE.properties.with(Properties::MAY_NOT_REPLY),
         ..BASE
     },
     Command {

@@ -148,6 +148,8 @@ bit_set! {
         CHANGES_CLIENT_INFO,
         /// Changes which of the following reads are tracked.
         CHANGES_TRACKING,
+        /// May leave itself or later commands without a reply.
+        MAY_NOT_REPLY,
         /// Ends a CLIENT PAUSE, and so is never paused.
         ENDS_PAUSE,
         /// Selects the database in argument 1.

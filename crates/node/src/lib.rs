@@ -35,6 +35,7 @@ pub use partition::journal::{Journal, Tail};
 pub use shared::backup::BackupStats;
 pub use shared::coordinator::Coordinator;
 pub use shared::memory::{LARGE_BYTES, Reservation, STALL_MAX};
+pub use shared::pipe::{Pipe, PipeClosed};
 pub use shared::snapshot::{LiveCopy, NoCopy};
 pub use shared::{NodeConfig, Place, Shared, Waker};
 pub use worker::client::connections::MAX_CLIENTS_REACHED;

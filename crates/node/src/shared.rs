@@ -20,6 +20,7 @@ pub(crate) mod memory;
 pub(crate) mod memory_budget;
 
 mod notifications;
+pub(crate) mod pipe;
 pub(crate) mod remote_subscriptions;
 pub(crate) mod routing;
 pub(crate) mod running_scripts;

@@ -232,6 +232,7 @@ impl Worker {
         }
         into.clear();
         std::mem::swap(&mut self.queues.flush, into);
+        self.flush_pipes(into);
     }
 
     /// When `tick` wants to be called next.
@@ -343,6 +344,7 @@ impl Worker {
                 Mail::AskForCopies => self.peers.ask_for_copies(&self.env, &mut self.queues),
                 Mail::TakeCopies => self.cron.forget_down(),
                 Mail::Call(call) => self.run_call(call),
+                Mail::Pipe(channel) => self.serve_pipe(&channel),
                 Mail::Agreed(answered) => self.answered(*answered),
                 Mail::Correlation(primary, argv) => self.sender().tell_correlation(primary, *argv),
                 Mail::Forget(node) => self.peers.drop_links_to(&mut self.queues, node),

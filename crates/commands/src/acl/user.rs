@@ -124,6 +124,11 @@ impl User {
         Ok(())
     }
 
+    /// Whether a rule allows the command only with certain first arguments, as `+select|3` does.
+    pub fn limits_first_argument(&self, command: &crate::Command) -> bool {
+        self.all_selectors().any(|selector| selector.limits_first_argument(command))
+    }
+
     fn add_password(&mut self, digest: Digest) {
         if !self.passwords.contains(&digest) {
             self.passwords.push(digest);

@@ -22,6 +22,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "3.0.0",
         summary: "An internal command for configuring the replication stream.",
         run: Run::Session(replconf),
+        properties: crate::Properties::MAY_NOT_REPLY,
         ..EMPTY
     },
     Command {

@@ -45,6 +45,8 @@ pub(crate) enum Mail {
     Agreed(Box<self::Answered>),
     /// Run a request for a caller outside the workers.
     Call(crate::base::local_call::Call),
+    /// The caller of a pipe has sent, read or dropped it.
+    Pipe(std::sync::Arc<crate::shared::pipe::Channel>),
     /// Send a correlation id to this primary.
     Correlation(NodeId, Box<crate::base::Argv>),
     /// The member is gone from the map or is another incarnation now: drop links to it.

@@ -3,6 +3,7 @@
 pub(crate) mod connection;
 pub(crate) mod connections;
 pub(crate) mod order;
+mod pipes;
 mod redirect;
 mod serve;
 mod users;
@@ -26,6 +27,8 @@ pub(crate) struct Clients {
     corked: [VecDeque<(Mono, SlabId)>; 2],
     /// Connections whose clients have disconnected and whose last commands are still running.
     departed: Vec<SlabId>,
+    /// How many of the connections are open pipes.
+    pipes: usize,
     callers: Slab<Caller>,
     /// In-process calls suspended by CLIENT PAUSE.
     paused_calls: Vec<Call>,

@@ -28,9 +28,9 @@ pub(crate) struct Env {
     pub(super) input_bytes_max: usize,
     /// Some partition may be short of `min-replicas-to-write`.
     pub(super) may_lack_replicas: bool,
-    /// By a connection's index: whether it came through the shard port. Kept here because a command is
-    /// routed while its connection is taken out of `Clients`.
-    pub(super) on_shard_port: Vec<bool>,
+    /// By a connection's index: whether the node is one shard to it, where `redirect` does not decide that.
+    /// Kept here because a command is routed while its connection is taken out of `Clients`.
+    pub(super) shard_views: Vec<Option<bool>>,
 }
 
 impl Env {
@@ -48,7 +48,7 @@ impl Env {
             is_pressed: false,
             input_bytes_max: CHOKE_BYTES,
             may_lack_replicas: false,
-            on_shard_port: Vec::new(),
+            shard_views: Vec::new(),
             shared,
         }
     }

@@ -173,6 +173,8 @@ pub(crate) struct Connection {
     pub(crate) is_streaming: bool,
     /// Its record for CLIENT LIST is out of date.
     pub(crate) active: bool,
+    /// What it has instead of a socket, if its client is inside the process.
+    pub(super) pipe: Option<super::pipes::PipeEnd>,
 }
 
 impl Connection {
@@ -211,6 +213,7 @@ impl Connection {
             corked: None,
             is_streaming: false,
             active: false,
+            pipe: None,
         }
     }
 

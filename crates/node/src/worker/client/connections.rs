@@ -12,6 +12,7 @@ use crate::worker::{Clients, Env, Flush, Forward, Outcome, PendingReply, Queues,
 use commands::pubsub;
 use commands::session::{Buffers, ChannelKind, ReplyMode, Session};
 use protocol::{Reply, Version};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,17 +48,12 @@ impl Worker {
         let mut session = Session::new(id, addr, laddr, self.env.now, user);
         session.users_seen = generation;
         session.fd = fd;
-        session.worker = self.env.worker();
         if is_loader {
             (session.is_loader, session.authenticated, session.no_evict) = (true, true, true);
             session.user = Arc::new(commands::acl::User::unrestricted());
         }
-        let (info, is_authenticated) = (session.describe(self.env.now), session.authenticated);
         let port = session.local_port();
-        let connection = self.clients.connections.insert(Some(Box::new(Connection::new(session))));
-        let worker = self.env.worker();
-        clients
-            .insert(id, ClientRecord { worker, connection, is_authenticated, info, described: self.env.now });
+        let connection = self.clients.register(&self.env, &mut clients, Connection::new(session));
         drop(clients);
         self.env.note_local_port(connection, port);
         self.env.stat(Counter::Connections, 1);
@@ -270,6 +266,22 @@ impl Env {
 }
 
 impl Clients {
+    /// Adds a connection, and its record for CLIENT LIST.
+    pub(super) fn register(
+        &mut self,
+        env: &Env,
+        records: &mut BTreeMap<u64, ClientRecord>,
+        mut new: Connection,
+    ) -> SlabId {
+        let worker = env.worker();
+        new.session.worker = worker;
+        let (info, is_authenticated) = (new.session.describe(env.now), new.session.authenticated);
+        let connection = self.connections.insert(Some(Box::new(new)));
+        records
+            .insert(info.id, ClientRecord { worker, connection, is_authenticated, info, described: env.now });
+        connection
+    }
+
     /// Flushes a connection at the end of the turn, or slightly later if replies of the same pipeline are
     /// outstanding: replies from several nodes arrive one by one, and each write costs more than the command.
     pub(crate) fn queue_flush(&mut self, env: &Env, queues: &mut Queues, conn_id: SlabId) {

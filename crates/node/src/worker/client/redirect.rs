@@ -87,17 +87,23 @@ impl Env {
 
     /// Records the port of a new connection.
     pub(super) fn note_local_port(&mut self, conn_id: SlabId, port: Option<u16>) {
-        let Some(shard_port) = self.shared.platform.shard_port() else { return };
+        let is_shard_port = port.is_some() && port == self.shared.platform.shard_port();
+        self.set_shard_view(conn_id, is_shard_port.then_some(true));
+    }
+
+    /// Records whether the node is one shard to a new connection; `None` leaves that to `redirect`.
+    pub(super) fn set_shard_view(&mut self, conn_id: SlabId, view: Option<bool>) {
         let index = conn_id.index as usize;
-        self.on_shard_port.resize(self.on_shard_port.len().max(index + 1), false);
-        self.on_shard_port[index] = port == Some(shard_port);
+        if view.is_some() || index < self.shard_views.len() {
+            self.shard_views.resize(self.shard_views.len().max(index + 1), None);
+            self.shard_views[index] = view;
+        }
     }
 
     /// Whether the node is one shard to this client, instead of the whole cluster.
     #[inline]
     pub(crate) fn is_shard_for(&self, client: Option<SlabId>) -> bool {
-        self.limits.redirects
-            || client.is_some_and(|id| self.on_shard_port.get(id.index as usize) == Some(&true))
+        client.and_then(|id| *self.shard_views.get(id.index as usize)?).unwrap_or(self.limits.redirects)
     }
 
     /// Whether commands on other nodes' keys may be redirected or read from a replica, not forwarded.

@@ -181,7 +181,9 @@ impl Cron {
             Some("NOAUTH Authentication required.".to_owned())
         } else if connection.transaction.is_some() && command.flags.has(Flags::NO_MULTI) {
             Some(texts::NOT_IN_TRANSACTION.to_owned())
-        } else if let Err(denial) = check_command(&session.user, db, command, args) {
+        } else if let Err(denial) = check_command(&session.user, db, command, args)
+            && !connection.waives(command, &denial)
+        {
             let in_multi = connection.transaction.is_some();
             let context = if in_multi { LogContext::Multi } else { LogContext::Toplevel };
             env.note_denial(connection, &denial, context);

@@ -1,0 +1,136 @@
+//! The worker's end of [pipes](crate::Pipe): it does for them what a driver does for sockets.
+
+use super::connection::Connection;
+use crate::base::{Counter, SlabId};
+use crate::shared::pipe::{Channel, PipeClosed};
+use crate::worker::{Flush, Worker};
+use commands::acl::{Denial, Reason};
+use commands::session::Session;
+use commands::{Command, ConnectionOp, Properties};
+use std::sync::Arc;
+use std::task::Waker;
+
+/// Input is appended in pieces, like that of a socket, so that a long pipeline is not moved as one buffer.
+const PIECE_BYTES: usize = 64 * 1024;
+
+/// Closes the pipe when it is dropped.
+pub(crate) struct PipeEnd(Arc<Channel>);
+
+impl Drop for PipeEnd {
+    fn drop(&mut self) {
+        self.0.close(PipeClosed::Disconnected);
+    }
+}
+
+impl Connection {
+    /// Whether a denied command runs all the same, because HTTP routes send it on their own behalf. The commands
+    /// that follow it are still checked for their database and keys.
+    pub(super) fn waives(&self, command: &Command, denial: &Denial) -> bool {
+        use ConnectionOp::{Exec, Multi, Unwatch, Watch};
+        let is_framing = command.has(Properties::SELECTS_DB)
+            || [Multi, Exec, Watch, Unwatch].into_iter().any(|op| command.is(op));
+        // `+select|3` limits a user to databases, as `db=` does.
+        self.pipe.is_some()
+            && is_framing
+            && denial.reason == Reason::Command
+            && !self.session.user.limits_first_argument(command)
+    }
+}
+
+impl Worker {
+    /// Takes up what the caller has done since the last time.
+    pub(crate) fn serve_pipe(&mut self, channel: &Arc<Channel>) {
+        let mut state = channel.state.lock();
+        let (input, reservation) = (std::mem::take(&mut state.input), state.reservation.take());
+        let (known, is_dropped) = (state.connection, state.is_dropped);
+        if state.closed.is_some() {
+            return;
+        }
+        drop(state);
+        let conn_id = match known.map_or_else(|| self.accept_pipe(channel), Ok) {
+            Ok(conn_id) => conn_id,
+            Err(reason) => return channel.close(reason),
+        };
+        if let Some(connection) = self.clients.get_mut(conn_id).filter(|_| reservation.is_some()) {
+            (connection.flow.reservation, connection.flow.is_spent) = (reservation, false);
+        }
+        for commands in input {
+            for piece in commands.chunks(PIECE_BYTES) {
+                self.input(conn_id).into_iter().for_each(|input| input.extend_from_slice(piece));
+            }
+            self.count_io(conn_id, commands.len() as u64, 0);
+            drop(commands);
+            self.process(conn_id);
+        }
+        if is_dropped {
+            return self.close_pipe(conn_id, channel);
+        }
+        self.has_sent(conn_id);
+        self.clients.flush_now(&mut self.queues, conn_id);
+    }
+
+    fn accept_pipe(&mut self, channel: &Arc<Channel>) -> Result<SlabId, PipeClosed> {
+        let shared = &self.env.shared;
+        let generation = shared.users.generation();
+        let user = shared.users.users().get(&channel.user).filter(|user| user.is_enabled()).cloned();
+        let user = user.ok_or(PipeClosed::NoUser)?;
+        let mut records = shared.clients.records.lock();
+        if records.len() >= self.env.limits.clients_max {
+            self.env.stat(Counter::RejectedConnections, 1);
+            return Err(PipeClosed::TooManyClients);
+        }
+        let (addr, laddr) = (channel.peer.to_string(), "?:0".to_owned());
+        let mut session = Session::new(shared.next_client_id(), addr, laddr, self.env.now, user);
+        (session.authenticated, session.users_seen, session.name) = (true, generation, b"http".to_vec());
+        let mut connection = Connection::new(session);
+        connection.pipe = Some(PipeEnd(Arc::clone(channel)));
+        let conn_id = self.clients.register(&self.env, &mut records, connection);
+        drop(records);
+        // An HTTP client cannot follow MOVED.
+        self.env.set_shard_view(conn_id, Some(false));
+        self.clients.pipes += 1;
+        channel.state.lock().connection = Some(conn_id);
+        Ok(conn_id)
+    }
+
+    /// Passes on the output of the pipes among `places`. A driver finds no socket for those, and skips them.
+    #[inline]
+    pub(crate) fn flush_pipes(&mut self, places: &[Flush]) {
+        if self.clients.pipes == 0 {
+            return;
+        }
+        for place in places {
+            if let Flush::Connection(conn_id) = *place
+                && let Some(connection) = self.clients.get(conn_id).filter(|it| !it.is_gone)
+                && let Some(PipeEnd(channel)) = &connection.pipe
+            {
+                self.flush_pipe(conn_id, &Arc::clone(channel));
+            }
+        }
+    }
+
+    fn flush_pipe(&mut self, conn_id: SlabId, channel: &Channel) {
+        if !channel.state.lock().is_unread {
+            let output = self.output(conn_id).map(std::mem::take).unwrap_or_default();
+            self.still_sends(conn_id, 0);
+            self.still_sends(conn_id, output.len());
+            self.count_io(conn_id, 0, output.len() as u64);
+            self.trim(conn_id);
+            if !output.is_empty() {
+                let mut state = channel.state.lock();
+                (state.output, state.is_unread) = (output, true);
+                state.db = self.clients.get(conn_id).map_or(0, |connection| connection.session.db);
+                state.reader.take().into_iter().for_each(Waker::wake);
+            }
+        }
+        if self.is_closing(conn_id) && self.output(conn_id).is_none_or(|output| output.is_empty()) {
+            self.close_pipe(conn_id, channel);
+        }
+    }
+
+    fn close_pipe(&mut self, conn_id: SlabId, channel: &Channel) {
+        channel.close(PipeClosed::Disconnected);
+        self.clients.pipes -= 1;
+        self.closed(conn_id);
+    }
+}
