@@ -2,7 +2,8 @@
 
 use super::figures::{Figures, FilterFigures};
 use commands::acl::User;
-use node::{Reservation, Waker};
+use node::{Pipe, Reservation, Waker};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// Gets the encoded RESP2 reply of a command, exactly once, or is dropped when there will be none.
@@ -20,6 +21,10 @@ pub trait Backend: Send + Sync + 'static {
     /// Like [`Backend::call`], with memory already reserved for the reply.
     fn call_with_room(&self, user: &Arc<User>, words: &[&[u8]], respond: Respond) {
         self.call(user, words, respond);
+    }
+    /// Opens a client connection as `user`, for the client at `peer`; the error is an error reply.
+    fn connect(&self, _user: &User, _peer: SocketAddr) -> Result<Pipe, &'static str> {
+        Err("ERR this backend offers no client connections")
     }
     /// Has the key's primary log the correlation id of a request that is forwarded to it.
     fn log_at_primary(&self, _key: &[u8], _command: &str, _correlation_id: &str) {}

@@ -7,7 +7,7 @@
 
 use super::respond::Body;
 use super::room::Room;
-use super::{Server, service};
+use super::{Secured, Server, service};
 use hyper::Response;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -15,11 +15,13 @@ use node::STALL_MAX;
 use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::net::IpAddr;
+use std::os::fd::{AsRawFd, RawFd};
 use std::pin::pin;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::sleep;
 use tracing::{debug, warn};
@@ -44,6 +46,19 @@ pub(crate) struct Activity {
     /// The memory reservation of the large response being sent, and the signal for a new one.
     room: Mutex<Weak<Room>>,
     has_room: Notify,
+    /// Requests that end when their client hangs up, and the signal for a new one.
+    waiting: AtomicU32,
+    waits: Notify,
+    aborts: Notify,
+}
+
+/// A request that may wait without end: a blocking command or a subscription.
+pub(crate) struct Waiting(Arc<Activity>);
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        self.0.waiting.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 /// A request or an event stream in progress.
@@ -58,6 +73,9 @@ impl Activity {
             leaves: Notify::new(),
             room: Mutex::default(),
             has_room: Notify::new(),
+            waiting: AtomicU32::default(),
+            waits: Notify::new(),
+            aborts: Notify::new(),
         }
     }
 
@@ -97,6 +115,36 @@ impl Activity {
         }
     }
 
+    /// Until the mark is dropped, a client that closes its sending side counts as gone.
+    pub(crate) fn wait(self: &Arc<Activity>) -> Waiting {
+        self.waiting.fetch_add(1, Ordering::Relaxed);
+        self.waits.notify_one();
+        Waiting(Arc::clone(self))
+    }
+
+    /// Closes the connection, whatever is in progress.
+    pub(crate) fn abort(&self) {
+        self.aborts.notify_one();
+    }
+
+    /// Returns when a request waits for a client that is gone, or the connection is aborted.
+    async fn is_abandoned(&self, server: &Server, socket: RawFd) {
+        let hangup = async {
+            self.waits.notified().await;
+            if let Err(error) = server.hangups.wait(socket).await {
+                warn!(%error, "cannot watch the connection of a waiting HTTP request: closed");
+            }
+            while self.waiting.load(Ordering::Relaxed) == 0 {
+                self.waits.notified().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = hangup => {}
+            () = self.aborts.notified() => {}
+        }
+    }
+
     /// Marks the connection busy until the mark is dropped.
     pub(crate) fn begin(self: &Arc<Activity>) -> Busy {
         self.under_way.fetch_add(1, Ordering::Relaxed);
@@ -118,9 +166,10 @@ impl Drop for Busy {
 }
 
 /// What requests come over.
-pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
+pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin + AsRawFd + 'static {}
 
-impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Stream for S {}
+impl Stream for TcpStream {}
+impl Stream for Secured {}
 
 /// Drives a connection to its end.
 pub(super) async fn drive(
@@ -142,6 +191,7 @@ async fn run(server: &Arc<Server>, stream: impl Stream, activity: &Arc<Activity>
         let (server, activity) = (Arc::clone(server), Arc::clone(activity));
         async move { Ok::<Response<Body>, Infallible>(service::handle(&server, &activity, request).await) }
     });
+    let mut abandoned = pin!(activity.is_abandoned(server, stream.as_raw_fd()));
     // The stream goes in as it is: links take it out again after their upgrade, as `TokioIo<TcpStream>`.
     let connection = hyper::server::conn::http1::Builder::new()
         .max_headers(HEADERS_MAX)
@@ -159,6 +209,7 @@ async fn run(server: &Arc<Server>, stream: impl Stream, activity: &Arc<Activity>
         tokio::select! {
             biased;
             ended = connection.as_mut() => return ended,
+            () = abandoned.as_mut() => return Ok(()),
             () = look.as_mut() => {
                 let steps = activity.steps.load(Ordering::Relaxed);
                 if steps == seen && activity.is_idle() {

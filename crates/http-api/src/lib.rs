@@ -33,6 +33,7 @@ pub mod dashboard;
 mod failure;
 mod figures;
 mod filters;
+mod hangup;
 mod json;
 pub mod loading;
 mod metrics;
@@ -41,10 +42,12 @@ mod page;
 mod respond;
 mod room;
 mod service;
+mod session;
 mod slots;
 mod stream;
 mod top_keys;
 mod ttl;
+mod upstash;
 mod value;
 
 pub use admin::{Admin, EventFeed, Pending};
@@ -120,6 +123,7 @@ pub(crate) struct Server {
     pub(crate) correlations: correlation::Source,
     pub(crate) streams: Arc<Semaphore>,
     pub(crate) snapshots: stream::Snapshots,
+    pub(crate) hangups: hangup::Hangups,
     pub(crate) counts: Counts,
     pub(crate) page: page::Page,
     pub(crate) stop: watch::Receiver<bool>,
@@ -171,6 +175,7 @@ pub async fn serve(
         correlations: correlation::Source::new(),
         streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         snapshots: stream::Snapshots::default(),
+        hangups: hangup::Hangups::start()?,
         counts: Counts::default(),
         page: page::Page::new(),
         stop: stop.clone(),

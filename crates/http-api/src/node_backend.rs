@@ -5,17 +5,16 @@ use super::backend::{Backend, Place, Respond};
 use super::figures::{CommandFigures, Figures, FilterFigures, Lag};
 use commands::acl::{Refused, User};
 use node::stats::{Counter, bound_of};
-use node::{Call, Reservation, Shared, Waker, Words};
+use node::{Call, Pipe, Reservation, Shared, Waker, Words};
 use protocol::Version;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The database of the cache API.
 pub(crate) const DB: u8 = 0;
 /// What a witness answers to every command.
-const WITNESS: &[u8] =
-    b"-WITNESS this node is a witness: it holds no data and serves none, ask another member\r\n";
+const WITNESS: &str = "WITNESS this node is a witness: it holds no data and serves none, ask another member";
 
 /// A node's shared state as a [`Backend`].
 pub struct NodeBackend {
@@ -39,7 +38,7 @@ impl NodeBackend {
 
     fn post(&self, user: &Arc<User>, words: &[&[u8]], has_room: bool, respond: Respond) {
         if self.is_witness {
-            return respond(WITNESS.to_vec());
+            return respond(format!("-{WITNESS}\r\n").into_bytes());
         }
         let worker = self.next_worker.fetch_add(1, Ordering::Relaxed);
         let (user, words) = (Some(Arc::clone(user)), Words::copy_of(words));
@@ -98,6 +97,14 @@ impl Backend for NodeBackend {
 
     fn call_with_room(&self, user: &Arc<User>, words: &[&[u8]], respond: Respond) {
         self.post(user, words, true, respond);
+    }
+
+    fn connect(&self, user: &User, peer: SocketAddr) -> Result<Pipe, &'static str> {
+        if self.is_witness {
+            return Err(WITNESS);
+        }
+        let worker = self.next_worker.fetch_add(1, Ordering::Relaxed);
+        Ok(Pipe::open(Arc::clone(&self.shared), worker, user.name(), peer))
     }
 
     fn log_at_primary(&self, key: &[u8], command: &str, correlation_id: &str) {

@@ -78,7 +78,8 @@ impl HttpBody for Body {
         match self.get_mut() {
             Body::Whole(whole) => Pin::new(whole).poll_frame(cx),
             Body::Long { rest, .. } if rest.is_empty() => Poll::Ready(None),
-            Body::Long { rest, activity, .. } => {
+            Body::Long { rest, activity, room } => {
+                room.iter().for_each(|room| room.progressed());
                 activity.iter().for_each(|activity| activity.progressed());
                 Poll::Ready(Some(Ok(Frame::data(rest.split_to(rest.len().min(PIECE_BYTES))))))
             }

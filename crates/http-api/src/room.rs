@@ -1,18 +1,20 @@
 //! Memory reservations for large bodies and responses, in the node's `maxmemory-clients` budget.
 
 use super::Server;
-use node::{LARGE_BYTES, Reservation};
+use node::{LARGE_BYTES, Pipe, Reservation};
 use std::sync::Arc;
 use tokio::sync::Notify;
 
 /// Copies of a value in flight: as JSON, as a command or reply, and in a record or a link's buffer.
 const COPIES: u64 = 3;
 
-/// A request's memory reservation, pending or granted.
+/// A request's share of that budget.
 #[derive(Clone)]
-pub(crate) struct Room {
-    reservation: Arc<Reservation>,
-    granted: Arc<Notify>,
+pub(crate) enum Room {
+    /// A reservation, pending or granted.
+    Reserved { reservation: Arc<Reservation>, granted: Arc<Notify> },
+    /// A reply that the node counts as unread, and has reserved memory for if that is short.
+    Reply(Arc<Pipe>),
 }
 
 impl Room {
@@ -26,7 +28,7 @@ impl Room {
         let told = Arc::clone(&granted);
         let reservation =
             server.backend.reserve(COPIES * length as u64, Box::new(move || told.notify_one()))?;
-        Some(Room { reservation: Arc::new(reservation), granted })
+        Some(Room::Reserved { reservation: Arc::new(reservation), granted })
     }
 
     /// Requests memory, and waits until it is granted.
@@ -36,18 +38,40 @@ impl Room {
         Some(room)
     }
 
+    pub(crate) fn into_reservation(self) -> Option<Reservation> {
+        match self {
+            Room::Reserved { reservation, .. } => Arc::into_inner(reservation),
+            Room::Reply(_) => None,
+        }
+    }
+
     pub(crate) fn is_granted(&self) -> bool {
-        self.reservation.is_granted()
+        match self {
+            Room::Reserved { reservation, .. } => reservation.is_granted(),
+            Room::Reply(_) => true,
+        }
     }
 
     /// Whether others wait for it.
     pub(crate) fn is_contended(&self) -> bool {
-        self.reservation.is_contended()
+        match self {
+            Room::Reserved { reservation, .. } => reservation.is_contended(),
+            Room::Reply(pipe) => pipe.is_closed(),
+        }
+    }
+
+    /// The client has read a part of the response.
+    pub(crate) fn progressed(&self) {
+        if let Room::Reply(pipe) = self {
+            pipe.notify();
+        }
     }
 
     pub(crate) async fn wait(&self) {
-        while !self.is_granted() {
-            self.granted.notified().await;
+        while let Room::Reserved { granted, .. } = self
+            && !self.is_granted()
+        {
+            granted.notified().await;
         }
     }
 }

@@ -5,7 +5,7 @@ use super::failure::Failure;
 use super::respond::Body;
 use super::room::Room;
 use super::top_keys::By;
-use super::{Server, admin, auth, body, cache, correlation, filters, metrics, stream, top_keys};
+use super::{Server, admin, auth, body, cache, correlation, filters, metrics, stream, top_keys, upstash};
 use hyper::body::Incoming;
 use hyper::header::HeaderValue;
 use hyper::{Method, Request, Response, StatusCode, Uri};
@@ -36,6 +36,7 @@ enum Route<'a> {
     Page,
     Events,
     Link,
+    Redis,
 }
 
 impl<'a> Route<'a> {
@@ -59,6 +60,7 @@ impl<'a> Route<'a> {
             "/api/cluster/recover" => Route::Recover,
             "/api/events/stream" => Route::Events,
             "/internal/link" => Route::Link,
+            _ if upstash::serves(path) => Route::Redis,
             _ => {
                 let forget = path.strip_prefix(FORGET).map(Route::Forget);
                 return forget.or_else(|| path.strip_prefix(DRAIN).map(Route::Drain));
@@ -74,6 +76,7 @@ impl<'a> Route<'a> {
             Route::Drain(_) => "POST, DELETE",
             Route::Recover => "GET, POST",
             Route::Link | Route::Events => "GET",
+            Route::Redis => "GET, POST, PUT",
             _ => READS,
         }
     }
@@ -93,6 +96,7 @@ impl<'a> Route<'a> {
             | Route::Health
             | Route::Live
             | Route::Ready
+            | Route::Redis
             | Route::Link => None,
         }
     }
@@ -121,6 +125,10 @@ pub(crate) async fn handle(
             if let Some(room) = room {
                 request.extensions_mut().insert(room);
             }
+            let is_upstash = upstash::serves(uri.path());
+            if is_upstash {
+                upstash::adopt_token(&mut request);
+            }
             let mut request = Some(request);
             let response = match dispatch(server, activity, &correlation, &mut request).await {
                 Ok(response) => response,
@@ -129,7 +137,11 @@ pub(crate) async fn handle(
                     if let Some(request) = request.as_mut().filter(|_| !failure.closes) {
                         failure.closes = !body::hear_out(request).await;
                     }
-                    failure.into_response(server)
+                    if is_upstash {
+                        upstash::failure_response(server, failure)
+                    } else {
+                        failure.into_response(server)
+                    }
                 }
             };
             log(server, &correlation, &method, &uri, response.status());
@@ -204,6 +216,7 @@ async fn dispatch(
     match (route, &user) {
         (Route::Cache(key), Some(user)) => cache::handle(server, user, correlation, key, request).await,
         (Route::TopKeys(by), Some(user)) => top_keys::top(server, user, &uri, by).await,
+        (Route::Redis, Some(user)) => upstash::handle(server, activity, user, request).await,
         (Route::Link, _) => {
             let request = place.take().expect("it was there all the time");
             Ok(admin::link(server, request).await)
@@ -220,7 +233,7 @@ async fn administer(
     method: &Method,
 ) -> Result<Response<Body>, Failure> {
     match route {
-        Route::Cache(_) | Route::TopKeys(_) => unreachable!("nobody gets here without a user"),
+        Route::Cache(_) | Route::TopKeys(_) | Route::Redis => unreachable!("nobody gets here without a user"),
         Route::Link | Route::Events => unreachable!("the caller has dealt with it"),
         Route::Health => Ok(admin::health(server)),
         Route::Live => Ok(admin::live(server)),
@@ -258,7 +271,9 @@ fn refuse_foreign_pages(request: &Request<Incoming>) -> Result<(), Failure> {
 fn log(server: &Server, correlation: &HeaderValue, method: &Method, uri: &Uri, status: StatusCode) {
     if tracing::enabled!(tracing::Level::DEBUG) {
         let correlation_id = correlation.to_str().unwrap_or_default();
-        debug!(correlation_id, node = server.node_name, %method, path = uri.path(), status = status.as_u16(), "HTTP request");
+        // There, the path holds values and maybe passwords.
+        let path = if upstash::serves(uri.path()) { upstash::BASE } else { uri.path() };
+        debug!(correlation_id, node = server.node_name, %method, path, status = status.as_u16(), "HTTP request");
     }
 }
 
