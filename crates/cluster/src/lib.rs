@@ -18,7 +18,7 @@ pub mod raft;
 pub mod ring;
 
 pub use map::{
-    AgreedTable, AgreedUpdate, Applied, Assignment, ChangeOutcome, ClusterMap, ClusterSettings, FeatureLevel,
-    LastCopyPolicy, MapCommand, Member, MemberConfig, MemberState, PartitionChange, PartitionOp, Refusal,
-    Role, RoleCounts, SlowReplica,
+    AgreedTable, AgreedUpdate, Applied, Assignment, ChangeOutcome, ClosedDatabase, ClusterMap,
+    ClusterSettings, FeatureLevel, LastCopyPolicy, MapCommand, Member, MemberConfig, MemberState,
+    PartitionChange, PartitionOp, Refusal, Role, RoleCounts, SlowReplica, StoreCommand, StoreError,
 };

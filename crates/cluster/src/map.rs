@@ -19,6 +19,7 @@ mod command;
 mod feature_level;
 mod last_copy;
 mod settings;
+mod stores;
 #[cfg(test)]
 mod tests;
 
@@ -37,6 +38,7 @@ pub use command::{Applied, ChangeOutcome, MapCommand, PartitionChange, Partition
 pub use feature_level::FeatureLevel;
 pub use last_copy::LastCopyPolicy;
 pub use settings::{ClusterSettings, MemberConfig, REPLICATION_FACTOR, Setting};
+pub use stores::{ClosedDatabase, StoreCommand, StoreError};
 
 /// Whether a member can serve, as far as the committed map knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -222,6 +224,8 @@ pub struct ClusterMap {
     member_configs: BTreeMap<NodeId, MemberConfig>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     hash_key: Option<u64>,
+    #[serde(default, skip_serializing_if = "stores::StoreTable::is_untouched")]
+    store_table: stores::StoreTable,
     /// Left out at the base level, so that such a map is encoded exactly as by the first release.
     #[serde(default, skip_serializing_if = "FeatureLevel::is_base")]
     feature_level: FeatureLevel,

@@ -1,9 +1,10 @@
-//! Commands that change cluster-wide state: users and function libraries.
+//! Commands that change cluster-wide state: users, function libraries and stores.
 //!
 //! The receiving node turns such a command into a [`Plan`], which holds the resulting entries, not edits, so
 //! it has the same outcome on every node. If they changed meanwhile, the plan is rejected and made again.
 
 use protocol::Reply;
+use stdx::stores::StoreRequest;
 
 /// What a change is about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -12,6 +13,8 @@ pub enum Subject {
     Users,
     /// Libraries of functions: names with texts that the node makes and reads.
     Libraries,
+    /// Stores. They have no entries: see [`Plan::store`].
+    Stores,
 }
 
 /// Names with their new texts, or `None` to delete.
@@ -46,6 +49,15 @@ pub struct Plan {
     pub change: Change,
     /// The reply.
     pub answer: Answer,
+    /// A change of stores, which the cluster map works out itself.
+    pub store: Option<StoreRequest>,
+}
+
+impl Plan {
+    pub(crate) fn of_store(request: StoreRequest) -> Plan {
+        let change = Change { subject: Subject::Stores, replaces: false, entries: Vec::new() };
+        Plan { change, answer: Answer::Ok, store: Some(request) }
+    }
 }
 
 impl Change {

@@ -175,3 +175,20 @@ fn sets_newer_events(args: Args<'_>) -> bool {
 fn is_credential(args: Args<'_>, index: usize) -> bool {
     index >= 3 && ["requirepass", "masterauth", "masteruser"].iter().any(|name| args.is(index - 1, name))
 }
+
+/// Parses bytes in Redis's units: `1k` is 1000, `1kb` is 1024, and so on for m and g; case does not matter.
+pub fn parse_memory(text: &str) -> Option<u64> {
+    let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
+    let (number, unit) = text.split_at(digits);
+    let factor: u64 = match unit.to_ascii_lowercase().as_str() {
+        "" | "b" => 1,
+        "k" => 1_000,
+        "kb" => 1 << 10,
+        "m" => 1_000_000,
+        "mb" => 1 << 20,
+        "g" => 1_000_000_000,
+        "gb" => 1 << 30,
+        _ => return None,
+    };
+    number.parse::<u64>().ok()?.checked_mul(factor)
+}

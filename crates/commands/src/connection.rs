@@ -9,11 +9,13 @@ use crate::acl::{DEFAULT_USER, LogContext, Reason, Refused};
 use crate::client::{INVALID_NAME, list, valid_name};
 use crate::info::REDIS_VERSION;
 use crate::server::rows::{EMPTY, LOADING_STALE_FAST, NOT_AN_INTEGER, OPEN, SYNTAX_ERROR};
-use crate::session::{ChannelKind, ReplyMode, SessionCtx};
+use crate::session::{ChannelKind, ReplyMode, Selection, SessionCtx};
+use crate::stores::no_such_store;
 use crate::table::{Categories, Group};
 use crate::{Args, Command, Flags, Properties, Run};
 use protocol::{Reply, Version};
 use std::sync::Arc;
+use stdx::stores::{DEFAULT_STORE, is_store_name};
 
 /// Reply to everything but the handshake before authentication.
 pub const NOAUTH: &str = "NOAUTH Authentication required.";
@@ -241,6 +243,14 @@ pub(crate) fn ping(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'
 
 /// `SELECT index`.
 fn select(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+    let (stores, name) = (ctx.host.stores(), args.at(1));
+    if is_store_name(name) {
+        let Some(store) = stores.named(name) else { return reply.error(&no_such_store(name)) };
+        let is_default = name == DEFAULT_STORE.as_bytes();
+        ctx.session.db = store.db;
+        ctx.session.selection = if is_default { Selection::Database } else { Selection::Store(store.id) };
+        return reply.ok();
+    }
     let Some(index) = protocol::parse_i64(args.at(1)) else { return reply.error(NOT_AN_INTEGER) };
     if i32::try_from(index).is_err() {
         return reply.error("ERR value is out of range, value must between -2147483648 and 2147483647");
@@ -248,6 +258,11 @@ fn select(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     match u8::try_from(index) {
         Ok(db) => {
             ctx.session.db = db;
+            ctx.session.selection = match stores.of_db(db) {
+                _ if u16::from(db) < ctx.host.dialect().databases() => Selection::Database,
+                Some(store) => Selection::Store(store.id),
+                None => Selection::Dropped,
+            };
             reply.ok();
         }
         Err(_) => reply.error("ERR DB index is out of range"),
@@ -264,7 +279,7 @@ fn quit(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
 fn reset(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     unsubscribe_all(ctx);
     let session = &mut *ctx.session;
-    session.db = 0;
+    (session.db, session.selection) = (0, Selection::Database);
     session.version = Version::Resp2;
     session.user = Arc::clone(ctx.host.users().default_user());
     session.authenticated = session.user.is_open();

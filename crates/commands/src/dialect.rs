@@ -8,7 +8,10 @@ use crate::acl::Permission;
 use crate::lookup::{self, lookup_top_level};
 use crate::{Args, Command};
 use std::borrow::Cow;
+use std::sync::{PoisonError, RwLock};
+use stdx::DatabaseSet;
 use stdx::limits::{DATABASES_DEFAULT, DATABASES_MAX};
+use stdx::stores::Stores;
 
 /// Replaces a database that is not offered. The handler then fails where Redis's would, also within MULTI.
 const NO_DATABASE: &[u8] = b"-1";
@@ -17,11 +20,22 @@ const NO_DATABASE: &[u8] = b"-1";
 pub static DEFAULT: Dialect = Dialect::new(DATABASES_DEFAULT);
 
 /// What one server offers. It is not `Debug`, because new names are secrets.
-#[derive(Clone)]
 pub struct Dialect {
     databases: u16,
+    /// Those of stores, which are offered whatever their numbers.
+    stores: RwLock<DatabaseSet>,
     /// The own and the new name of each renamed command; none if it is disabled.
     renamed: Vec<(&'static str, Option<Vec<u8>>)>,
+}
+
+impl Clone for Dialect {
+    fn clone(&self) -> Dialect {
+        Dialect {
+            databases: self.databases,
+            stores: RwLock::new(self.stores()),
+            renamed: self.renamed.clone(),
+        }
+    }
 }
 
 impl Default for Dialect {
@@ -33,7 +47,17 @@ impl Default for Dialect {
 impl Dialect {
     /// All commands under their own names, and this many databases.
     pub const fn new(databases: u16) -> Dialect {
-        Dialect { databases, renamed: Vec::new() }
+        Dialect { databases, stores: RwLock::new(DatabaseSet::EMPTY), renamed: Vec::new() }
+    }
+
+    /// Offers the databases of these stores from now on.
+    pub fn offer_stores(&self, stores: &Stores) {
+        *self.stores.write().unwrap_or_else(PoisonError::into_inner) =
+            stores.iter().map(|it| it.db).collect();
+    }
+
+    fn stores(&self) -> DatabaseSet {
+        *self.stores.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The number of databases that clients can select.
@@ -86,7 +110,9 @@ impl Dialect {
     /// The part of [`Dialect::translate`] that concerns databases.
     pub fn limit_databases<'v, 'a>(&self, mut argv: Cow<'v, [&'a [u8]]>) -> Cow<'v, [&'a [u8]]> {
         for at in databases_from(self.databases, Args::new(&argv)) {
-            argv.to_mut()[at] = NO_DATABASE;
+            if !self.stores().iter().any(|db| protocol::parse_i64(argv[at]) == Some(db.into())) {
+                argv.to_mut()[at] = NO_DATABASE;
+            }
         }
         argv
     }

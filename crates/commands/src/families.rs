@@ -192,6 +192,7 @@ pub(crate) const FAMILIES: &[&[Command]] = &[
     crate::server::refused::COMMANDS,
     crate::server::sync::COMMANDS,
     crate::config_commands::COMMANDS,
+    crate::stores::COMMANDS,
     crate::slowlog::COMMANDS,
     crate::top_keys::COMMANDS,
     crate::latency::COMMANDS,

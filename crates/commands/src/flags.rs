@@ -154,6 +154,8 @@ bit_set! {
         ENDS_PAUSE,
         /// Selects the database in argument 1.
         SELECTS_DB,
+        /// Cannot run until the node knows the stores of its cluster.
+        NEEDS_STORES,
         /// Sets the connection's ASKING flag, which any other command clears.
         SETS_ASKING,
         /// Resets the connection, including its watched keys.

@@ -21,6 +21,10 @@ pub trait Host {
     fn dialect(&self) -> &Dialect {
         &dialect::DEFAULT
     }
+    /// The stores of the cluster.
+    fn stores(&self) -> Arc<stdx::stores::Stores> {
+        Arc::default()
+    }
     /// The wall clock.
     fn wall(&self) -> Wall;
     /// The wall clock in microseconds since the epoch. It stands still while a script runs.

@@ -48,6 +48,7 @@ pub mod session;
 pub mod set;
 pub mod slowlog;
 pub mod sorted_set;
+pub mod stores;
 pub mod stream;
 pub mod string;
 pub mod syntax;

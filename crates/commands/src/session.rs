@@ -21,6 +21,8 @@ pub struct Session {
     pub id: u64,
     /// Selected database.
     pub db: u8,
+    /// What the client meant by it.
+    pub selection: Selection,
     /// Protocol version that replies are written in.
     pub version: Version,
     /// `CLIENT SETNAME`; empty when unnamed.
@@ -85,6 +87,17 @@ pub struct Session {
     pub traffic: Traffic,
     /// The worker that serves it.
     pub worker: u16,
+}
+
+/// What a connection has selected.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Selection {
+    /// A numbered database, whichever store it belongs to.
+    Database,
+    /// The store with this id.
+    Store(u64),
+    /// A store that has been dropped since.
+    Dropped,
 }
 
 /// Whether replies are sent (`CLIENT REPLY`).
@@ -159,6 +172,7 @@ impl Session {
         Session {
             id,
             db: 0,
+            selection: Selection::Database,
             version: Version::Resp2,
             name: Vec::new(),
             lib_name: Vec::new(),

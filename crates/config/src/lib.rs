@@ -21,6 +21,7 @@ mod relations;
 mod rewrite;
 mod save_points;
 mod source;
+mod stores;
 mod table;
 mod text_file;
 mod value;

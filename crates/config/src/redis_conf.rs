@@ -89,7 +89,7 @@ impl Reader<'_> {
             let before = self.settings.value(index);
             match name.as_str() {
                 "save" | "join" if !text.is_empty() => text = format!("{before} {text}").trim().to_owned(),
-                "user" => text = format!("{before}\n{text}").trim().to_owned(),
+                "user" | "store" => text = format!("{before}\n{text}").trim().to_owned(),
                 "rename-command" => {
                     let [command, new] = values else {
                         return Err("rename-command takes a command and its new name, or \"\"".to_owned());

@@ -42,6 +42,9 @@ pub(super) fn contradictions(settings: &Settings) -> Vec<Mistake> {
     if let Err(text) = crate::dialect::of(settings) {
         report(&[crate::dialect::RENAME], text);
     }
+    if let Err(text) = crate::stores::of(settings) {
+        report(&[crate::stores::STORE], text);
+    }
     exposure(settings, &mut report);
     mistakes
 }

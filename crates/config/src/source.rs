@@ -169,7 +169,7 @@ impl Settings {
         }
     }
 
-    /// Applies flags. The last of a repeated flag wins, but `join`, `user` and `rename-command` add up.
+    /// Applies flags. The last of a repeated flag wins, but `join` and directives of lines add up.
     pub fn apply_flags(&mut self, flags: &[(String, String)], mistakes: &mut Vec<Mistake>) {
         let (mut seeds, mut lines): (Vec<HostPort>, BTreeMap<usize, Vec<&str>>) = Default::default();
         for (name, text) in flags {

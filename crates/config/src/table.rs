@@ -123,7 +123,7 @@ impl Directive {
 
     /// Whether its value has a line for each time that it is given.
     pub(crate) fn has_lines(&self) -> bool {
-        matches!(self.name, "user" | "rename-command")
+        matches!(self.name, "user" | "rename-command" | "store")
     }
 
     /// Like [`Kind::parse`], but takes words of Redis and Valkey for the nearest that this server has.
@@ -242,6 +242,10 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Node, "databases", Kind::Number { min: 1, max: 256 }, "16",
         "Number of databases that this node's clients and scripts can select. Keys in higher ones are kept, \
          replicated and backed up all the same, until FLUSHALL.").redis(),
+    Directive::new(Node, "store", Kind::Secret, "",
+        "[Stores](stores.md#in-the-configuration-file) that the node creates when it starts, each as the \
+         arguments of STORE CREATE: an array in the file, repeatable as a flag. STORE INFO shows what is in \
+         force."),
     Directive::new(Node, "daemonize", Kind::Bool, "no",
         "Whether the node runs in the background. The command returns once the node listens, or fails with \
          its error. Without logfile, the rest of the log is lost.").redis(),

@@ -3,6 +3,7 @@
 //! Each error has two texts: Redis's for CONFIG SET, which tools compare exactly, and one that says what
 //! would be valid, for files, environment and flags.
 
+pub(super) use commands::config_commands::parse_memory as memory;
 use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -332,23 +333,6 @@ impl Kind {
             Kind::SavePoints => "POINTS",
         }
     }
-}
-
-/// Parses bytes in Redis's units: `1k` is 1000, `1kb` is 1024, and so on for m and g; case does not matter.
-pub(super) fn memory(text: &str) -> Option<u64> {
-    let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-    let (number, unit) = text.split_at(digits);
-    let factor: u64 = match unit.to_ascii_lowercase().as_str() {
-        "" | "b" => 1,
-        "k" => 1_000,
-        "kb" => 1 << 10,
-        "m" => 1_000_000,
-        "mb" => 1 << 20,
-        "g" => 1_000_000_000,
-        "gb" => 1 << 30,
-        _ => return None,
-    };
-    number.parse::<u64>().ok()?.checked_mul(factor)
 }
 
 /// A share of what the container or the machine has, in bytes.

@@ -81,6 +81,7 @@ fn differ_only_in_replicas(old: &ClusterMap, new: &ClusterMap) -> bool {
     old.version < new.version
         && (&old.members, &old.users, &old.libraries) == (&new.members, &new.users, &new.libraries)
         && old.settings() == new.settings()
+        && old.stores().version() == new.stores().version()
         && old.feature_level() == new.feature_level()
         && old.assignments.iter().map(reign).eq(new.assignments.iter().map(reign))
 }

@@ -33,3 +33,7 @@ pub use json::JsonSplice;
 pub use record::{Record, RecordBuilder};
 pub use stream::{Delivery, Idempotence, IdempotenceLimits, Release, StreamChange, StreamId};
 pub use transaction::TransactionRecord;
+
+/// The id of an [`Effect::Transaction`] that belongs to no transaction. Its record is a little-endian `u64`:
+/// the version of the cluster's stores up to which the partition has deleted the keys of emptied databases.
+pub const STORES_VERSION_ID: [u8; 16] = [0; 16];

@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use stdx::NodeId;
+use stdx::stores::StoreDefinition;
 use store::Garbage;
 
 pub use process::usage::{Allocator, processor_time, resident_bytes};
@@ -72,6 +73,7 @@ pub struct ServerPlatform {
     allow_insecure_bind: bool,
     first_users: Users,
     dialect: Dialect,
+    stores: Vec<StoreDefinition>,
     users_file: Option<PathBuf>,
     config_file: String,
     ports: Ports,
@@ -117,6 +119,7 @@ impl ServerPlatform {
             allow_insecure_bind: config.allow_insecure_bind,
             first_users,
             dialect: config.directives.dialect()?,
+            stores: if config.is_witness() { Vec::new() } else { config.directives.stores()? },
             users_file,
             directives: Arc::clone(&config.directives),
             config_file: config
@@ -261,6 +264,10 @@ impl Platform for ServerPlatform {
 
     fn dialect(&self) -> Dialect {
         self.dialect.clone()
+    }
+
+    fn stores(&self) -> Vec<StoreDefinition> {
+        self.stores.clone()
     }
 
     fn first_users(&self) -> Users {

@@ -29,7 +29,7 @@ use commands::{Access, Args, Command, Flags, Gather, Placed, ReadCtx, Run, Write
 use protocol::Reply;
 use smallvec::SmallVec;
 use stdx::limits::COPIED_BYTES_MAX;
-use stdx::{Mono, PartitionId, Random, Wall};
+use stdx::{Layout, Mono, PartitionId, Random, Wall};
 use store::Garbage;
 use store::eviction::Policy;
 
@@ -51,6 +51,7 @@ pub(crate) struct Executed {
 pub(crate) struct Executor<'a> {
     pub(crate) shared: &'a Shared,
     pub(crate) cells: &'a PartitionLocks,
+    pub(crate) layout: &'a Layout,
     pub(crate) db: u8,
     pub(crate) touch: bool,
     pub(crate) policy: Policy,
@@ -156,7 +157,14 @@ impl<'a> Executor<'a> {
     ) -> bool {
         let Ok(mut locked) = self.lock(routes) else { return false };
         let mut states = locked.states(routes);
-        if states.len() != routes.len() || !states.iter().all(|(_, state)| state.has_whole_copy()) {
+        let emptied_at = if self.layout.is_original() { 0 } else { self.shared.stores().emptied_at(self.db) };
+        let is_usable = |(_, state): &LockedState<'_>| {
+            state.has_whole_copy() && state.store.stores_version() >= emptied_at
+        };
+        if states.len() != routes.len()
+            || self.layout.closed() == Some(self.db)
+            || !states.iter().all(is_usable)
+        {
             return false;
         }
         states.iter_mut().for_each(|(_, state)| state.hide_branches());
@@ -252,11 +260,10 @@ impl<'a> Executor<'a> {
         self.db = db;
         self.keep_or_undo(&mut reached, keys.is_some())?;
         let keys = keys.unwrap_or_default();
-        let count = self.cells.len();
         let mut places: Vec<(Option<PartitionId>, u8, &[u8])> = Vec::with_capacity(keys.len());
         places.extend(keys.iter().map(|(db, key)| {
             let key = key.as_deref();
-            (key.map(|key| PartitionId::of_key(key, count)), *db, key.unwrap_or_default())
+            (key.map(|key| self.layout.partition_of(*db, key)), *db, key.unwrap_or_default())
         }));
         places.sort_unstable();
         let of = |id: Option<PartitionId>| {
@@ -297,6 +304,14 @@ impl<'a> Executor<'a> {
         args: Args<'_>,
         reply: &mut Reply<'_>,
     ) {
+        if let Some(error) = command.0.refusal_between_databases(args, self.layout, self.db) {
+            return reply.error(error);
+        }
+        let home = command.0.home(self.layout, self.db);
+        let states = match home.and_then(|home| states.iter().position(|(id, _)| *id == home)) {
+            Some(at) => &mut states[at..=at],
+            None => states,
+        };
         let encodes = self.encodes;
         match states {
             [(id, state)] => self.run(command, &mut [access(*id, state, encodes)], placed, args, reply),
@@ -319,7 +334,7 @@ impl<'a> Executor<'a> {
     ) {
         match run {
             Run::Read(read) => {
-                let mut context = ReadCtx::new(self.db, self.wall, self.cells.len(), accesses);
+                let mut context = ReadCtx::new(self.db, self.wall, self.layout.width(self.db), accesses);
                 context.touch = self.touch;
                 context.policy = self.policy;
                 context.place(placed);
@@ -337,7 +352,7 @@ impl<'a> Executor<'a> {
                 reply.error(crate::base::errors::TOO_NEW);
             }
             Run::Write(write) => {
-                let mut context = WriteCtx::new(self.db, self.wall, self.cells.len(), accesses);
+                let mut context = WriteCtx::new(self.db, self.wall, self.layout.width(self.db), accesses);
                 context.idempotence = self.idempotence;
                 context.touch = self.touch;
                 context.place(placed);
@@ -382,12 +397,11 @@ impl<'a> Executor<'a> {
         args: Args<'_>,
         reply: &mut Reply<'_>,
     ) {
-        let count = self.cells.len();
         let mut ids: SmallVec<[PartitionId; 2]> = SmallVec::new();
         // Most transactions hold one partition, and all their keys are there.
         if reached.holds_several() {
             let keys = command.key_positions(args).filter_map(|index| args.get(index));
-            ids.extend(keys.map(|key| PartitionId::of_key(key, count)));
+            ids.extend(keys.map(|key| self.layout.partition_of(self.db, key)));
         }
         let mut states = match ids.is_empty() || command.derives_keys() || command.run.is_everywhere() {
             true => reached.all(),
@@ -430,15 +444,16 @@ impl<'a> Executor<'a> {
         args: Args<'_>,
         reply: &mut Reply<'_>,
     ) {
-        let request = match scan::parse_scan(command, args, self.cells.len()) {
+        let (layout, count) = (self.layout, self.layout.width(self.db));
+        let request = match scan::parse_scan(command, args, count) {
             Ok(request) => request,
             Err(text) => return reply.error(&text),
         };
-        let count = self.cells.len();
         let (first, begin) = scan::split_cursor(request.cursor);
         let (mut keys, mut looked_at, mut cursor) = (Vec::new(), 0, 0);
-        for one in accesses.chunks_mut(1).filter(|one| one[0].id >= first) {
-            let (id, budget) = (one[0].id, request.count.saturating_sub(looked_at).max(1));
+        for one in accesses.chunks_mut(1) {
+            let Some(id) = layout.rank(self.db, one[0].id).filter(|id| *id >= first) else { continue };
+            let budget = request.count.saturating_sub(looked_at).max(1);
             let context = ReadCtx::new(self.db, self.wall, count, one);
             // Another primary may have the partition of the cursor.
             let from = if id == first { begin } else { 0 };

@@ -8,6 +8,7 @@ pub(crate) mod branch;
 mod change_times;
 mod commit_gate;
 pub(crate) mod data_meter;
+mod emptied;
 mod expiry;
 pub(crate) mod journal;
 pub(crate) mod key_locks;
@@ -438,6 +439,11 @@ pub(crate) struct WatchToken {
     /// Digest of the key's content, by which a later primary detects changes. 0: the key did not exist
     /// (expiry counts as a change). `None`: it was too large, so a change of primary aborts the transaction.
     pub content: Option<u64>,
+}
+
+impl WatchToken {
+    /// A token that no key matches.
+    pub(crate) const CHANGED: WatchToken = WatchToken { primary_epoch: Epoch(0), counter: 0, content: None };
 }
 
 /// Notes the keys of inherited records that a new primary cannot know to be committed. Another in-sync

@@ -27,6 +27,7 @@ pub(crate) mod running_scripts;
 pub(crate) mod script_cache;
 mod settings;
 pub(crate) mod snapshot;
+mod stores;
 pub(crate) mod telemetry;
 mod topology;
 pub(crate) mod totals;
@@ -112,6 +113,7 @@ pub struct Shared {
     key_counts: Mutex<key_counts::KeyCounts>,
     pub(crate) users: UserState,
     pub(crate) libraries: LibraryState,
+    pub(crate) store_progress: stores::StoreProgress,
     pub(crate) stats: AllStats,
     /// How often directives were changed while the server runs.
     pub(crate) limits_version: AtomicU64,
@@ -187,6 +189,7 @@ impl Shared {
             key_counts: Mutex::default(),
             users: UserState::new(platform.first_users()),
             libraries: LibraryState::default(),
+            store_progress: stores::StoreProgress::new(config.workers, !platform.stores().is_empty()),
             limits_version: AtomicU64::new(0),
             listeners: Listeners::new(config.workers),
             scripts: Mutex::default(),
@@ -252,11 +255,13 @@ impl Shared {
         if count == 0 || self.is_paused() || self.is_tracking_hot_keys() || self.dialect.is_renamed(b"get") {
             return None;
         }
-        let partition = PartitionId::of_key(key, count);
+        let partition = routing.layout().slot_map(db).partition_of(stdx::crc16::slot_of(key));
         let primary_epoch = routing.own_primary_epoch(partition)?;
         let state = cells.get(partition)?.state.lock();
         let hash = state.store.hash(key);
-        if !state.serves(primary_epoch) || state.dirty_counter(db, hash) > 0 {
+        // No change of stores waits for this thread, as it does for workers.
+        let is_outdated = state.store.stores_version() > routing.map.stores().version();
+        if !state.serves(primary_epoch) || is_outdated || state.dirty_counter(db, hash) > 0 {
             return None;
         }
         let value = state.store.get(db, key, hash, self.clock.wall()).map(|entry| {
@@ -279,10 +284,15 @@ impl Shared {
         Some(value.flatten())
     }
 
-    /// Where a key lives.
+    /// Where a key of database 0 lives.
     pub fn place_of(&self, key: &[u8]) -> Place {
+        self.place_in(0, key)
+    }
+
+    /// Where a key lives.
+    pub fn place_in(&self, db: u8, key: &[u8]) -> Place {
         let routing = self.routing();
-        let partition = PartitionId::of_key(key, routing.partitions().max(1));
+        let partition = routing.layout().partition_of(db, key);
         let primary = routing.primary(partition);
         let name = primary.and_then(|node| routing.map.member(node)).map(|member| member.name.clone());
         Place {

@@ -27,6 +27,7 @@ mod poll;
 mod queues;
 mod route;
 mod stats;
+mod stores;
 mod transaction;
 
 use self::backup::Backups;
@@ -146,6 +147,7 @@ pub struct Worker {
     timers: Timers,
     sampler: Sampler,
     backups: Backups,
+    stores: stores::StoreChanges,
 }
 
 impl Worker {
@@ -153,6 +155,7 @@ impl Worker {
     pub fn new(index: usize, shared: Arc<Shared>) -> Worker {
         let now = shared.clock.mono();
         shared.set_memory_limits(&shared.platform.limits());
+        let env = Env::new(index, Arc::clone(&shared), now);
         Worker {
             queues: Queues::default(),
             clients: Clients::default(),
@@ -169,7 +172,8 @@ impl Worker {
             timers: Timers::default(),
             sampler: Sampler::default(),
             backups: Backups::default(),
-            env: Env::new(index, shared, now),
+            stores: stores::StoreChanges::new(&env),
+            env,
         }
     }
 
@@ -239,7 +243,8 @@ impl Worker {
     pub fn next_tick(&self) -> Mono {
         let Timers { retry_at, timeout_at, attach_at, .. } = self.timers;
         let waits = self.deferred.iter().len() > 0 || self.clients.has_waits() || self.transactions.is_busy();
-        let next = if waits || self.blocking.has_retries() || self.polls.is_busy() {
+        let polls = self.polls.is_busy() || self.stores.is_busy(&self.env);
+        let next = if waits || polls || self.blocking.has_retries() {
             retry_at.min(timeout_at)
         } else if self.peers.outbound().is_empty() {
             // Without links there is no replica to attach.
@@ -261,6 +266,7 @@ impl Worker {
         if self.env.now >= self.timers.retry_at {
             self.timers.retry_at = self.env.now + RETRY_PERIOD;
             self.advance_polls();
+            self.advance_stores();
             self.clients.check_waits(&self.env, &mut self.queues);
             self.retry_deferred();
             self.transaction_runner().retry_transactions();
@@ -281,7 +287,7 @@ impl Worker {
             self.peers.ask_for_memory_budget(&self.env, &mut self.queues);
             self.cron.make_room(&self.env, &mut self.queues, Duration::ZERO);
             self.time_out_forwards();
-            if self.env.routing.partitions() == 0 {
+            if self.env.routing.partitions() == 0 || self.env.is_configuring {
                 // Transactions wait for the first map, but not for ever.
                 self.clients.resume_stalled(&mut self.queues);
             }
@@ -320,6 +326,7 @@ impl Worker {
                 Mail::Replicate(partition) => self.queues.to_replicate.push(partition),
                 Mail::Changed => {
                     self.refresh_routing();
+                    self.advance_stores();
                     self.clients.refresh_users(&self.env, &mut self.queues, &self.blocking);
                     self.retry_deferred();
                     self.transaction_runner().retry_transactions();
@@ -363,6 +370,7 @@ impl Worker {
             self.notifier().invalidate_moved(&before);
             self.cron.note_down(&self.env, &before.map);
             self.env.note_missing_replicas();
+            self.follow_stores(&before);
         }
     }
 

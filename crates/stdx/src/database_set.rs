@@ -5,6 +5,9 @@
 pub struct DatabaseSet([u64; 4]);
 
 impl DatabaseSet {
+    /// No database.
+    pub const EMPTY: DatabaseSet = DatabaseSet([0; 4]);
+
     /// Adds a database.
     #[inline]
     pub fn insert(&mut self, db: u8) {

@@ -58,7 +58,7 @@ impl PartitionId {
         PartitionId(slot.0 >> (crate::crc16::SLOTS.trailing_zeros() - partitions.trailing_zeros()))
     }
 
-    /// The partition that holds `key`.
+    /// The partition that holds `key` in a database that is spread. For any database, see [`crate::Layout`].
     #[inline]
     pub fn of_key(key: &[u8], partitions: u16) -> PartitionId {
         PartitionId::of_slot(crate::crc16::slot_of(key), partitions)

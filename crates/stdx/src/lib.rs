@@ -1,7 +1,8 @@
 //! What the standard library does not have: ids, clock, randomness, hashing and limits.
 //!
-//! Must not know any product concept beyond the ids that every crate shares. Time and randomness enter the
-//! whole system here, so that the same code runs in production, under test and in the simulator.
+//! Must not know any product concept beyond the ids and definitions that many crates share. Time and
+//! randomness enter the whole system here, so that the same code runs in production, under test and in the
+//! simulator.
 
 pub mod allocator;
 pub mod clock;
@@ -14,14 +15,17 @@ pub mod limits;
 pub mod planted;
 pub mod prefetch;
 pub mod random;
+pub mod stores;
 
 mod carryless;
 mod cursor;
 mod database_set;
+mod layout;
 
 pub use clock::{Clock, Mono, Wall};
 pub use cursor::{Cursor, Part};
 pub use database_set::DatabaseSet;
 pub use id::{Epoch, MapVersion, NodeId, PartitionId, Seq, Slot};
+pub use layout::{Layout, SlotMap};
 pub use planted::planted;
 pub use random::Random;

@@ -17,6 +17,7 @@ impl ClusterMap {
         self.version = MapVersion(self.version.0 + LEAP);
         self.users.version += LEAP;
         self.libraries.version += LEAP;
+        self.leap_stores();
         for member in self.members.values_mut() {
             member.state = MemberState::Down;
         }

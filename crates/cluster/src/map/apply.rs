@@ -30,6 +30,7 @@ impl ClusterMap {
         if effects.changed {
             self.version = MapVersion(self.version.0 + 1);
             self.begin_reigns(&before);
+            self.open_confirmed_database();
         }
         Applied { version: self.version, refused, outcomes: effects.outcomes, data_lost: effects.data_lost }
     }
@@ -73,33 +74,29 @@ impl ClusterMap {
             }
             _ if !self.is_bootstrapped() => Err(Refusal::NotBootstrapped),
             MapCommand::RaiseFeatureLevel { level, members } => {
-                effects.changed |= self.raise_feature_level(*level, members)?;
-                Ok(())
+                self.raise_feature_level(*level, members).map(|it| effects.changed |= it)
             }
             MapCommand::SetLastCopyPolicy { node, policy } => {
-                effects.changed |= self.set_last_copy_policy(*node, *policy)?;
-                Ok(())
+                self.set_last_copy_policy(*node, *policy).map(|it| effects.changed |= it)
             }
             MapCommand::SetConfig(settings) => {
                 effects.changed |= self.merge_settings(settings);
                 Ok(())
             }
             MapCommand::ReportConfig { node, config, hash_key } => {
-                effects.changed |= self.report_config(*node, config, *hash_key)?;
-                Ok(())
+                self.report_config(*node, config, *hash_key).map(|it| effects.changed |= it)
             }
+            MapCommand::Stores(command) => self.change_stores(command).map(|it| effects.changed |= it),
             MapCommand::Register { member } => self.register(member, effects),
             MapCommand::NodesDown(nodes) => self.nodes_down(nodes, effects),
             MapCommand::Leave { node } => self.leave(*node, effects),
             MapCommand::Drain { node, undo } => self.drain(*node, *undo, effects),
             MapCommand::Forget { node } => self.forget(*node, effects),
             MapCommand::SetUsers(update) => {
-                effects.changed |= self.users.change(update, USERS_BYTES_MAX)?;
-                Ok(())
+                self.users.change(update, USERS_BYTES_MAX).map(|it| effects.changed |= it)
             }
             MapCommand::SetLibraries(update) => {
-                effects.changed |= self.libraries.change(update, LIBRARIES_BYTES_MAX)?;
-                Ok(())
+                self.libraries.change(update, LIBRARIES_BYTES_MAX).map(|it| effects.changed |= it)
             }
             MapCommand::Changes(changes) => {
                 for change in changes {

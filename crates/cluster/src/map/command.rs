@@ -5,7 +5,10 @@
 use serde::{Deserialize, Serialize};
 use stdx::{Epoch, MapVersion, NodeId, PartitionId};
 
-use super::{AgreedUpdate, ClusterSettings, FeatureLevel, LastCopyPolicy, Member, MemberConfig, SlowReplica};
+use super::{
+    AgreedUpdate, ClusterSettings, FeatureLevel, LastCopyPolicy, Member, MemberConfig, SlowReplica,
+    StoreCommand,
+};
 
 /// One entry of the Raft log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -138,6 +141,8 @@ pub enum MapCommand {
         /// Becomes the cluster's [`hash_key`](super::ClusterMap::hash_key) if there is none yet.
         hash_key: u64,
     },
+    /// Creates, changes or drops a store. From [`FeatureLevel::STORES`] on.
+    Stores(StoreCommand),
 }
 
 /// A compare-and-set on one partition.
@@ -202,7 +207,7 @@ pub enum Refusal {
     StaleIncarnation,
     /// The partition's epoch is not the expected one.
     StaleEpoch,
-    /// The table of users, or of libraries, has changed since the proposer looked.
+    /// The users or libraries have changed since the proposer looked; or a store is being changed.
     StaleTable,
     /// The map has changed since the proposer looked.
     StaleMap,

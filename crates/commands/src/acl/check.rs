@@ -28,6 +28,8 @@ pub enum Permission {
     DatabasesFrom(u8),
     /// Every database.
     AllDatabases,
+    /// The store that argument 2 names.
+    Store,
     /// The channel in argument 1.
     Channel,
     /// Every argument as a channel.

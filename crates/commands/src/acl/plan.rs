@@ -13,7 +13,7 @@ const NOT_SAVED: &str =
     "ERR There was an error trying to save the ACLs. Please check the server logs for more information";
 
 fn plan(replaces: bool, entries: Entries, answer: Answer) -> Plan {
-    Plan { change: Change { subject: Subject::Users, replaces, entries }, answer }
+    Plan { change: Change { subject: Subject::Users, replaces, entries }, answer, store: None }
 }
 
 /// `ACL SETUSER name [rule ...]`.

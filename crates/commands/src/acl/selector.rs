@@ -122,7 +122,7 @@ impl Selector {
             b"resetchannels" => self.channels = Some(Vec::new()),
             b"alldbs" => self.databases = None,
             b"resetdbs" => self.databases = Some(Databases::default()),
-            [b'd', b'b', b'=', list @ ..] => self.databases = Some(Databases::parse(list)?),
+            [b'd', b'b', b'=', ..] => self.databases = Some(Databases::parse(&rule[3..])?),
             b"allcommands" | b"+@all" => self.commands = Permitted::all(),
             b"nocommands" | b"-@all" => self.commands = Permitted::none(),
             _ => match rule {

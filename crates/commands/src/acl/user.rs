@@ -3,6 +3,8 @@
 use super::password::Digest;
 use super::rule::RuleError;
 use super::selector::{Form, Selector};
+use std::sync::Arc;
+use stdx::stores::Stores;
 
 /// Name of the user every connection is until it authenticates as another.
 pub const DEFAULT_USER: &[u8] = b"default";
@@ -78,6 +80,26 @@ impl User {
         let given = Digest::of(password);
         let known = self.passwords.iter().fold(false, |known, digest| known | digest.matches(&given));
         self.enabled && (self.no_password || known)
+    }
+
+    /// Whether some selector allows this database.
+    pub fn may_use_database(&self, db: u8) -> bool {
+        self.all_selectors().any(|it| it.databases.as_ref().is_none_or(|allowed| allowed.allows(db.into())))
+    }
+
+    /// Whether a rule has the name of a store.
+    pub fn names_stores(&self) -> bool {
+        self.all_selectors().flat_map(|it| &it.databases).any(|allowed| !allowed.names.is_empty())
+    }
+
+    /// Makes the user's rules on databases read names as `stores` defines them.
+    pub fn resolve_stores(user: &mut Arc<User>, stores: &Arc<Stores>) {
+        if user.all_selectors().flat_map(|it| &it.databases).any(|it| it.stores.version() != stores.version())
+        {
+            let User { root, selectors, .. } = Arc::make_mut(user);
+            let all = std::iter::once(root).chain(selectors).flat_map(|it| &mut it.databases);
+            all.for_each(|allowed| allowed.stores = Arc::clone(stores));
+        }
     }
 
     /// Applies one rule of `ACL SETUSER`.

@@ -41,6 +41,11 @@ impl Users {
         self.0.insert(user.name().to_vec(), Arc::new(user));
     }
 
+    /// See [`User::resolve_stores`].
+    pub fn resolve_stores(&mut self, stores: &Arc<stdx::stores::Stores>) {
+        self.0.values_mut().for_each(|user| User::resolve_stores(user, stores));
+    }
+
     /// Takes a user out; never the default one.
     pub fn remove(&mut self, name: &[u8]) -> bool {
         name != DEFAULT_USER && self.0.remove(name).is_some()

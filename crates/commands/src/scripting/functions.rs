@@ -113,7 +113,7 @@ const SUBCOMMANDS: &[Command] = &[
 ];
 
 fn plan(replaces: bool, entries: Entries, answer: Answer) -> Plan {
-    Plan { change: Change { subject: Subject::Libraries, replaces, entries }, answer }
+    Plan { change: Change { subject: Subject::Libraries, replaces, entries }, answer, store: None }
 }
 
 /// An argument for the end of an error text, without trailing line ends.

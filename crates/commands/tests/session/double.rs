@@ -227,6 +227,7 @@ impl TestHost {
                 }
                 self.users = Arc::new(users);
             }
+            Subject::Stores => {}
             Subject::Libraries => {
                 if change.replaces {
                     self.libraries.clear();

@@ -32,6 +32,11 @@ impl Directives {
         crate::dialect::of(&self.configured)
     }
 
+    /// The stores that the node creates when it starts. Fails for settings that were not checked.
+    pub fn stores(&self) -> Result<Vec<stdx::stores::StoreDefinition>, String> {
+        crate::stores::of(&self.configured)
+    }
+
     /// The name of Redis's RDB file, if any.
     pub fn dbfilename(&self) -> Option<PathBuf> {
         self.configured.path(const { index_of("dbfilename") })

@@ -156,6 +156,7 @@ impl Load {
         while self.shared.clock().mono() < deadline {
             let map = self.shared.map();
             if map.feature_level() == FeatureLevel::LATEST
+                && self.shared.knows_stores()
                 && map.assignments.iter().all(|it| it.primary.is_some())
             {
                 return Ok(());

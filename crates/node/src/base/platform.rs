@@ -52,6 +52,10 @@ pub trait Platform: Send + Sync {
     fn dialect(&self) -> Dialect {
         Dialect::default()
     }
+    /// The stores of this node's configuration.
+    fn stores(&self) -> Vec<stdx::stores::StoreDefinition> {
+        Vec::new()
+    }
     /// The initial users, from this node's configuration.
     fn first_users(&self) -> Users {
         Users::default()

@@ -25,6 +25,7 @@ pub(crate) fn command_of(change: &Change, expected: u64) -> MapCommand {
     let entries = change.entries.iter().map(own).collect();
     match change.subject {
         Subject::Users => MapCommand::SetUsers(AgreedUpdate { expected, replaces: change.replaces, entries }),
+        Subject::Stores => unreachable!("stores have no entries"),
         Subject::Libraries => {
             // No node has libraries of its own, so the first change can replace the whole table.
             let replaces = change.replaces || expected == 0;

@@ -5,6 +5,7 @@
 
 use commands::acl::{User, described};
 use std::sync::Arc;
+use stdx::stores::Stores;
 
 /// Number of extra arguments appended to a script that runs as a restricted user.
 pub(crate) const CALLER_ARGS: usize = 3;
@@ -34,22 +35,19 @@ impl Callers {
     }
 
     /// Decodes the caller from a script's extra arguments.
-    pub(crate) fn read(&mut self, argv: &[&[u8]]) -> Caller {
+    pub(crate) fn read(&mut self, argv: &[&[u8]], stores: &Arc<Stores>) -> Caller {
         let [name, permissions, client] = argv else {
             return Caller { user: Arc::new(User::new(b"", false)), client: String::new() };
         };
         let is_known = |(text, user): &(Vec<u8>, Arc<User>)| text == permissions && user.name() == *name;
-        let user = match self.read.as_ref().filter(|read| is_known(read)) {
-            Some((_, user)) => Arc::clone(user),
-            None => {
-                // Rules from a newer version: grant nothing rather than too much.
-                let user = described(name, permissions, false).unwrap_or_else(|_| User::new(name, false));
-                let user = Arc::new(user);
-                self.read = Some((permissions.to_vec(), Arc::clone(&user)));
-                user
-            }
-        };
-        Caller { user, client: String::from_utf8_lossy(client).into_owned() }
+        self.read.take_if(|read| !is_known(read));
+        let (_, user) = self.read.get_or_insert_with(|| {
+            // Rules from a newer version: grant nothing rather than too much.
+            let user = described(name, permissions, false).unwrap_or_else(|_| User::new(name, false));
+            (permissions.to_vec(), Arc::new(user))
+        });
+        User::resolve_stores(user, stores);
+        Caller { user: Arc::clone(user), client: String::from_utf8_lossy(client).into_owned() }
     }
 }
 
@@ -72,11 +70,11 @@ mod tests {
         let (mut callers, user) = (Callers::default(), Arc::new(user));
         let permissions = callers.describe(&user).to_vec();
         assert!(!permissions.contains(&b'#'), "{}", permissions.escape_ascii());
-        let read = callers.read(&[b"u", &permissions, b"id=1"]);
+        let read = callers.read(&[b"u", &permissions, b"id=1"], &Arc::default());
         assert_eq!((read.user.name(), read.client.as_str()), (&b"u"[..], "id=1"));
         assert_eq!(read.user.permissions(), permissions);
-        assert!(Arc::ptr_eq(&callers.read(&[b"u", &permissions, b"id=2"]).user, &read.user));
-        let unknown = callers.read(&[b"u", b"on +@of-a-later-version", b""]);
+        assert!(Arc::ptr_eq(&callers.read(&[b"u", &permissions, b"id=2"], &Arc::default()).user, &read.user));
+        let unknown = callers.read(&[b"u", b"on +@of-a-later-version", b""], &Arc::default());
         assert!(!unknown.user.is_enabled() && !unknown.user.is_unrestricted());
     }
 }

@@ -6,7 +6,7 @@ use crate::partition::{ALL_KEYS, AccessState, LockedState, Refusal, State, servi
 use crate::wire::Route;
 use commands::table::KeyFlags;
 use commands::{Args, Command, Flags};
-use stdx::{PartitionId, planted};
+use stdx::planted;
 
 impl Executor<'_> {
     /// Whether these partitions may run a command: primary in the right epoch, no hand-over, a lease.
@@ -43,7 +43,7 @@ impl Executor<'_> {
             return states.iter_mut().try_for_each(|(_, state)| self.check_lock(state, ALL_KEYS, mode));
         }
         for key in command.key_positions(args).filter_map(|at| args.get(at)) {
-            let id = PartitionId::of_key(key, self.cells.len());
+            let id = self.layout.partition_of(self.db, key);
             if let Ok(at) = states.binary_search_by_key(&id, |(id, _)| *id) {
                 let state = &mut *states[at].1;
                 self.check_lock(state, state.store.hash(key), mode)?;
@@ -75,7 +75,7 @@ impl Executor<'_> {
         let names_some = command.keys_with_flags(args).any(|(_, flags)| is_written(flags));
         let written = command.keys_with_flags(args).filter(|(_, flags)| !names_some || is_written(*flags));
         let mut partitions =
-            written.filter_map(|(at, _)| Some(PartitionId::of_key(args.get(at)?, self.cells.len())));
+            written.filter_map(|(at, _)| Some(self.layout.partition_of(self.db, args.get(at)?)));
         Mode::of(command) == Mode::Exclusive
             && partitions.next().is_some_and(|first| partitions.any(|other| other != first))
     }

@@ -96,6 +96,7 @@ impl Executor<'_> {
     ) -> Result<(), Refusal> {
         let mut locked = self.lock(routes)?;
         let mut states = locked.states(routes);
+        self.scope = Scope::Cancel;
         self.each_key(command, args, &mut states, |state, place, _| state.blocked.remove(place, reply_to));
         Ok(())
     }
@@ -107,8 +108,14 @@ impl Executor<'_> {
         states: &mut [LockedState<'_>],
         mut visit: impl FnMut(&mut State, (u8, u64), &[u8]),
     ) {
+        let is_cancel = self.scope == Scope::Cancel;
         for key in command.awaited().key_positions(args).filter_map(|index| args.get(index)) {
-            let id = PartitionId::of_key(key, self.cells.len());
+            // An await is cancelled where it was registered, even if the store has been placed anew since.
+            let id = match states {
+                [(only, _)] if is_cancel => *only,
+                _ if is_cancel => PartitionId::of_key(key, self.cells.len()),
+                _ => self.layout.partition_of(self.db, key),
+            };
             if let Some((_, state)) = states.iter_mut().find(|(held, _)| *held == id) {
                 let hash = state.store.hash(key);
                 visit(state, (self.db, hash), key);

@@ -126,7 +126,7 @@ impl NodeHost<'_> {
         if partitions == 0 {
             return;
         }
-        let partition = PartitionId::of_slot(slot, partitions);
+        let partition = self.shared.routing().layout().partition_of_slot(0, slot);
         let (mut cursor, mut more, now) = (0, true, self.shared.clock.wall());
         while more {
             let is_ours = self.shared.map().role_of(self.shared.me(), partition) != MapRole::None;
@@ -185,6 +185,10 @@ fn text_of(error: ScriptError) -> String {
 impl Host for NodeHost<'_> {
     fn dialect(&self) -> &Dialect {
         &self.shared.dialect
+    }
+
+    fn stores(&self) -> Arc<stdx::stores::Stores> {
+        self.shared.stores()
     }
 
     fn wall(&self) -> Wall {
@@ -462,8 +466,8 @@ impl Host for NodeHost<'_> {
     }
 
     fn count_keys_in_slots(&self, slots: &[Slot]) -> Vec<u64> {
-        let (mut counts, partitions) = (vec![0; slots.len()], self.shared.cells().len().max(1));
-        let partition_of = |slot: &Slot| PartitionId::of_slot(*slot, partitions);
+        let (mut counts, routing) = (vec![0; slots.len()], self.shared.routing());
+        let partition_of = |slot: &Slot| routing.layout().partition_of_slot(0, *slot);
         for together in slots.chunk_by(|a, b| partition_of(a) == partition_of(b)) {
             self.scan_partition_of(together[0], &mut |slot, _| {
                 if let Ok(at) = slots.binary_search_by_key(&slot.0, |slot| slot.0) {

@@ -123,7 +123,8 @@ impl Executor<'_> {
             Action::LastAttempt => Scope::LastAttempt,
             _ => Scope::Keys,
         };
-        let (first, rest) = arguments.split_first().ok_or(UNAVAILABLE)?;
+        let (first, rest) =
+            arguments.split_first().filter(|_| !self.is_closed_to(operation)).ok_or(UNAVAILABLE)?;
         let row = |name: &[u8]| lookup(name).expect("it is in the table");
         let (command, argv, copies) = match operation.action {
             Action::Lock => {
@@ -178,9 +179,14 @@ impl Executor<'_> {
         if is_sound { Ok(()) } else { Err(UNAVAILABLE) }
     }
 
+    /// Whether an operation needs the database whose store is being dropped or placed.
+    fn is_closed_to(&self, operation: Operation) -> bool {
+        self.layout.closed().is_some_and(|db| db == operation.db || operation.action == Action::Checkpoint)
+    }
+
     fn lock_of(&self, key: &[u8]) -> Lock {
         let (slot, hash) = stdx::key::slot_and_hash(self.shared.hash_seed(), key);
-        (PartitionId::of_slot(slot, self.cells.len()), hash)
+        (self.layout.partition_of_slot(self.db, slot), hash)
     }
 
     fn compare_watched(
@@ -225,6 +231,9 @@ impl Executor<'_> {
         command: &Command,
         args: Args<'_>,
     ) -> Result<(), Stop> {
+        if command.refusal_between_databases(args, self.layout, self.db).is_some() {
+            return Err(UNAVAILABLE);
+        }
         let locks: Vec<Lock> = step.routes.iter().map(|route| (route.partition, ALL_KEYS)).collect();
         let Run::Partitions { local, merge, .. } = command.run else {
             return self.with_locks(step, &locks, operation.mode, |executor, states, out| {
@@ -303,7 +312,7 @@ impl Executor<'_> {
         states.iter_mut().for_each(|(_, state)| state.leave_branch(id));
         // Events for copied keys are raised by the primaries that apply their effects.
         for event in self.events.drain(..) {
-            let partition = PartitionId::of_key(&event.key, self.cells.len());
+            let partition = self.layout.partition_of(event.db, &event.key);
             let state = states.iter_mut().find(|(other, _)| *other == partition);
             if let Some(branch) = state.and_then(|(_, state)| state.branches.get_mut(id)) {
                 branch.events.push(event);

@@ -13,10 +13,10 @@ use crate::base::{SlabId, TransactionId};
 use crate::partition::{ALL_KEYS, State};
 use commands::context::Touched;
 use commands::events::Event;
-use effect::{Effect, TransactionRecord};
+use effect::{Effect, RecordBuilder, TransactionRecord};
 use std::collections::VecDeque;
 use std::time::Duration;
-use stdx::{Mono, PartitionId, Wall, planted};
+use stdx::{DatabaseSet, Mono, PartitionId, Wall, planted};
 use store::Undo;
 
 /// How long a fence is kept: no step stays in flight longer to a primary that keeps its lease.
@@ -93,6 +93,11 @@ impl Branch {
             touched: Vec::new(),
             events: Vec::new(),
         }
+    }
+
+    /// Whether it has changed such a database.
+    pub(crate) fn writes_to(&self, is_it: impl Fn(u8) -> bool) -> bool {
+        self.touched.iter().any(|touched| is_it(touched.place.0))
     }
 
     /// Bytes of what it has changed.
@@ -174,6 +179,22 @@ impl State {
         for branch in self.branches.open.iter_mut().filter(|branch| !branch.effects.is_empty()) {
             if let Some(undo) = branch.undo.take_if(|_| !planted("copy-what-is-not-committed")) {
                 self.store.roll_back(undo, branch.wall);
+            }
+        }
+    }
+
+    /// Takes the changes to these databases out of all branches, so that no commit brings their keys back.
+    pub(super) fn strip_branches(&mut self, void: DatabaseSet, now: Mono) {
+        while let Some(at) = self.branches.open.iter().position(|it| it.writes_to(|db| void.contains(db))) {
+            self.hide_branches();
+            let (branch, mut kept) = (&mut self.branches.open[at], RecordBuilder::new());
+            let effects = effect::decode(&branch.effects).flatten();
+            effects.filter(|effect| !void.contains(effect.db())).for_each(|effect| kept.push(&effect));
+            branch.effects = kept.take();
+            branch.touched.retain(|touched| !void.contains(touched.place.0));
+            let id = branch.id;
+            if let Some(participants) = self.participants_of(id) {
+                self.prepare(id, &participants, now);
             }
         }
     }

@@ -139,7 +139,7 @@ impl ChunkSource for Chunks<'_> {
 
     fn append_unordered(&mut self, effects: &mut Vec<u8>) {
         let mut records = RecordBuilder::new();
-        self.store.transactions().for_each(|(id, record)| records.push(&Effect::Transaction { id, record }));
+        self.store.records().for_each(|(id, record)| records.push(&Effect::Transaction { id, record }));
         effects.extend_from_slice(records.bytes());
     }
 

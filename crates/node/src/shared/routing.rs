@@ -4,7 +4,7 @@ use crate::wire::Route;
 use cluster::{Assignment, ClusterMap, MemberState, Role};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use stdx::{Epoch, MapVersion, NodeId, PartitionId};
+use stdx::{Epoch, Layout, MapVersion, NodeId, PartitionId};
 
 /// Where a set of keys has to go.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,6 +36,7 @@ pub(crate) struct Routing {
     primary_epochs: Vec<Epoch>,
     /// The primary epoch, where this node is primary.
     own: Vec<Option<Epoch>>,
+    layout: Layout,
 }
 
 impl Routing {
@@ -54,6 +55,7 @@ impl Routing {
             own: map.assignments.iter().map(own).collect(),
             primaries: map.assignments.iter().map(|a| a.primary.filter(alive)).collect(),
             primary_epochs: map.assignments.iter().map(|a| a.reign).collect(),
+            layout: Layout::new(map.partitions, map.stores(), map.closed_database().map(|it| it.db)),
             map,
             me,
         }
@@ -76,6 +78,17 @@ impl Routing {
     /// Number of partitions; 0 before the cluster exists.
     pub(crate) fn partitions(&self) -> u16 {
         self.map.partitions
+    }
+
+    /// Which partition has a key.
+    #[inline(always)]
+    pub(crate) fn layout(&self) -> &Layout {
+        &self.layout
+    }
+
+    /// The database whose store is being dropped.
+    pub(crate) fn dropped(&self) -> Option<u8> {
+        self.map.closed_database().filter(|closed| closed.next.is_none()).map(|closed| closed.db)
     }
 
     /// All partitions.

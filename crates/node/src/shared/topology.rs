@@ -52,6 +52,7 @@ impl Shared {
         }
         self.libraries.follow(&map.libraries);
         self.make_cells(map.cluster_id, map.partitions);
+        self.follow_stores(&map);
         let before = self.map();
         let mut mail: Vec<Vec<(ReplyTo, Delivery)>> = self.mailboxes.iter().map(|_| Vec::new()).collect();
         // A lease is needed as soon as there is another node that could take over.
@@ -119,6 +120,8 @@ impl Shared {
                 state.born() != assignment.born && state.is_whole().is_some() && !state.store.is_empty();
             let mut change = state.assign(self.me(), assignment, (keep, is_alone), (now, self.clock.wall()));
             change.unconfirmed.extend(given_up);
+            let has_emptied = state.empty_databases(map.stores(), (now, self.clock.wall()));
+            let void = has_emptied.then(|| state.store.take_garbage());
             self.count(self.config.workers, Counter::OlderCopiesDiscarded, u64::from(is_discarded));
             if let Some(primary) = state.primary().filter(|_| self.config.wait_for_in_sync) {
                 primary.keep_unconfirmed();
@@ -130,6 +133,7 @@ impl Shared {
             let to_replicate =
                 change.to_replicate && !std::mem::replace(&mut state.is_replication_queued, true);
             drop(state);
+            void.into_iter().for_each(|garbage| self.free(garbage));
             self.watch_by_role(cell.id);
             self.settle(change, mail);
             if to_replicate {

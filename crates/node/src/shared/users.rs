@@ -11,6 +11,7 @@ use parking_lot::{Mutex, RwLock};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use stdx::stores::Stores;
 
 /// Users and the ACL log.
 pub(crate) struct UserState {
@@ -21,6 +22,8 @@ pub(crate) struct UserState {
     users: RwLock<Arc<Users>>,
     /// The version of the map's table that `users` reflects.
     agreed: Mutex<AgreedTable>,
+    /// What the names of stores in their rules mean.
+    stores: Mutex<Arc<Stores>>,
     pub(crate) log: Mutex<AclLog>,
 }
 
@@ -31,6 +34,7 @@ impl UserState {
             informed_at: AtomicU64::new(0),
             users: RwLock::new(Arc::new(first)),
             agreed: Mutex::default(),
+            stores: Mutex::default(),
             log: Mutex::default(),
         }
     }
@@ -113,7 +117,15 @@ impl UserState {
         self.replace(users);
     }
 
-    fn replace(&self, users: Users) {
+    /// The stores have changed.
+    pub(super) fn follow_stores(&self, stores: &Arc<Stores>) {
+        let _order = self.agreed.lock();
+        *self.stores.lock() = Arc::clone(stores);
+        self.replace((*self.users()).clone());
+    }
+
+    fn replace(&self, mut users: Users) {
+        users.resolve_stores(&self.stores.lock());
         *self.users.write() = Arc::new(users);
         self.generation.fetch_add(1, Ordering::Release);
     }

@@ -91,6 +91,10 @@ impl Planner<'_> {
     pub(crate) fn begin(&mut self) -> Next {
         let (command, args) = (self.command, self.args);
         self.rounds.takes_locks = true;
+        if let Some(error) = command.refusal_between_databases(args, self.routing.layout(), self.operation.db)
+        {
+            return self.error(error);
+        }
         if command.run.is_everywhere() {
             return self.everywhere();
         }
@@ -105,7 +109,7 @@ impl Planner<'_> {
         }
         let derives_keys = command.derives_keys() && sort::derives_keys(args);
         let (rounds, routing) = (&*self.rounds, self.routing);
-        let partitions = partitions_of(routing, command, args);
+        let partitions = partitions_of(routing, self.operation.db, command, args);
         let mut primaries = partitions.iter().map(|partition| rounds.primary(routing, *partition));
         let has_one_primary = primaries.next().is_some_and(|first| primaries.all(|other| other == first));
         match command.run {
@@ -140,7 +144,7 @@ impl Planner<'_> {
     }
 
     fn participant_of(&mut self, key: &[u8]) -> usize {
-        self.rounds.include(self.routing, PartitionId::of_key(key, self.routing.partitions()))
+        self.rounds.include(self.routing, self.routing.layout().partition_of(self.operation.db, key))
     }
 
     /// The participant of each partition.
@@ -222,6 +226,10 @@ impl Planner<'_> {
             let slots = self.at_all_primaries(Action::Run, args.as_slice());
             return Next::Done(Answer::Merged(merge, slots.into(), Vec::new()));
         }
+        if let Some(home) = self.routing.layout().home(self.operation.db) {
+            let participant = self.rounds.include(self.routing, home);
+            return Next::Done(Answer::Result(self.run(participant, Action::Run, args.as_slice())));
+        }
         let partitions = self.routing.partitions();
         let form = match scan::parse_scan(self.command, args, partitions) {
             Ok(request) => request.form,
@@ -234,9 +242,9 @@ impl Planner<'_> {
 }
 
 /// The partition of each key of a command.
-fn partitions_of(routing: &Routing, command: &Command, args: Args<'_>) -> SmallVec<[PartitionId; 4]> {
+fn partitions_of(routing: &Routing, db: u8, command: &Command, args: Args<'_>) -> SmallVec<[PartitionId; 4]> {
     let keys = command.key_positions(args).filter_map(|at| args.get(at));
-    keys.map(|key| PartitionId::of_key(key, routing.partitions())).collect()
+    keys.map(|key| routing.layout().partition_of(db, key)).collect()
 }
 
 pub(super) fn is_error(reply: &[u8]) -> bool {

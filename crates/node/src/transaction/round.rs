@@ -10,7 +10,7 @@ use crate::transaction::Operation;
 use crate::wire::Route;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
-use stdx::{NodeId, PartitionId};
+use stdx::{DatabaseSet, NodeId, PartitionId};
 
 /// Where the result of an operation will be.
 pub(crate) type Slot = usize;
@@ -48,6 +48,8 @@ pub(crate) struct Rounds {
     pub(crate) is_unavailable: bool,
     /// What the next requests, which repeat a move between two lists, will find in the source.
     pub(crate) next_elements: VecDeque<Slot>,
+    /// The databases of its operations.
+    pub(crate) databases: DatabaseSet,
     queued_bytes: usize,
 }
 
@@ -93,6 +95,7 @@ impl Rounds {
         let before = participant.operations.len_bytes();
         operation.encode(arguments, &mut participant.operations);
         participant.slots.push(slot);
+        self.databases.insert(operation.db);
         self.queued_bytes += participant.operations.len_bytes() - before;
     }
 

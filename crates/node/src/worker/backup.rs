@@ -235,6 +235,10 @@ impl Backup {
         for user in env.shared.users().iter().filter(|_| self.options.has_users) {
             file::field(file::USER_FIELD, &[user.name(), b" ", &user.rules()].concat(), &mut head);
         }
+        let stores = env.shared.stores();
+        for store in stores.iter().filter(|_| stores.version() > 0 && !self.options.is_functions_only) {
+            file::field(file::STORE_FIELD, commands::stores::definition::line(store).as_bytes(), &mut head);
+        }
         for library in env.shared.libraries.current().iter() {
             file::library(&library.shared_source(), &mut head);
         }

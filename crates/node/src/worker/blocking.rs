@@ -191,7 +191,7 @@ impl Worker {
             return self.answer_blocked(key, out);
         }
         let parts = match blocking.on_some {
-            Some(on_some) => parts_by_primary(&self.env.routing, command, args, on_some),
+            Some(on_some) => parts_by_primary(&self.env.routing, request.db, command, args, on_some),
             None => vec![request.argv.clone()],
         };
         let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };

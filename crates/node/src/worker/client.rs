@@ -6,6 +6,7 @@ pub(crate) mod order;
 mod pipes;
 mod redirect;
 mod serve;
+mod stores;
 mod users;
 pub(crate) mod wait;
 

@@ -7,6 +7,7 @@ use crate::worker::CHOKE_BYTES;
 use cluster::FeatureLevel;
 use effect::IdempotenceLimits;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use stdx::{Mono, Random, Wall};
 
 /// What every part of a worker reads: the node, its configuration and routing, and the time of this turn.
@@ -28,6 +29,8 @@ pub(crate) struct Env {
     pub(super) input_bytes_max: usize,
     /// Some partition may be short of `min-replicas-to-write`.
     pub(super) may_lack_replicas: bool,
+    /// Commands on keys wait for the stores of this node's configuration.
+    pub(super) is_configuring: bool,
     /// By a connection's index: whether the node is one shard to it, where `redirect` does not decide that.
     /// Kept here because a command is routed while its connection is taken out of `Clients`.
     pub(super) shard_views: Vec<Option<bool>>,
@@ -48,6 +51,7 @@ impl Env {
             is_pressed: false,
             input_bytes_max: CHOKE_BYTES,
             may_lack_replicas: false,
+            is_configuring: shared.store_progress.is_configuring.load(Ordering::Acquire),
             shard_views: Vec::new(),
             shared,
         }

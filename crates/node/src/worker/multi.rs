@@ -29,7 +29,7 @@ use commands::table::lookup;
 use commands::{Args, Command, ConnectionOp, Properties, Run, transaction as texts};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
-use stdx::PartitionId;
+use stdx::{Layout, PartitionId};
 
 /// What EXEC still has to do when its keyed commands have been run.
 pub(crate) struct ExecPlan {
@@ -167,15 +167,12 @@ impl Worker {
         self.env.show_queue(connection, &transaction.queue);
         let unremembered = tracking::unremembered_reads(&transaction.queue);
         let has_callers = self.scripts.complete_scripts(&self.env, connection, &mut transaction.queue);
-        let count = self.env.routing.partitions();
-        if count == 0 {
+        let layout = self.env.routing.layout();
+        if self.env.routing.partitions() == 0 {
             return self.env.answer(connection, Err("CLUSTERDOWN The cluster has not been formed yet"), mode);
         }
         let mut partitions: Vec<PartitionId> =
-            watches.iter().map(|watched| PartitionId::of_key(&watched.key, count)).collect();
-        if transaction.queue.iter().any(needs_all) {
-            partitions.extend((0..count).map(PartitionId));
-        }
+            watches.iter().map(|watched| layout.partition_of(watched.db, &watched.key)).collect();
         let has_scripts = transaction.queue.iter().any(|queued| matches!(queued.command.run, Run::Script(_)));
         let mut argv = encode_watches(&watches);
         let keyed = (&mut partitions, &mut argv);
@@ -184,7 +181,7 @@ impl Worker {
             self.env.note_denial(connection, &denial, LogContext::Multi);
             Some(denial.error_in_exec())
         };
-        let entries = entries_of(transaction.queue, count, keyed, has_callers, refusal);
+        let entries = entries_of(transaction.queue, layout, keyed, has_callers, refusal);
         // A command that names no keys after all runs anywhere.
         if partitions.is_empty() && entries.iter().any(|entry| matches!(entry, Entry::Keyed { .. })) {
             partitions.push(self.env.any_partition());
@@ -487,7 +484,7 @@ pub(super) fn end_transaction(connection: &mut Connection) {
 /// `refusal` gives the error of one that is no longer allowed. With `has_callers`, scripts carry a caller.
 fn entries_of(
     queue: Vec<Queued>,
-    count: u16,
+    layout: &Layout,
     (partitions, argv): (&mut Vec<PartitionId>, &mut Argv),
     has_callers: bool,
     refusal: impl Fn(u8, &Command, Args<'_>) -> Option<String>,
@@ -506,8 +503,11 @@ fn entries_of(
             entries.push(Entry::Here { command, db, argv: queued });
             continue;
         }
-        let keys = command.key_positions(args).filter_map(|index| args.get(index));
-        partitions.extend(keys.map(|key| PartitionId::of_key(key, count)));
+        command.add_partitions(args, (layout, db), partitions);
+        if command.run.is_everywhere() || command.derives_keys() {
+            partitions.sort_unstable();
+            partitions.dedup();
+        }
         let has_caller = has_callers && matches!(command.run, Run::Script(_));
         argv.push(&command_header(db, has_caller, list.len()));
         list.iter().for_each(|arg| argv.push(arg));
@@ -519,10 +519,4 @@ fn entries_of(
 
 fn is_keyed(command: &Command) -> bool {
     command.run.is_keyed() || matches!(command.run, Run::Script(_))
-}
-
-/// Whether a queued command needs every partition.
-fn needs_all(Queued { command, argv, .. }: &Queued) -> bool {
-    let derives_keys = || commands::generic::sort::derives_keys(Args::new(&argv.iter().collect::<Vec<_>>()));
-    command.run.is_everywhere() || (command.derives_keys() && derives_keys())
 }

@@ -33,6 +33,7 @@ mod relays;
 mod resync;
 mod script_users;
 mod scripts;
+mod stores;
 mod top_keys;
 mod tracking;
 mod transactions;

@@ -5,6 +5,7 @@
 
 use super::Partition;
 use crate::memory::allocation_bytes;
+use effect::STORES_VERSION_ID;
 use std::collections::BTreeMap;
 
 /// Tree overhead per entry, besides its record: 32 bytes in B-tree nodes at least two-thirds full.
@@ -15,12 +16,18 @@ const ENTRY_BYTES: usize = 48;
 pub(super) struct Transactions {
     records: BTreeMap<[u8; 16], Box<[u8]>>,
     bytes: usize,
+    /// The record of [`STORES_VERSION_ID`].
+    stores_version: Option<[u8; 8]>,
 }
 
 impl Transactions {
     /// Sets a record; an empty one removes it.
     #[inline(never)]
     pub(super) fn set(&mut self, id: [u8; 16], record: &[u8]) {
+        if id == STORES_VERSION_ID {
+            self.stores_version = record.try_into().ok();
+            return;
+        }
         let bytes_of = |record: &[u8]| ENTRY_BYTES + allocation_bytes(record.len());
         let former = if record.is_empty() {
             self.records.remove(&id)
@@ -38,6 +45,17 @@ impl Partition {
         self.transactions.records.iter().map(|(id, record)| (*id, &**record))
     }
 
+    /// The records that a copy of the partition needs: those of transactions, and the stores' version.
+    pub fn records(&self) -> impl Iterator<Item = ([u8; 16], &[u8])> {
+        let version = self.transactions.stores_version.iter().map(|it| (STORES_VERSION_ID, &it[..]));
+        version.chain(self.transactions())
+    }
+
+    /// See [`STORES_VERSION_ID`].
+    pub fn stores_version(&self) -> u64 {
+        self.transactions.stores_version.map_or(0, u64::from_le_bytes)
+    }
+
     /// The record of a transaction, if there is one.
     pub fn transaction(&self, id: [u8; 16]) -> Option<&[u8]> {
         self.transactions.records.get(&id).map(|record| &**record)
@@ -48,7 +66,7 @@ impl Partition {
         self.transactions.bytes
     }
 
-    /// Removes all transaction records and leaves the keys.
+    /// Removes all [records](Partition::records) and leaves the keys.
     pub fn clear_transactions(&mut self) {
         self.transactions = Transactions::default();
     }

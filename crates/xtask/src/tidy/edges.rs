@@ -18,7 +18,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster", &["stdx"]),
     ("node", &["stdx", "protocol", "effect", "store", "scripting", "commands", "replication", "cluster"]),
     ("process", &["stdx"]),
-    ("config", &["protocol", "store", "commands", "cluster", "process"]),
+    ("config", &["stdx", "protocol", "store", "commands", "cluster", "process"]),
     ("net", &["stdx", "node", "process", "config"]),
     ("control", &["stdx", "commands", "persistence", "cluster", "node", "process", "config", "net"]),
     (

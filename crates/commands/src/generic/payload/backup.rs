@@ -15,6 +15,8 @@ pub const FORMAT: &str = "1";
 pub const KEYS_FIELD: &str = "hypercache-keys";
 /// A user's name and rules, with a space between them.
 pub const USER_FIELD: &str = "hypercache-user";
+/// A store: the arguments of `STORE CREATE`, with spaces between them.
+pub const STORE_FIELD: &str = "hypercache-store";
 /// Why the backup ends here, unfinished.
 pub const ERROR_FIELD: &str = "hypercache-error";
 /// A key that holds a filter.

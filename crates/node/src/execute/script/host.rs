@@ -8,7 +8,6 @@ use crate::base::transaction_id::Mode;
 use crate::execute::{Executor, INLINE_MAX, LockSet, NodeHost, Rules};
 use crate::shared::Routing;
 use commands::acl::check_command;
-use commands::generic::sort;
 use commands::{Args, Command, Flags};
 use protocol::Reply;
 use scripting::{Host, Level, Refusal, Tick};
@@ -127,12 +126,13 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         reply: &mut Reply<'_>,
     ) -> Option<()> {
         let count = self.executor.cells.len();
-        let keys = command.key_positions(args).filter_map(|at| args.get(at));
-        let mut ids: SmallVec<[PartitionId; 2]> = keys.map(|key| PartitionId::of_key(key, count)).collect();
-        // The keys of SORT depend on the data, and may be in any partition.
-        if command.run.is_everywhere() || (command.derives_keys() && sort::derives_keys(args)) {
-            ids = (0..count).map(PartitionId).collect();
-        } else if ids.is_empty() {
+        let (layout, db) = (self.executor.layout, self.executor.db);
+        if layout.closed() == Some(db) {
+            return None;
+        }
+        let mut ids: SmallVec<[PartitionId; 2]> = SmallVec::new();
+        command.add_partitions(args, (layout, db), &mut ids);
+        if ids.is_empty() {
             // Any will do for a command without keys.
             let routing = self.routing();
             ids.push((0..count).map(PartitionId).find(|id| routing.own_primary_epoch(*id).is_some())?);

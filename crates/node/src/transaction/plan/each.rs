@@ -15,7 +15,6 @@ use commands::{Args, Command, Run};
 use protocol::Value;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
-use stdx::PartitionId;
 
 /// Such a command in progress.
 pub(crate) struct Each {
@@ -77,7 +76,14 @@ impl Each {
                     argv[*at] = id;
                 }
                 let argv: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
-                parts_by_primary(planner.routing, self.command, Args::new(&argv), self.on_some).into()
+                parts_by_primary(
+                    planner.routing,
+                    planner.operation.db,
+                    self.command,
+                    Args::new(&argv),
+                    self.on_some,
+                )
+                .into()
             }
             Stage::Taking(slot, parts) => match planner.rounds.take(*slot) {
                 nothing if nothing.is_empty() => std::mem::take(parts),
@@ -102,7 +108,7 @@ impl Each {
     fn run(&self, planner: &mut Planner<'_>, part: &Argv, action: Action) -> Slot {
         let argv: SmallVec<[&[u8]; 16]> = part.iter().collect();
         let args = Args::new(&argv);
-        let partitions = partitions_of(planner.routing, self.command, args);
+        let partitions = partitions_of(planner.routing, planner.operation.db, self.command, args);
         let participant = *planner.include(&partitions).first().expect("a part has keys");
         planner.run(participant, action, &argv)
     }
@@ -111,12 +117,12 @@ impl Each {
 /// Splits the command into runs of neighbouring keys with the same primary, keeping their order.
 pub(crate) fn parts_by_primary(
     routing: &Routing,
+    db: u8,
     command: &Command,
     args: Args<'_>,
     on_some: OnSomeFn,
 ) -> Vec<Argv> {
-    let primary_of =
-        |at: &usize| routing.primary(PartitionId::of_key(args.at(*at), routing.partitions().max(1)));
+    let primary_of = |at: &usize| routing.primary(routing.layout().partition_of(db, args.at(*at)));
     let positions: Vec<usize> = command.key_positions(args).collect();
     let part = |positions: &[usize]| {
         Argv::copy_of(&on_some(args, positions).iter().map(Vec::as_slice).collect::<Vec<_>>())

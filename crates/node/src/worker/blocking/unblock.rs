@@ -3,6 +3,7 @@
 use super::{Blocked, By, End, State, UNBLOCKED};
 use crate::base::{Delivery, Owner, ReplyTo, SlabId, wakes};
 use crate::partition::Refusal;
+use crate::shared::Routing;
 use crate::wire::{Request, Scope};
 use crate::worker::{BlockedCommands, Clients, Env, Forward, Meta, Queues, Routes, Sender, Worker, meta_of};
 use commands::Args;
@@ -10,6 +11,8 @@ use commands::host::Unblock;
 use protocol::Reply;
 use smallvec::SmallVec;
 use std::cmp::Reverse;
+use std::sync::Arc;
+use stdx::DatabaseSet;
 
 impl Worker {
     /// Ends the wait: immediately, or after the attempt in flight, which may still find data.
@@ -68,6 +71,19 @@ impl Worker {
         for id in forwards {
             if let Some(forward) = self.peers.take_forward(id) {
                 self.sender().cancel_forward(id, &forward);
+            }
+        }
+    }
+
+    /// Has the clients that wait in these databases try again. They began to wait under the routing `before`.
+    pub(crate) fn wake_blocked_in(&mut self, databases: DatabaseSet, before: &Arc<Routing>) {
+        for key in self.blocking.blocked.keys() {
+            let Some(blocked) = self.blocking.blocked.get(key) else { continue };
+            if databases.contains(blocked.request.db) && matches!(blocked.state, State::Awaiting { .. }) {
+                let routing = std::mem::replace(&mut self.env.routing, Arc::clone(before));
+                self.cancel_awaits(key);
+                self.env.routing = routing;
+                self.begin_round(key);
             }
         }
     }

@@ -81,10 +81,15 @@ impl Env {
     }
 
     /// The partitions of a command's keys; empty if it may access other keys.
-    pub(crate) fn partitions_named(&self, command: &Command, args: Args<'_>) -> SmallVec<[PartitionId; 4]> {
+    pub(crate) fn partitions_named(
+        &self,
+        db: u8,
+        command: &Command,
+        args: Args<'_>,
+    ) -> SmallVec<[PartitionId; 4]> {
         let keys =
             command.key_positions(args).filter_map(|at| args.get(at)).filter(|_| !command.derives_keys());
-        keys.map(|key| PartitionId::of_key(key, self.routing.partitions().max(1))).collect()
+        keys.map(|key| self.routing.layout().partition_of(db, key)).collect()
     }
 }
 
@@ -135,17 +140,17 @@ impl PeerLinks {
         }
         let path = || match is_exec {
             true => self.path_of_multi(env, connection),
-            false => self.path_of(env, command, args),
+            false => self.path_of(env, connection.session.db, command, args),
         };
         !connection.pending().admits(is_exec || env.is_ordered(command, args), path)
     }
 
-    pub(crate) fn path_of(&self, env: &Env, command: &Command, args: Args<'_>) -> Path {
+    pub(crate) fn path_of(&self, env: &Env, db: u8, command: &Command, args: Args<'_>) -> Path {
         match command.run {
             Run::Nodes { .. } if !self.has_relays() => Path::Broadcast,
             // It may be resent any number of times.
             Run::Blocking(_) => Path::Other,
-            _ => self.path_to(env, &env.partitions_named(command, args)),
+            _ => self.path_to(env, &env.partitions_named(db, command, args)),
         }
     }
 
@@ -158,12 +163,11 @@ impl PeerLinks {
     }
 
     fn path_of_multi(&self, env: &Env, connection: &Connection) -> Path {
-        let count = env.routing.partitions().max(1);
         let mut partitions: Vec<_> =
-            connection.watches.iter().map(|it| PartitionId::of_key(&it.key, count)).collect();
+            connection.watches.iter().map(|it| env.routing.layout().partition_of(it.db, &it.key)).collect();
         for queued in connection.transaction.iter().flat_map(|transaction| &transaction.queue) {
             let argv: SmallVec<[&[u8]; 16]> = queued.argv.iter().collect();
-            let named = env.partitions_named(queued.command, Args::new(&argv));
+            let named = env.partitions_named(queued.db, queued.command, Args::new(&argv));
             if named.is_empty() {
                 return Path::Other;
             }

@@ -31,7 +31,9 @@ impl LocalRunner<'_> {
             return false;
         }
         let count = self.env.routing.partitions();
-        if let Some(slot) = cursor_slot(command, args).filter(|_| count > 0) {
+        // A client that learnt from MOVED where such a key is would look for the whole slot there.
+        let follows_slots = self.env.routing.layout().home(meta.db).is_none();
+        if let Some(slot) = cursor_slot(command, args).filter(|_| count > 0 && follows_slots) {
             let destination = self.env.routing.destination(&[PartitionId::of_slot(slot, count)]);
             return self.env.redirect(conn_id, slot, destination, &mut Reply::new(out, meta.version));
         }
@@ -50,7 +52,8 @@ impl LocalRunner<'_> {
         if reads_copies && destination != Destination::Here && self.read_copies(call, &partitions, out) {
             return true;
         }
-        self.env.redirect(conn_id, slot_of(key), destination, &mut Reply::new(out, meta.version))
+        follows_slots
+            && self.env.redirect(conn_id, slot_of(key), destination, &mut Reply::new(out, meta.version))
     }
 }
 

@@ -49,6 +49,8 @@ impl Worker {
                 break;
             }
             let prepared = if at == 0 { batch.take_client_range(conn_id) } else { None };
+            let slot_map = self.env.slot_map_of(&connection);
+            let prepared = prepared.filter(|range| range.slot_map == slot_map);
             let is_own = prepared.is_none();
             let client_range = match prepared {
                 Some(client_range) => client_range,
@@ -62,6 +64,10 @@ impl Worker {
                 // What was parsed and not run is parsed again when its turn comes.
                 connection.parser.reset();
                 connection.parsed.clear();
+                if self.env.slot_map_of(&connection) != slot_map {
+                    // A SELECT has changed where its keys are.
+                    self.queues.ready.push(conn_id);
+                }
                 break;
             }
             match client_range.tail {
@@ -134,6 +140,7 @@ impl Worker {
             let args = Args::new(&argv);
             let command = step.command.or_else(|| commands::find(args).ok());
             let (unsent, awaited) = (connection.unsent_bytes(), connection.in_flight + connection.deferred);
+            let slot_map = self.env.slot_map_of(connection);
             match self.handle(conn_id, connection, args, command, &locations) {
                 Next::Continue => {
                     if let Some(command) = command {
@@ -147,6 +154,9 @@ impl Worker {
                     }
                     (*at, next) = (step.span.end, next + 1);
                     connection.session.traffic.commands += 1;
+                    if self.env.slot_map_of(connection) != slot_map {
+                        return false;
+                    }
                     let is_over = || self.queues.is_woken_before(batch, next) || self.env.is_turn_over();
                     if next < steps.end && is_over() && self.queues.yields(&self.env, conn_id, connection) {
                         return false;
@@ -184,6 +194,9 @@ impl Worker {
             connection.killed = true;
             connection.closing = true;
             return Next::Continue;
+        }
+        if command.is_some_and(|command| self.env.awaits_stores(connection, command, args)) {
+            return Next::Wait;
         }
         let command = match self.cron.admit(&mut self.env, &mut self.queues, connection, args, command) {
             Ok(command) => command,
@@ -328,7 +341,7 @@ impl Worker {
         };
         if outcome == Outcome::Elsewhere {
             connection.note_sent(
-                self.peers.path_of(&self.env, command, args),
+                self.peers.path_of(&self.env, meta.db, command, args),
                 matches!(command.run, Run::Script(_)),
             );
         }

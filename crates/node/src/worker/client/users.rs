@@ -6,6 +6,7 @@ use crate::transaction::decode_transaction;
 use crate::wire::Scope;
 use crate::worker::{BlockedCommands, Clients, Env, Queues};
 use commands::acl::{Denial, LogContext, Reason, Refused, User, outlives_subscriptions};
+use commands::session::Selection;
 use commands::{Args, Command};
 use std::sync::Arc;
 
@@ -73,7 +74,7 @@ impl Clients {
         }
     }
 
-    /// The ACL error for a blocked or deferred command that its user may no longer run.
+    /// The error for a blocked or deferred command that its user may no longer run, or whose store is gone.
     pub(crate) fn refusal_of_waiting(
         &self,
         env: &Env,
@@ -85,6 +86,10 @@ impl Clients {
         let Owner::Connection(key) = reply_to.owner else { return None };
         // A connection that is being processed was checked a moment ago.
         let connection = self.get(key)?;
+        let session = &connection.session;
+        if session.selection == Selection::Dropped && session.db == db && command.uses_database() {
+            return Some(commands::stores::DROPPED.to_owned());
+        }
         let users = env.shared.users.users();
         let user = users.get(connection.session.user.name())?;
         let denial = commands::acl::check_command(user, db, command, args).err()?;
@@ -137,7 +142,7 @@ impl BlockedCommands {
                 true
             }
         };
-        if was_uninformed && !Arc::ptr_eq(&session.user, &former) {
+        if was_uninformed && session.user != former {
             session.authenticated = session.user.is_open();
         }
         if is_over {

@@ -7,7 +7,7 @@ use crate::worker::{Cron, Env, PeerLinks, Queues};
 use commands::{Args, Command, Flags};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use stdx::{NodeId, PartitionId};
+use stdx::NodeId;
 use store::eviction::Policy;
 
 /// How long a command waits for eviction while data far exceeds the limit.
@@ -32,7 +32,7 @@ impl Env {
     }
 
     fn bytes_of_key(&self, db: u8, key: &[u8]) -> u64 {
-        let Some(cell) = self.cells.get(PartitionId::of_key(key, self.cells.len().max(1))) else { return 0 };
+        let Some(cell) = self.cells.get(self.routing.layout().partition_of(db, key)) else { return 0 };
         let store = &cell.state.lock().store;
         store.peek(db, key, store.hash(key), self.wall).map_or(0, |entry| entry.memory_bytes())
     }

@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::ops::Range;
-use stdx::PartitionId;
+use stdx::SlotMap;
 use store::{Locator, Partition};
 
 /// Most commands parsed ahead.
@@ -96,6 +96,8 @@ pub(crate) struct ClientRange {
     key: SlabId,
     pub(crate) steps: Range<usize>,
     pub(crate) tail: Tail,
+    /// What their keys were located by.
+    pub(crate) slot_map: SlotMap,
     /// Where the input continues if there are no steps: after any empty lines.
     pub(crate) at: usize,
 }
@@ -295,7 +297,7 @@ impl ParsedBatch {
             let rest = input.get(end..).unwrap_or_default();
             if !resumes && let Some((known, argv, consumed)) = self.shapes.find(rest, limits) {
                 let start = count(&self.locations);
-                if let Some(location) = argv.second(rest).and_then(|key| placing.place(key)) {
+                if let Some(location) = argv.second(rest).map(|key| placing.place(key)) {
                     self.locations.push(location);
                 }
                 self.steps.push(Step {
@@ -347,7 +349,8 @@ impl ParsedBatch {
                 }
             }
         }
-        self.client_ranges.push_back(ClientRange { key, steps: first..self.steps.len(), tail, at });
+        let (steps, slot_map) = (first..self.steps.len(), placing.slot_map);
+        self.client_ranges.push_back(ClientRange { key, steps, tail, slot_map, at });
     }
 
     /// Adds a step for the command whose arguments are in vector `index`. Returns false and adds nothing if
@@ -367,10 +370,10 @@ impl ParsedBatch {
             let room = if steps.is_empty() { KEYS_OF_ONE_MAX } else { KEYS_MAX.saturating_sub(start) };
             let found = command.fast_op(argc);
             if found == FastOp::GetMany {
-                locations.extend(parsed.from(source, 1).take(room + 1).map_while(|key| placing.place(key)));
+                locations.extend(parsed.from(source, 1).take(room + 1).map(|key| placing.place(key)));
             } else if matches!(command.run, Run::Read(_) | Run::Write(_) | Run::Fanout { .. }) {
                 let keys = command.key_positions_among(argc, arg).filter_map(arg);
-                locations.extend(keys.take(room + 1).map_while(|key| placing.place(key)));
+                locations.extend(keys.take(room + 1).map(|key| placing.place(key)));
             }
             let placed = locations.len() - start;
             if placed > room && !steps.is_empty() {
@@ -403,22 +406,19 @@ impl ParsedBatch {
 struct Placing<'a> {
     routing: &'a Routing,
     dialect: &'a Dialect,
-    partitions: u16,
+    slot_map: SlotMap,
     seed: u64,
     db: u8,
 }
 
 impl Placing<'_> {
-    /// Where a key is; `None` before there is a cluster.
+    /// Where a key is.
     #[inline(always)]
-    fn place(&self, key: &[u8]) -> Option<KeyLocation> {
-        if self.partitions == 0 {
-            return None;
-        }
+    fn place(&self, key: &[u8]) -> KeyLocation {
         let (slot, hash) = stdx::key::slot_and_hash(self.seed, key);
-        let partition = PartitionId::of_slot(slot, self.partitions);
+        let partition = self.slot_map.partition_of(slot);
         let here = self.routing.own_primary_epoch(partition).is_some();
-        Some(KeyLocation { db: self.db, partition, locator: Locator::from(hash), here })
+        KeyLocation { db: self.db, partition, locator: Locator::from(hash), here }
     }
 }
 
@@ -463,7 +463,7 @@ impl Env {
         let placing = Placing {
             routing: &self.routing,
             dialect: &self.shared.dialect,
-            partitions: self.routing.partitions(),
+            slot_map: self.slot_map_of(connection),
             seed: self.shared.hash_seed(),
             db: connection.session.db,
         };

@@ -310,7 +310,7 @@ fn run_peer_request<'a>(
         None => {
             let argc = request.count as usize;
             let command = commands::find_row(request.name, Some(request.key), argc);
-            let command = command.filter(|command| command.is_single_key_fast())?;
+            let command = command.filter(|it| it.is_single_key_fast() && it.first_database().is_none())?;
             let fast_op = command.fast_op(argc);
             *known = Some(Known { name: request.name, argc: request.count, command, fast_op });
             (command, fast_op)

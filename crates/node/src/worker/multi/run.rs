@@ -12,7 +12,7 @@ use crate::worker::{Invocation, LocalRunner};
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Run};
 use protocol::Reply;
-use stdx::{Mono, PartitionId};
+use stdx::Mono;
 
 impl LocalRunner<'_> {
     /// At the primary: checks the watched keys and runs the commands as one.
@@ -37,9 +37,8 @@ impl LocalRunner<'_> {
         }
         // All scripts of a transaction run for the same user.
         let behind = plan.commands.iter().find(|command| command.has_caller);
-        let caller =
-            behind.map(|command| self.scripts.read_caller(script_caller::split(command.argv, true).1));
-        let count = self.env.cells.len();
+        let caller = behind
+            .map(|command| self.scripts.read_caller(self.env, script_caller::split(command.argv, true).1));
         let has_scripts = plan.has_scripts();
         let is_full = has_scripts && self.cron.is_out_of_memory(self.env, self.queues);
         let is_atomic = routes.len() == 1 || !plan.writes() || !self.env.shared.needs_prepare();
@@ -49,7 +48,7 @@ impl LocalRunner<'_> {
                 (is_atomic && is_unlocked(executor, reached, &plan)).then_some(())?;
                 let mut reply = Reply::new(out, meta.version);
                 let intact = plan.watches.iter().all(|(db, key, token)| {
-                    let state = reached.one(PartitionId::of_key(key, count));
+                    let state = reached.one(executor.layout.partition_of(*db, key));
                     state.is_some_and(|state| state.unchanged(*db, key, token, executor.wall))
                 });
                 if !intact {
@@ -80,18 +79,19 @@ impl LocalRunner<'_> {
 }
 
 /// Whether no transaction has locked a watched or named key. Scripts check locks as they run.
-fn is_unlocked(executor: &Executor<'_>, reached: &mut LockSet<'_>, plan: &WirePlan<'_>) -> bool {
-    let are_watched_free = plan.watches.iter().all(|(_, key, _)| {
-        let state = reached.one(PartitionId::of_key(key, executor.cells.len()));
+fn is_unlocked(executor: &mut Executor<'_>, reached: &mut LockSet<'_>, plan: &WirePlan<'_>) -> bool {
+    let are_watched_free = plan.watches.iter().all(|(db, key, _)| {
+        let state = reached.one(executor.layout.partition_of(*db, key));
         state.is_none_or(|state| executor.check_lock(state, state.store.hash(key), Mode::Shared).is_ok())
     });
     let mut states = reached.all();
     let mut keyed = plan
         .commands
         .iter()
-        .filter_map(|queued| Some((*queued.command.as_ref().ok()?, Args::new(queued.argv))));
+        .filter_map(|queued| Some((queued.db, *queued.command.as_ref().ok()?, Args::new(queued.argv))));
     are_watched_free
-        && keyed.all(|(command, args)| {
+        && keyed.all(|(db, command, args)| {
+            executor.db = db;
             !command.run.is_keyed()
                 || executor.check_locks(&mut states, (command, args), Mode::of(command)).is_ok()
         })

@@ -9,14 +9,13 @@ use crate::wire::Route;
 use crate::worker::{Env, Meta};
 use commands::Args;
 use protocol::{Reply, Version};
-use stdx::PartitionId;
+use stdx::crc16::slot_of;
 
 impl Env {
     /// The tokens of `keys`, if this node is the primary of all of them and may serve them now.
     pub(super) fn tokens_here(&self, keys: &[(u8, Vec<u8>)]) -> Option<Vec<WatchToken>> {
-        let count = self.routing.partitions();
         let token = |(db, key): &(u8, Vec<u8>)| {
-            let id = Some(count).filter(|count| *count > 0).map(|count| PartitionId::of_key(key, count))?;
+            let id = self.routing.layout().slot_map(*db).partition_of(slot_of(key));
             self.routing.own_primary_epoch(id)?;
             self.token_of(*db, key, &self.routing.route(id)).ok()
         };

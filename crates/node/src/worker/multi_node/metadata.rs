@@ -5,42 +5,44 @@
 //! reachable node has applied it. So a revoked permission is revoked everywhere, and `AUTH` as a new user, or
 //! FCALL of a new function, works on every node.
 
-use crate::base::SlabId;
 use crate::base::proposal::command_of;
 use crate::shared::{Answered, Mail};
-use crate::worker::{Env, Invocation, LocalRunner, Outcome};
+use crate::worker::{Env, Invocation, Outcome, Worker};
 use commands::Args;
 use commands::agree::Subject;
 use commands::table::PlanFn;
 use protocol::{Reply, Version};
 use std::sync::Arc;
 
-impl LocalRunner<'_> {
+impl Worker {
     /// Plans a change and proposes it.
     pub(crate) fn attempt_agreed(
         &mut self,
         call: &Invocation<'_>,
-        client: Option<SlabId>,
         plan: PlanFn,
         out: &mut Vec<u8>,
-    ) -> Outcome {
+    ) -> Option<Outcome> {
         let Invocation { args, meta, reply_to, .. } = *call;
         // Read the versions before planning, so that a concurrent change makes the plan stale.
         let versions =
             [Subject::Users, Subject::Libraries].map(|subject| (subject, self.env.version_of(subject)));
-        let planned = plan(&self.queues.host(self.env, client), args);
+        let client = self.client_of(reply_to);
+        let planned = plan(&self.queues.host(&self.env, client), args);
         let plan = match planned {
             Ok(plan) => plan,
             Err(text) => {
                 Reply::new(out, meta.version).error(&text);
-                return Outcome::Ready;
+                return Some(Outcome::Ready);
             }
         };
+        if let Some(request) = plan.store {
+            return self.change_stores(call, request, out);
+        }
         let mut bytes = Vec::new();
         plan.answer.write(&mut Reply::new(&mut bytes, meta.version));
         if plan.change.is_none() {
             out.extend_from_slice(&bytes);
-            return Outcome::Ready;
+            return Some(Outcome::Ready);
         }
         let subject = plan.change.subject;
         let expected = versions.iter().find(|(of, _)| *of == subject).map_or(0, |(_, version)| *version);
@@ -52,7 +54,7 @@ impl LocalRunner<'_> {
             shared.post(worker, Mail::Agreed(Box::new(answered)));
         });
         self.env.shared.platform.propose(command_of(&plan.change, expected), answer);
-        Outcome::Deferred
+        Some(Outcome::Deferred)
     }
 }
 
@@ -61,7 +63,7 @@ impl Env {
     pub(crate) fn answer_follow(&self, args: Args<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
         let wanted = protocol::parse_i64(args.name()).and_then(|version| u64::try_from(version).ok());
         let is_named = |subject: &Subject| args.get(1) == Some(name_of(*subject).as_bytes());
-        let subject = [Subject::Users, Subject::Libraries].into_iter().find(is_named);
+        let subject = [Subject::Users, Subject::Libraries, Subject::Stores].into_iter().find(is_named);
         wanted.zip(subject).filter(|(version, subject)| self.version_of(*subject) >= *version)?;
         Reply::new(out, Version::Resp2).ok();
         Some(Outcome::Ready)
@@ -71,6 +73,7 @@ impl Env {
         match subject {
             Subject::Users => self.shared.users.version(),
             Subject::Libraries => self.shared.libraries.version(),
+            Subject::Stores => self.shared.store_progress.obeyed(),
         }
     }
 }
@@ -79,5 +82,6 @@ pub(super) fn name_of(subject: Subject) -> &'static str {
     match subject {
         Subject::Users => "users",
         Subject::Libraries => "libraries",
+        Subject::Stores => "stores",
     }
 }

@@ -24,7 +24,7 @@ impl LocalRunner<'_> {
         out: &mut Vec<u8>,
     ) -> Result<Executed, Refusal> {
         let Invocation { args, meta, reply_to, .. } = *call;
-        let partitions = self.env.routing.partitions();
+        let partitions = self.env.routing.layout().width(meta.db);
         let request = match scan::parse_scan(call.command, args, partitions) {
             Ok(request) => request,
             Err(text) => {
@@ -36,8 +36,9 @@ impl LocalRunner<'_> {
         let (mut keys, mut looked_at, mut cursor) = (Vec::new(), 0, 0);
         let mut total = Executed::default();
         for route in routes {
+            let Some(rank) = self.env.routing.layout().rank(meta.db, route.partition) else { continue };
             let budget = request.count.saturating_sub(looked_at).max(1);
-            let mut inner = if route.partition == first { begin } else { 0 };
+            let mut inner = if rank == first { begin } else { 0 };
             let done = match self.executor(meta, reply_to, |executor| {
                 executor.read_partition(*route, &mut |context| {
                     inner = scan::scan_partition(context, &request, inner, budget, &mut looked_at, &mut keys);
@@ -50,7 +51,7 @@ impl LocalRunner<'_> {
             };
             total.lease_lost |= done.lease_lost;
             total.gates += done.gates;
-            cursor = scan::cursor_after(route.partition, inner, partitions);
+            cursor = scan::cursor_after(rank, inner, partitions);
             if inner != 0 || looked_at >= request.count {
                 break;
             }
@@ -71,6 +72,12 @@ impl Env {
         is_shard: bool,
     ) -> Vec<PartitionId> {
         let (first, wanted) = (scan::split_cursor(request.cursor).0, request.count);
+        if let Some(home) = self.routing.layout().home(db) {
+            let asks_each_node = is_shard && request.form == scan::CursorForm::Number;
+            let is_left_out =
+                first.0 > 0 || (asks_each_node && self.routing.own_primary_epoch(home).is_none());
+            return if is_left_out { Vec::new() } else { vec![home] };
+        }
         let all = (first.0..self.routing.partitions()).map(PartitionId);
         if request.form.slot().is_some() {
             return all.take(1).collect();

@@ -74,11 +74,10 @@ impl Worker {
         (group, merge): (usize, Merge),
     ) -> Option<Outcome> {
         let Invocation { command, args, meta, reply_to } = *call;
-        let count = self.env.routing.partitions();
         let mut shares: BTreeMap<NodeId, (Argv, Vec<usize>)> = BTreeMap::new();
         for (place, argv) in args.tail(1).chunks(group).enumerate() {
             let key = argv.first().copied().unwrap_or_default();
-            let primary = self.env.routing.primary(PartitionId::of_key(key, count))?;
+            let primary = self.env.routing.primary(self.env.routing.layout().partition_of(meta.db, key))?;
             let (share, places) =
                 shares.entry(primary).or_insert_with(|| (Argv::copy_of(&[args.name()]), Vec::new()));
             argv.iter().for_each(|arg| share.push(arg));
@@ -281,7 +280,7 @@ impl Worker {
     pub(crate) fn attempt_scan(&mut self, call: &Invocation<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
         let Invocation { args, meta, reply_to, .. } = *call;
         let count = self.env.routing.partitions();
-        let request = match scan::parse_scan(call.command, args, count.max(1)) {
+        let request = match scan::parse_scan(call.command, args, self.env.routing.layout().width(meta.db)) {
             Ok(request) => request,
             Err(text) => return Some(refuse(&text, meta, out)),
         };
@@ -336,7 +335,12 @@ impl Worker {
     }
 
     /// Waits for every live node to apply this version. A node that fails meanwhile applies it on return.
-    fn await_followers(&mut self, (subject, version): (Subject, u64), reply_to: ReplyTo, reply: Vec<u8>) {
+    pub(crate) fn await_followers(
+        &mut self,
+        (subject, version): (Subject, u64),
+        reply_to: ReplyTo,
+        reply: Vec<u8>,
+    ) {
         let partners = self.env.routing.map.partners_of(self.env.routing.me);
         let others: Vec<NodeId> = partners.map(|member| member.node).collect();
         let kind = Kind::Followers { reply };

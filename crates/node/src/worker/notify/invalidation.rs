@@ -106,6 +106,10 @@ impl Notifier<'_> {
 
     /// Invalidates these partitions, because changes in them may have been missed.
     fn invalidate_partitions(&mut self, partitions: &[PartitionId]) {
+        // Keys are tracked by slot, whatever their database, and a store's home has keys of all slots.
+        if self.env.routing.map.stores().iter().filter_map(|it| it.home).any(|it| partitions.contains(&it)) {
+            return self.empty_all();
+        }
         let mut by_reader: HashMap<SlabId, Vec<Vec<u8>>> = HashMap::new();
         for partition in partitions {
             for (key, readers) in self.notify.trackers.table.forget_all(*partition) {

@@ -265,6 +265,11 @@ impl PeerLinks {
         }
     }
 
+    /// The requests in flight.
+    pub(crate) fn forwarded(&self) -> impl Iterator<Item = &Request> {
+        self.forwards.keys().into_iter().filter_map(|key| Some(&self.forwards.get(key)?.request))
+    }
+
     /// Removes a forwarded command from those in flight.
     pub(crate) fn take_forward(&mut self, key: SlabId) -> Option<Forward> {
         let forward = self.forwards.remove(key)?;

@@ -18,7 +18,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::hash::BuildHasherDefault;
 use std::time::Duration;
-use stdx::{Mono, PartitionId};
+use stdx::Mono;
 
 /// Capacity that a link's reply buffer keeps between replies.
 pub(crate) const SCRATCH_KEEP_BYTES: usize = 16 * 1024;
@@ -188,7 +188,11 @@ impl Worker {
             return Ok(Outcome::Ready);
         };
         let meta = Meta { scope, db, version, touch, partitions: &[], locations: &[], deadline: started };
-        let outcome = self.run_here(&Invocation { command, args, meta: &meta, reply_to }, routes, out)?;
+        let call = Invocation { command, args, meta: &meta, reply_to };
+        if !self.env.agrees_with_routes(&call, routes) {
+            return Err(Refusal::Stale);
+        }
+        let outcome = self.run_here(&call, routes, out)?;
         // Running a command on partitions has read the clock at its end, for the lease.
         if self.env.now == started {
             self.env.now = self.env.shared.clock.mono();
@@ -259,10 +263,10 @@ impl Worker {
     }
 
     fn serve_requests(&mut self, key: SlabId, requests: &[SingleKeyRequest<'_>]) {
-        let (seed, partitions) = (self.env.shared.hash_seed(), self.env.routing.partitions().max(1));
+        let (seed, layout) = (self.env.shared.hash_seed(), self.env.routing.layout());
         let place = |request: &SingleKeyRequest<'_>| {
             let (slot, hash) = stdx::key::slot_and_hash(seed, request.key);
-            let partition = PartitionId::of_slot(slot, partitions);
+            let partition = layout.slot_map(request.db).partition_of(slot);
             KeyLocation { db: request.db, partition, locator: hash.into(), here: true }
         };
         let mut locations: SmallVec<[KeyLocation; FRAMES_MAX]> = requests.iter().map(place).collect();

@@ -68,7 +68,8 @@ impl Worker {
         if let Owner::Link(link) = deferred.reply_to.owner {
             return self.retry_for_link(link, deferred);
         }
-        let Deferred { request, reply_to, deadline, blocker } = deferred;
+        let Deferred { mut request, reply_to, deadline, blocker } = deferred;
+        self.env.route_again(&mut request);
         let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
         let args = Args::new(&argv);
         let meta = meta_of(&request, deadline);
@@ -199,9 +200,10 @@ impl PeerLinks {
     fn order_of(&self, env: &Env, request: &Request) -> (bool, Path) {
         let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
         match find(request.scope, Args::new(&argv)).filter(|_| request.scope != Scope::Transaction) {
-            Some(command) => {
-                (env.is_ordered(command, Args::new(&argv)), self.path_of(env, command, Args::new(&argv)))
-            }
+            Some(command) => (
+                env.is_ordered(command, Args::new(&argv)),
+                self.path_of(env, request.db, command, Args::new(&argv)),
+            ),
             None => (true, self.path_to(env, &request.partitions)),
         }
     }

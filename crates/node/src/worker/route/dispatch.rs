@@ -19,6 +19,7 @@ use commands::table::{Scripted, lookup};
 use commands::{Args, Command, Gather, Merge, Properties, Run};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
+use std::ops::ControlFlow;
 use stdx::{Mono, PartitionId, Random, planted};
 
 /// Most deferred commands per worker; further ones are refused at once.
@@ -99,6 +100,9 @@ impl Worker {
 
     pub(crate) fn attempt(&mut self, call: &Invocation<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
         let Invocation { command, args, meta, reply_to } = *call;
+        if let ControlFlow::Break(outcome) = self.env.pass_stores(call, out) {
+            return outcome;
+        }
         if self.env.shared.is_cut_off()
             && let Some(outcome) = self.attempt_copies(call, out)
         {
@@ -138,10 +142,7 @@ impl Worker {
                     .ok()
             }
             (Scope::Keys, Run::Nodes { merge, .. }) => Some(self.scatter_nodes(call, merge, out)),
-            (Scope::Keys, Run::Agree(plan)) => {
-                let client = self.client_of(reply_to);
-                Some(self.local().attempt_agreed(call, client, plan, out))
-            }
+            (Scope::Keys, Run::Agree(plan)) => self.attempt_agreed(call, plan, out),
             (Scope::Node, _) => {
                 match self.multi_node_ops.node_of_part(reply_to).filter(|_| !planted("publish-again-at-home"))
                 {
@@ -166,7 +167,10 @@ impl Worker {
     pub(crate) fn attempt_routed(&mut self, call: &Invocation<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
         let Invocation { command, args, meta, reply_to } = *call;
         let mut partitions = self.env.partitions_of(command, args, meta)?;
-        let derives_keys = meta.scope == Scope::Keys && command.derives_keys() && sort::derives_keys(args);
+        let derives_keys = meta.scope == Scope::Keys
+            && command.derives_keys()
+            && sort::derives_keys(args)
+            && self.env.routing.layout().home(meta.db).is_none();
         if derives_keys {
             partitions = SmallVec::from_vec(self.env.routing.all());
         }
@@ -344,6 +348,9 @@ impl Env {
             && command.is_single_key_fast()
         {
             return Some(SmallVec::from_iter([location.partition]));
+        }
+        if let Some(home) = self.routing.layout().home(meta.db) {
+            return Some(SmallVec::from_iter([home]));
         }
         let mut partitions: SmallVec<[PartitionId; 2]> = match meta.scope {
             Scope::Watch => SmallVec::from_iter([PartitionId::of_key(args.at(1), count)]),

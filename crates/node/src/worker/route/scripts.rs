@@ -55,7 +55,7 @@ impl LocalRunner<'_> {
         let Invocation { command, args, meta, reply_to } = *call;
         let is_limited = meta.scope.has_caller();
         let (argv, behind) = script_caller::split(args.as_slice(), is_limited);
-        let caller = is_limited.then(|| self.scripts.read_caller(behind));
+        let caller = is_limited.then(|| self.scripts.read_caller(self.env, behind));
         let writes_several = routes.len() > 1 && may_write(command) && self.env.shared.needs_prepare();
         if writes_several || self.env.shared.scripts.lock().is_transactional(args.at(1)) {
             self.executor(meta, reply_to, |executor| executor.check(routes))?;
@@ -240,8 +240,8 @@ impl ScriptRuns {
     }
 
     /// The caller that the arguments of `caller_args` describe.
-    pub(crate) fn read_caller(&mut self, argv: &[&[u8]]) -> script_caller::Caller {
-        self.callers.read(argv)
+    pub(crate) fn read_caller(&mut self, env: &Env, argv: &[&[u8]]) -> script_caller::Caller {
+        self.callers.read(argv, env.routing.map.stores())
     }
 }
 

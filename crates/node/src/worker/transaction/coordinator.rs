@@ -115,6 +115,7 @@ impl TransactionRunner<'_> {
             Err(_) if is_slow && group.client().is_none() => return Turn::Retry(Refused::Unavailable),
             Err(Pause::Failed(_)) if group.client().is_none() => return Turn::Retry(Refused::Unavailable),
             Err(Pause::Failed(reply)) => return Turn::Fail(reply),
+            _ if self.env.has_lost_database(&group.attempt) => return Turn::Retry(Refused::Unavailable),
             Err(Pause::Yield) => return Turn::Wait(Phase::Yielded),
             Ok(()) if rounds.participants.is_empty() => return self.succeed(group, false),
             Ok(()) if *is_unlocked && rounds.sent > 0 && rounds.queued_bytes() == 0 => {
@@ -374,6 +375,16 @@ impl TransactionRunner<'_> {
     }
 }
 
+impl Env {
+    /// Whether a database of this attempt is closed, or has been: its locks may be in the wrong partitions.
+    fn has_lost_database(&self, attempt: &Attempt) -> bool {
+        let (layout, stores) = (self.routing.layout(), self.routing.map.stores());
+        let is_lost =
+            |db| layout.closed() == Some(db) || stores.emptied_at(db) >= attempt.stores_version.max(1);
+        !layout.is_original() && attempt.rounds.databases.iter().any(is_lost)
+    }
+}
+
 impl Transactions {
     fn take_group(&mut self, key: SlabId) -> Option<Box<Group>> {
         self.groups.get_mut(key)?.take()
@@ -384,6 +395,7 @@ impl Transactions {
         group.attempt = Attempt {
             id: self.last_id,
             began_at: env.now,
+            stores_version: env.routing.map.stores().version(),
             began_us: env.shared.clock.wall_us(),
             heartbeat_at: env.now + HEARTBEAT_PERIOD,
             is_unlocked: !group.needs_locks && group.members.iter().all(Member::may_go_unlocked),

@@ -12,7 +12,7 @@ use crate::worker::{Env, TransactionRunner};
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Command};
 use protocol::Reply;
-use stdx::{Mono, PartitionId, Wall};
+use stdx::{Mono, Wall};
 
 /// Why planning has stopped.
 pub(crate) enum Pause {
@@ -73,6 +73,9 @@ impl TransactionRunner<'_> {
         attempt: &mut Attempt,
         context: Context,
     ) -> Result<(), Pause> {
+        if self.env.routing.dropped().is_some_and(|db| member.uses_database(db)) {
+            return Err(Pause::Failed(format!("-{}\r\n", commands::stores::placement::CLOSED).into_bytes()));
+        }
         if !std::mem::replace(&mut member.progress.has_begun, true) {
             self.env.begin_member(member, &mut attempt.rounds, context)?;
         }
@@ -120,7 +123,7 @@ impl Env {
         }
         let mode = Mode::exclusive_if(member.writes());
         for watched in &member.watches {
-            let partition = PartitionId::of_key(&watched.key, self.routing.partitions());
+            let partition = self.routing.layout().partition_of(watched.db, &watched.key);
             let participant = rounds.include(&self.routing, partition);
             let operation = Operation { action: Action::Watch, db: watched.db, mode, ..context.operation };
             let argv = [&encode_token(&watched.token)[..], &watched.key];

@@ -40,6 +40,8 @@ pub(crate) struct Attempt {
     pub(crate) began_at: Mono,
     /// `began_at` in microseconds of the wall clock.
     pub(crate) began_us: u64,
+    /// The version of the stores when it began.
+    pub(crate) stores_version: u64,
 
     pub(crate) heartbeat_at: Mono,
     /// It reads without locks.

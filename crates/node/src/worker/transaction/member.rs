@@ -101,6 +101,10 @@ impl Member {
         self.statements.iter().any(|it| Mode::of(it.command) == Mode::Exclusive)
     }
 
+    pub(crate) fn uses_database(&self, db: u8) -> bool {
+        self.statements.iter().any(|it| it.db == db)
+    }
+
     pub(crate) fn has_scripts(&self) -> bool {
         self.statements.iter().any(Statement::is_script)
     }

@@ -108,6 +108,12 @@ impl Transactions {
         joined == Some(connection.deferred) && self.has_open_group(conn_id)
     }
 
+    /// Whether any has a command for this database.
+    pub(crate) fn use_database(&self, db: u8) -> bool {
+        let groups = self.groups.keys().into_iter().filter_map(|key| self.group(key));
+        groups.flat_map(|group| &group.members).any(|member| member.uses_database(db))
+    }
+
     fn open_group_of(&self, connection: SlabId) -> Option<SlabId> {
         let (key, _) = *self.by_connection.get(&connection)?;
         self.group(key).is_some_and(Group::is_open).then_some(key)

@@ -44,7 +44,7 @@ impl TransactionRunner<'_> {
         attempt.rounds.needs_room |= prepared.code.declares_writes() && !prepared.code.allows_full();
         let rules = Rules::new(
             &prepared,
-            statement.has_caller.then(|| self.scripts.read_caller(behind)),
+            statement.has_caller.then(|| self.scripts.read_caller(self.env, behind)),
             context.is_full,
         );
         let at = (statement.db, context.operation.version, self.env.now);

@@ -46,13 +46,13 @@ impl Env {
     }
 
     /// Whether the map says that a write cannot have as many replicas as it must.
-    pub(super) fn is_short_of_replicas(&self, command: &Command, args: Args<'_>) -> bool {
+    pub(super) fn is_short_of_replicas(&self, db: u8, command: &Command, args: Args<'_>) -> bool {
         if !self.may_lack_replicas
             || !(command.flags.has(Flags::WRITE) || self.declares_writes(command, args))
         {
             return false;
         }
-        let named = self.partitions_named(command, args);
+        let named = self.partitions_named(db, command, args);
         let partitions = if named.is_empty() { self.routing.all() } else { named.to_vec() };
         let mut assignments = partitions.into_iter().filter_map(|id| self.routing.map.assignment(id));
         assignments.any(|assignment| assignment.replicas().count() < self.limits.replicas_min)
@@ -126,7 +126,8 @@ impl Env {
         let db = transaction.db;
         if command.has(Properties::SELECTS_DB) {
             let chosen = args.get(1).and_then(protocol::parse_i64).and_then(|db| u8::try_from(db).ok());
-            transaction.db = chosen.unwrap_or(db);
+            transaction.db =
+                chosen.or_else(|| Some(self.shared.stores().named(args.at(1))?.db)).unwrap_or(db);
         }
         let argv = Argv::copy_of(args.as_slice());
         transaction.bytes += argv.len_bytes();
@@ -181,6 +182,8 @@ impl Cron {
             Some("NOAUTH Authentication required.".to_owned())
         } else if connection.transaction.is_some() && command.flags.has(Flags::NO_MULTI) {
             Some(texts::NOT_IN_TRANSACTION.to_owned())
+        } else if let Some(error) = env.refusal_by_stores(connection, command, args) {
+            Some(error)
         } else if let Err(denial) = check_command(&session.user, db, command, args)
             && !connection.waives(command, &denial)
         {
@@ -198,7 +201,7 @@ impl Cron {
             Some(crate::base::errors::TOO_NEW.to_owned())
         } else if connection.needs_room(command) && self.is_out_of_memory(env, queues) {
             Some(OUT_OF_MEMORY.to_owned())
-        } else if env.is_short_of_replicas(command, args) {
+        } else if env.is_short_of_replicas(db, command, args) {
             Some(NO_REPLICAS.to_owned())
         } else if command.flags.has(Flags::ADMIN) && !debug::is_allowed(command, env.limits.debug, session) {
             Some(debug::NOT_ALLOWED.to_owned())

@@ -43,7 +43,7 @@ impl Worker {
         {
             Reply::new(&mut out, call.version).error(OUT_OF_MEMORY);
             Outcome::Ready
-        } else if self.env.is_short_of_replicas(command, args) {
+        } else if self.env.is_short_of_replicas(call.db, command, args) {
             Reply::new(&mut out, call.version).error(crate::partition::min_replicas::NO_REPLICAS);
             Outcome::Ready
         } else {

@@ -25,6 +25,7 @@ impl LocalRunner<'_> {
         let mut executor = Executor {
             shared: &self.env.shared,
             cells: &self.env.cells,
+            layout: self.env.routing.layout(),
             db: meta.db,
             touch: meta.touch,
             policy: self.env.limits.eviction,

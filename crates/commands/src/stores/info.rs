@@ -1,0 +1,31 @@
+//! `STORE INFO`.
+
+use super::no_such_store;
+use crate::Args;
+use crate::session::SessionCtx;
+use protocol::Reply;
+
+pub(super) fn info(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+    let stores = ctx.host.stores();
+    let Some(store) = stores.named(args.at(2)) else { return reply.error(&no_such_store(args.at(2))) };
+    let rules = &store.rules;
+    let policy = rules.policy.clone().unwrap_or_else(|| ctx.host.info().memory.maxmemory_policy);
+    reply.map(7);
+    text("name", &store.name, reply);
+    number("db", store.db.into(), reply);
+    number("maxmemory", rules.maxmemory, reply);
+    text("policy", &policy, reply);
+    number("ttl", rules.ttl_seconds, reply);
+    text("persist", if rules.persist { "yes" } else { "no" }, reply);
+    text("placement", rules.placement.name(), reply);
+}
+
+fn text(name: &str, value: &str, reply: &mut Reply<'_>) {
+    reply.bulk(name.as_bytes());
+    reply.bulk(value.as_bytes());
+}
+
+fn number(name: &str, value: u64, reply: &mut Reply<'_>) {
+    reply.bulk(name.as_bytes());
+    reply.integer(i64::try_from(value).unwrap_or(i64::MAX));
+}

@@ -1,0 +1,103 @@
+//! The stores on this node: what a change of them means here, and how far the workers have followed it.
+
+use crate::shared::{Mail, Routing, Shared};
+use cluster::{ClosedDatabase, ClusterMap, StoreCommand, StoreError};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use stdx::stores::Stores;
+
+/// What the workers tell each other about stores.
+pub(crate) struct StoreProgress {
+    /// For each worker, the version of the stores that all its requests obey.
+    obeyed: Box<[AtomicU64]>,
+    /// Clients wait for the stores of this node's configuration.
+    pub(crate) is_configuring: AtomicBool,
+}
+
+impl StoreProgress {
+    pub(super) fn new(workers: usize, is_configuring: bool) -> StoreProgress {
+        let obeyed = (0..workers).map(|_| AtomicU64::new(0)).collect();
+        StoreProgress { obeyed, is_configuring: AtomicBool::new(is_configuring) }
+    }
+
+    pub(crate) fn note_obeyed(&self, worker: usize, version: u64) {
+        self.obeyed[worker].store(version, Ordering::Release);
+    }
+
+    /// The version of the stores that every worker obeys.
+    pub(crate) fn obeyed(&self) -> u64 {
+        self.obeyed.iter().map(|version| version.load(Ordering::Acquire)).min().unwrap_or(0)
+    }
+}
+
+impl Shared {
+    /// The stores of the map applied last.
+    pub fn stores(&self) -> Arc<Stores> {
+        Arc::clone(self.map().stores())
+    }
+
+    /// Whether this node has its cluster's stores, and those of its configuration are among them.
+    pub fn knows_stores(&self) -> bool {
+        self.routing_version() > 0 && !self.store_progress.is_configuring.load(Ordering::Acquire)
+    }
+
+    /// Applies the stores of a map that no worker routes by yet.
+    pub(super) fn follow_stores(&self, map: &ClusterMap) {
+        let (before, stores) = (self.stores(), map.stores());
+        if before.version() == stores.version() {
+            return;
+        }
+        self.users.follow_stores(stores);
+        self.stores_changed(stores);
+        if before.last_emptied_at() != stores.last_emptied_at() {
+            self.empty_databases(map);
+        }
+    }
+
+    fn stores_changed(&self, stores: &Stores) {
+        self.dialect.offer_stores(stores);
+    }
+
+    /// Deletes void keys where this node stays primary. A new primary does so as it takes over.
+    fn empty_databases(&self, map: &ClusterMap) {
+        let (cells, now) = (self.cells(), (self.clock.mono(), self.clock.wall()));
+        for (cell, assignment) in cells.iter().zip(&map.assignments) {
+            let mut state = cell.state.lock();
+            if state.primary_epoch != assignment.reign || !state.empty_databases(map.stores(), now) {
+                continue;
+            }
+            let to_replicate =
+                state.has_peers() && !std::mem::replace(&mut state.is_replication_queued, true);
+            let garbage = state.store.take_garbage();
+            drop(state);
+            self.free(garbage);
+            if to_replicate {
+                self.post(self.owner_of(cell.id), Mail::Replicate(cell.id));
+            }
+        }
+    }
+
+    /// What this node can tell the cluster about the closed database that it has not told yet.
+    pub(crate) fn report_on(&self, closed: &ClosedDatabase, routing: &Routing) -> Option<StoreCommand> {
+        let (&ClosedDatabase { db, since, .. }, node) = (closed, self.me());
+        if self.store_progress.obeyed() < since {
+            return None;
+        }
+        let (cells, mut empty) = (self.cells(), Vec::new());
+        for &id in &closed.partitions {
+            let Some(primary_epoch) = routing.own_primary_epoch(id) else { continue };
+            let state = cells.get(id)?.state.lock();
+            state.check_primary(primary_epoch).ok()?;
+            // After `cluster recover`, the data may have seen the second step although the map has not.
+            if state.store.stores_version() < since && !state.is_empty_for_good(db)? {
+                return Some(StoreCommand::Cancel { since, reason: StoreError::HasKeys(db) });
+            }
+            empty.push(id);
+        }
+        (closed.members.contains(&node) || !empty.is_empty()).then_some(StoreCommand::Confirm {
+            since,
+            node,
+            empty,
+        })
+    }
+}

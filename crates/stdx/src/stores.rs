@@ -1,0 +1,213 @@
+//! The definitions of stores: databases with names and rules.
+//!
+//! Plain data, shared by the cluster map, which changes it, and the commands, which read it.
+
+use crate::PartitionId;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The name that always means database 0.
+pub const DEFAULT_STORE: &str = "default";
+/// Longest name of a store.
+pub const STORE_NAME_BYTES_MAX: usize = 64;
+/// Longest default TTL: a hundred years.
+pub const STORE_TTL_SECONDS_MAX: u64 = 100 * 365 * 86_400;
+
+/// Which partitions hold a store's keys.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum Placement {
+    /// All of them, by slot.
+    #[default]
+    Spread,
+    /// One: the store's [home](Store::home).
+    Together,
+}
+
+impl Placement {
+    /// The word that commands use.
+    pub fn name(self) -> &'static str {
+        match self {
+            Placement::Spread => "spread",
+            Placement::Together => "together",
+        }
+    }
+}
+
+/// What holds for the keys of a store.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct StoreRules {
+    /// Most bytes of its data in the whole cluster, one copy counted; 0 for no limit.
+    pub maxmemory: u64,
+    /// The name of its eviction policy; `None` for the node's `maxmemory-policy`.
+    pub policy: Option<String>,
+    /// The TTL of writes that give none; 0 for none.
+    pub ttl_seconds: u64,
+    /// Whether its keys go to disk on nodes that keep data there.
+    pub persist: bool,
+    /// Where its keys are.
+    pub placement: Placement,
+}
+
+impl Default for StoreRules {
+    fn default() -> StoreRules {
+        StoreRules { maxmemory: 0, policy: None, ttl_seconds: 0, persist: true, placement: Placement::Spread }
+    }
+}
+
+/// A new value for one of the [`StoreRules`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "each variant sets the field of that name")]
+pub enum StoreRule {
+    Maxmemory(u64),
+    Policy(Option<String>),
+    TtlSeconds(u64),
+    Persist(bool),
+    Placement(Placement),
+}
+
+impl StoreRules {
+    /// These rules after `changes`.
+    pub fn with(mut self, changes: &[StoreRule]) -> StoreRules {
+        for change in changes.iter().cloned() {
+            match change {
+                StoreRule::Maxmemory(bytes) => self.maxmemory = bytes,
+                StoreRule::Policy(policy) => self.policy = policy,
+                StoreRule::TtlSeconds(seconds) => self.ttl_seconds = seconds,
+                StoreRule::Persist(persist) => self.persist = persist,
+                StoreRule::Placement(placement) => self.placement = placement,
+            }
+        }
+        self
+    }
+}
+
+/// One store.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Store {
+    /// See [`is_store_name`].
+    pub name: String,
+    /// Its database.
+    pub db: u8,
+    /// The [version](Stores::version) that created it: tells it from other stores of this name or database.
+    pub id: u64,
+    /// Its rules.
+    pub rules: StoreRules,
+    /// The partition that has all its keys, if it is placed together.
+    pub home: Option<PartitionId>,
+    /// The rules that a node's configuration gave it last.
+    pub configured: Option<StoreRules>,
+}
+
+impl Store {
+    /// A store with the default rules.
+    pub fn new(name: &str, db: u8, id: u64) -> Store {
+        Store { name: name.to_owned(), db, id, rules: StoreRules::default(), home: None, configured: None }
+    }
+}
+
+/// A store as `STORE CREATE`, the directive `store` or a backup describes it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct StoreDefinition {
+    /// Its name.
+    pub name: String,
+    /// Its database; `None` for any that is free and empty.
+    pub db: Option<u8>,
+    /// Its rules.
+    pub rules: StoreRules,
+}
+
+/// What a client or a node's configuration asks for.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum StoreRequest {
+    /// `STORE CREATE`.
+    Create(StoreDefinition),
+    /// The directive `store`: creates it, or sets its rules if they are not those configured last.
+    Configure(StoreDefinition),
+    /// `STORE SET`.
+    Set(String, Vec<StoreRule>),
+    /// `STORE DROP`.
+    Drop(String),
+}
+
+/// All stores of a cluster. Database 0 always has one.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Stores {
+    version: u64,
+    by_db: BTreeMap<u8, Store>,
+    emptied: BTreeMap<u8, u64>,
+}
+
+impl Default for Stores {
+    fn default() -> Stores {
+        Stores { version: 0, by_db: [(0, Store::new(DEFAULT_STORE, 0, 0))].into(), emptied: BTreeMap::new() }
+    }
+}
+
+impl Stores {
+    /// Rises with every change; 0 if there has been none.
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// All of them, by database.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &Store> {
+        self.by_db.values()
+    }
+
+    /// The store of a database.
+    pub fn of_db(&self, db: u8) -> Option<&Store> {
+        self.by_db.get(&db)
+    }
+
+    /// The store of this name.
+    pub fn named(&self, name: &[u8]) -> Option<&Store> {
+        if name == DEFAULT_STORE.as_bytes() {
+            return self.of_db(0);
+        }
+        self.iter().find(|store| store.name.as_bytes() == name)
+    }
+
+    /// The version at which a database last began empty, or 0. Keys from before it are void.
+    pub fn emptied_at(&self, db: u8) -> u64 {
+        self.emptied.get(&db).copied().unwrap_or(0)
+    }
+
+    /// The databases that have begun empty after `version`, each with its [`Stores::emptied_at`].
+    pub fn emptied_since(&self, version: u64) -> impl Iterator<Item = (u8, u64)> {
+        self.emptied.iter().map(|(db, at)| (*db, *at)).filter(move |(_, at)| *at > version)
+    }
+
+    /// The greatest [`Stores::emptied_at`].
+    pub fn last_emptied_at(&self) -> u64 {
+        self.emptied.values().copied().max().unwrap_or(0)
+    }
+
+    /// Raises the version, and returns it.
+    pub fn advance(&mut self, by: u64) -> u64 {
+        self.version += by;
+        self.version
+    }
+
+    /// Adds a store, or replaces that of its database.
+    pub fn put(&mut self, store: Store) {
+        self.by_db.insert(store.db, store);
+    }
+
+    /// Removes the store of a database.
+    pub fn remove(&mut self, db: u8) {
+        self.by_db.remove(&db);
+        self.by_db.entry(0).or_insert_with(|| Store::new(DEFAULT_STORE, 0, self.version));
+    }
+
+    /// Records that a database has begun empty at `version`.
+    pub fn note_emptied(&mut self, db: u8, version: u64) {
+        self.emptied.insert(db, version);
+    }
+}
+
+/// Whether a store may have this name. It cannot be taken for a number, and needs no escaping in a URL.
+pub fn is_store_name(name: &[u8]) -> bool {
+    name.len() <= STORE_NAME_BYTES_MAX
+        && name.first().is_some_and(u8::is_ascii_alphabetic)
+        && name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(byte))
+}
