@@ -4,7 +4,7 @@
 //! own. An unknown tag is corruption: a node never applies what it does not understand.
 
 use crate::varint::{Reader, write_bytes, write_varint};
-use crate::{Cause, Corrupt, Effect, Elements, Hashes, JsonSplice, Kind, stream_codec};
+use crate::{Attributes, Cause, Corrupt, Effect, Elements, Hashes, JsonSplice, Kind, stream_codec};
 use stdx::Wall;
 use stdx::limits::BULK_BYTES_MAX;
 
@@ -33,7 +33,12 @@ const EXPIRE_FIELDS: u8 = 0x16;
 const PERSIST_FIELDS: u8 = 0x17;
 const TRANSACTION: u8 = 0x18;
 const SPLICE_JSON: u8 = 0x19;
-const LAST: u8 = SPLICE_JSON;
+const SET_ATTRIBUTES: u8 = 0x1a;
+const INVALIDATE_TAG: u8 = 0x1b;
+const INVALIDATE_TAG_STALE: u8 = 0x1c;
+const REMOVE_PREFIX: u8 = 0x1d;
+const REMOVE_INVALIDATED: u8 = 0x1e;
+const LAST: u8 = REMOVE_INVALIDATED;
 
 /// Appends `effect` to `out`.
 pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
@@ -57,6 +62,7 @@ pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
                 Cause::Deleted => REMOVE_DELETED,
                 Cause::Expired => REMOVE_EXPIRED,
                 Cause::Evicted => REMOVE_EVICTED,
+                Cause::Invalidated => REMOVE_INVALIDATED,
             };
             out.extend_from_slice(&[tag, db]);
             write_bytes(out, key);
@@ -102,6 +108,27 @@ pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
         }
         Effect::Transaction { ref id, record } => encode_transaction(out, id, record),
         Effect::SpliceJson { db, key, ref splice } => encode_json(out, db, key, splice),
+        _ => encode_of_tags(out, effect),
+    }
+}
+
+/// Attributes and invalidations, or else an effect on a filter.
+#[inline(never)]
+fn encode_of_tags(out: &mut Vec<u8>, effect: &Effect<'_>) {
+    match *effect {
+        Effect::SetAttributes { db, key, ref attributes } => {
+            out.extend_from_slice(&[SET_ATTRIBUTES, db]);
+            write_bytes(out, key);
+            attributes.encode(out);
+        }
+        Effect::InvalidateTag { db, tag, stale_until } => {
+            write_deadline(out, [INVALIDATE_TAG_STALE, INVALIDATE_TAG], db, stale_until);
+            write_bytes(out, tag);
+        }
+        Effect::RemovePrefix { db, prefix } => {
+            out.extend_from_slice(&[REMOVE_PREFIX, db]);
+            write_bytes(out, prefix);
+        }
         _ => encode_of_filter(out, effect),
     }
 }
@@ -221,8 +248,23 @@ fn decode_one<'a>(reader: &mut Reader<'a>) -> Result<Effect<'a>, Corrupt> {
         FLUSH => Effect::Flush { db },
         TRANSACTION if db != 0 => return Err(reader.corrupt("transaction record in a database")),
         TRANSACTION => Effect::Transaction { id: reader.array()?, record: reader.bytes()? },
+        SET_ATTRIBUTES..=REMOVE_INVALIDATED => decode_of_tags(reader, tag, db)?,
         SET_FILTER..=LOAD_FILTER => decode_of_filter(reader, tag, db)?,
         _ => decode_of_collection(reader, tag, db)?,
+    })
+}
+
+fn decode_of_tags<'a>(reader: &mut Reader<'a>, tag: u8, db: u8) -> Result<Effect<'a>, Corrupt> {
+    Ok(match tag {
+        SET_ATTRIBUTES => {
+            Effect::SetAttributes { db, key: reader.bytes()?, attributes: Attributes::read(reader)? }
+        }
+        REMOVE_PREFIX => Effect::RemovePrefix { db, prefix: reader.bytes()? },
+        REMOVE_INVALIDATED => Effect::Remove { db, key: reader.bytes()?, cause: Cause::Invalidated },
+        _ => {
+            let stale_until = if tag == INVALIDATE_TAG_STALE { Some(Wall(reader.varint()?)) } else { None };
+            Effect::InvalidateTag { db, tag: reader.bytes()?, stale_until }
+        }
     })
 }
 
@@ -361,6 +403,18 @@ mod tests {
         check(Effect::SpliceJson { db, key, splice }, b"\x19\0\x01k\0\x01\0\x04\0\0\0\0\x02\xc1\x22");
         check_corrupt(b"\x19\0\x01k\0\0\0\x01\0\x01\xc0", "part of a position");
         check_corrupt(b"\x19\0\x01k\0\x80\x80\x80\x80\x10\0", "splice beyond the largest document");
+    }
+
+    #[test]
+    fn bytes_of_tags_are_as_documented() {
+        let (db, key, tag) = (0, &b"k"[..], &b"t"[..]);
+        let attributes = Attributes { tags: Elements::words(&[b"t"]), content_type: b"a/b", stale_ms: 300 };
+        check(Effect::SetAttributes { db, key, attributes }, b"\x1a\0\x01k\xac\x02\x03a/b\x01\x01t");
+        check(Effect::InvalidateTag { db, tag, stale_until: None }, b"\x1b\0\x01t");
+        check(Effect::InvalidateTag { db, tag, stale_until: Some(Wall(300)) }, b"\x1c\0\xac\x02\x01t");
+        check(Effect::RemovePrefix { db, prefix: key }, b"\x1d\0\x01k");
+        check(Effect::Remove { db, key, cause: Cause::Invalidated }, b"\x1e\0\x01k");
+        check_corrupt(&[&b"\x1a\0\x01k\0\0\x81\x08"[..], &[0; 1_025]].concat(), "too many tags");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The effect type. Its variants are the only form in which state changes travel: a new value type adds
 //! variants here, and needs no change to the log, the links or the commit gate.
 
-use crate::{Elements, JsonSplice, Kind, StreamChange};
+use crate::{Attributes, Elements, JsonSplice, Kind, StreamChange};
 use stdx::Wall;
 
 /// One change of a key, database or transaction record. Borrowed from its command or its record.
@@ -187,6 +187,32 @@ pub enum Effect<'a> {
         /// The new expiry time.
         at: Option<Wall>,
     },
+    /// Replaces the attributes of a key; a missing key stays missing. Effects that replace a value clear its
+    /// attributes, and all others keep them.
+    SetAttributes {
+        /// Database.
+        db: u8,
+        /// The key.
+        key: &'a [u8],
+        /// All that it has from now on.
+        attributes: Attributes<'a>,
+    },
+    /// Every key that has this tag now gets the expiry time [`crate::INVALIDATED`].
+    InvalidateTag {
+        /// Database.
+        db: u8,
+        /// The tag.
+        tag: &'a [u8],
+        /// The keys are stale until then, unless they would be gone earlier.
+        stale_until: Option<Wall>,
+    },
+    /// Likewise every key that begins with this prefix, without a stale window.
+    RemovePrefix {
+        /// Database.
+        db: u8,
+        /// The prefix.
+        prefix: &'a [u8],
+    },
     /// Every key of the database (in this partition) is gone.
     Flush {
         /// Database.
@@ -237,6 +263,8 @@ pub enum Cause {
     Expired,
     /// It was evicted to free memory.
     Evicted,
+    /// Its tag or prefix was invalidated, or its stale window has ended.
+    Invalidated,
 }
 
 impl<'a> Effect<'a> {
@@ -259,6 +287,9 @@ impl<'a> Effect<'a> {
             | Effect::ChangeStream { db, .. }
             | Effect::Remove { db, .. }
             | Effect::ExpireAt { db, .. }
+            | Effect::SetAttributes { db, .. }
+            | Effect::InvalidateTag { db, .. }
+            | Effect::RemovePrefix { db, .. }
             | Effect::Flush { db } => db,
             Effect::Transaction { .. } => 0,
         }
@@ -271,8 +302,14 @@ impl<'a> Effect<'a> {
             Effect::SpliceJson { splice, .. } => splice.only_removes(),
             Effect::SpliceList { elements, .. } => elements.is_empty(),
             Effect::Transaction { record, .. } => record.is_empty(),
-            _ => false,
+            _ => self.is_invalidation(),
         }
+    }
+
+    /// Whether it hides keys that it does not name.
+    #[inline]
+    pub fn is_invalidation(&self) -> bool {
+        matches!(self, Effect::InvalidateTag { .. } | Effect::RemovePrefix { .. })
     }
 
     /// Whether it changes any key: all do but [`Effect::Transaction`].
@@ -280,7 +317,7 @@ impl<'a> Effect<'a> {
         !matches!(self, Effect::Transaction { .. })
     }
 
-    /// The key it changes; `None` if it changes all of the database's, or [none](Effect::changes_keys).
+    /// The key it changes; `None` if it may change any in the database, or [none](Effect::changes_keys).
     pub fn key(&self) -> Option<&'a [u8]> {
         match *self {
             Effect::SetString { key, .. }
@@ -298,8 +335,12 @@ impl<'a> Effect<'a> {
             | Effect::SpliceList { key, .. }
             | Effect::ChangeStream { key, .. }
             | Effect::Remove { key, .. }
+            | Effect::SetAttributes { key, .. }
             | Effect::ExpireAt { key, .. } => Some(key),
-            Effect::Flush { .. } | Effect::Transaction { .. } => None,
+            Effect::Flush { .. }
+            | Effect::InvalidateTag { .. }
+            | Effect::RemovePrefix { .. }
+            | Effect::Transaction { .. } => None,
         }
     }
 
@@ -307,21 +348,24 @@ impl<'a> Effect<'a> {
     #[inline]
     pub fn wakes_clients(&self) -> bool {
         use StreamChange::{Append, Delete, PutGroup, PutReleased, RemoveGroup, SetId, Trim};
-        let Effect::ChangeStream { change, .. } = self else { return self.changes_keys() };
+        let Effect::ChangeStream { change, .. } = self else {
+            return self.changes_keys() && !self.is_invalidation();
+        };
         matches!(change, Append { .. } | Delete { .. } | Trim { .. } | SetId { .. })
             || matches!(change, PutGroup { .. } | RemoveGroup { .. } | PutReleased { .. })
     }
 
     /// Whether it counts as a change for WATCH, as in Redis: not if it only changes a stream's groups or ids,
-    /// or removes an expired key.
+    /// or removes a hidden key. WATCH notices by itself that a key has expired or was invalidated.
     pub fn ends_watches(&self) -> bool {
         match self {
-            Effect::Remove { cause: Cause::Expired, .. } | Effect::Transaction { .. } => false,
+            Effect::Remove { cause: Cause::Expired | Cause::Invalidated, .. }
+            | Effect::Transaction { .. } => false,
             Effect::ChangeStream { change, .. } => matches!(
                 change,
                 StreamChange::Append { .. } | StreamChange::Delete { .. } | StreamChange::Trim { .. }
             ),
-            _ => true,
+            _ => !self.is_invalidation(),
         }
     }
 }

@@ -10,6 +10,7 @@
 //! Consecutive records of one partition are sent and stored as a batch under one checksum. The format is in
 //! `docs/formats/effects.md`.
 
+mod attributes;
 mod batch;
 mod codec;
 mod corrupt;
@@ -23,6 +24,7 @@ mod stream_codec;
 mod transaction;
 mod varint;
 
+pub use attributes::{Attributes, INVALIDATED, OwnedAttributes, TAGS_MAX};
 pub use batch::{BATCH_HEADER_BYTES, Batch, Records, batch_length, decode_batch, encode_batch};
 pub use codec::{Decoder, decode};
 pub use corrupt::Corrupt;

@@ -6,7 +6,6 @@
 //! and keeps what it found from one pass to the next (group prefetching: Chen et al., "Improving Hash Join
 //! Performance through Prefetching", 2004).
 
-use crate::entry::is_expired;
 use crate::key_record::KeyRecord;
 use crate::segment::{Segment, mark_of};
 use crate::{EntryRef, Partition};
@@ -57,7 +56,7 @@ pub fn get_many<'p>(
         for ((wanted, home), record) in batch[..len].iter().flatten().zip(&homes).zip(&records) {
             let record =
                 record.filter(|record| record.has_key(wanted.key)).or_else(|| search(*home, wanted.key));
-            let record = record.filter(|record| !is_expired(record.expire_at(), now));
+            let record = record.filter(|record| wanted.partition.shows(db, record, now));
             visit(record.map(|record| EntryRef::new(record, now)));
             // Done last: reading a whole header right after a partial write to it is slow.
             if touch {

@@ -12,6 +12,7 @@ use crate::hash_range::{place, place_of};
 use crate::key_record::KeyRecord;
 use crate::table::POSITIONS;
 use crate::{EntryRef, Locator, PLACE_END, Partition};
+use effect::Attributes;
 use std::collections::{BTreeMap, BTreeSet};
 use stdx::hash::hash64;
 use stdx::{DatabaseSet, Wall};
@@ -32,6 +33,8 @@ type EncodeKey = fn(&[u8], EntryRef<'_>, u64, usize, &mut Vec<u8>) -> Option<u64
 pub struct Encoding {
     /// Appends what precedes keys of this database.
     pub database: fn(u8, &mut Vec<u8>),
+    /// Appends what precedes a key that has attributes.
+    pub attributes: fn(&[u8], Attributes<'_>, &mut Vec<u8>),
     /// Appends a key, or a part of a large one.
     pub key: EncodeKey,
 }
@@ -55,6 +58,8 @@ pub(crate) struct Checkpoint {
     id: u128,
     encoding: Encoding,
     at: Wall,
+    /// Invalidations with greater serial numbers came later.
+    serial: u64,
     /// Keys before this place are encoded.
     cursor: u64,
     /// Keys from the cursor on that are encoded already, or did not exist.
@@ -77,6 +82,7 @@ impl Partition {
             id,
             encoding,
             at,
+            serial: self.serial(),
             cursor: 0,
             marks: BTreeSet::new(),
             flushed: DatabaseSet::default(),
@@ -179,7 +185,7 @@ impl Checkpoint {
                 if selected.replace(db) != Some(db) {
                     (self.encoding.database)(db, out);
                 }
-                if let Some(position) = self.encode(record, 0, bytes_max, out) {
+                if let Some(position) = self.encode((partition, db), record, 0, bytes_max, out) {
                     self.partial = Some((db, record.key().to_vec(), position));
                     break;
                 }
@@ -203,12 +209,28 @@ impl Checkpoint {
     fn continue_value(&mut self, partition: &Partition, bytes_max: usize, out: &mut Vec<u8>) {
         let Some((db, key, position)) = self.partial.take() else { return };
         let record = partition.record(db, &key).expect("a change would have encoded the rest");
-        self.partial = self.encode(record, position, bytes_max, out).map(|position| (db, key, position));
+        self.partial = self
+            .encode((partition, db), record, position, bytes_max, out)
+            .map(|position| (db, key, position));
     }
 
-    fn encode(&self, record: &KeyRecord, position: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64> {
-        if is_expired(record.expire_at(), self.at) {
+    fn encode(
+        &self,
+        (partition, db): (&Partition, u8),
+        record: &KeyRecord,
+        position: u64,
+        bytes_max: usize,
+        out: &mut Vec<u8>,
+    ) -> Option<u64> {
+        let database = partition.database(db)?;
+        if is_expired(record.expire_at(), self.at) || database.invalidation_of(record, self.serial).is_some()
+        {
             return None;
+        }
+        if position == 0
+            && let Some(attributes) = database.stored_attributes(record)
+        {
+            (self.encoding.attributes)(record.key(), attributes.borrowed(), out);
         }
         (self.encoding.key)(record.key(), EntryRef::new(record, self.at), position, bytes_max, out)
     }
@@ -226,7 +248,7 @@ impl Checkpoint {
         {
             let mut copies = self.copies.remove(&db).unwrap_or_default();
             let before = copies.len();
-            self.encode(record, 0, usize::MAX, &mut copies);
+            self.encode((partition, db), record, 0, usize::MAX, &mut copies);
             self.largest_copy_bytes = self.largest_copy_bytes.max(copies.len() - before);
             self.copies.insert(db, copies);
         }

@@ -2,6 +2,9 @@
 //!
 //! The three change together, and only here. Data that is slow to free is returned to the caller.
 
+mod attributes;
+
+pub(crate) use self::attributes::{LATEST, SavedAttributes};
 use crate::access::{Access, Moment};
 use crate::collection::{self, Change};
 use crate::deadlines::Deadlines;
@@ -10,9 +13,11 @@ use crate::field_deadlines::FieldDeadlines;
 use crate::garbage::Remains;
 use crate::hash::ExpiringHash;
 use crate::key_record::KeyRecord;
+use crate::labels::Labels;
 use crate::memory::allocation_bytes;
 use crate::segment::mark_of;
 use crate::table::Table;
+use crate::tombstones::Tombstones;
 use crate::{Filter, FilterTotals, Locator, StringRef};
 use effect::Kind;
 use stdx::Wall;
@@ -30,6 +35,8 @@ pub(crate) struct Database {
     /// Expiry times of hash fields.
     field_deadlines: FieldDeadlines,
     filters: FilterTotals,
+    labels: Option<Box<Labels>>,
+    tombstones: Option<Box<Tombstones>>,
 }
 
 /// The keys as the expiry index sees them.
@@ -49,7 +56,7 @@ impl<'a> Keys<'a> {
         end: Option<(Wall, u32)>,
     ) -> impl Iterator<Item = (&'a KeyRecord, Wall, u64)> {
         self.table.with_tag_of(mark).filter_map(move |record| {
-            let at = record.expire_at()?;
+            let at = record.due_at()?;
             if (at, mark) < start || end.is_some_and(|end| (at, mark) >= end) {
                 return None;
             }
@@ -72,7 +79,7 @@ impl<'a> Keys<'a> {
     #[cfg(test)]
     pub(crate) fn tickets(self) -> impl Iterator<Item = (Wall, u32)> {
         let mark = move |record: &KeyRecord| mark_of(hash64(self.hash_seed, record.key()));
-        self.table.iter().filter_map(move |record| Some((record.expire_at()?, mark(record))))
+        self.table.iter().filter_map(move |record| Some((record.due_at()?, mark(record))))
     }
 }
 
@@ -86,6 +93,8 @@ impl Database {
             deadlines: Deadlines::default(),
             field_deadlines: FieldDeadlines::default(),
             filters: FilterTotals::default(),
+            labels: None,
+            tombstones: None,
         }
     }
 
@@ -135,6 +144,8 @@ impl Database {
             + self.deadlines.bytes()
             + self.field_deadlines.bytes()
             + self.record_bytes
+            + self.labels().map_or(0, Labels::bytes)
+            + self.tombstones().map_or(0, Tombstones::bytes)
     }
 
     /// Sets a whole value; returns the old record if its allocation could not be reused.
@@ -152,13 +163,14 @@ impl Database {
             self.insert(at.mark(), KeyRecord::new(key, value, expire_at, Access::begun(now)));
             return None;
         };
-        let deadline = record.expire_at();
+        let deadline = record.due_at();
         record.set_access(record.access().at(now));
         let former = record.set(value, expire_at);
         if let Some(former) = &former {
             self.record_bytes = self.record_bytes - former.bytes() + record.bytes();
             self.filters.remove_record(former);
             self.field_deadlines.remove_record(former);
+            self.unlabel(at.mark(), former);
         }
         self.move_deadline(at.mark(), deadline, expire_at);
         former
@@ -193,7 +205,7 @@ impl Database {
             self.insert(at.mark(), record);
             return None;
         };
-        let deadline = record.expire_at();
+        let deadline = record.due_at();
         let new = make(record.access().at(now));
         let expire_at = new.expire_at();
         self.filters.add_record(&new);
@@ -203,6 +215,7 @@ impl Database {
         self.field_deadlines.add_record(record);
         self.record_bytes = self.record_bytes - former.bytes() + record.bytes();
         self.move_deadline(at.mark(), deadline, expire_at);
+        self.unlabel(at.mark(), &former);
         Some(former)
     }
 
@@ -270,8 +283,9 @@ impl Database {
     /// Changes a key's expiry time; a missing key stays missing.
     pub(crate) fn expire_at(&mut self, at: Locator, key: &[u8], to: Option<Wall>) {
         let Some(record) = self.table.find_mut(at, key) else { return };
-        let (bytes, deadline) = (record.bytes(), record.expire_at());
+        let (bytes, deadline) = (record.bytes(), record.due_at());
         record.set_expire_at(to);
+        let to = record.due_at();
         self.record_bytes = self.record_bytes - bytes + record.bytes();
         self.move_deadline(at.mark(), deadline, to);
     }
@@ -281,7 +295,8 @@ impl Database {
         self.record_bytes -= record.bytes();
         self.filters.remove_record(&record);
         self.field_deadlines.remove_record(&record);
-        self.move_deadline(mark, record.expire_at(), None);
+        self.move_deadline(mark, record.due_at(), None);
+        self.unlabel(mark, &record);
         Some(record)
     }
 

@@ -53,7 +53,7 @@ fn relocate(record: &mut KeyRecord) -> usize {
     let (kind, expire_at, access) = (record.kind(), record.expire_at(), record.access());
     let Some(large) = record.as_large_mut() else {
         return record
-            .replace(KeyRecord::packed(record.key(), kind, record.stored(), expire_at, access))
+            .rebuild(KeyRecord::packed(record.key(), kind, record.stored(), expire_at, access))
             .bytes();
     };
     let (value, copied) = match std::mem::replace(&mut large.value, LargeValue::Bytes(Vec::new())) {
@@ -65,6 +65,6 @@ fn relocate(record: &mut KeyRecord) -> usize {
         }
         other => (other, 0),
     };
-    record.replace(KeyRecord::large(record.key(), kind, value, expire_at, access));
+    record.rebuild(KeyRecord::large(record.key(), kind, value, expire_at, access));
     copied + record.key().len()
 }

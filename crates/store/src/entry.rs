@@ -22,6 +22,16 @@ impl<'a> EntryRef<'a> {
         EntryRef { record, now }
     }
 
+    pub(crate) fn record(&self) -> &'a KeyRecord {
+        self.record
+    }
+
+    /// Whether the key has tags, a content type or a stale window: see [`crate::Partition::attributes`].
+    #[inline]
+    pub fn has_attributes(&self) -> bool {
+        self.record.has_trailer()
+    }
+
     /// The value; for a hash, without its expired fields.
     #[inline]
     pub fn value(&self) -> ValueRef<'a> {
@@ -43,9 +53,9 @@ impl<'a> EntryRef<'a> {
         self.record.expire_at()
     }
 
-    /// Visits the effect that sets the key, in this database.
+    /// Visits the effect that sets the key without its attributes, in this database.
     pub fn with_effect(&self, db: u8, visit: &mut dyn FnMut(Effect<'_>)) {
-        with_effect(db, self.record, visit);
+        with_effect(db, self.record, self.expire_at(), visit);
     }
 
     /// Whole seconds since the key was last read or written.

@@ -11,7 +11,7 @@ use crate::Partition;
 use crate::database::Database;
 use crate::key_record::KeyRecord;
 use crate::segment::{MARK_BITS, mark_of};
-use crate::snapshot::{entry_digest, with_effect};
+use crate::snapshot::entry_digest;
 use crate::table::POSITIONS;
 use effect::{Cause, Effect, RecordBuilder};
 use stdx::Wall;
@@ -69,7 +69,7 @@ impl Partition {
                     hash_range.has_large = true;
                     continue;
                 }
-                with_effect(db, record, &mut |effect| {
+                self.with_effects(db, record, &mut |effect| {
                     for (sum, seed) in hash_range.digest.iter_mut().zip(seeds) {
                         *sum = sum.wrapping_add(entry_digest(seed, &effect));
                     }
@@ -89,7 +89,7 @@ impl Partition {
     pub fn snapshot_range(&self, from: u64, to: u64, out: &mut RecordBuilder) {
         let mut at = from;
         while let Some((db, records, next)) = self.home_between(at, to) {
-            records.for_each(|record| with_effect(db, record, &mut |effect| out.push(&effect)));
+            records.for_each(|record| self.with_effects(db, record, &mut |effect| out.push(&effect)));
             at = next;
         }
     }

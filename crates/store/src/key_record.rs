@@ -152,9 +152,9 @@ impl KeyRecord {
 
     /// Replaces its packed collection; keeps the expiry time and access data.
     pub(crate) fn set_packed(&mut self, packed: Vec<u8>) {
-        let kind = self.kind();
+        let (kind, key_len) = (self.kind(), self.key().len());
         if let Some(large) = self.as_large_mut()
-            && !fits(large.key.len(), packed.len())
+            && !fits(key_len, packed.len())
         {
             large.value = LargeValue::Bytes(packed);
             return;
@@ -164,12 +164,12 @@ impl KeyRecord {
             return;
         }
         let kind = self.collection_kind().expect("the caller has seen that the record holds a collection");
-        self.replace(KeyRecord::of_packed(self.key(), kind, &packed, expire_at, self.access()));
+        self.rebuild(KeyRecord::of_packed(self.key(), kind, &packed, expire_at, self.access()));
     }
 
     /// Replaces its packed collection by a large one; keeps the expiry time and access data.
     pub(crate) fn set_collection(&mut self, collection: Collection) {
-        self.replace(KeyRecord::of_collection(self.key(), collection, self.expire_at(), self.access()));
+        self.rebuild(KeyRecord::of_collection(self.key(), collection, self.expire_at(), self.access()));
     }
 
     /// Replaces the value of a member or a field; returns the old record if its block could not be reused.
@@ -205,7 +205,7 @@ impl KeyRecord {
     pub(crate) fn set_expire_at(&mut self, at: Option<Wall>) {
         if !self.overwrite_deadline(at) {
             let new = KeyRecord::packed(self.key(), self.kind(), self.stored(), at, self.access());
-            self.replace(new);
+            self.rebuild(new);
         }
     }
 
@@ -232,10 +232,12 @@ impl KeyRecord {
         value[..old.len()].copy_from_slice(old);
         value[offset..end].copy_from_slice(part);
         if fits(self.key().len(), value.len()) {
-            self.set(StringRef::raw(&value), self.expire_at());
+            if !self.overwrite(RAW, &value, self.expire_at()) {
+                self.rebuild(KeyRecord::packed(self.key(), RAW, &value, self.expire_at(), self.access()));
+            }
         } else {
             let value = LargeValue::Bytes(value);
-            self.replace(KeyRecord::large(self.key(), RAW, value, self.expire_at(), self.access()));
+            self.rebuild(KeyRecord::large(self.key(), RAW, value, self.expire_at(), self.access()));
         }
     }
 
@@ -246,7 +248,7 @@ impl KeyRecord {
         })
     }
 
-    /// A copy of a record that [is packed](KeyRecord::is_packed).
+    /// A copy of a record that [is packed](KeyRecord::is_packed), without its trailer.
     pub(crate) fn copy_packed(&self) -> KeyRecord {
         debug_assert!(self.is_packed());
         let (key, kind, expire_at, access) = (self.key(), self.kind(), self.expire_at(), self.access());

@@ -7,6 +7,7 @@
 //! ```text
 //! Partition -> Database -> Table (extendible hashing) -> Segment (open addressing) -> KeyRecord
 //!                       -> Deadlines (the expiry index)
+//!                       -> Labels (tags and content types), Tombstones (deleted prefixes)
 //! ```
 //! Nothing here stops the world: a table grows by splitting one segment of at most about a thousand slots,
 //! expired keys are found in order, and big values are handed out to be freed elsewhere ([`Garbage`]).
@@ -40,6 +41,7 @@ mod hash;
 mod hash_range;
 pub mod json;
 mod key_record;
+mod labels;
 mod list;
 mod listpack;
 mod locator;
@@ -57,6 +59,7 @@ mod sorted_set;
 mod stream;
 mod string;
 mod table;
+mod tombstones;
 mod undo;
 mod varint;
 
@@ -75,7 +78,7 @@ pub use hash_range::{HashRange, PLACE_END};
 pub use list::{Iter as ListIter, IterBack as ListIterBack, ListRef};
 pub use locator::Locator;
 pub use moved::Moved;
-pub use partition::Partition;
+pub use partition::{Hidden, Partition, Swept};
 pub use set::SetRef;
 pub use sorted_set::{SortedSetEntries, SortedSetRef};
 pub use stream::{

@@ -3,12 +3,11 @@
 use crate::collection::Collection;
 use crate::key_record::KeyRecord;
 use crate::raw::LargeValue;
-use crate::snapshot::with_effect;
 use crate::{Locator, Partition};
 use effect::{Cause, Effect};
 use stdx::Wall;
 
-/// A large value without a key, with its expiry time.
+/// A large value without a key, with its expiry time but without attributes.
 #[derive(Debug)]
 #[must_use = "it is in no partition"]
 pub struct Moved(KeyRecord);
@@ -46,6 +45,7 @@ impl Partition {
         {
             list.forget_copies();
         }
+        self.settle_for_write(db, key, at, now);
         self.copy_on_write(db, key, at);
         let before = self.tracked_len(db);
         self.replacing(db, key, at, |partition| {
@@ -56,10 +56,10 @@ impl Partition {
         self.note_change(&Effect::SetString { db, key, value: b"", expire_at }, at, before);
     }
 
-    /// Visits the effect that sets this key as it is, if it is there.
+    /// Visits the effects that set this key as it is, if it is there.
     pub fn with_key(&self, db: u8, key: &[u8], at: Locator, visit: &mut dyn FnMut(Effect<'_>)) {
         if let Some(record) = self.database(db).and_then(|database| database.table().find(at, key)) {
-            with_effect(db, record, visit);
+            self.with_effects(db, record, visit);
         }
     }
 }

@@ -4,17 +4,20 @@
 //! `table` and `segment`. Reads are given the command's time and hide keys that have expired by then; only
 //! [`Effect::Remove`] removes them.
 
+mod attributes;
 mod databases;
+mod invalidation;
 mod recording;
 #[cfg(test)]
 mod tests;
 mod transactions;
 
+pub use self::attributes::Hidden;
+pub use self::invalidation::Swept;
 use crate::access::{Access, Moment, seconds_of};
 use crate::checkpoint::Checkpoint;
 use crate::collection::{self, Change, Collection};
 use crate::database::Database;
-use crate::entry::is_expired;
 use crate::eviction_hooks::EvictionHooks;
 use crate::filter::FilterUndo;
 use crate::garbage::Remains;
@@ -24,7 +27,7 @@ use crate::table::POSITIONS;
 use crate::undo::Inverse;
 use crate::{EntryRef, Filter, FilterMut, FilterTotals, Garbage, Locator, Undo};
 use databases::Databases;
-use effect::{Effect, Elements, Kind};
+use effect::{Effect, Elements, INVALIDATED, Kind};
 use std::cell::Cell;
 use stdx::hash::{hash64, mix64};
 use stdx::{Random, Wall};
@@ -45,8 +48,10 @@ pub struct Partition {
     noise: Cell<u64>,
     /// Changes append their inverses to `undo`.
     is_recording: bool,
-    /// It is recording or has a checkpoint: one test for every write.
-    keeps_old_values: bool,
+    /// It is recording, or has a checkpoint or invalidations: one test for every write.
+    has_slow_writes: bool,
+    /// Some database may have invalidations that are not settled: one test for every read.
+    has_invalidations: bool,
     databases: Databases,
     hash_seed: u64,
     /// Where the next search for expired keys begins, so that no database starves.
@@ -55,6 +60,8 @@ pub struct Partition {
     undo: Undo,
     transactions: Transactions,
     checkpoints: Vec<Checkpoint>,
+    /// Numbers invalidations and labels.
+    serial: u64,
 }
 
 impl Partition {
@@ -68,7 +75,9 @@ impl Partition {
             garbage: Garbage::default(),
             hooks: None,
             is_recording: false,
-            keeps_old_values: false,
+            has_slow_writes: false,
+            has_invalidations: false,
+            serial: 0,
             checkpoints: Vec::new(),
             undo: Undo::default(),
             transactions: Transactions::default(),
@@ -95,7 +104,7 @@ impl Partition {
     pub fn get(&self, db: u8, key: &[u8], locator: impl Into<Locator>, now: Wall) -> Option<EntryRef<'_>> {
         let locator = locator.into();
         let record = self.database(db).and_then(|database| database.table().find(locator, key));
-        let record = record.filter(|record| !is_expired(record.expire_at(), now));
+        let record = record.filter(|record| self.shows(db, record, now));
         self.note_use(db, locator.hash(), record, now);
         record.map(|record| EntryRef::new(record, now))
     }
@@ -121,17 +130,17 @@ impl Partition {
         self.noise.get()
     }
 
-    /// Whether a key has expired but has not been removed yet.
+    /// Whether a key has expired or was invalidated, but has not been removed yet.
     pub fn is_overdue(&self, db: u8, key: &[u8], at: Locator, now: Wall) -> bool {
         let record = self.database(db).and_then(|database| database.table().find(at, key));
-        record.is_some_and(|record| is_expired(record.expire_at(), now))
+        record.is_some_and(|record| !self.shows(db, record, now))
     }
 
     /// Looks a key up without counting the use. An expired key is not there.
     #[inline]
     pub fn peek(&self, db: u8, key: &[u8], locator: impl Into<Locator>, now: Wall) -> Option<EntryRef<'_>> {
         let record = self.database(db)?.table().find(locator.into(), key)?;
-        (!is_expired(record.expire_at(), now)).then(|| EntryRef::new(record, now))
+        self.shows(db, record, now).then(|| EntryRef::new(record, now))
     }
 
     /// First prefetch stage for an upcoming look-up: prefetches the key's home slot and returns its location.
@@ -166,8 +175,8 @@ impl Partition {
             effect.key().is_none_or(|key| at.hash() == self.hash(key)),
             "the hash is that of the key"
         );
-        if self.keeps_old_values {
-            self.apply_recorded(effect, at, now)
+        if self.has_slow_writes {
+            self.apply_slowly(effect, at, now)
         } else {
             self.apply_unrecorded(effect, at, now)
         }
@@ -196,6 +205,20 @@ impl Partition {
                 }
             }
             Effect::Flush { db } => self.flush(db),
+            Effect::SetAttributes { db, key, attributes } => {
+                if let Some(database) = self.databases.get_mut(db) {
+                    database.set_attributes(at, key, attributes, &mut self.serial);
+                }
+                return true;
+            }
+            Effect::InvalidateTag { db, tag, stale_until } => {
+                self.invalidate_tag(db, tag, stale_until.unwrap_or(INVALIDATED));
+                return true;
+            }
+            Effect::RemovePrefix { db, prefix } => {
+                self.remove_prefix(db, prefix);
+                return true;
+            }
             Effect::SetCollection { kind: Kind::Json, elements, .. }
                 if crate::json::root_of_whole(elements).is_none() =>
             {
@@ -391,7 +414,7 @@ impl Partition {
             let (records, next) = database.table().home_at(position);
             for record in records {
                 met += 1;
-                if !is_expired(record.expire_at(), now) {
+                if self.shows(db, record, now) {
                     visit(record.key(), EntryRef::new(record, now));
                 }
             }
@@ -404,7 +427,7 @@ impl Partition {
     /// Visits all keys. It costs half of what [`Partition::scan`] does for them, and cannot be interrupted.
     pub fn visit_all(&self, db: u8, now: Wall, visit: &mut dyn FnMut(&[u8], EntryRef<'_>)) {
         let records = self.database(db).into_iter().flat_map(|database| database.table().iter());
-        for record in records.filter(|record| !is_expired(record.expire_at(), now)) {
+        for record in records.filter(|record| self.shows(db, record, now)) {
             visit(record.key(), EntryRef::new(record, now));
         }
     }
@@ -413,7 +436,7 @@ impl Partition {
     /// bounded time among many expired ones.
     pub fn random_key(&self, db: u8, random: &mut Random, now: Wall) -> Option<&[u8]> {
         let table = self.database(db)?.table();
-        table.random(random, |record| !is_expired(record.expire_at(), now)).map(KeyRecord::key)
+        table.random(random, |record| self.shows(db, record, now)).map(KeyRecord::key)
     }
 
     /// Visits up to `budget` expired keys (database, key, hash) and returns the count; within a database
@@ -468,7 +491,7 @@ impl Partition {
         if !checkpoints.is_empty() {
             self.checkpoints = checkpoints;
         }
-        self.keeps_old_values = self.is_recording || self.has_checkpoints();
+        self.refresh_write_path();
         result
     }
 
@@ -503,13 +526,20 @@ impl Partition {
 
     /// Removes a key and returns its record.
     pub(crate) fn unlink(&mut self, db: u8, key: &[u8], mark: u32) -> Option<KeyRecord> {
-        let database = self.databases.get_mut(db)?;
-        let removed = database.remove(mark, key);
-        // After its last key, a big table is freed as a whole; a small one is kept for reuse.
-        if database.table().len() == 0 && database.table().is_big() {
+        let removed = self.databases.get_mut(db)?.remove(mark, key);
+        self.free_if_empty(db);
+        removed
+    }
+
+    /// After its last key, a big table is freed as a whole; a small one is kept for reuse. Tombstones stay
+    /// for the keys that a rollback may restore.
+    #[inline]
+    fn free_if_empty(&mut self, db: u8) {
+        let is_spent =
+            |it: &Database| it.table().len() == 0 && it.table().is_big() && it.tombstones().is_none();
+        if self.database(db).is_some_and(is_spent) {
             self.flush(db);
         }
-        removed
     }
 
     /// Replaces the key's record by the one that `make` builds from the access data.

@@ -33,12 +33,12 @@ struct Key<'a> {
 /// Pushes about `bytes_max` bytes of a value, starting at `from`; returns where the next part begins, if any.
 pub(crate) fn copy_part(
     db: u8,
-    record: &KeyRecord,
+    (record, expire_at): (&KeyRecord, Option<Wall>),
     from: From,
     bytes_max: usize,
     out: &mut RecordBuilder,
 ) -> Option<From> {
-    let key = Key { db, key: record.key(), expire_at: record.expire_at(), is_new: from == (0, 0) };
+    let key = Key { db, key: record.key(), expire_at, is_new: from == (0, 0) };
     let value = record.value();
     let (kind, members) = match &value {
         ValueRef::String(string) => {
@@ -60,7 +60,7 @@ pub(crate) fn copy_part(
             copy_members(&key, (kind, members, deadlines), from.0, bytes_max, out)
         }
         None => {
-            with_effect(db, record, &mut |effect| out.push(&effect));
+            with_effect(db, record, expire_at, &mut |effect| out.push(&effect));
             None
         }
     }

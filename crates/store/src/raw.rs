@@ -12,13 +12,15 @@
 //! ```
 //! A packed record's block has the full size of its allocator class ([`allocation_bytes`]): a value that
 //! stays within it is overwritten in place, and the layout can be derived from the lengths when the block is
-//! freed. An integer is stored as 8 bytes. The upper half of the flags is the kind of a collection, or zero;
+//! freed. An integer is stored as 8 bytes. Three bits of the flags are the kind of a collection, or zero;
 //! a small collection is packed like a string, in the format of its kind. Long keys and values are in a
-//! [`Large`], which also takes only an address in the slot.
+//! [`Large`], which also takes only an address in the slot. Either form may have a [`trailer`].
 //!
 //! `unsafe`: every access through the pointer is here, behind methods that cannot be misused. Only an
 //! [`Alias`] relies on its owner to keep it valid. Miri runs all tests of the crate.
 #![allow(unsafe_code)]
+
+mod trailer;
 
 use crate::Filter;
 use crate::access::Access;
@@ -45,7 +47,9 @@ pub(crate) const INTEGER: u8 = 2;
 pub(crate) const RAW: u8 = 4;
 /// Where the kind of a collection begins.
 const KIND_SHIFT: u32 = 4;
-const KIND_MASK: u8 = 0xf0;
+const KIND_MASK: u8 = 0x70;
+/// The record has attributes.
+const TRAILER: u8 = 0x80;
 /// All that says how the value is to be read.
 const SHAPE: u8 = INTEGER | RAW | KIND_MASK;
 
@@ -63,6 +67,8 @@ const _: () = assert!(size_of::<usize>() == 8, "a tag needs the upper bits of an
 const _: () = assert!(size_of::<Option<KeyRecord>>() == 8, "a slot of a segment is one word");
 const _: () = assert!(PACKED_BYTES_MAX <= u16::MAX as usize, "the length of a value takes two bytes");
 const _: () = assert!(HEADER_BYTES == 8);
+const _: () =
+    assert!(Kind::ALL.len() <= (KIND_MASK >> KIND_SHIFT) as usize, "the flags have room for every kind");
 const _: () =
     assert!(size_of::<[Option<KeyRecord>; WINDOW_SLOTS]>() == 4 * 16, "four registers hold a window");
 
@@ -94,7 +100,8 @@ struct Header {
 #[repr(C)]
 pub(crate) struct Large {
     header: Cell<Header>,
-    pub(crate) key: Box<[u8]>,
+    /// The key, then the trailer.
+    key: Box<[u8]>,
     pub(crate) value: LargeValue,
     pub(crate) expire_at: Option<Wall>,
 }
@@ -293,7 +300,7 @@ impl KeyRecord {
     /// The kind of collection that it holds, if any.
     #[inline]
     pub(crate) fn collection_kind(&self) -> Option<Kind> {
-        Kind::from_number(self.header().flags >> KIND_SHIFT)
+        Kind::from_number((self.header().flags & KIND_MASK) >> KIND_SHIFT)
     }
 
     /// Notes that a part of the value was overwritten.
@@ -312,7 +319,8 @@ impl KeyRecord {
     pub(crate) fn key(&self) -> &[u8] {
         let header = self.header();
         if header.flags & LARGE != 0 {
-            return self.as_large().map_or(&[], |large| &large.key);
+            let key = self.as_large().map_or(&[][..], |large| &large.key);
+            return &key[..key.len().saturating_sub(header.value_len.into())];
         }
         // SAFETY: a packed record's key was written there at creation, and moves only with the flags.
         unsafe { self.bytes_at(header.key_start(), header.key_len.into()) }
@@ -321,6 +329,13 @@ impl KeyRecord {
     /// The value as it is stored: an integer's is 8 bytes.
     #[inline]
     pub(crate) fn stored(&self) -> &[u8] {
+        let has_packed_trailer = self.header().flags & (LARGE | TRAILER) == TRAILER;
+        if has_packed_trailer { self.split_body().0 } else { self.body() }
+    }
+
+    /// The stored value and, in a packed record, the trailer.
+    #[inline]
+    fn body(&self) -> &[u8] {
         let header = self.header();
         if header.flags & LARGE != 0 {
             return self.as_large().map_or(&[], Large::bytes);
@@ -335,7 +350,7 @@ impl KeyRecord {
         let header = self.header();
         // SAFETY: a packed record's value was written there, as many bytes as the header says.
         let value = || unsafe { self.bytes_at(header.value_start(), header.value_len.into()) };
-        (header.flags & (LARGE | INTEGER | KIND_MASK) == 0).then(value)
+        (header.flags & (LARGE | INTEGER | KIND_MASK | TRAILER) == 0).then(value)
     }
 
     /// The value as it is stored, to be overwritten in parts.
@@ -344,10 +359,11 @@ impl KeyRecord {
         if header.flags & LARGE != 0 {
             return self.as_large_mut().map_or(&mut [], Large::bytes_mut);
         }
-        // SAFETY: as in `stored`; the record is borrowed mutably.
+        let len = self.stored().len();
+        // SAFETY: as in `body`; the record is borrowed mutably.
         unsafe {
             let start = self.block().add(header.value_start());
-            std::slice::from_raw_parts_mut(start.as_ptr(), header.value_len.into())
+            std::slice::from_raw_parts_mut(start.as_ptr(), len)
         }
     }
 
@@ -380,13 +396,13 @@ impl KeyRecord {
     }
 
     /// Overwrites value and expiry time of a packed record in place; `false`, and nothing is changed, if it
-    /// is large or its block would have another size then.
+    /// is large, has a trailer or its block would have another size then.
     pub(crate) fn overwrite(&mut self, kind: u8, value: &[u8], expire_at: Option<Wall>) -> bool {
         let former = self.header();
         let Ok(value_len) = u16::try_from(value.len()) else { return false };
         let expires = if expire_at.is_some() { EXPIRES } else { 0 };
         let header = Header { flags: kind & SHAPE | expires, value_len, ..former };
-        if former.flags & LARGE != 0 || header.layout() != former.layout() {
+        if former.flags & (LARGE | TRAILER) != 0 || header.layout() != former.layout() {
             return false;
         }
         let block = self.block();

@@ -26,11 +26,28 @@ const FILTER: u64 = 0x0e10_1c11_1711_4c52;
 const COLLECTION: u64 = 0x5e17_0f3a_9c44_d2b6;
 
 impl Partition {
-    /// Every key as the effect that sets it, in no particular order.
+    /// Visits the effects that set a key and its attributes, with pending invalidations settled.
+    pub(crate) fn with_effects(&self, db: u8, record: &KeyRecord, visit: &mut dyn FnMut(Effect<'_>)) {
+        with_effect(db, record, self.settled_expiry(db, record), visit);
+        self.with_attributes(db, record, visit);
+    }
+
+    fn settled_expiry(&self, db: u8, record: &KeyRecord) -> Option<Wall> {
+        let database = self.database(db).filter(|_| self.has_invalidations());
+        database.map_or(record.expire_at(), |database| database.lifetime(record).0)
+    }
+
+    fn with_attributes(&self, db: u8, record: &KeyRecord, visit: &mut dyn FnMut(Effect<'_>)) {
+        if let Some(attributes) = self.database(db).and_then(|database| database.attributes(record)) {
+            visit(Effect::SetAttributes { db, key: record.key(), attributes: attributes.borrowed() });
+        }
+    }
+
+    /// Every key as the effects that set it, in no particular order.
     pub fn for_each(&self, visit: &mut dyn FnMut(Effect<'_>)) {
         for db in self.used_databases() {
             let records = self.database(db).into_iter().flat_map(|database| database.table().iter());
-            records.for_each(|record| with_effect(db, record, visit));
+            records.for_each(|record| self.with_effects(db, record, visit));
         }
     }
 
@@ -73,7 +90,7 @@ impl Partition {
         let next =
             database.table().walk(from % POSITIONS..places.end.saturating_sub(place(db, 0)), |record| {
                 if record.bytes() <= bytes_max {
-                    with_effect(db, record, &mut |effect| out.push(&effect));
+                    self.with_effects(db, record, &mut |effect| out.push(&effect));
                 } else {
                     let hash = self.hash(record.key());
                     if (from..places.end).contains(&place_of(db, hash))
@@ -97,8 +114,13 @@ impl Partition {
         let Part { db, hash, from } = part;
         let table = self.database(db)?.table();
         let record = table.with_tag_of(mark_of(hash)).find(|record| self.hash(record.key()) == hash);
-        if let Some(from) = record.and_then(|record| copy_part(db, record, from, bytes_max, out)) {
-            return Some(Part { from, ..part });
+        if let Some(record) = record {
+            let next = copy_part(db, (record, self.settled_expiry(db, record)), from, bytes_max, out);
+            // After every part, because a list may start again.
+            self.with_attributes(db, record, &mut |effect| out.push(&effect));
+            if let Some(from) = next {
+                return Some(Part { from, ..part });
+            }
         }
         let mut at = place_of(db, hash);
         while at < to && at < place(db, POSITIONS) {
@@ -124,7 +146,7 @@ impl Partition {
             return None;
         }
         let mut digest = 0;
-        with_effect(db, record, &mut |effect| digest = entry_digest(DIGEST_SEED, &effect));
+        self.with_effects(db, record, &mut |effect| digest ^= entry_digest(DIGEST_SEED, &effect));
         Some(digest.max(1))
     }
 
@@ -145,6 +167,10 @@ pub(crate) fn entry_digest(seed: u64, effect: &Effect<'_>) -> u64 {
         Effect::SetCollection { db, key, kind, elements, expire_at } => {
             let digest = elements_digest(mix64(seed ^ COLLECTION ^ kind as u64), kind, elements);
             return keyed_digest(seed, db, key, expire_at, digest);
+        }
+        Effect::SetAttributes { db, key, attributes } => {
+            let rest = hash64(mix64(seed ^ attributes.stale_ms), attributes.content_type);
+            return keyed_digest(seed, db, key, None, elements_digest(rest, Kind::List, attributes.tags));
         }
         _ => return 0,
     };
@@ -176,9 +202,14 @@ fn elements_digest(seed: u64, kind: Kind, elements: Elements<'_>) -> u64 {
     }
 }
 
-/// Visits the effect that sets this key.
-pub(crate) fn with_effect(db: u8, record: &KeyRecord, visit: &mut dyn FnMut(Effect<'_>)) {
-    let (key, expire_at) = (record.key(), record.expire_at());
+/// Visits the effect that sets this key's value, with this expiry time.
+pub(crate) fn with_effect(
+    db: u8,
+    record: &KeyRecord,
+    expire_at: Option<Wall>,
+    visit: &mut dyn FnMut(Effect<'_>),
+) {
+    let key = record.key();
     match record.value() {
         ValueRef::String(value) => {
             let scratch = &mut [0; INTEGER_CHARS_MAX];

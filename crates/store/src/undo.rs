@@ -22,10 +22,11 @@ mod tests;
 
 use crate::Garbage;
 use crate::collection::CollectionUndo;
-use crate::database::Database;
+use crate::database::{Database, SavedAttributes};
 use crate::filter::FilterUndo;
 use crate::garbage::Remains;
 use crate::key_record::{KeyRecord, SpliceUndo};
+use crate::labels::Retired;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use stdx::Wall;
@@ -58,12 +59,19 @@ pub(crate) struct Entry {
 pub(crate) enum Inverse {
     /// The whole database.
     Database(Option<Box<Database>>),
-    /// The whole value with its expiry time, or no key.
+    /// The whole value with its expiry time but without attributes, or no key.
     Key(Option<KeyRecord>),
     Deadline(Option<Wall>),
     Splice(SpliceUndo),
     Collection(CollectionUndo),
     Filter(FilterUndo),
+    Attributes(SavedAttributes),
+    /// The state of the label with this id.
+    Retired(u32, Option<Retired>),
+    /// The newest tombstone was not there.
+    Tombstone,
+    /// Up to which serial number tombstones spared the key.
+    Written(Option<u64>),
 }
 
 impl Undo {
@@ -81,6 +89,12 @@ impl Undo {
         self.entries.push(Entry { db, hash, key: start..self.keys.len(), inverse });
     }
 
+    /// Pushes an inverse that needs all keys as they are now, so that later changes need their own again.
+    pub(crate) fn push_barrier(&mut self, db: u8, inverse: Inverse) {
+        self.whole.clear();
+        self.push(db, &[], 0, inverse);
+    }
+
     /// Whether an entry restores this key whatever happens to it from now on.
     pub(crate) fn covers(&self, db: u8, key: &[u8], hash: u64) -> bool {
         self.whole.get(&(db, hash)).is_some_and(|&index| self.keys[self.entries[index].key.clone()] == *key)
@@ -95,7 +109,12 @@ impl Undo {
                 Inverse::Key(record) => {
                     remains.extend(record.filter(KeyRecord::is_large).map(Remains::KeyRecord));
                 }
-                Inverse::Deadline(_) | Inverse::Splice(_) => {}
+                Inverse::Deadline(_)
+                | Inverse::Attributes(_)
+                | Inverse::Retired(..)
+                | Inverse::Tombstone
+                | Inverse::Written(_)
+                | Inverse::Splice(_) => {}
                 Inverse::Collection(undo) => undo.discard(remains),
                 Inverse::Filter(undo) => undo.discard(remains),
             }

@@ -8,6 +8,7 @@ use stdx::Random;
 const NOW: Wall = Wall(1_000);
 /// A line for each database and each key.
 const LINES: Encoding = Encoding {
+    attributes: |_, _, _| {},
     database: |db, out| out.extend_from_slice(format!("{db}\n").as_bytes()),
     key: |key, entry, position, bytes_max, out| {
         let ValueRef::String(value) = entry.value() else { panic!("only strings are set") };

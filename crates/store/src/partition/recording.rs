@@ -4,6 +4,7 @@ use super::Partition;
 use crate::collection::Change;
 use crate::garbage::Remains;
 use crate::key_record::KeyRecord;
+use crate::tombstones::Tombstones;
 use crate::undo::{Entry, Inverse};
 use crate::{Locator, Undo};
 use effect::Effect;
@@ -14,18 +15,19 @@ impl Partition {
     ///
     /// Until the log is rolled back or discarded, the keys in it may change only while it records, and no
     /// snapshot piece may include them. Other keys may change in any way, also into other logs. A log with a
-    /// flush needs the partition to itself.
+    /// flush or an invalidation needs the partition to itself.
     ///
     /// # Panics
     /// If the partition is recording already.
     pub fn begin_undo(&mut self, undo: Undo) {
         assert!(!self.is_recording, "one log records at a time");
-        (self.is_recording, self.keeps_old_values, self.undo) = (true, true, undo);
+        (self.is_recording, self.has_slow_writes, self.undo) = (true, true, undo);
     }
 
     /// Stops recording and returns the log.
     pub fn end_undo(&mut self) -> Undo {
-        (self.is_recording, self.keeps_old_values) = (false, self.has_checkpoints());
+        self.is_recording = false;
+        self.refresh_write_path();
         std::mem::take(&mut self.undo)
     }
 
@@ -54,6 +56,24 @@ impl Partition {
         self.is_recording && !self.undo.covers(db, key, at.hash())
     }
 
+    pub(super) fn refresh_write_path(&mut self) {
+        self.has_slow_writes = self.is_recording || self.has_checkpoints() || self.has_invalidations;
+    }
+
+    /// [`Partition::apply`] with all that may have to precede a change.
+    #[inline(never)]
+    pub(super) fn apply_slowly(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) -> bool {
+        if let Some(key) = effect.key() {
+            self.settle_for_write(effect.db(), key, at, now);
+        }
+        self.apply_recorded(effect, at, now)
+    }
+
+    /// The inverse of a change of this record's attributes.
+    fn inverse_of_attributes(&self, db: u8, record: &KeyRecord) -> Option<Inverse> {
+        Some(Inverse::Attributes(self.database(db)?.save_attributes(record)))
+    }
+
     /// [`Partition::apply`] while recording, or with a checkpoint.
     #[inline(never)]
     pub(super) fn apply_recorded(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) -> bool {
@@ -64,7 +84,7 @@ impl Partition {
             self.copy_on_flush(db);
             if self.is_recording {
                 let former = self.databases.take(db);
-                self.undo.push(db, &[], 0, Inverse::Database(former));
+                self.undo.push_barrier(db, Inverse::Database(former));
             }
         }
         let Some(key) = effect.key().filter(|key| self.needs_inverse(db, key, at)) else {
@@ -86,7 +106,16 @@ impl Partition {
             }
             (_, None) => Some(Inverse::Key(None)),
             (Effect::ExpireAt { .. }, Some(record)) => Some(Inverse::Deadline(record.expire_at())),
-            (_, Some(record)) if record.is_packed() => Some(Inverse::Key(Some(record.copy_packed()))),
+            (Effect::SetAttributes { .. }, Some(record)) => self.inverse_of_attributes(db, record),
+            (_, Some(record)) if record.is_packed() => {
+                let copy = record.copy_packed();
+                if record.has_trailer()
+                    && let Some(inverse) = self.inverse_of_attributes(db, record)
+                {
+                    self.undo.push(db, key, at.hash(), inverse);
+                }
+                Some(Inverse::Key(Some(copy)))
+            }
             (Effect::Splice { offset, bytes, .. }, Some(record)) => {
                 record.before_splice(offset, bytes.len()).map(Inverse::Splice)
             }
@@ -120,14 +149,20 @@ impl Partition {
         let record = self.database(db).and_then(|database| database.table().find(at, key));
         let is_large = record.is_some_and(KeyRecord::is_large);
         let mut former = record.filter(|_| !is_large).map(KeyRecord::copy_packed);
+        let attributes =
+            record.filter(|it| it.has_trailer()).and_then(|it| self.inverse_of_attributes(db, it));
         if !replace(self) {
             return false;
         }
         if is_large {
-            let Some(Remains::KeyRecord(record)) = self.garbage.remains.pop() else {
+            let Some(Remains::KeyRecord(mut record)) = self.garbage.remains.pop() else {
                 unreachable!("a large record that is replaced or removed is the newest garbage");
             };
+            record.set_trailer(&[]);
             former = Some(record);
+        }
+        if let Some(inverse) = attributes {
+            self.undo.push(db, key, at.hash(), inverse);
         }
         self.undo.push(db, key, at.hash(), Inverse::Key(former));
         true
@@ -153,6 +188,17 @@ impl Partition {
                     self.databases.insert(db, former);
                 }
                 return self.note_restored(db);
+            }
+            Inverse::Retired(id, former) => {
+                return self.database_mut(db).change_labels(|labels| labels.set_retired(id, former));
+            }
+            Inverse::Tombstone => return self.database_mut(db).change_tombstones(Tombstones::pop),
+            Inverse::Written(former) => {
+                self.database_mut(db).change_tombstones(|tombstones| tombstones.set_written(key, former));
+            }
+            Inverse::Attributes(saved) => {
+                let database = self.databases.get_or_create(db, self.hash_seed);
+                database.restore_attributes(at, key, &saved, &mut self.serial);
             }
             Inverse::Key(None) => self.remove(db, key, at.mark()),
             Inverse::Key(Some(record)) => self.set_record(db, key, at, now, |_| record),

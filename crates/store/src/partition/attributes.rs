@@ -1,0 +1,126 @@
+//! What readers see of attributes: a key's own, stale values, and the keys of a tag.
+
+use super::Partition;
+use crate::database::LATEST;
+use crate::entry::is_expired;
+use crate::key_record::KeyRecord;
+use crate::labels::LabelKind;
+use crate::{EntryRef, Locator};
+use effect::{Cause, Effect, INVALIDATED, OwnedAttributes};
+use stdx::Wall;
+
+/// Most keys that are examined to name or count those that an invalidation has hidden.
+const EXAMINED_KEYS_MAX: usize = 128;
+
+/// A key that is hidden but not removed yet.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Hidden {
+    /// The cause of its removal.
+    pub cause: Cause,
+    /// The end of its stale window, if that is still open.
+    pub stale_until: Option<Wall>,
+}
+
+impl Partition {
+    /// Whether commands see this record: it has neither expired nor been invalidated.
+    #[inline(always)]
+    pub(crate) fn shows(&self, db: u8, record: &KeyRecord, now: Wall) -> bool {
+        !(is_expired(record.expire_at(), now) || self.has_invalidations && self.is_invalidated(db, record))
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn is_invalidated(&self, db: u8, record: &KeyRecord) -> bool {
+        self.database(db).is_some_and(|database| database.invalidation_of(record, LATEST).is_some())
+    }
+
+    /// The attributes of an entry of this database, if it has any.
+    #[inline]
+    pub fn attributes(&self, db: u8, entry: EntryRef<'_>) -> Option<OwnedAttributes> {
+        self.database(db)?.attributes(entry.record())
+    }
+
+    /// The state of a key that has expired or was invalidated; `None` if it is visible or missing.
+    pub fn hidden(&self, db: u8, key: &[u8], at: impl Into<Locator>, now: Wall) -> Option<Hidden> {
+        let database = self.database(db)?;
+        let (expire_at, stale_ms) = database.lifetime(database.table().find(at.into(), key)?);
+        let expire_at = expire_at.filter(|at| *at <= now)?;
+        Some(Hidden {
+            cause: if expire_at == INVALIDATED { Cause::Invalidated } else { Cause::Expired },
+            stale_until: Some(Wall(expire_at.0.saturating_add(stale_ms))).filter(|until| *until > now),
+        })
+    }
+
+    /// The entry of a key that is within its stale window. Its expiry time has no meaning.
+    pub fn peek_stale(&self, db: u8, key: &[u8], at: impl Into<Locator>, now: Wall) -> Option<EntryRef<'_>> {
+        let at = at.into();
+        self.hidden(db, key, at, now)?.stale_until?;
+        Some(EntryRef::new(self.database(db)?.table().find(at, key)?, now))
+    }
+
+    /// How many keys have this tag, hidden ones included.
+    pub fn tag_len(&self, db: u8, tag: &[u8]) -> u64 {
+        let Some(labels) = self.database(db).and_then(|database| database.labels()) else { return 0 };
+        labels.ids((LabelKind::Tag, tag)).map(|id| labels.marks(id).len() as u64).sum()
+    }
+
+    /// As [`Partition::scan`], over the keys with this tag. The cost does not depend on other keys.
+    pub fn scan_tag(
+        &self,
+        (db, tag): (u8, &[u8]),
+        cursor: u64,
+        count: usize,
+        now: Wall,
+        visit: &mut dyn FnMut(&[u8], EntryRef<'_>),
+    ) -> u64 {
+        let Some((database, labels)) = self.database(db).and_then(|it| Some((it, it.labels()?))) else {
+            return 0;
+        };
+        let (Some(id), Ok(first)) = (labels.live_id((LabelKind::Tag, tag)), u32::try_from(cursor)) else {
+            return 0;
+        };
+        let mut marks = labels.marks(id).iter_from(first);
+        let records = marks.by_ref().take(count.max(1)).flat_map(|mark| database.labelled(id, mark));
+        for record in records.filter(|record| self.shows(db, record, now)) {
+            visit(record.key(), EntryRef::new(record, now));
+        }
+        marks.next().map_or(0, u64::from)
+    }
+
+    /// The keys that an invalidation, which was just applied, may have hidden. `None` if naming them would
+    /// take long, or if the effect is no invalidation.
+    pub fn keys_hit_by(&self, effect: &Effect<'_>) -> Option<Vec<&[u8]>> {
+        let database = self.database(effect.db())?;
+        let is_few = |keys: u64| keys <= EXAMINED_KEYS_MAX as u64;
+        match *effect {
+            Effect::InvalidateTag { db, tag, .. } if is_few(self.tag_len(db, tag)) => {
+                let Some(labels) = database.labels() else { return Some(Vec::new()) };
+                let of = |id| labels.marks(id).iter_from(0).flat_map(move |it| database.labelled(id, it));
+                Some(labels.ids((LabelKind::Tag, tag)).flat_map(of).map(KeyRecord::key).collect())
+            }
+            Effect::RemovePrefix { prefix, .. } if is_few(database.table().len()) => {
+                let keys = database.table().iter().map(KeyRecord::key);
+                Some(keys.filter(|key| key.starts_with(prefix)).collect())
+            }
+            _ => None,
+        }
+    }
+
+    /// Like [`Partition::len`], without the keys that pending invalidations delete, as far as those can be
+    /// counted quickly: all in a small database, and otherwise those of one tag.
+    #[inline]
+    pub fn remaining_len(&self, db: u8) -> u64 {
+        let Some(database) = self.database(db).filter(|it| it.has_invalidations()) else {
+            return self.len(db);
+        };
+        let table = database.table();
+        if table.len() <= EXAMINED_KEYS_MAX as u64 {
+            return table.iter().filter(|it| database.lifetime(it) != (Some(INVALIDATED), 0)).count() as u64;
+        }
+        let largest = database.labels().and_then(|labels| {
+            let deleted = labels.all_retired().take(EXAMINED_KEYS_MAX).filter(|it| it.1.until == INVALIDATED);
+            deleted.map(|(id, _)| labels.marks(id).len() as u64).max()
+        });
+        table.len().saturating_sub(largest.unwrap_or(0))
+    }
+}
