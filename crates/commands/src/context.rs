@@ -6,6 +6,8 @@
 //! and notes its result. Most commands touch one partition; then no slot is computed, because the router has
 //! already done so.
 
+mod attributes;
+
 use crate::error::{Outcome, copies};
 use crate::events::Event;
 use crate::filter::FilterChange;
@@ -458,15 +460,5 @@ impl WriteCtx<'_> {
     /// Removes the key, which the caller has seen to exist.
     pub fn remove(&mut self, key: &[u8]) {
         self.emit(Effect::Remove { db: self.db, key, cause: Cause::Deleted });
-    }
-
-    /// Removes `key` if it has expired. Call this before an effect that builds on the stored value, because a
-    /// replica applies effects without looking at a clock.
-    pub fn bury_expired(&mut self, key: &[u8]) {
-        let db = self.db;
-        let (access, at) = self.set.of(key);
-        if access.store.is_overdue(db, key, at, self.now) {
-            self.emit(Effect::Remove { db, key, cause: Cause::Expired });
-        }
     }
 }

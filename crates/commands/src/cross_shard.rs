@@ -6,7 +6,7 @@
 use crate::error::CommandError;
 use crate::table::{KeyFlags, lookup};
 use crate::{Args, Command, ReadCtx, WriteCtx};
-use effect::RecordBuilder;
+use effect::{Effect, RecordBuilder};
 use protocol::Reply;
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ pub struct Operand<'a> {
 /// The parsed reply of [`fetch`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Fetched {
-    /// The encoded effect that sets the key; empty if there is no such key.
+    /// The encoded effects that set the key; empty if there is no such key.
     Value(Vec<u8>),
     /// The value's size in memory in bytes, which exceeds the requested limit.
     Large(u64),
@@ -132,6 +132,9 @@ pub fn fetch(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         }
         Some(entry) => entry.with_effect(db, &mut |effect| record.push(&effect)),
         None => {}
+    }
+    if let Some(attributes) = ctx.attributes(args.at(1)) {
+        record.push(&Effect::SetAttributes { db, key: args.at(1), attributes: attributes.borrowed() });
     }
     reply.bulk(record.bytes());
 }

@@ -178,6 +178,11 @@ impl Event {
         }
     }
 
+    /// A key was removed because of an invalidation, or at the end of its stale window.
+    pub fn invalidated(db: u8, key: &[u8]) -> Event {
+        Event::new(db, key, "del", Events::GENERIC)
+    }
+
     /// A key was evicted.
     pub fn evicted(db: u8, key: &[u8]) -> Event {
         Event::new(db, key, "evicted", Events::EVICTED)
@@ -235,6 +240,11 @@ fn derive(command: &Command, args: Args<'_>, effects: &[u8], with_fields: bool, 
                 push("expired", Events::EXPIRED);
                 last = None;
             }
+            Effect::Remove { cause: Cause::Invalidated, .. } => {
+                push("del", Events::GENERIC);
+                last = None;
+            }
+            Effect::SetAttributes { .. } if !command.event.changes_tags => {}
             Effect::Remove { cause: Cause::Evicted, .. } => push("evicted", Events::EVICTED),
             Effect::Remove { .. } => match name_of(command, args, &effect) {
                 Some((name, class)) if command.event.precedes_del => {
@@ -276,7 +286,7 @@ fn derive(command: &Command, args: Args<'_>, effects: &[u8], with_fields: bool, 
 
 /// Whether SET or a variant set a TTL, rather than kept one.
 fn sets_deadline(command: &Command, args: Args<'_>, effect: &Effect<'_>) -> bool {
-    let kept = || args.tail(3).iter().any(|arg| arg.eq_ignore_ascii_case(b"keepttl"));
+    let kept = || crate::string::set::has_keepttl(args);
     command.event.sets_ttl && matches!(effect, Effect::SetString { expire_at: Some(_), .. }) && !kept()
 }
 

@@ -134,6 +134,7 @@ pub(crate) const FAMILIES: &[&[Command]] = &[
     crate::generic::object::COMMANDS,
     crate::generic::sort::COMMANDS,
     crate::generic::keyspace::COMMANDS,
+    crate::tags::COMMANDS,
     crate::hash::write::COMMANDS,
     crate::hash::number::COMMANDS,
     crate::hash::read::COMMANDS,

@@ -128,6 +128,8 @@ bit_set! {
         MOVES_LIST_ELEMENT,
         /// Names one key, or an empty key and then a list of keys.
         KEY_OR_KEY_LIST,
+        /// A scan over the keys of the tag in argument 1, which every node answers for the whole cluster.
+        SCANS_TAG,
         /// Runs at once inside MULTI.
         NOT_QUEUED,
         /// Allowed to a subscribed RESP2 client, which could not tell another reply from a message.

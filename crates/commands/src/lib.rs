@@ -9,6 +9,7 @@
 pub mod acl;
 pub mod agree;
 pub mod args;
+pub mod attributes;
 pub mod bitmap;
 pub mod blocking;
 pub mod client;
@@ -53,6 +54,7 @@ pub mod stream;
 pub mod string;
 pub mod syntax;
 pub mod table;
+pub mod tags;
 pub mod top_keys;
 pub mod transaction;
 

@@ -7,6 +7,7 @@
 
 mod transactions;
 
+use commands::attributes::options_for;
 use commands::generic::payload::{dump_collection, dump_filter};
 use effect::{Effect, Elements, Kind};
 use persistence::{Damage, Disk, Plan, Progress, RecoveryError, RecoverySink, Share};
@@ -15,7 +16,7 @@ use std::error::Error;
 use std::io::{self, Write};
 use std::sync::Arc;
 use stdx::{PartitionId, Seq, Wall};
-use store::{Filter, Partition};
+use store::{Filter, Partition, ValueRef};
 use transactions::Unfinished;
 
 /// The hash seed. It can be fixed, since this offline tool is no target for hash flooding.
@@ -146,10 +147,25 @@ impl CommandWriter<'_> {
         let mut outcome = Ok(());
         partition.for_each(&mut |effect| {
             if outcome.is_ok() {
-                outcome = self.key(&effect);
+                outcome = self.key(&effect).and_then(|()| self.attributes(partition, &effect));
             }
         });
         outcome
+    }
+
+    /// The command that gives a key its attributes. Only SET gives a content type or a stale window.
+    fn attributes(&mut self, partition: &Partition, effect: &Effect<'_>) -> io::Result<()> {
+        let Effect::SetAttributes { db, key, attributes } = *effect else { return Ok(()) };
+        let Some(entry) = partition.peek(db, key, partition.hash(key), self.now) else { return Ok(()) };
+        let (options, scratch) = (options_for(attributes), &mut [0; 20]);
+        let words: Vec<&[u8]> = match entry.value() {
+            ValueRef::String(value) if attributes.stale_ms > 0 || !attributes.content_type.is_empty() => {
+                let set = [&b"SET"[..], key, value.as_bytes(scratch), b"XX", b"KEEPTTL"];
+                set.into_iter().chain(options.iter().map(Vec::as_slice)).collect()
+            }
+            _ => [&b"TAG.ADD"[..], key].into_iter().chain(attributes.tags.iter()).collect(),
+        };
+        self.command(db, &words)
     }
 
     /// The command that makes the key.

@@ -308,7 +308,7 @@ impl State {
             copying.note(primary.last(), record.bytes());
         }
         if let Some(invalidations) = &mut self.invalidations {
-            invalidations.note(record.bytes());
+            invalidations.note(record.bytes(), &self.store);
         }
         record.clear();
         if primary.committed() < counter {

@@ -26,6 +26,10 @@ pub enum Permission {
     KeyPatterns,
     /// Like `Keys`, and as a database every number from this argument on.
     DatabasesFrom(u8),
+    /// Read or write access, as the command does, to all keys: any of them may have a tag.
+    AnyKey,
+    /// Write access to all keys that begin with argument 1.
+    Prefix,
     /// Every database.
     AllDatabases,
     /// The store that argument 2 names.
@@ -70,6 +74,8 @@ fn check(user: &User, db: u8, command: &Command, args: Args<'_>) -> Result<(), D
     let object = match reason {
         Reason::Command | Reason::Auth => command.name.as_bytes().to_vec(),
         Reason::Database if command.permission == Permission::AllDatabases => b"*".to_vec(),
+        Reason::Key if command.permission == Permission::AnyKey => b"*".to_vec(),
+        Reason::Key if command.permission == Permission::Prefix => [args.at(1), b"*"].concat(),
         Reason::Database if at == 0 => db.to_string().into_bytes(),
         Reason::Database | Reason::Key | Reason::Channel => args.get(at).unwrap_or_default().to_vec(),
     };
@@ -118,7 +124,7 @@ fn keys_of(command: &Command, args: Args<'_>) -> SmallVec<[KeyUse; 4]> {
 fn access_of(command: &Command, args: Args<'_>, flags: KeyFlags) -> Access {
     let mut access = Access::of(flags);
     match command.permission {
-        Permission::ReadsWithGet => access.read = (3..args.len()).any(|at| args.is(at, "get")),
+        Permission::ReadsWithGet => access.read = crate::string::set::has_get(args),
         Permission::WritesUnlessGets => access.write = !only_reads(args),
         _ => {}
     }
@@ -259,6 +265,25 @@ mod tests {
         check("+@all", "exists a", &denied("a"));
         check("+@all;%R~a", "exists a", "OK");
         check("+@all", "ping", "OK");
+    }
+
+    #[test]
+    fn tags_and_prefixes_reach_no_keys_of_others() {
+        let denied = |key: &str| format!("User u has no permissions to access the '{key}' key");
+        check("+@all;~a*", "tag.add a t", "OK");
+        check("+@all;~a*;%W~*", "tag.keys a 0", &denied("*"));
+        check("+@all;~a*;%R~*", "tag.invalidate a", &denied("*"));
+        check("+@all;%R~*", "tag.keys a 0", "OK");
+        check("+@all;%W~*", "tag.invalidate a", "OK");
+        for pattern in ["~ab*", "~a*", "%W~*", "~?b*"] {
+            check(&format!("+@all;{pattern}"), "delprefix ab", "OK");
+        }
+        for pattern in ["~ab", "~abc*", "%R~a*", "~*b", "~a[b*"] {
+            check(&format!("+@all;{pattern}"), "delprefix ab", &denied("ab*"));
+        }
+        check("+@all;~a\\*", "delprefix a*", &denied("a**"));
+        check("+@all;%W~a", "set a 1 tags 1 get", "OK");
+        check("+@all;%W~a", "set a 1 tags 1 t get", &denied("a"));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! A selector: one set of a user's permissions. A command runs if any one selector allows all of it.
 
+use super::check::Permission;
 use super::databases::Databases;
 use super::permitted::Permitted;
 use super::rule::{RuleError, has_blanks};
@@ -187,6 +188,15 @@ impl Selector {
         if let Some((index, _)) = keys.iter().find(|(index, access)| !self.allows_key(arg(*index), *access)) {
             return Err((Reason::Key, *index));
         }
+        let write = command.flags.has(Flags::WRITE);
+        let prefix = match command.permission {
+            Permission::AnyKey => Some(&b""[..]),
+            Permission::Prefix => Some(arg(1)),
+            _ => None,
+        };
+        if prefix.is_some_and(|prefix| !self.allows_prefix(prefix, Access { read: !write, write })) {
+            return Err((Reason::Key, 1));
+        }
         match channels.iter().find(|(index, is_pattern)| !self.allows_channel(arg(*index), *is_pattern)) {
             Some((index, _)) => Err((Reason::Channel, *index)),
             None => Ok(()),
@@ -200,6 +210,15 @@ impl Selector {
     fn allows_key(&self, key: &[u8], wanted: Access) -> bool {
         let Some(patterns) = &self.keys else { return true };
         patterns.iter().any(|(access, pattern)| access.covers(wanted) && glob::matches(pattern, key))
+    }
+
+    /// Whether one pattern covers every key with this prefix: it matches the prefix, and ends with a wildcard.
+    fn allows_prefix(&self, prefix: &[u8], wanted: Access) -> bool {
+        let Some(patterns) = &self.keys else { return true };
+        let is_open = |it: &[u8]| it.ends_with(b"*") && !it.ends_with(b"\\*") && !it.contains(&b'[');
+        patterns.iter().any(|(access, pattern)| {
+            access.covers(wanted) && (pattern == b"*" || is_open(pattern) && glob::matches(pattern, prefix))
+        })
     }
 
     /// A PSUBSCRIBE pattern is allowed only if it literally equals one of the selector's patterns.

@@ -124,6 +124,8 @@ fn store_combined(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
         ctx.set_string(destination, &result, None);
     } else if ctx.peek(destination).is_some() {
         ctx.remove(destination);
+    } else {
+        ctx.remove_stale(destination);
     }
     Ok(result.len() as i64)
 }

@@ -18,6 +18,8 @@ pub struct EventRule {
     pub(crate) sets_ttl: bool,
     /// Its event for a key comes after the `expire` of the next effect.
     pub(crate) follows_expire: bool,
+    /// A change of attributes is its event, and not part of setting a value.
+    pub(crate) changes_tags: bool,
     /// It may create a stream consumer.
     pub(crate) adds_consumer: bool,
     /// It publishes `ltrim` for an existing list even if it removes nothing.
@@ -52,6 +54,7 @@ impl EventRule {
         repeats: false,
         sets_ttl: false,
         follows_expire: false,
+        changes_tags: false,
         adds_consumer: false,
         trims: false,
         on_put_group: None,

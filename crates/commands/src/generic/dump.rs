@@ -1,7 +1,8 @@
 //! DUMP and RESTORE, in Redis's RDB format (see [`super::payload`]), so keys can move to and from Redis.
 
 use super::ROW;
-use super::payload::{self, PayloadError};
+use super::payload::{self, PayloadError, Restored};
+use crate::attributes::{AttributeOptions, FEATURE_LEVEL};
 use crate::error::{CommandError, Outcome, answer, integer};
 use crate::string::{INTEGER_TEXT_BYTES_MAX, signed};
 use crate::table::{Categories, Find, KeyFlags, KeySpec, Keys};
@@ -117,14 +118,15 @@ pub(crate) fn dumped(value: ValueRef<'_>) -> Outcome<Vec<u8>> {
 
 /// The options of RESTORE.
 #[derive(Default)]
-struct Options {
+struct Options<'a> {
+    attributes: AttributeOptions<'a>,
     replace: bool,
     absolute: bool,
     used: Option<Use>,
 }
 
-impl Options {
-    fn parse(args: Args<'_>) -> Outcome<Options> {
+impl Options<'_> {
+    fn parse(args: Args<'_>) -> Outcome<Options<'_>> {
         let mut options = Options::default();
         let mut argv = args.tail(4).iter();
         while let Some(arg) = argv.next() {
@@ -142,7 +144,7 @@ impl Options {
                 let frequency = u8::try_from(integer(argv.next().ok_or(CommandError::Syntax)?)?)
                     .map_err(|_| CommandError::Other("Invalid FREQ value, must be >= 0 and <= 255"))?;
                 options.used = Some(Use::Frequency(frequency));
-            } else {
+            } else if !options.attributes.parse(arg, &mut argv)? {
                 return Err(CommandError::Syntax);
             }
         }
@@ -152,6 +154,7 @@ impl Options {
 
 fn level_of_restore(args: Args<'_>) -> u32 {
     match args.get(3) {
+        _ if Options::parse(args).is_ok_and(|options| options.attributes.is_given) => FEATURE_LEVEL,
         Some(bytes) if payload::is_stream_of_redis_8(bytes) => crate::stream::REDIS_8,
         Some(bytes) if payload::holds_json(bytes) => crate::json::FEATURE_LEVEL,
         _ => 1,
@@ -178,6 +181,10 @@ fn restore_value(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
         PayloadError::VersionOrChecksum => CommandError::Other("DUMP payload version or checksum are wrong"),
         PayloadError::Format => CommandError::Other("Bad data format"),
     })?;
+    let AttributeOptions { content_type, stale_ms, .. } = options.attributes;
+    if !matches!(value, Restored::String(_)) && (stale_ms > 0 || !content_type.is_empty()) {
+        return Err(CommandError::Other("CONTENTTYPE and STALE are only for strings"));
+    }
     let expire_at = match ttl {
         0 => None,
         ttl if options.absolute => Some(ttl.unsigned_abs()),
@@ -187,10 +194,13 @@ fn restore_value(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
     if expire_at.is_some_and(|at| at <= now) {
         if exists {
             ctx.remove(key);
+        } else {
+            ctx.remove_stale(key);
         }
         return Ok(());
     }
     ctx.emit(value.effect(ctx.db, key, expire_at));
+    options.attributes.apply(ctx, key);
     if let Some(used) = options.used {
         ctx.set_use(key, used);
     }

@@ -142,7 +142,10 @@ fn set_deadline(ctx: &mut WriteCtx<'_>, args: Args<'_>, unit: Unit, command: &'s
     let conditions = Conditions::parse(args)?;
     let (db, now, key) = (ctx.db, ctx.now, args.at(1));
     let deadline = deadline_of(args.at(2), unit, now, command)?;
-    let Some(entry) = ctx.get(key) else { return Ok(0) };
+    let Some(entry) = ctx.get(key) else {
+        ctx.remove_stale(key);
+        return Ok(0);
+    };
     if !conditions.allow(entry.expire_at(), deadline) {
         return Ok(0);
     }

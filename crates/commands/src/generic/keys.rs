@@ -79,6 +79,8 @@ fn del(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         if ctx.peek(key).is_some() {
             ctx.remove(key);
             removed += 1;
+        } else {
+            ctx.remove_stale(key);
         }
     }
     reply.integer(removed);

@@ -118,7 +118,7 @@ fn keys(ctx: &mut WriteCtx<'_>, args: Args<'_>, gather: &mut Gather) {
 
 fn randomkey(ctx: &mut WriteCtx<'_>, _args: Args<'_>, gather: &mut Gather) {
     let store = ctx.only();
-    let weight = i64::try_from(store.len(ctx.db)).unwrap_or(i64::MAX);
+    let weight = i64::try_from(store.remaining_len(ctx.db)).unwrap_or(i64::MAX);
     if weight > 0
         && gather.chooses(weight)
         && let Some(key) = store.random_key(ctx.db, &mut gather.random, ctx.now)
@@ -128,7 +128,7 @@ fn randomkey(ctx: &mut WriteCtx<'_>, _args: Args<'_>, gather: &mut Gather) {
 }
 
 fn dbsize(ctx: &mut WriteCtx<'_>, _args: Args<'_>, gather: &mut Gather) {
-    let keys = i64::try_from(ctx.only().len(ctx.db)).unwrap_or(i64::MAX);
+    let keys = i64::try_from(ctx.only().remaining_len(ctx.db)).unwrap_or(i64::MAX);
     gather.absorb(Merge::Sum, keys, Vec::new());
 }
 
@@ -176,8 +176,11 @@ fn swapdb(ctx: &mut WriteCtx<'_>, args: Args<'_>, gather: &mut Gather) {
     for (from, to) in [(first, second), (second, first)] {
         let mut cursor = 0;
         loop {
-            cursor = ctx.only().scan(from, cursor, SCAN_COUNT, ctx.now, &mut |_, entry| {
+            cursor = ctx.only().scan(from, cursor, SCAN_COUNT, ctx.now, &mut |key, entry| {
                 entry.with_effect(to, &mut |effect| record.push(&effect));
+                if let Some(attributes) = ctx.only().attributes(from, entry) {
+                    record.push(&Effect::SetAttributes { db: to, key, attributes: attributes.borrowed() });
+                }
             });
             if cursor == 0 {
                 break;

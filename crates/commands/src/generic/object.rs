@@ -57,6 +57,15 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Read(refcount),
         ..BASE
     },
+    Command {
+        name: "object|contenttype",
+        since: "0.1.0",
+        feature_level: |_| crate::attributes::FEATURE_LEVEL,
+        summary: "Returns the content type that a value was stored with.",
+        tips: &[],
+        run: Run::Read(content_type),
+        ..BASE
+    },
     ROW.help("object|help", "6.2.0", help),
 ];
 
@@ -91,6 +100,15 @@ fn encoding(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     match ctx.inspect_quietly(args.at(2)) {
         None => reply.null(),
         Some(entry) => reply.bulk(entry.value().encoding().as_bytes()),
+    }
+}
+
+/// Also of a stale value, for the client that serves one.
+fn content_type(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+    let key = args.at(2);
+    match ctx.peek(key).or_else(|| ctx.peek_stale(key)).and_then(|entry| ctx.attributes_of(key, entry)) {
+        Some(attributes) if !attributes.content_type.is_empty() => reply.bulk(&attributes.content_type),
+        _ => reply.null(),
     }
 }
 

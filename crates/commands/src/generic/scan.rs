@@ -10,11 +10,13 @@
 //! The guarantee is Redis's: a key that exists during the whole iteration is returned at least once.
 
 use super::{ROW, cluster_scan};
+use crate::attributes::check_tags;
 use crate::error::{CommandError, Outcome, integer};
-use crate::{Args, Command, Flags, ReadCtx, Run, glob};
+use crate::{Args, Command, Flags, Properties, ReadCtx, Run, glob};
 use protocol::Reply;
 use stdx::crc16::slot_of;
 use stdx::{PartitionId, Slot};
+use store::EntryRef;
 
 pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "scan",
@@ -47,6 +49,8 @@ pub struct ScanRequest {
     pub count: usize,
     /// TYPE, in lower case. One that no value has yields no keys.
     pub type_name: Option<Vec<u8>>,
+    /// The tag of TAG.KEYS.
+    pub tag: Option<Vec<u8>>,
     /// False with HSCAN's NOVALUES and ZSCAN's NOSCORES.
     pub with_values: bool,
     /// How the client reads cursors.
@@ -110,6 +114,8 @@ pub(crate) enum Scanned {
 pub fn parse_scan(command: &Command, args: Args<'_>, partitions: u16) -> Result<ScanRequest, String> {
     let parsed = if cluster_scan::has_tagged_cursor(command) {
         cluster_scan::parse(args, partitions)
+    } else if command.has(Properties::SCANS_TAG) {
+        parse_of_tag(args)
     } else {
         parse(args)
     };
@@ -120,6 +126,12 @@ fn parse(args: Args<'_>) -> Outcome<ScanRequest> {
     parse_options(parse_cursor(args.at(1))?, args.tail(2), Scanned::Keys)
 }
 
+fn parse_of_tag(args: Args<'_>) -> Outcome<ScanRequest> {
+    check_tags(&[args.at(1)])?;
+    let request = parse_options(parse_cursor(args.at(2))?, args.tail(3), Scanned::Keys)?;
+    Ok(ScanRequest { tag: Some(args.at(1).to_vec()), ..request })
+}
+
 /// Parses the options after the cursor.
 pub(crate) fn parse_options(cursor: u64, argv: &[&[u8]], scanned: Scanned) -> Outcome<ScanRequest> {
     let mut request = ScanRequest {
@@ -127,6 +139,7 @@ pub(crate) fn parse_options(cursor: u64, argv: &[&[u8]], scanned: Scanned) -> Ou
         pattern: None,
         count: COUNT_DEFAULT,
         type_name: None,
+        tag: None,
         with_values: true,
         form: CursorForm::Number,
     };
@@ -203,7 +216,7 @@ pub fn scan_partition(
     looked_at: &mut usize,
     keys: &mut Vec<Vec<u8>>,
 ) -> u64 {
-    ctx.only().scan(ctx.db, cursor, count, ctx.now, &mut |key, entry| {
+    let visit = &mut |key: &[u8], entry: EntryRef<'_>| {
         *looked_at += 1;
         let matches = request.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key));
         let wanted = request.type_name.as_ref();
@@ -213,7 +226,11 @@ pub fn scan_partition(
         {
             keys.push(key.to_vec());
         }
-    })
+    };
+    match &request.tag {
+        Some(tag) => ctx.only().scan_tag((ctx.db, tag), cursor, count, ctx.now, visit),
+        None => ctx.only().scan(ctx.db, cursor, count, ctx.now, visit),
+    }
 }
 
 /// Writes the reply: the client's next cursor and the keys, or what else was found.
@@ -238,6 +255,7 @@ mod tests {
             pattern: Some(b"a*".to_vec()),
             count: 7,
             type_name: Some(b"string".to_vec()),
+            tag: None,
             with_values: true,
             form: CursorForm::Number,
         };

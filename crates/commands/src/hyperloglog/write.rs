@@ -113,7 +113,7 @@ pub(super) fn store(ctx: &mut WriteCtx<'_>, key: &[u8], former: Option<&Former>,
     };
     let old = former.sketch.as_bytes();
     if new.len() < old.len() {
-        return ctx.set_string(key, new, former.expire_at);
+        return ctx.update_string(key, new, former.expire_at);
     }
     let mut splices = differences(old, new);
     if splices.is_empty() {

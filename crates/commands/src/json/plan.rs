@@ -171,7 +171,7 @@ impl Changes {
         self.splices.iter().filter(|it| it.path().is_empty()).map(|it| it.removed as usize).sum()
     }
 
-    /// Makes the changes. The key keeps its TTL, even with a new root.
+    /// Makes the changes. The key keeps its TTL and attributes, even with a new root.
     pub(super) fn emit(&self, ctx: &mut WriteCtx<'_>, key: &[u8]) {
         let (db, entry) = (ctx.db, ctx.peek(key));
         let revision = match (&self.whole, entry.map(|entry| entry.value())) {
@@ -181,7 +181,9 @@ impl Changes {
         if let Some(packed) = &self.whole {
             let (words, expire_at) = (new_whole(packed), entry.and_then(|entry| entry.expire_at()));
             let elements = Elements::words(&words);
+            let attributes = entry.and_then(|entry| ctx.attributes_of(key, entry));
             ctx.emit(Effect::SetCollection { db, key, kind: Kind::Json, elements, expire_at });
+            ctx.carry_attributes(db, key, attributes);
         }
         for (splice, revision) in self.splices.iter().zip(revision..) {
             splice.with_effect(revision, |splice| ctx.emit(Effect::SpliceJson { db, key, splice }));

@@ -118,12 +118,14 @@ impl<'a> Options<'a> {
         let (exists, current) = ctx.peek(key).map_or((false, None), |entry| (true, entry.expire_at()));
         let at = deadline.filter(|_| !self.keeps_ttl || current.is_none());
         if at.is_none_or(|at| at > ctx.now) {
-            ctx.set_string(key, value, current);
+            ctx.update_string(key, value, current);
             if at.is_some() || (self.persists && current.is_some()) {
                 ctx.emit(Effect::ExpireAt { db: ctx.db, key, at });
             }
         } else if exists {
             ctx.remove(key);
+        } else {
+            ctx.remove_stale(key);
         }
     }
 }

@@ -122,7 +122,10 @@ fn delete_if(
     key: &[u8],
     condition: impl FnOnce(&EntryRef<'_>) -> Outcome<bool>,
 ) -> Outcome<i64> {
-    let Some(entry) = ctx.read(key) else { return Ok(0) };
+    let Some(entry) = ctx.read(key) else {
+        ctx.remove_stale(key);
+        return Ok(0);
+    };
     let is_met = condition(&entry)?;
     if is_met {
         ctx.remove(key);

@@ -62,6 +62,8 @@ fn getdel(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = reply_string(reply, entry);
     if found && outcome.is_ok() {
         ctx.remove(args.at(1));
+    } else if !found {
+        ctx.remove_stale(args.at(1));
     }
     answer(outcome, reply);
 }

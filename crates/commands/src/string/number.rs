@@ -96,12 +96,18 @@ pub(super) fn integer_of(entry: &EntryRef<'_>) -> Outcome<i64> {
 
 /// Adds `by` to the integer at `key` (0 if missing); the TTL stays.
 fn add(ctx: &mut WriteCtx<'_>, key: &[u8], by: i64) -> Outcome<i64> {
-    let (value, expire_at) = match ctx.get(key) {
-        None => (0, None),
-        Some(entry) => (integer_of(&entry)?, entry.expire_at()),
+    let (value, expire_at, has_attributes) = match ctx.get(key) {
+        None => (0, None, false),
+        Some(entry) => (integer_of(&entry)?, entry.expire_at(), entry.has_attributes()),
     };
     let sum = value.checked_add(by).ok_or(CommandError::Other("increment or decrement would overflow"))?;
-    ctx.set_string(key, itoa::Buffer::new().format(sum).as_bytes(), expire_at);
+    let mut buffer = itoa::Buffer::new();
+    let text = buffer.format(sum).as_bytes();
+    if has_attributes {
+        ctx.update_string(key, text, expire_at);
+    } else {
+        ctx.set_string(key, text, expire_at);
+    }
     Ok(sum)
 }
 
@@ -124,6 +130,6 @@ fn add_float(ctx: &mut WriteCtx<'_>, key: &[u8], by: &[u8]) -> Outcome<Vec<u8>> 
         FloatError::NotFloat => CommandError::NotFloat,
         FloatError::NotFinite => CommandError::Other("increment would produce NaN or Infinity"),
     })?;
-    ctx.set_string(key, &sum, expire_at);
+    ctx.update_string(key, &sum, expire_at);
     Ok(sum)
 }

@@ -2,6 +2,7 @@
 
 use super::compare::Comparison;
 use super::{ROW, Unit, reply_string};
+use crate::attributes::{AttributeOptions, FEATURE_LEVEL};
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys, Permission};
 use crate::{Args, Command, Flags, Run, WriteCtx};
@@ -27,6 +28,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             exist.",
         event: EventRule { sets_ttl: true, ..EventRule::OWN },
         permission: Permission::ReadsWithGet,
+        feature_level: |args| if options_with_attributes(args).is_some() { FEATURE_LEVEL } else { 1 },
         run: Run::Write(set),
         ..BASE
     },
@@ -100,12 +102,13 @@ struct Options<'a> {
     get: bool,
     keep_deadline: bool,
     deadline: Option<(Unit, &'a [u8])>,
+    attributes: AttributeOptions<'a>,
 }
 
 impl<'a> Options<'a> {
     /// Reads the arguments after the value. An option may be repeated, the last counts; one that contradicts
     /// an earlier one is a syntax error (Redis's `parseExtendedStringArgumentsOrReply`).
-    fn parse(args: &[&'a [u8]]) -> Outcome<Options<'a>> {
+    fn parse(args: &'a [&'a [u8]]) -> Outcome<Options<'a>> {
         let mut options = Options::default();
         let mut argv = args.iter();
         while let Some(arg) = argv.next() {
@@ -122,14 +125,15 @@ impl<'a> Options<'a> {
                 options.get = true;
             } else if arg.eq_ignore_ascii_case(b"keepttl") && options.deadline.is_none() {
                 options.keep_deadline = true;
-            } else {
-                let unit = Unit::from_option(arg).ok_or(CommandError::Syntax)?;
+            } else if let Some(unit) = Unit::from_option(arg) {
                 let amount = argv.next().ok_or(CommandError::Syntax)?;
                 let another = options.deadline.is_some_and(|(earlier, _)| earlier != unit);
                 if options.keep_deadline || another {
                     return Err(CommandError::Syntax);
                 }
                 options.deadline = Some((unit, amount));
+            } else if !options.attributes.parse(arg, &mut argv)? {
+                return Err(CommandError::Syntax);
             }
         }
         Ok(options)
@@ -141,6 +145,22 @@ impl<'a> Options<'a> {
         }
         self.compared.map_or(Ok(true), |(comparison, operand)| comparison.is_met(entry, operand))
     }
+}
+
+/// The options of a valid SET that has TAGS, CONTENTTYPE or STALE.
+fn options_with_attributes(args: Args<'_>) -> Option<Options<'_>> {
+    Options::parse(args.tail(3)).ok().filter(|options| options.attributes.is_given)
+}
+
+/// Whether a SET may have the option GET. A tag of that name is none.
+pub(crate) fn has_get(args: Args<'_>) -> bool {
+    (3..args.len()).any(|at| args.is(at, "get")) && options_with_attributes(args).is_none_or(|it| it.get)
+}
+
+/// Likewise KEEPTTL.
+pub(crate) fn has_keepttl(args: Args<'_>) -> bool {
+    (3..args.len()).any(|at| args.is(at, "keepttl"))
+        && options_with_attributes(args).is_none_or(|it| it.keep_deadline)
 }
 
 pub(crate) fn set(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
@@ -184,6 +204,7 @@ fn set_with(
         }
     }
     ctx.set_string(key, value, expire_at);
+    options.attributes.apply(ctx, key);
     if !options.get {
         reply.ok();
     }
@@ -229,7 +250,7 @@ fn parse_msetex(args: Args<'_>) -> Outcome<(&[&[u8]], Options<'_>)> {
     let parts = args.tail(2).split_at_checked(2 * count);
     let (pairs, options) = parts.ok_or(CommandError::Other("wrong number of key-value pairs"))?;
     let options = Options::parse(options)?;
-    if options.get || options.compared.is_some() {
+    if options.get || options.compared.is_some() || options.attributes.is_given {
         return Err(CommandError::Syntax);
     }
     Ok((pairs, options))

@@ -57,7 +57,7 @@ fn throttle(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<[i64; 5]> {
     if !is_refused && quantity > 0 {
         used = wanted;
         let expire_at = Wall((now + used).div_ceil(MILLISECOND_NS) as u64);
-        ctx.set_string(key, itoa::Buffer::new().format(now + used).as_bytes(), Some(expire_at));
+        ctx.update_string(key, itoa::Buffer::new().format(now + used).as_bytes(), Some(expire_at));
     }
     let seconds = |span: u128| span.div_ceil(SECOND_NS) as i64;
     let retry = if is_refused && quantity <= capacity { seconds(wanted - window) } else { NO_RETRY };

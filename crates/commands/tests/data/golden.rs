@@ -116,6 +116,8 @@ fn replies(text: &str) -> Vec<Vec<&str>> {
         }
     }
     blocks.iter_mut().for_each(|block| block.sort_unstable());
+    // An invalidation is one effect in each partition that it may concern.
+    blocks.iter_mut().for_each(|block| block.dedup_by(|a, b| a == b && a.starts_with("~ invalidate-")));
     blocks
 }
 

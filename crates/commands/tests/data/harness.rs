@@ -512,11 +512,23 @@ fn render_effect(effect: &Effect<'_>) -> String {
                 Cause::Deleted => "deleted",
                 Cause::Expired => "expired",
                 Cause::Evicted => "evicted",
+                Cause::Invalidated => "invalidated",
             };
             format!("remove {db} {} {cause}", quote(key))
         }
         Effect::ExpireAt { db, key, at: Some(at) } => format!("expire {db} {} at {}", quote(key), at.0),
         Effect::ExpireAt { db, key, at: None } => format!("persist {db} {}", quote(key)),
+        Effect::SetAttributes {
+            db,
+            key,
+            attributes: effect::Attributes { tags, content_type, stale_ms },
+        } => {
+            format!("attributes {db} {} {tags:?} {} {stale_ms}", quote(key), quote(content_type))
+        }
+        Effect::InvalidateTag { db, tag, stale_until } => {
+            format!("invalidate-tag {db} {} {}", quote(tag), stale_until.unwrap_or_default().0)
+        }
+        Effect::RemovePrefix { db, prefix } => format!("invalidate-prefix {db} {}", quote(prefix)),
         Effect::Flush { db } => format!("flush {db}"),
         Effect::Transaction { id, record } => format!("transaction {} {}", quote(id), brief(record)),
     }

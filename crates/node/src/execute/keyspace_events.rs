@@ -36,7 +36,7 @@ impl Executor<'_> {
     ) {
         // An expired key raises its event even if the command would merely overwrite it.
         context.noting_effects(
-            |context| keys_of(command, args).for_each(|key| context.bury_expired(key)),
+            |context| keys_of(command, args).for_each(|key| context.bury_unless_stale(key)),
             |effects| events_of(command, args, effects, self.events),
         );
         self.ask_for_misses(context.lookups());

@@ -1,38 +1,76 @@
 //! Active expiry in one partition: expired keys are removed by effects, as one record.
 
 use crate::partition::State;
+use crate::partition::branch::Branch;
 use commands::context::Touched;
 use commands::events::Event;
-use effect::{Cause, Effect, Elements, Kind};
+use effect::{Attributes, Cause, Effect, Elements, INVALIDATED, Kind};
 use stdx::{Mono, Wall};
-use store::DueFields;
+use store::{DueFields, Hidden, Swept};
+
+/// A sweep undoes open transactions, which then apply their effects again. It waits for larger ones to end.
+const REDONE_BYTES_MAX: usize = 64 * 1024;
 
 impl State {
-    /// Removes at most `budget` expired keys, as one record; returns how many.
+    /// Removes at most `budget` hidden keys or marks them stale, as one record. Returns how many, and how
+    /// many of those had reached their TTL.
     pub(crate) fn expire(
         &mut self,
         wall: Wall,
         now: Mono,
         budget: usize,
-        events: Option<&mut Vec<Event>>,
-    ) -> usize {
+        mut events: Option<&mut Vec<Event>>,
+    ) -> (usize, usize) {
+        let mut expired = 0;
         let mut due: Vec<(u8, Vec<u8>, u64)> = Vec::new();
         self.store.expired(wall, budget, &mut |db, key, hash| due.push((db, key.to_vec(), hash)));
         due.retain(|(_, _, hash)| !self.branches.locks.is_locked(*hash));
-        let log = self.is_logged();
         for (db, key, hash) in &due {
-            let effect = Effect::Remove { db: *db, key, cause: Cause::Expired };
-            self.store.apply(&effect, *hash, wall);
-            if log {
-                self.record.push(&effect);
+            let Some(Hidden { cause, stale_until }) = self.store.hidden(*db, key, *hash, wall) else {
+                continue;
+            };
+            match stale_until {
+                Some(until) => self.mark_stale((*db, key, *hash), until, wall),
+                None => self.apply_to_hidden(&Effect::Remove { db: *db, key, cause }, *hash, wall),
             }
-            self.touched.push(Touched::by(&effect, *hash));
+            let is_expired = cause == Cause::Expired || stale_until.is_some();
+            expired += usize::from(is_expired);
+            if let Some(events) = &mut events {
+                events.push(if is_expired { Event::expired(*db, key) } else { Event::invalidated(*db, key) });
+            }
         }
         self.conclude(now);
-        if let Some(events) = events {
-            events.extend(due.iter().map(|(db, key, _)| Event::expired(*db, key)));
+        (due.len(), expired)
+    }
+
+    /// Makes an expired key due again at the end of its stale window. Tracking clients hear of it now.
+    fn mark_stale(&mut self, (db, key, hash): (u8, &[u8], u64), until: Wall, wall: Wall) {
+        let entry = self.store.peek_stale(db, key, hash, wall);
+        let former = entry.and_then(|entry| self.store.attributes(db, entry)).unwrap_or_default();
+        let attributes = Attributes { stale_ms: until.0, ..former.borrowed() };
+        self.apply_to_hidden(&Effect::SetAttributes { db, key, attributes }, hash, wall);
+        self.apply_to_hidden(&Effect::ExpireAt { db, key, at: Some(INVALIDATED) }, hash, wall);
+    }
+
+    /// Changes a key that is missing for commands before and after, so that WATCH sees no change.
+    fn apply_to_hidden(&mut self, effect: &Effect<'_>, hash: u64, wall: Wall) {
+        self.store.apply(effect, hash, wall);
+        if self.is_logged() {
+            self.record.push(effect);
         }
-        due.len()
+        self.touched.push(Touched { ends_watches: false, ..Touched::by(effect, hash) });
+    }
+
+    /// Turns about `budget` invalidated keys into expired ones, in any role: see [`store::Partition::sweep`].
+    pub(crate) fn sweep(&mut self, budget: usize, may_search: bool, wall: Wall) -> Swept {
+        let open_bytes = || self.branches.open.iter().map(Branch::effects_len).sum::<usize>();
+        if !self.store.has_invalidations() || open_bytes() > REDONE_BYTES_MAX {
+            return Swept::default();
+        }
+        self.hide_branches();
+        let swept = self.store.sweep(budget, may_search, wall);
+        self.count_data();
+        swept
     }
 
     /// Likewise for expired hash fields. A hash is removed with its last field.

@@ -2,6 +2,7 @@
 
 use crate::base::ReplyTo;
 use crate::base::invalidation::Change;
+use store::Partition;
 
 /// Changes of one partition for which no invalidation has been sent yet.
 #[derive(Debug, Default)]
@@ -12,10 +13,17 @@ pub(crate) struct PendingInvalidations {
 }
 
 impl PendingInvalidations {
-    /// Notes the keys of a record's effects.
-    pub(crate) fn note(&mut self, effects: &[u8]) {
+    /// Notes the keys of a record's effects, which `store` has applied. A tag or prefix with too many keys
+    /// to name counts as a change of all.
+    pub(crate) fn note(&mut self, effects: &[u8], store: &Partition) {
         self.last = self.changes.len();
         for effect in effect::decode(effects).flatten().filter(effect::Effect::changes_keys) {
+            if effect.is_invalidation()
+                && let Some(keys) = store.keys_hit_by(&effect)
+            {
+                self.changes.extend(keys.into_iter().map(|key| Change { key: Some(key.into()), by: None }));
+                continue;
+            }
             let key = effect.key();
             let is_same = |change: &Change| change.key() == key;
             if !self.changes.get(self.last..).and_then(<[Change]>::last).is_some_and(is_same) {
@@ -51,14 +59,14 @@ mod tests {
         for key in [b"a", b"a", b"b"] {
             record.push(&Effect::Remove { db: 0, key, cause: Cause::Deleted });
         }
-        invalidations.note(record.bytes());
+        invalidations.note(record.bytes(), &Partition::new(0));
         record.clear();
         record.push(&Effect::Transaction { id: [1; 16], record: b"no change of keys" });
-        invalidations.note(record.bytes());
+        invalidations.note(record.bytes(), &Partition::new(0));
         record.clear();
         record.push(&Effect::Flush { db: 1 });
         record.push(&Effect::Flush { db: 2 });
-        invalidations.note(record.bytes());
+        invalidations.note(record.bytes(), &Partition::new(0));
         invalidations
     }
 

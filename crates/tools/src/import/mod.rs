@@ -33,6 +33,7 @@ mod ttls;
 use address::Address;
 use anyhow::{Context, Result, anyhow, bail};
 use cluster::Shard;
+use commands::generic::payload::backup::{ATTRIBUTES_FIELD, read_attributes};
 use commands::generic::payload::{RdbReader, Record, rdb_value};
 use follow::{Follower, Route};
 use link::Link;
@@ -258,11 +259,14 @@ impl Import {
         progress: &mut Progress,
     ) -> Result<u64> {
         let now = Clock::system().wall().0;
+        let mut next_attributes = Vec::new();
         loop {
             let record =
                 reader.next_record().map_err(|error| anyhow!("the snapshot cannot be read: {error}"))?;
             self.shared.must_go_on()?;
             self.shared.flush_once(target)?;
+            let field = std::mem::take(&mut next_attributes);
+            let attributes = |key: &[u8]| read_attributes(&field).filter(|it| it.0 == key).map(|it| it.1);
             match record {
                 Record::Key { db, key, expire_at, code, value } => {
                     let deadline = match (expire_at, self.delay) {
@@ -276,12 +280,16 @@ impl Import {
                     let postponed = self.delay.and_then(|delay| delay.of_value((code, value)));
                     self.has_field_ttls |= postponed.is_some();
                     let value = postponed.as_deref().and_then(rdb_value).unwrap_or((code, value));
-                    target.restore(db, key, deadline, value)?;
+                    target.restore(db, key, deadline, value, attributes(key))?;
                 }
                 Record::Part(part) if part.expire_at.is_some_and(|deadline| deadline <= now) => {
                     self.expired += u64::from(part.is_last);
                 }
-                Record::Part(part) => target.restore_part(&part)?,
+                Record::Part(part) => target.restore_part(&part, attributes(part.key))?,
+                Record::Field(name, value) if name == ATTRIBUTES_FIELD.as_bytes() => {
+                    read_attributes(&value).ok_or_else(|| anyhow!("the attributes of a key are damaged"))?;
+                    next_attributes = value;
+                }
                 Record::Field(..) => {}
                 Record::Unreadable { key, why, .. } => target.refusals.add(&[key], &why),
                 Record::Library(code) => target.load_library(&code),

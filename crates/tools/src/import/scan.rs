@@ -92,7 +92,7 @@ fn copy(source: &mut Link, db: usize, keys: &[&[u8]], target: &mut Target) -> Re
             continue;
         }
         let deadline = u64::try_from(left).map_or(0, |left| now + left.max(1));
-        target.restore(db, key, deadline, value)?;
+        target.restore(db, key, deadline, value, None)?;
     }
     Ok(())
 }

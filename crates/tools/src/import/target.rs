@@ -7,6 +7,7 @@
 use super::address::Address;
 use super::link::{Link, LinkError, arguments_of, error_in};
 use anyhow::{Context, Result, anyhow, bail};
+use commands::attributes::{Attributes, options_for};
 use commands::generic::payload::{Part, payload_of};
 use protocol::Value;
 use std::fmt::Display;
@@ -308,6 +309,7 @@ impl Target {
         key: &[u8],
         deadline: u64,
         (code, value): (u8, &[u8]),
+        attributes: Option<Attributes<'_>>,
     ) -> Result<()> {
         if db >= self.databases {
             let why = format!("it is in database {db}, and the target has `databases {}`", self.databases);
@@ -322,11 +324,13 @@ impl Target {
         let (deadline, length) = (deadline.to_string(), head.len() + value.len() + tail.len());
         let mut before =
             if value.len() > COPIED_BYTES_MAX { Vec::new() } else { std::mem::take(&mut connection.batch) };
-        let _ = write!(before, "*6\r\n$7\r\nRESTORE\r\n${}\r\n", key.len());
+        let options = attributes.map(options_for).unwrap_or_default();
+        let _ = write!(before, "*{}\r\n$7\r\nRESTORE\r\n${}\r\n", 6 + options.len(), key.len());
         before.extend_from_slice(key);
         let _ = write!(before, "\r\n${}\r\n{deadline}\r\n${length}\r\n", deadline.len());
         before.extend_from_slice(&head);
-        let after = [&tail[..], b"\r\n$7\r\nREPLACE\r\n$6\r\nABSTTL\r\n"].concat();
+        let mut after = [&tail[..], b"\r\n$7\r\nREPLACE\r\n$6\r\nABSTTL\r\n"].concat();
+        options.iter().for_each(|word| protocol::Reply::new(&mut after, protocol::Version::Resp2).bulk(word));
         if value.len() > COPIED_BYTES_MAX {
             return self.restore_large(key, [&before, value, &after]);
         }
@@ -338,7 +342,7 @@ impl Target {
     }
 
     /// Writes a part of a large value. The first replaces any existing key, and the last sets the TTL.
-    pub(crate) fn restore_part(&mut self, part: &Part<'_>) -> Result<()> {
+    pub(crate) fn restore_part(&mut self, part: &Part<'_>, attributes: Option<Attributes<'_>>) -> Result<()> {
         let connection = self.connections.get_mut(self.current).context(NO_CONNECTION)?;
         connection.select(part.db, &mut self.refusals)?;
         if part.is_first {
@@ -347,9 +351,15 @@ impl Target {
             connection.push(&encoded(&[b"UNLINK", part.key]));
             connection.finish(&mut self.refusals)?;
         }
-        let command = encoded(&part.command().context("a part of a large value is damaged")?);
-        self.bytes += command.len() as u64;
-        connection.run_once(&command, &mut self.refusals)?;
+        let commands = match attributes {
+            Some(attributes) => part.commands_with(attributes),
+            None => part.command().map(|command| vec![command]),
+        };
+        for words in commands.context("a part of a large value is damaged")? {
+            let command = encoded(&words);
+            self.bytes += command.len() as u64;
+            connection.run_once(&command, &mut self.refusals)?;
+        }
         self.written_length += part.length;
         if !part.is_last {
             return Ok(());

@@ -5,6 +5,7 @@ use super::rdb::{AUX, DEADLINE_MS, END, LIBRARY, SELECT};
 use super::{TYPE_STRING, crc64_on, encode_length, rdb_value};
 use crate::generic::dump::dumped;
 use crate::string::INTEGER_TEXT_BYTES_MAX;
+use effect::Attributes;
 use store::{Encoding, EntryRef, Filter, ValueRef};
 
 /// The first auxiliary field of a backup.
@@ -19,11 +20,27 @@ pub const USER_FIELD: &str = "hypercache-user";
 pub const STORE_FIELD: &str = "hypercache-store";
 /// Why the backup ends here, unfinished.
 pub const ERROR_FIELD: &str = "hypercache-error";
+/// The attributes of the next key.
+pub const ATTRIBUTES_FIELD: &str = "hypercache-attributes";
 /// A key that holds a filter.
 pub(super) const FILTER_FIELD: &str = "hypercache-filter";
 
 /// Keys as RDB records.
-pub const RECORDS: Encoding = Encoding { database, key };
+pub const RECORDS: Encoding = Encoding { database, attributes, key };
+
+fn attributes(key: &[u8], attributes: Attributes<'_>, out: &mut Vec<u8>) {
+    let mut value = (key.len() as u64).to_le_bytes().to_vec();
+    value.extend_from_slice(key);
+    attributes.encode(&mut value);
+    field(ATTRIBUTES_FIELD, &value, out);
+}
+
+/// The key and its attributes in the value of an [`ATTRIBUTES_FIELD`]; `None` if it is damaged.
+pub fn read_attributes(value: &[u8]) -> Option<(&[u8], Attributes<'_>)> {
+    let (len, rest) = value.split_first_chunk()?;
+    let (key, attributes) = rest.split_at_checked(usize::try_from(u64::from_le_bytes(*len)).ok()?)?;
+    Some((key, Attributes::decode(attributes).ok()?))
+}
 
 fn database(db: u8, out: &mut Vec<u8>) {
     out.push(SELECT);

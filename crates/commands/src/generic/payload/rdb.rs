@@ -25,7 +25,7 @@ mod parts;
 
 pub use self::parts::Part;
 use self::parts::Unfinished;
-use super::backup::FILTER_FIELD;
+use super::backup::{ATTRIBUTES_FIELD, FILTER_FIELD};
 use super::extent::{self, Passing};
 use super::{
     FOOTER_BYTES, Reader, Source, TYPE_FILTER, VERSION, VERSION_OF_VALKEY, VERSION_READ_MAX, crc64_on,
@@ -88,7 +88,7 @@ pub enum Record<'a> {
     },
     /// A part of a large value; only in [backups](RdbReader::of_backup).
     Part(Part<'a>),
-    /// The name and value of an auxiliary field; only in backups.
+    /// The name and value of an auxiliary field: any in a backup, and otherwise only attributes.
     Field(Vec<u8>, Vec<u8>),
     /// The code of a library of functions.
     Library(Vec<u8>),
@@ -201,7 +201,9 @@ impl<R: BufRead> RdbReader<R> {
                 FREQUENCY => self.input.byte().map(drop),
                 AUX => match self.string("the name of a field")? {
                     name if name == FILTER_FIELD.as_bytes() => return self.filter(),
-                    name if self.is_backup => return Ok(Record::Field(name, self.string("a field")?)),
+                    name if self.is_backup || name == ATTRIBUTES_FIELD.as_bytes() => {
+                        return Ok(Record::Field(name, self.string("a field")?));
+                    }
                     _ => extent::pass_string(&mut self.input),
                 },
                 MODULE_AUX => self.lengths(1).and_then(|()| extent::pass_module_value(&mut self.input)),

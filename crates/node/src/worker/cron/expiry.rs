@@ -10,11 +10,15 @@
 //!
 //! All workers may write to one partition faster than its own worker can expire keys. When a partition has
 //! had expired keys for as long, expiry is *behind*, and every worker goes through all partitions.
+//!
+//! Keys that were invalidated by tag or prefix go the same way, once a sweep has marked them as expired.
 
 use crate::base::{Counter, wakes};
 use crate::partition::State;
 use crate::partition::locks::Cell;
 use crate::worker::{Cron, Env, Notifications, Queues};
+use commands::events::Event;
+use effect::INVALIDATED;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -30,6 +34,8 @@ const KEYS_PER_LOCK_MAX: usize = 128;
 const KEYS_PER_US: u64 = 1;
 /// The rate once a round has lasted [`LONG_ROUND`]: over half of the time, and more than writes can add.
 const KEYS_PER_US_LATE: u64 = 4;
+/// Work, counted in keys, that may go into searching for a rare prefix until the next round is due.
+const SEARCH_MAX: usize = 4_096;
 const LONG_ROUND: Duration = Duration::from_secs(1);
 /// Longest wait for a lock: a busy partition is seldom free but has most to expire; a script's is skipped.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(1);
@@ -49,6 +55,8 @@ pub(crate) struct Expiry {
     is_behind: bool,
     /// A wait for a partition's lock timed out; do not wait again until the next round is due.
     is_impatient: bool,
+    /// What was spent of [`SEARCH_MAX`].
+    searched: usize,
 }
 
 impl Expiry {
@@ -58,7 +66,7 @@ impl Expiry {
 
     /// Starts a round with the next slice, unless one is in progress.
     fn begin(&mut self, now: Mono, is_behind: bool) {
-        (self.is_impatient, self.is_behind) = (false, is_behind);
+        (self.is_impatient, self.is_behind, self.searched) = (false, is_behind, 0);
         if self.round_at.is_none() {
             (self.round_at, self.slice_end, self.clean) = (Some(now), now, 0);
         }
@@ -102,13 +110,13 @@ impl Cron {
             let removed = cells
                 .get(PartitionId(id))
                 .map_or(0, |cell| self.expire_in(env, queues, notify, cell, wanted));
-            budget -= removed;
+            budget = budget.saturating_sub(removed);
             self.expiry.clean = if removed < wanted { self.expiry.clean + 1 } else { 0 };
         }
         self.expiry.slice_end = env.shared.clock.mono();
     }
 
-    /// Removes up to `keys_max` expired keys and fields from one partition; returns how many.
+    /// Removes up to `keys_max` expired keys and fields from one partition; returns the work in keys.
     fn expire_in(
         &mut self,
         env: &Env,
@@ -122,20 +130,30 @@ impl Cron {
             self.expiry.is_impatient = true;
             return 0;
         };
+        let swept = state.sweep(keys_max, self.expiry.searched < SEARCH_MAX, env.wall);
+        self.expiry.searched += swept.searched;
         if state.primary().is_none() || state.is_handing_over {
-            return 0;
+            let garbage = state.store.take_garbage();
+            drop(state);
+            env.shared.free(garbage);
+            return swept.work;
         }
         if env.routing.map.members.len() > 1 {
             // Where there are replicas, this has been done with every write.
             state.change_times.stamp(|| env.shared.clock.mono());
         }
         let mut notes = env.shared.events().is_on().then_some(notify.buffers().0);
-        let removed = state.expire(env.wall, env.now, keys_max, notes.as_deref_mut());
+        if let Some(notes) = &mut notes {
+            notes.extend(swept.stale.iter().map(|(db, key)| Event::expired(*db, key)));
+        }
+        let (removed, expired) = state.expire(env.wall, env.now, keys_max, notes.as_deref_mut());
         let fields = state.expire_fields(env.wall, env.now, keys_max - removed, notes);
-        if removed + fields == 0 {
+        if removed + fields + swept.work == 0 {
             return 0;
         }
-        let is_long_ago = |at: Wall| Duration::from_millis(env.wall.0.saturating_sub(at.0)) >= LONG_ROUND;
+        let is_long_ago = |at: Wall| {
+            at != INVALIDATED && Duration::from_millis(env.wall.0.saturating_sub(at.0)) >= LONG_ROUND
+        };
         if removed == keys_max && state.store.next_deadline().is_some_and(is_long_ago) {
             env.shared.expiry_behind_until.store((env.now + LONG_ROUND).0, Ordering::Relaxed);
         }
@@ -150,11 +168,11 @@ impl Cron {
         drop(state);
         queues.deliveries.extend(woken.into_iter().map(wakes));
         env.shared.free(garbage);
-        env.stat(Counter::Expired, removed as u64);
+        env.stat(Counter::Expired, expired as u64);
         if to_replicate {
             queues.to_replicate.push(cell.id);
         }
-        removed + fields
+        removed + fields + swept.work
     }
 }
 

@@ -10,6 +10,7 @@ use crate::worker::{Env, Invocation, LocalRunner};
 use commands::generic::scan;
 use protocol::Reply;
 use stdx::PartitionId;
+use store::Partition;
 
 /// How many of its own partitions a node samples to estimate the number of keys in the others.
 const SAMPLED_MAX: usize = 64;
@@ -82,21 +83,23 @@ impl Env {
         if request.form.slot().is_some() {
             return all.take(1).collect();
         }
-        if is_shard && request.form == scan::CursorForm::Number {
+        if is_shard && request.tag.is_none() && request.form == scan::CursorForm::Number {
             return all.filter(|id| self.routing.own_primary_epoch(*id).is_some()).collect();
         }
         let (mut lock, mut keys, mut looked_at) = (CachedGuard::default(), 0, 0);
+        let len =
+            |store: &Partition| request.tag.as_ref().map_or(store.len(db), |tag| store.tag_len(db, tag));
         let is_own = |id: &PartitionId| self.routing.own_primary_epoch(*id).is_some();
         if is_own(&first)
             && lock
                 .try_go(&self.cells, first)
-                .is_some_and(|state| state.store.len(db) / STEPS_ALONE_MIN >= wanted as u64)
+                .is_some_and(|state| len(&state.store) / STEPS_ALONE_MIN >= wanted as u64)
         {
             return vec![first];
         }
         for id in (0..self.routing.partitions()).map(PartitionId).filter(is_own).take(SAMPLED_MAX) {
             if let Some(state) = lock.try_go(&self.cells, id) {
-                (keys, looked_at) = (keys + state.store.len(db), looked_at + 1);
+                (keys, looked_at) = (keys + len(&state.store), looked_at + 1);
             }
         }
         let enough = (wanted as u64 * looked_at).div_ceil(keys.max(1)).max(1);

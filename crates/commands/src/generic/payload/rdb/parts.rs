@@ -4,6 +4,7 @@ use super::super::collections::{HASH, LIST, SET, ZSET_2};
 use super::super::extent::{Passing, pass_string};
 use super::super::{Reader, Source, TYPE_STRING};
 use super::{RdbError, RdbReader, Record};
+use crate::attributes::{Attributes, options_for};
 use std::io::BufRead;
 
 /// A part ends with the element that reaches this size.
@@ -52,6 +53,18 @@ impl Part<'_> {
             _ => "STRLEN",
         };
         [name.as_bytes(), self.key]
+    }
+
+    /// The commands for the first part of a key that has attributes.
+    pub fn commands_with(&self, attributes: Attributes<'_>) -> Option<Vec<Vec<Vec<u8>>>> {
+        let key = self.key.to_vec();
+        if self.code == TYPE_STRING {
+            return Some(vec![
+                [vec![b"SET".to_vec(), key, self.encoded.to_vec()], options_for(attributes)].concat(),
+            ]);
+        }
+        let tags = attributes.tags.iter().map(<[u8]>::to_vec);
+        Some(vec![self.command()?, [b"TAG.ADD".to_vec(), key].into_iter().chain(tags).collect()])
     }
 
     /// The command that adds this part to those before it; `None` if the part is damaged.

@@ -1,0 +1,73 @@
+//! What handlers do with attributes, and with keys that are hidden because they expired or were invalidated.
+
+use super::{ReadCtx, WriteCtx};
+use effect::{Effect, OwnedAttributes};
+use stdx::Wall;
+use store::{EntryRef, Hidden};
+
+macro_rules! reads {
+    ($context:ident) => {
+        impl $context<'_> {
+            /// The entry of `key` while it is stale, which hides it from all other look-ups.
+            pub fn peek_stale(&self, key: &[u8]) -> Option<EntryRef<'_>> {
+                let (access, at) = self.set.of_ref(key);
+                access.store.peek_stale(self.db, key, at, self.now)
+            }
+
+            /// The attributes of `entry`, which is that of `key`.
+            pub fn attributes_of(&self, key: &[u8], entry: EntryRef<'_>) -> Option<OwnedAttributes> {
+                self.set.of_ref(key).0.store.attributes(self.db, entry)
+            }
+
+            /// The attributes of `key`, if it exists and has any.
+            pub fn attributes(&self, key: &[u8]) -> Option<OwnedAttributes> {
+                self.attributes_of(key, self.peek(key).filter(EntryRef::has_attributes)?)
+            }
+        }
+    };
+}
+
+reads!(ReadCtx);
+reads!(WriteCtx);
+
+impl WriteCtx<'_> {
+    /// Gives a key whose value was just replaced these attributes, if there are any.
+    pub(crate) fn carry_attributes(&mut self, db: u8, key: &[u8], attributes: Option<OwnedAttributes>) {
+        if let Some(attributes) = attributes {
+            self.emit(Effect::SetAttributes { db, key, attributes: attributes.borrowed() });
+        }
+    }
+
+    /// Like [`WriteCtx::set_string`] for a change in place: the key keeps its attributes.
+    pub(crate) fn update_string(&mut self, key: &[u8], value: &[u8], expire_at: Option<Wall>) {
+        let attributes = self.attributes(key);
+        self.set_string(key, value, expire_at);
+        self.carry_attributes(self.db, key, attributes);
+    }
+
+    /// For a command that would have deleted `key`, but found it missing: deletes its stale value, if any.
+    pub(crate) fn remove_stale(&mut self, key: &[u8]) {
+        if self.peek_stale(key).is_some() {
+            self.remove(key);
+        }
+    }
+
+    /// Removes `key` if it is hidden. Call this before an effect that builds on the stored value, because a
+    /// replica applies effects without looking at a clock.
+    pub fn bury_expired(&mut self, key: &[u8]) {
+        self.bury_if(key, |_| true);
+    }
+
+    /// Like [`WriteCtx::bury_expired`], but a stale value stays.
+    pub fn bury_unless_stale(&mut self, key: &[u8]) {
+        self.bury_if(key, |hidden| hidden.stale_until.is_none());
+    }
+
+    fn bury_if(&mut self, key: &[u8], is_wanted: fn(&Hidden) -> bool) {
+        let db = self.db;
+        let (access, at) = self.set.of(key);
+        if let Some(Hidden { cause, .. }) = access.store.hidden(db, key, at, self.now).filter(is_wanted) {
+            self.emit(Effect::Remove { db, key, cause });
+        }
+    }
+}
