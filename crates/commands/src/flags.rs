@@ -130,6 +130,8 @@ bit_set! {
         KEY_OR_KEY_LIST,
         /// A scan over the keys of the tag in argument 1, which every node answers for the whole cluster.
         SCANS_TAG,
+        /// Hides keys in all partitions, may be repeated, and on its own need not be atomic.
+        INVALIDATES,
         /// Runs at once inside MULTI.
         NOT_QUEUED,
         /// Allowed to a subscribed RESP2 client, which could not tell another reply from a message.

@@ -69,6 +69,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         arity: -2,
         summary: "Deletes all keys that have one of the tags, or makes them stale.",
         permission: Permission::AnyKey,
+        properties: Properties::INVALIDATES,
         run: Run::Partitions { local: invalidate, merge: Merge::Ok, validate: check_invalidation },
         ..BASE
     },
@@ -78,6 +79,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1), then O(N) in the background, where N is the number of keys in the database.",
         summary: "Deletes all keys that begin with a prefix.",
         permission: Permission::Prefix,
+        properties: Properties::INVALIDATES,
         run: Run::Partitions { local: delprefix, merge: Merge::Ok, validate: check_prefix },
         ..BASE
     },

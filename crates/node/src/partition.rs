@@ -10,6 +10,7 @@ mod commit_gate;
 pub(crate) mod data_meter;
 mod emptied;
 mod expiry;
+mod exports;
 pub(crate) mod journal;
 pub(crate) mod key_locks;
 pub(crate) mod locks;
@@ -31,6 +32,7 @@ use self::blocked_clients::BlockedClients;
 use self::branch::Branches;
 use self::change_times::ChangeTimes;
 use self::data_meter::DataMeter;
+use self::exports::ExportTimes;
 use self::pending_invalidations::PendingInvalidations;
 use self::replica_data::{Chunks, Copy, apply_all};
 use self::watched_keys::Watches;
@@ -115,6 +117,7 @@ pub(crate) struct State {
     /// Where the bytes of the store are counted, and how many are.
     pub(crate) meter: Arc<DataMeter>,
     pub(crate) counted_bytes: u64,
+    export_times: ExportTimes,
     /// The store was empty when the primary attached it last.
     pub(crate) is_new_copy: bool,
     /// Size that the data had reached when a sync was abandoned for lack of memory.
@@ -172,6 +175,7 @@ impl State {
             unowned: None,
             meter: Arc::default(),
             counted_bytes: 0,
+            export_times: ExportTimes::default(),
             is_new_copy: false,
             given_up_bytes: 0,
         }

@@ -62,6 +62,8 @@ pub struct Partition {
     checkpoints: Vec<Checkpoint>,
     /// Numbers invalidations and labels.
     serial: u64,
+    /// See [`Partition::take_exports`].
+    exports: Option<bool>,
 }
 
 impl Partition {
@@ -78,6 +80,7 @@ impl Partition {
             has_slow_writes: false,
             has_invalidations: false,
             serial: 0,
+            exports: None,
             checkpoints: Vec::new(),
             undo: Undo::default(),
             transactions: Transactions::default(),

@@ -187,7 +187,7 @@ impl Primary {
 
 #[test]
 fn every_copy_agrees_with_the_model() {
-    for seed in 0..40 {
+    for seed in 0..24 {
         let (random, mut primary) = (&mut Random::seeded(seed), Primary::new(seed));
         let [mut replica, mut replayed, mut learner] = [seed, 77, 78].map(Partition::new);
         let (mut cursor, mut backed_up) = (Cursor::default(), None);

@@ -19,6 +19,14 @@ macro_rules! reads {
                 self.set.of_ref(key).0.store.attributes(self.db, entry)
             }
 
+            /// The attributes of a value that is about to get another key. An invalidation in progress
+            /// learns from this that the value may have got past it.
+            pub(crate) fn export(&mut self, key: &[u8]) -> Option<OwnedAttributes> {
+                let attributes = self.attributes_of(key, self.peek(key)?);
+                self.set.of(key).0.store.note_export(attributes.is_some());
+                attributes
+            }
+
             /// The attributes of `key`, if it exists and has any.
             pub fn attributes(&self, key: &[u8]) -> Option<OwnedAttributes> {
                 self.attributes_of(key, self.peek(key).filter(EntryRef::has_attributes)?)

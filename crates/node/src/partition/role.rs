@@ -30,6 +30,8 @@ impl State {
             self.leave_role(role, void || (role == MapRole::None && !keep), assignment, &mut change);
             if role == MapRole::Primary {
                 self.change_times.note(commands::context::TOUCHED_ALL);
+                // It cannot know what its predecessor has exported.
+                self.store.note_export(true);
                 self.recover_branches(now, wall);
             }
         } else if role == MapRole::None && !keep {

@@ -1,5 +1,6 @@
 //! Commands that are sent to several nodes and whose replies are merged.
 
+mod invalidate;
 mod metadata;
 mod scan;
 pub(crate) mod scatter_gather;

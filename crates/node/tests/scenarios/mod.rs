@@ -34,6 +34,7 @@ mod resync;
 mod script_users;
 mod scripts;
 mod stores;
+mod tags;
 mod top_keys;
 mod tracking;
 mod transactions;

@@ -40,6 +40,16 @@ impl Partition {
         self.database(db)?.attributes(entry.record())
     }
 
+    /// Notes that a value is read in order to be stored under another key, perhaps in another partition.
+    pub fn note_export(&mut self, has_attributes: bool) {
+        self.exports = self.exports.max(Some(has_attributes));
+    }
+
+    /// If values were exported since the last call: whether any had attributes.
+    pub fn take_exports(&mut self) -> Option<bool> {
+        self.exports.take()
+    }
+
     /// The state of a key that has expired or was invalidated; `None` if it is visible or missing.
     pub fn hidden(&self, db: u8, key: &[u8], at: impl Into<Locator>, now: Wall) -> Option<Hidden> {
         let database = self.database(db)?;

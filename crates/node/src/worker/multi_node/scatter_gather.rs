@@ -10,6 +10,7 @@ use crate::transaction::message::Response;
 use crate::wire::frame::Argv;
 use crate::wire::{Request, Scope};
 use crate::worker::multi::ExecPlan;
+use crate::worker::multi_node::invalidate::Invalidating;
 use crate::worker::multi_node::metadata::name_of;
 use crate::worker::notify::tracking;
 use crate::worker::transaction::Recovery;
@@ -44,6 +45,8 @@ pub(crate) enum Kind {
     Backup { connection: SlabId, from: Option<NodeId> },
     /// One node's answer in a poll.
     Poll(SlabId, NodeId),
+    /// One round of TAG.INVALIDATE or DELPREFIX.
+    Invalidation(Box<Invalidating>),
     /// Parts of one SCAN call.
     Scan(ScanPlan),
     /// A transaction: part 0 is its keyed commands, the others follow.
@@ -105,6 +108,8 @@ impl Worker {
             }
         }
         let shares = self.env.shares_of(meta.partitions)?;
+        // The shares of an invalidation answer with lists.
+        let merge = if command.has(Properties::INVALIDATES) { Merge::Concat } else { merge };
         let kind = Kind::Partitions { merge, writes: command.flags.has(Flags::WRITE) };
         Some(self.start_shares(call, shares, kind))
     }
@@ -268,6 +273,7 @@ impl Worker {
             Kind::Backup { connection, from } => {
                 return self.backup_answered(connection, from, parts.pop().unwrap_or_default());
             }
+            Kind::Invalidation(state) => return self.invalidation_answered(&state, reply_to, &parts),
             Kind::Poll(poll, node) => return self.poll_answered(poll, node, &parts[0]),
             Kind::Exec(plan) => {
                 self.finish_exec(plan, reply_to, version, parts);
@@ -481,7 +487,7 @@ pub(crate) fn meta_of(request: &Request, deadline: Mono) -> Meta<'_> {
 
 /// Whether some parts of a write were executed, or may have been, and others not: an error that says "not
 /// executed" would then be wrong.
-fn half_done(parts: &[Vec<u8>]) -> bool {
+pub(super) fn half_done(parts: &[Vec<u8>]) -> bool {
     let failed = |part: &Vec<u8>| part.first() == Some(&b'-');
     parts.iter().any(failed) && parts.iter().any(|part| !failed(part) || part == IN_DOUBT)
 }

@@ -117,6 +117,9 @@ impl Worker {
                         nothing.finish(merge, &mut Reply::new(out, meta.version));
                         return Some(Outcome::Ready);
                     }
+                    if command.has(Properties::INVALIDATES) {
+                        return self.begin_invalidation(call, &partitions, out);
+                    }
                     if self.env.needs_transaction(&partitions, merge) {
                         let mut runner = self.transaction_runner();
                         return Some(runner.begin_transaction(call, Hints::default(), out));

@@ -7,7 +7,7 @@ use crate::partition::Refusal;
 use crate::wire::{Route, Scope};
 use crate::worker::{Invocation, LocalRunner, Meta, Outcome, refuse};
 use commands::table::Blocking;
-use commands::{Gather, Merge, Run};
+use commands::{Gather, Merge, Properties, Run};
 use protocol::Reply;
 use stdx::Random;
 
@@ -91,6 +91,9 @@ impl LocalRunner<'_> {
             (Scope::Copy, _) => {
                 self.answer_from_copies(call, out);
                 return Ok(Outcome::Ready);
+            }
+            (Scope::Partitions, Run::Partitions { local, .. }) if command.has(Properties::INVALIDATES) => {
+                self.run_invalidation(call, local, routes, out)?
             }
             // Each partition yields only a number or a key, so lock them once for all.
             (
