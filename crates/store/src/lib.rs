@@ -24,6 +24,7 @@
 mod access;
 mod batch;
 pub mod bloom;
+mod cache_leases;
 mod checkpoint;
 mod collection;
 pub mod cuckoo;
@@ -65,6 +66,7 @@ mod varint;
 
 pub use access::Use;
 pub use batch::{Wanted, get_many};
+pub use cache_leases::{CacheLeaseCounters, CacheLeaseFigures, CacheLeases};
 pub use checkpoint::{Encoding, Reached};
 pub use collection::ValueRef;
 pub use defrag::DefragCursor;

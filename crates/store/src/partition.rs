@@ -15,6 +15,7 @@ mod transactions;
 pub use self::attributes::Hidden;
 pub use self::invalidation::Swept;
 use crate::access::{Access, Moment, seconds_of};
+use crate::cache_leases::CacheLeases;
 use crate::checkpoint::Checkpoint;
 use crate::collection::{self, Change, Collection};
 use crate::database::Database;
@@ -57,6 +58,8 @@ pub struct Partition {
     /// Where the next search for expired keys begins, so that no database starves.
     expiry_turn: u8,
     garbage: Garbage,
+    /// Which tokens may fill keys. Not part of the content: only a primary has any.
+    pub cache_leases: CacheLeases,
     undo: Undo,
     transactions: Transactions,
     checkpoints: Vec<Checkpoint>,
@@ -75,6 +78,7 @@ impl Partition {
             expiry_turn: 0,
             databases: Databases::default(),
             garbage: Garbage::default(),
+            cache_leases: CacheLeases::default(),
             hooks: None,
             is_recording: false,
             has_slow_writes: false,

@@ -21,6 +21,7 @@ mod random;
 mod tests;
 
 use crate::Garbage;
+use crate::cache_leases::LeaseUndo;
 use crate::collection::CollectionUndo;
 use crate::database::{Database, SavedAttributes};
 use crate::filter::FilterUndo;
@@ -42,6 +43,7 @@ pub struct Undo {
     pub(crate) keys: Vec<u8>,
     /// Entries that hold a whole value, by database and hash of the key.
     whole: BTreeMap<(u8, u64), usize>,
+    pub(crate) cache_leases: Option<Box<LeaseUndo>>,
 }
 
 /// The inverse of one change, and where it applies.
@@ -75,7 +77,7 @@ pub(crate) enum Inverse {
 }
 
 impl Undo {
-    /// Whether there is nothing to roll back.
+    /// Whether there is no content to roll back.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }

@@ -22,12 +22,14 @@ impl Partition {
     pub fn begin_undo(&mut self, undo: Undo) {
         assert!(!self.is_recording, "one log records at a time");
         (self.is_recording, self.has_slow_writes, self.undo) = (true, true, undo);
+        self.cache_leases.begin_undo(self.undo.cache_leases.take());
     }
 
     /// Stops recording and returns the log.
     pub fn end_undo(&mut self) -> Undo {
         self.is_recording = false;
         self.refresh_write_path();
+        self.undo.cache_leases = self.cache_leases.end_undo();
         std::mem::take(&mut self.undo)
     }
 
@@ -37,14 +39,26 @@ impl Partition {
     /// If the partition is recording. May panic if a key of the log was changed outside the log.
     pub fn roll_back(&mut self, undo: Undo, now: Wall) {
         assert!(!self.is_recording, "a roll-back is not recorded");
+        if let Some(leases) = undo.cache_leases {
+            self.cache_leases.roll_back(*leases);
+        }
         for Entry { db, hash, key, inverse } in undo.entries.into_iter().rev() {
             self.restore(db, &undo.keys[key], hash.into(), inverse, now);
         }
     }
 
     /// The changes stay; large values that the log kept become the partition's garbage.
-    pub fn discard_undo(&mut self, undo: Undo) {
+    pub fn discard_undo(&mut self, mut undo: Undo) {
+        self.keep_cache_leases(&mut undo);
         undo.discard(&mut self.garbage);
+    }
+
+    /// Makes the log's changes of cache leases final. Needed before a rollback that is to be reversed by
+    /// applying the effects again: no effect carries these changes.
+    pub fn keep_cache_leases(&self, undo: &mut Undo) {
+        if let Some(leases) = undo.cache_leases.take() {
+            self.cache_leases.keep(&leases);
+        }
     }
 
     pub(crate) fn is_recording(&self) -> bool {
