@@ -7,6 +7,7 @@
 //! already done so.
 
 mod attributes;
+mod cache_leases;
 
 use crate::error::{Outcome, copies};
 use crate::events::Event;
@@ -73,6 +74,7 @@ impl Access<'_> {
             self.record.push(effect);
         }
         self.touched.push(Touched::by(effect, at.hash()));
+        self.note_for_leases(effect, at.hash());
     }
 
     /// Like `note`, for a value that was stored without an effect.
@@ -81,6 +83,7 @@ impl Access<'_> {
             self.store.with_key(db, key, at, &mut |effect| self.record.push(&effect));
         }
         self.touched.push(Touched { place: (db, at.hash()), ends_watches: true, wakes_clients: true });
+        self.store.cache_leases.void((db, at.hash()));
     }
 }
 

@@ -117,6 +117,7 @@ pub(crate) const FAMILIES: &[&[Command]] = &[
     crate::string::compare::COMMANDS,
     crate::string::bounded::COMMANDS,
     crate::string::throttle::COMMANDS,
+    crate::string::cache::COMMANDS,
     crate::bitmap::bit::COMMANDS,
     crate::bitmap::count::COMMANDS,
     crate::bitmap::combine::COMMANDS,

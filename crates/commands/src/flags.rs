@@ -126,6 +126,9 @@ bit_set! {
         APPENDS_ENTRY,
         /// Moves an element between two lists, and never blocks.
         MOVES_LIST_ELEMENT,
+        /// A read that may take a cache lease: it locks its key as a write does, and never runs twice. It
+        /// seldom blocks, so the fast path tries it.
+        GRANTS_TOKEN,
         /// Names one key, or an empty key and then a list of keys.
         KEY_OR_KEY_LIST,
         /// A scan over the keys of the tag in argument 1, which every node answers for the whole cluster.

@@ -272,6 +272,8 @@ pub struct StatsInfo {
     pub keyspace_hits: u64,
     /// Reads that did not.
     pub keyspace_misses: u64,
+    /// Cache leases and fills.
+    pub cache_leases: store::CacheLeaseFigures,
     /// Channels with subscribers.
     pub pubsub_channels: u64,
     /// Patterns with subscribers.

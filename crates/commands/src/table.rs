@@ -198,6 +198,8 @@ pub struct Blocking {
     pub group: Option<GroupFn>,
     /// The type it waits for; a key of another type does not wake it. `None` if any type must.
     pub kind: Option<Kind>,
+    /// For one that waits for a cache fill: whether it takes the next token if the lease ends without one.
+    pub wants_token: Option<fn(Args<'_>) -> bool>,
 }
 
 /// XREAD's id for "the last entry when the command started".
@@ -392,8 +394,14 @@ impl Command {
     pub(crate) const fn derive_single_key_fast(&self) -> bool {
         let one_key = matches!(self.keys.0, [KeySpec { first: 1, find: Find::Range { last: 1, .. }, .. }]);
         one_key
-            && matches!(self.run, Run::Read(_) | Run::Write(_))
+            && (matches!(self.run, Run::Read(_) | Run::Write(_)) || self.has(Properties::GRANTS_TOKEN))
             && (matches!(self.complexity.as_bytes(), b"O(1)") || self.has(Properties::USUALLY_CONSTANT_TIME))
+    }
+
+    /// Whether these arguments allow it to block, or are wrong about that.
+    #[inline]
+    pub fn may_block(&self, args: Args<'_>) -> bool {
+        matches!(self.run, Run::Blocking(blocking) if (blocking.wait)(args) != Ok(Wait::No))
     }
 
     /// Whether the number of arguments is right.

@@ -137,6 +137,7 @@ fn check_invalidation(args: Args<'_>) -> Result<(), String> {
 fn invalidate(ctx: &mut WriteCtx<'_>, args: Args<'_>, _gather: &mut Gather) {
     let Ok((tags, stale_ms)) = parse_invalidation(args) else { return };
     let (db, stale_until) = (ctx.db, (stale_ms > 0).then_some(Wall(ctx.now.0.saturating_add(stale_ms))));
+    ctx.void_tokens_of_tags(tags);
     for tag in tags {
         if ctx.only().tag_len(db, tag) > 0 {
             ctx.emit(Effect::InvalidateTag { db, tag, stale_until });
@@ -153,6 +154,7 @@ fn check_prefix(args: Args<'_>) -> Result<(), String> {
 }
 
 fn delprefix(ctx: &mut WriteCtx<'_>, args: Args<'_>, _gather: &mut Gather) {
+    ctx.void_tokens_of_prefix(Some(ctx.db), args.at(1));
     if ctx.only().len(ctx.db) > 0 {
         ctx.emit(Effect::RemovePrefix { db: ctx.db, prefix: args.at(1) });
     }

@@ -30,6 +30,7 @@ pub(crate) fn response(server: &Server) -> Response<Body> {
     write_traffic(&mut text, &figures);
     write_routing(&mut text, &figures);
     write_transactions(&mut text, &figures);
+    write_cache_leases(&mut text, &figures);
     write_operations(&mut text, &figures.commands);
     write_commands(&mut text, &figures.commands);
     write_cluster(&mut text, &figures);
@@ -235,6 +236,20 @@ fn write_transactions(text: &mut Text, figures: &Figures) {
     ] {
         text.one(name, kind, help, value);
     }
+}
+
+fn write_cache_leases(text: &mut Text, figures: &Figures) {
+    let own = &figures.info.stats.cache_leases;
+    text.one("hypercache_cache_leases", Kind::Gauge, "Keys that have a valid token.", own.keys);
+    text.one("hypercache_cache_leases_granted_total", Kind::Counter, "Tokens given.", own.granted);
+    text.one(
+        "hypercache_cache_leases_evicted_total",
+        Kind::Counter,
+        "Leases dropped at the limit.",
+        own.evicted,
+    );
+    text.one("hypercache_cache_fills_total", Kind::Counter, "Fills accepted.", own.fills);
+    text.one("hypercache_cache_fills_refused_total", Kind::Counter, "Fills refused.", own.refused_fills);
 }
 
 fn write_operations(text: &mut Text, commands: &[CommandFigures]) {

@@ -5,6 +5,7 @@
 
 pub(crate) mod blocked_clients;
 pub(crate) mod branch;
+mod cache_leases;
 mod change_times;
 mod commit_gate;
 pub(crate) mod data_meter;

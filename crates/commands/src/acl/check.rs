@@ -22,6 +22,8 @@ pub enum Permission {
     RemovesOrCompares,
     /// Like `Keys`, but no write access if all its subcommands only read (BITFIELD).
     WritesUnlessGets,
+    /// Like `Keys`, and write access if it may take a token, which keeps others from filling (CACHE.GET).
+    WritesWithToken,
     /// Like `Keys`, and read access to all keys for the patterns of BY and GET (SORT).
     KeyPatterns,
     /// Like `Keys`, and as a database every number from this argument on.
@@ -126,6 +128,7 @@ fn access_of(command: &Command, args: Args<'_>, flags: KeyFlags) -> Access {
     match command.permission {
         Permission::ReadsWithGet => access.read = crate::string::set::has_get(args),
         Permission::WritesUnlessGets => access.write = !only_reads(args),
+        Permission::WritesWithToken => access.write = crate::string::cache::wants_token(args),
         _ => {}
     }
     access

@@ -53,10 +53,13 @@ impl WriteCtx<'_> {
         self.carry_attributes(self.db, key, attributes);
     }
 
-    /// For a command that would have deleted `key`, but found it missing: deletes its stale value, if any.
+    /// For a command that would have deleted `key`, but found it missing: deletes its stale value, if any,
+    /// and voids its tokens.
     pub(crate) fn remove_stale(&mut self, key: &[u8]) {
         if self.peek_stale(key).is_some() {
             self.remove(key);
+        } else {
+            self.void_tokens(key);
         }
     }
 

@@ -137,12 +137,14 @@ fn flushdb(ctx: &mut WriteCtx<'_>, _args: Args<'_>, _gather: &mut Gather) {
 }
 
 fn flushall(ctx: &mut WriteCtx<'_>, _args: Args<'_>, _gather: &mut Gather) {
+    ctx.void_tokens_of_prefix(None, b"");
     for db in ctx.only().used_databases() {
         flush(ctx, db);
     }
 }
 
 fn flush(ctx: &mut WriteCtx<'_>, db: u8) {
+    ctx.void_tokens_of_prefix(Some(db), b"");
     if ctx.only().len(db) > 0 {
         ctx.emit(Effect::Flush { db });
     }

@@ -92,6 +92,7 @@ const BLPOP: Blocking = Blocking {
     takes: true,
     group: None,
     kind: Some(Kind::List),
+    wants_token: None,
 };
 const BRPOP: Blocking = Blocking { attempt: Run::Write(brpop), ..BLPOP };
 const BLMPOP: Blocking = Blocking {

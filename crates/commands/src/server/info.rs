@@ -303,6 +303,7 @@ fn stats(out: &mut Text, data: &InfoData) {
     out.zeros(&["total_eviction_exceeded_time", "current_eviction_exceeded_time"]);
     out.field("keyspace_hits", stats.keyspace_hits);
     out.field("keyspace_misses", stats.keyspace_misses);
+    cache_leases(out, data);
     out.field("pubsub_channels", stats.pubsub_channels);
     out.field("pubsub_patterns", stats.pubsub_patterns);
     out.field("pubsubshard_channels", stats.pubsub_shard_channels);
@@ -394,6 +395,15 @@ fn latency_stats(out: &mut Text, stats: &CommandStats) {
             format_args!("p50={p50:.3},p99={p99:.3},p99.9={p999:.3}"),
         );
     }
+}
+
+fn cache_leases(out: &mut Text, data: &InfoData) {
+    let leases = &data.stats.cache_leases;
+    out.field("cache_leases", leases.keys);
+    out.field("cache_leases_granted", leases.granted);
+    out.field("cache_leases_evicted", leases.evicted);
+    out.field("cache_fills", leases.fills);
+    out.field("cache_fills_refused", leases.refused_fills);
 }
 
 fn transactions(out: &mut Text, data: &InfoData) {

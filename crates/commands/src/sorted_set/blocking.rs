@@ -60,6 +60,7 @@ const BZPOPMIN: Blocking = Blocking {
     takes: true,
     group: None,
     kind: Some(Kind::SortedSet),
+    wants_token: None,
 };
 const BZPOPMAX: Blocking = Blocking { attempt: Run::Write(bzpopmax), ..BZPOPMIN };
 const BZMPOP: Blocking = Blocking {

@@ -61,6 +61,7 @@ const XREAD: Blocking = Blocking {
     takes: false,
     group: None,
     kind: Some(Kind::Stream),
+    wants_token: None,
 };
 
 /// A blocked client is also woken when its group or the key is deleted.

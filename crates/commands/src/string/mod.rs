@@ -1,6 +1,7 @@
 //! The string family, one file per concern, and what its files share: the type check and the TTL options.
 
 pub mod bounded;
+pub mod cache;
 pub mod compare;
 pub mod get;
 pub mod lcs;

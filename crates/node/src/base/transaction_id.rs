@@ -1,6 +1,6 @@
 //! The id of a transaction, and the modes in which it locks keys.
 
-use commands::{Command, Flags, Run};
+use commands::{Command, Flags, Properties, Run};
 
 /// One attempt at a transaction, unique in the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -36,7 +36,7 @@ impl Mode {
     pub(crate) fn of(command: &Command) -> Mode {
         let writes = match command.run {
             Run::Script(scripted) => !scripted.is_read_only(),
-            _ => command.flags.has(Flags::WRITE),
+            _ => command.flags.has(Flags::WRITE) || command.has(Properties::GRANTS_TOKEN),
         };
         Mode::exclusive_if(writes)
     }

@@ -255,6 +255,7 @@ impl Host for NodeHost<'_> {
 
     fn reset_statistics(&mut self) {
         self.shared.stats.reset();
+        self.shared.cache_leases.reset();
     }
 
     fn info(&self) -> InfoData {

@@ -9,6 +9,9 @@
 //!
 //! A consumer with CLAIM is also woken when an entry is released, and by the periodic sweep when one has been
 //! idle for long enough.
+//!
+//! Clients that wait for a cache fill are all woken by a value. If the lease ends without one, they are woken
+//! up to the first that takes a token. The sweep notices a lease that runs out.
 
 use crate::base::{Owner, ReplyTo, SlabId};
 use commands::Args;
@@ -70,6 +73,8 @@ pub(crate) struct Client {
     claim: Option<u64>,
     /// The type that it waits for; `None` if any change concerns it.
     kind: Option<Kind>,
+    /// If it waits for a cache fill: whether it takes a token.
+    wants_token: Option<bool>,
 }
 
 impl Client {
@@ -77,7 +82,8 @@ impl Client {
     pub(crate) fn new(blocking: &Blocking, args: Args<'_>, since: u64, reply_to: ReplyTo) -> Client {
         let consuming = blocking.group.map(|group| group(args));
         let (group, claim) = (consuming.map(|it| it.group.into()), consuming.and_then(|it| it.claim));
-        Client { since, reply_to, takes: blocking.takes, group, claim, kind: blocking.kind }
+        let wants_token = blocking.wants_token.map(|wants| wants(args));
+        Client { since, reply_to, takes: blocking.takes, group, claim, kind: blocking.kind, wants_token }
     }
 }
 
@@ -211,6 +217,8 @@ impl BlockedClients {
         let mut seen: HashSet<Arc<[u8]>> = HashSet::new();
         // By group and idle time, the claimable entries for which no client has been woken.
         let mut claimable = HashMap::new();
+        let has_value = entry.is_some() || store.peek_stale(db, &queue.key, hash, now).is_some();
+        let mut is_leased = store.cache_leases.is_held(place, now);
         queue.clients.retain(|client| {
             let is_wanted = client.kind.is_none() || client.kind == kind;
             let line = || (place, client.group.clone());
@@ -227,6 +235,11 @@ impl BlockedClients {
                             let all = || stream.claimable(group, idle_min, now).skip(promised());
                             claimable.entry((Arc::clone(name), idle_min)).or_insert_with(all).next().is_some()
                         })
+                }
+                None if client.wants_token.is_some() => {
+                    let wakes = has_value || !is_leased;
+                    is_leased |= client.wants_token == Some(true);
+                    wakes
                 }
                 None if client.takes => is_wanted && available > 0,
                 None => is_wanted && has_changed,
@@ -280,6 +293,7 @@ mod tests {
             group: None,
             claim: None,
             kind: takes.then_some(Kind::SortedSet),
+            wants_token: None,
         }
     }
 

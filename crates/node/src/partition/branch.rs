@@ -177,7 +177,8 @@ impl State {
     /// Takes the changes of all branches out of the store.
     pub(crate) fn hide_branches(&mut self) {
         for branch in self.branches.open.iter_mut().filter(|branch| !branch.effects.is_empty()) {
-            if let Some(undo) = branch.undo.take_if(|_| !planted("copy-what-is-not-committed")) {
+            if let Some(mut undo) = branch.undo.take_if(|_| !planted("copy-what-is-not-committed")) {
+                self.store.keep_cache_leases(&mut undo);
                 self.store.roll_back(undo, branch.wall);
             }
         }
@@ -196,6 +197,16 @@ impl State {
             if let Some(participants) = self.participants_of(id) {
                 self.prepare(id, &participants, now);
             }
+        }
+    }
+
+    /// Voids the tokens of these databases although keys may be locked; no abort brings one back.
+    pub(super) fn void_cache_leases(&mut self, void: DatabaseSet) {
+        for undo in self.branches.open.iter_mut().filter_map(|branch| branch.undo.as_mut()) {
+            self.store.keep_cache_leases(undo);
+        }
+        for db in void.iter() {
+            self.store.cache_leases.void_prefix(Some(db), b"");
         }
     }
 

@@ -18,6 +18,7 @@ impl State {
         }
         let void: DatabaseSet = stores.emptied_since(done).map(|(db, _)| db).collect();
         self.strip_branches(void, now);
+        self.void_cache_leases(void);
         for db in self.store.used_databases().filter(|db| void.contains(*db)) {
             let flush = Effect::Flush { db };
             self.store.apply(&flush, ALL_KEYS, wall);

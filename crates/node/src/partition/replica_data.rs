@@ -111,6 +111,9 @@ pub(crate) fn apply_all(store: &mut Partition, effects: &[u8], now: Wall) -> boo
     for effect in effect::decode(effects) {
         let Ok(effect) = effect else { return false };
         let hash = effect.key().map_or(0, |key| store.hash(key));
+        if planted("invalidate-without-replicas") && effect.is_invalidation() {
+            continue;
+        }
         if planted("expire-at-the-replica")
             && effect.changes_keys()
             && store.peek(effect.db(), effect.key().unwrap_or_default(), hash, now).is_none()

@@ -28,6 +28,7 @@ impl State {
         self.born = assignment.born;
         if new_primary_epoch || role != self.map_role() {
             self.leave_role(role, void || (role == MapRole::None && !keep), assignment, &mut change);
+            self.restart_cache_leases(assignment, now, wall);
             if role == MapRole::Primary {
                 self.change_times.note(commands::context::TOUCHED_ALL);
                 // It cannot know what its predecessor has exported.

@@ -97,6 +97,7 @@ impl Shared {
         stats.reads_processed = total(Counter::Reads);
         stats.writes_processed = total(Counter::Writes);
         stats.output_buffer_limit_disconnections = total(Counter::OutputLimitCloses);
+        stats.cache_leases = self.cache_leases.figures();
         stats.tracking = self.tracking_info();
         stats.pubsub_channels = self.registry.len(ChannelKind::Channel);
         stats.pubsub_patterns = self.registry.len(ChannelKind::Pattern);

@@ -206,6 +206,7 @@ impl Shared {
             let mut state = cell.state.lock();
             (state.invalidations, state.meter) =
                 (self.listeners.invalidations(), Arc::clone(&self.memory.data));
+            state.store.cache_leases.count_in(Arc::clone(&self.cache_leases));
         }
         if let Some(journal) = &*self.durability.journal.read() {
             journal.cluster(cluster_id, partitions);

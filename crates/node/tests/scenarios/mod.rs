@@ -3,6 +3,7 @@
 mod any_node;
 mod atomic;
 mod blocking;
+mod cache_leases;
 mod chaos;
 mod clients;
 mod cluster_scan;

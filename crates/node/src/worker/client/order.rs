@@ -149,7 +149,7 @@ impl PeerLinks {
         match command.run {
             Run::Nodes { .. } if !self.has_relays() => Path::Broadcast,
             // It may be resent any number of times.
-            Run::Blocking(_) => Path::Other,
+            Run::Blocking(_) if !command.is_single_key_fast() || command.may_block(args) => Path::Other,
             _ => self.path_to(env, &env.partitions_named(db, command, args)),
         }
     }

@@ -138,6 +138,7 @@ impl Cron {
             env.shared.free(garbage);
             return swept.work;
         }
+        state.maintain_cache_leases(env.wall);
         if env.routing.map.members.len() > 1 {
             // Where there are replicas, this has been done with every write.
             state.change_times.stamp(|| env.shared.clock.mono());

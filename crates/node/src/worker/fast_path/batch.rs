@@ -399,13 +399,22 @@ impl<'w> BatchRunner<'w> {
         let placed = [Placed { key: args.at(1), locator: location.locator, access: 0 }];
         let mut reply = Reply::new(out, self.version);
         // With one key there is nothing to fan out.
-        let run = if let Run::Fanout { local, .. } = command.run { *local } else { command.run };
+        let run = match command.run {
+            Run::Fanout { local, .. } => *local,
+            Run::Blocking(blocking) => blocking.attempt,
+            run => run,
+        };
         let (hits, misses) = match run {
             Run::Read(read) => {
                 let mut context = ReadCtx::new(db, now, partitions, &mut access);
                 context.touch = touch;
                 context.place(&placed);
+                let before = reply.len();
                 read(&mut context, args, &mut reply);
+                if reply.len() == before {
+                    // An attempt that has found nothing has changed nothing; the general path may wait.
+                    return None;
+                }
                 (context.lookups().hits, context.lookups().misses)
             }
             Run::Write(write) => {
@@ -435,7 +444,8 @@ impl<'w> BatchRunner<'w> {
     ) -> Option<CommandResult> {
         let mut room = [&[][..]; FEW_ARGS];
         let argv = batch.few_args(step, input, &mut room)?;
-        if self.shared.is_too_new(step.command?, Args::new(argv)) {
+        let (command, args) = (step.command?, Args::new(argv));
+        if self.shared.is_too_new(command, args) || command.may_block(args) {
             return None;
         }
         let reply_to = ReplyTo { slot: self.commit.to_come.gated(), ..self.commit.reply_to };

@@ -10,7 +10,7 @@ use crate::transaction::{Operation, Planner, Rounds, encode_token};
 use crate::wire::Scope;
 use crate::worker::{Env, TransactionRunner};
 use commands::transaction::EXEC_REFUSED;
-use commands::{Args, Command};
+use commands::{Args, Command, Flags};
 use protocol::Reply;
 use stdx::{Mono, Wall};
 
@@ -150,7 +150,7 @@ impl Env {
             repeats: context.repeats,
             operation: Operation {
                 mode: context.operation.mode.max(Mode::of(command)),
-                is_uncounted: Mode::of(command) == Mode::Exclusive,
+                is_uncounted: Mode::of(command) == Mode::Exclusive && !command.flags.has(Flags::READONLY),
                 ..context.operation
             },
         }
