@@ -5,6 +5,9 @@
 pub struct DatabaseSet([u64; 4]);
 
 impl DatabaseSet {
+    /// Every database.
+    pub const ALL: DatabaseSet = DatabaseSet([u64::MAX; 4]);
+
     /// No database.
     pub const EMPTY: DatabaseSet = DatabaseSet([0; 4]);
 
@@ -12,6 +15,12 @@ impl DatabaseSet {
     #[inline]
     pub fn insert(&mut self, db: u8) {
         self.0[usize::from(db / 64)] |= 1 << (db % 64);
+    }
+
+    /// Whether it has no database.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.0 == [0; 4]
     }
 
     /// Whether it has this database.

@@ -148,6 +148,13 @@ impl Database {
             + self.tombstones().map_or(0, Tombstones::bytes)
     }
 
+    /// Memory of the records, with their tags, their slots and their tickets in the expiry index.
+    pub(crate) fn data_bytes(&self) -> u64 {
+        let (slot, ticket) = (crate::segment::SLOT_BYTES as u64, crate::deadlines::TICKET_BYTES as u64);
+        let labels = self.labels().filter(|_| self.table.len() > 0).map_or(0, Labels::bytes);
+        (self.record_bytes + labels) as u64 + self.table.len() * slot + self.deadlines.len() * ticket
+    }
+
     /// Sets a whole value; returns the old record if its allocation could not be reused.
     #[inline]
     pub(crate) fn set(

@@ -10,9 +10,10 @@ use crate::table::POSITIONS;
 use crate::{Locator, PLACE_END, Partition, Use};
 use effect::Effect;
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use stdx::{PartitionId, Random, Wall};
+use stdx::{DatabaseSet, PartitionId, Random, Wall};
 
 /// Keys of one sample.
 const SAMPLE_KEYS_MAX: usize = 8;
@@ -29,7 +30,59 @@ pub(crate) struct EvictionHooks {
     enrolled: Cell<u64>,
 }
 
+/// The evictors that a partition reports to.
+#[derive(Debug, Default)]
+pub(crate) struct Hooks {
+    /// For all databases but those in `own`.
+    common: Option<EvictionHooks>,
+    own: Option<Box<OwnHooks>>,
+}
+
+/// The databases with a policy of their own; without hooks if that tracks no keys.
+#[derive(Debug, Default)]
+struct OwnHooks(BTreeMap<u8, Option<EvictionHooks>>);
+
+impl Hooks {
+    #[inline(always)]
+    pub(crate) fn is_attached(&self) -> bool {
+        self.common.is_some() || self.own.is_some()
+    }
+
+    #[inline(always)]
+    pub(crate) fn of(&self, db: u8) -> Option<&EvictionHooks> {
+        if self.own.is_none() { self.common.as_ref() } else { self.search(db) }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn search(&self, db: u8) -> Option<&EvictionHooks> {
+        self.own.as_ref().and_then(|own| own.0.get(&db)).unwrap_or(&self.common).as_ref()
+    }
+
+    /// Hooks whose evictor does not know all of its keys yet.
+    fn enrolling(&self) -> Option<&EvictionHooks> {
+        let own = self.own.iter().flat_map(|own| own.0.values());
+        own.chain([&self.common]).flatten().find(|hooks| hooks.enrolled.get() != PLACE_END)
+    }
+}
+
+/// Whether these are the hooks that [`EvictionHooks::new`] would make for the clock.
+fn reports_to(hooks: Option<&EvictionHooks>, access_clock: &Arc<AccessClock>) -> bool {
+    hooks.map_or(access_clock.tracked().is_none(), |hooks| Arc::ptr_eq(&hooks.access_clock, access_clock))
+}
+
 impl EvictionHooks {
+    /// `None` if the policy tracks no keys.
+    fn new(access_clock: Arc<AccessClock>, id: PartitionId, has_keys: bool) -> Option<EvictionHooks> {
+        access_clock.tracked()?;
+        let enrolled = Cell::new(if has_keys { 0 } else { PLACE_END });
+        Some(EvictionHooks { access_clock, id, uses: Cell::new(0), enrolled })
+    }
+
+    fn flushed(&self, db: u8) {
+        self.access_clock.note(Note::Flushed(self.token(db, 0)));
+    }
+
     #[inline]
     pub(crate) fn is_sampled(&self, hash: u64) -> bool {
         self.access_clock.is_sampled(hash)
@@ -74,26 +127,45 @@ impl Partition {
     /// partition's keys become evictable on this node or cease to be.
     pub fn watch(&mut self, access_clock: Option<(Arc<AccessClock>, PartitionId)>) {
         self.used_databases().for_each(|db| self.note_flush(db));
-        let access_clock = access_clock.filter(|(access_clock, _)| access_clock.tracked().is_some());
-        let enrolled = if self.is_empty() { PLACE_END } else { 0 };
-        self.set_hooks(access_clock.map(|(access_clock, id)| EvictionHooks {
-            access_clock,
-            id,
-            uses: Cell::new(0),
-            enrolled: Cell::new(enrolled),
-        }));
+        let common = access_clock.and_then(|(clock, id)| EvictionHooks::new(clock, id, !self.is_empty()));
+        self.hooks = Hooks { common, own: None };
+    }
+
+    /// Like [`Partition::watch`], where some databases have evictors of their `own`. An evictor that stays
+    /// keeps its order of keys, unless it gains a database that has some.
+    pub fn watch_each<'a>(
+        &mut self,
+        id: PartitionId,
+        common: &Arc<AccessClock>,
+        own: impl Iterator<Item = (u8, &'a Arc<AccessClock>)>,
+    ) {
+        let (mut before, mut after) = (self.hooks.own.take().unwrap_or_default().0, BTreeMap::new());
+        for (db, clock) in own {
+            if !before.contains_key(&db) {
+                self.note_flush(db);
+            }
+            let kept = before.remove(&db).filter(|hooks| reports_to(hooks.as_ref(), clock));
+            after.insert(
+                db,
+                kept.unwrap_or_else(|| EvictionHooks::new(Arc::clone(clock), id, self.len(db) > 0)),
+            );
+        }
+        if !reports_to(self.hooks.common.as_ref(), common) || before.keys().any(|db| self.len(*db) > 0) {
+            self.watch(Some((Arc::clone(common), id)));
+        }
+        self.hooks.own = (!after.is_empty()).then(|| Box::new(OwnHooks(after)));
     }
 
     /// Whether all existing keys have been reported to the evictor.
     pub fn is_enrolled(&self) -> bool {
-        self.hooks().is_none_or(|hooks| hooks.enrolled.get() == PLACE_END)
+        self.hooks.enrolling().is_none()
     }
 
     /// Reports up to about `keys_max` more existing keys to the evictor. Call until the partition [is
     /// enrolled](Partition::is_enrolled); it may change in any way in between.
     pub fn enrol(&mut self, keys_max: usize) {
         let Some((hooks, scope)) =
-            self.hooks().and_then(|hooks| Some((hooks, hooks.access_clock.tracked()?)))
+            self.hooks.enrolling().and_then(|hooks| Some((hooks, hooks.access_clock.tracked()?)))
         else {
             return;
         };
@@ -102,6 +174,10 @@ impl Partition {
             let Some((db, database, from)) = self.database_from(hooks.enrolled.get()) else {
                 return hooks.enrolled.set(PLACE_END);
             };
+            if !self.hooks.of(db).is_some_and(|its| std::ptr::eq(its, hooks)) {
+                hooks.enrolled.set(place(db, POSITIONS));
+                continue;
+            }
             let next = database.table().walk(from % POSITIONS..POSITIONS, |record| {
                 let hash = self.hash(record.key());
                 // Homes shift when the table is resized, so the first may start before `from`.
@@ -140,7 +216,7 @@ impl Partition {
     /// Sets a restored key's idle time or frequency.
     pub fn set_use(&mut self, db: u8, key: &[u8], at: Locator, used: Use, now: Wall) {
         let counting =
-            self.hooks().map_or(Counting::Logarithmic, |hooks| hooks.access_clock.moment(0).counting);
+            self.hooks.of(db).map_or(Counting::Logarithmic, |hooks| hooks.access_clock.moment(0).counting);
         let database = self.database_mut_if_any(db);
         let Some(record) = database.and_then(|database| database.find_mut(at, key)) else { return };
         record.set_access(match used {
@@ -157,18 +233,29 @@ impl Partition {
         self.used_databases().map(|db| self.len(db)).sum()
     }
 
-    /// Visits `count` keys, eight at most, of one database; none if the partition is empty. Each key of the
-    /// partition is about equally likely, and may come twice. `id` is this partition's.
+    /// Keys of these databases.
+    pub(crate) fn len_within(&self, databases: DatabaseSet) -> u64 {
+        self.used_databases().filter(|db| databases.contains(*db)).map(|db| self.len(db)).sum()
+    }
+
+    /// As [`Partition::next_deadline`], for these databases.
+    pub(crate) fn next_deadline_within(&self, databases: DatabaseSet) -> Option<Wall> {
+        let used = self.used_databases().filter(|db| databases.contains(*db));
+        used.filter_map(|db| self.database(db)?.deadlines().bound()).min()
+    }
+
+    /// Visits `count` keys, eight at most, of one of `databases`; none if they are empty. Each of their
+    /// keys is about equally likely, and may come twice. `id` is this partition's.
     pub fn sample(
         &self,
-        id: PartitionId,
+        (id, databases): (PartitionId, DatabaseSet),
         count: usize,
         random: &mut Random,
         now: Wall,
         mut visit: impl FnMut(Token, Facts),
     ) {
-        let mut at = random.below(self.len_all());
-        let sampled = self.lens().find(|&(_, len, _)| {
+        let mut at = random.below(self.len_within(databases));
+        let sampled = self.lens().filter(|(db, ..)| databases.contains(*db)).find(|&(_, len, _)| {
             let is_here = at < len;
             at -= at.min(len);
             is_here
@@ -186,9 +273,9 @@ impl Partition {
         }
     }
 
-    /// The earliest expiry time of any database, and its key's token. `id` is this partition's.
-    pub fn soonest_token(&mut self, id: PartitionId) -> Option<(Wall, Token)> {
-        let soonest = self.used_databases().filter_map(|db| {
+    /// The earliest expiry time in `databases`, and its key's token. `id` is this partition's.
+    pub fn soonest_token(&mut self, id: PartitionId, databases: DatabaseSet) -> Option<(Wall, Token)> {
+        let soonest = self.used_databases().filter(|db| databases.contains(*db)).filter_map(|db| {
             let (at, hash) = self.database_mut_if_any(db)?.soonest()?;
             Some((at, Token::new(id, db, hash)))
         });
@@ -198,7 +285,7 @@ impl Partition {
     /// Tracked keys of a database. A change of this count shows that one was added or removed.
     #[inline]
     pub(crate) fn tracked_len(&self, db: u8) -> u64 {
-        match self.hooks().and_then(|hooks| hooks.access_clock.tracked()) {
+        match self.hooks.of(db).and_then(|hooks| hooks.access_clock.tracked()) {
             None => 0,
             Some(Scope::All) => self.len(db),
             Some(Scope::Volatile) => self.expires_len(db),
@@ -208,7 +295,7 @@ impl Partition {
     /// Reports an effect's change to the evictor; `before` is the earlier `watched_len`.
     #[inline(never)]
     pub(crate) fn note_change(&self, effect: &Effect<'_>, at: Locator, before: u64) {
-        let Some(hooks) = self.hooks() else { return };
+        let Some(hooks) = self.hooks.of(effect.db()) else { return };
         let db = effect.db();
         let Some(key) = effect.key() else { return self.note_flush(db) };
         if place_of(db, at.hash()) >= hooks.enrolled.get() {
@@ -233,7 +320,7 @@ impl Partition {
     pub(crate) fn note_restored(&self, db: u8) {
         self.note_flush(db);
         let Some((hooks, scope)) =
-            self.hooks().and_then(|hooks| Some((hooks, hooks.access_clock.tracked()?)))
+            self.hooks.of(db).and_then(|hooks| Some((hooks, hooks.access_clock.tracked()?)))
         else {
             return;
         };
@@ -248,8 +335,8 @@ impl Partition {
 
     /// Reports that a database is empty.
     pub(crate) fn note_flush(&self, db: u8) {
-        if let Some(hooks) = self.hooks() {
-            hooks.access_clock.note(Note::Flushed(hooks.token(db, 0)));
+        if let Some(hooks) = self.hooks.of(db) {
+            hooks.flushed(db);
         }
     }
 }
@@ -323,7 +410,9 @@ mod tests {
             assert_eq!(partition.key_of(token), None);
         }
         assert_eq!(partition.len_all(), 0);
-        partition.sample(PartitionId(5), 1, &mut Random::seeded(1), NOW, |_, _| panic!("it is empty"));
+        partition.sample((PartitionId(5), DatabaseSet::ALL), 1, &mut Random::seeded(1), NOW, |_, _| {
+            panic!("it is empty")
+        });
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! [`Effect::Remove`] removes them.
 
 mod attributes;
+mod by_database;
 mod databases;
 mod invalidation;
 mod recording;
@@ -19,7 +20,7 @@ use crate::cache_leases::CacheLeases;
 use crate::checkpoint::Checkpoint;
 use crate::collection::{self, Change, Collection};
 use crate::database::Database;
-use crate::eviction_hooks::EvictionHooks;
+use crate::eviction_hooks::Hooks;
 use crate::filter::FilterUndo;
 use crate::garbage::Remains;
 use crate::hash::ExpiringHash;
@@ -44,7 +45,7 @@ const _: () = assert!(size_of::<Partition>() <= 1024, "a node has hundreds of em
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub struct Partition {
-    hooks: Option<EvictionHooks>,
+    pub(crate) hooks: Hooks,
     /// State of the random numbers that frequencies need.
     noise: Cell<u64>,
     /// Changes append their inverses to `undo`.
@@ -53,7 +54,10 @@ pub struct Partition {
     has_slow_writes: bool,
     /// Some database may have invalidations that are not settled: one test for every read.
     has_invalidations: bool,
+    has_default_ttls: bool,
     databases: Databases,
+    /// Databases with a default TTL, and its seconds.
+    default_ttls: Box<[(u8, u64)]>,
     hash_seed: u64,
     /// Where the next search for expired keys begins, so that no database starves.
     expiry_turn: u8,
@@ -79,7 +83,9 @@ impl Partition {
             databases: Databases::default(),
             garbage: Garbage::default(),
             cache_leases: CacheLeases::default(),
-            hooks: None,
+            hooks: Hooks::default(),
+            has_default_ttls: false,
+            default_ttls: Box::default(),
             is_recording: false,
             has_slow_writes: false,
             has_invalidations: false,
@@ -119,7 +125,7 @@ impl Partition {
     /// Records a read of a key; `record` is `None` on a miss.
     #[inline(always)]
     pub(crate) fn note_use(&self, db: u8, hash: u64, record: Option<&KeyRecord>, now: Wall) {
-        let moment = match &self.hooks {
+        let moment = match self.hooks.of(db) {
             None => Moment::plain(seconds_of(now)),
             Some(hooks) => hooks.read_at(db, hash, record.is_some(), seconds_of(now)),
         };
@@ -191,9 +197,9 @@ impl Partition {
 
     #[inline]
     fn apply_unrecorded(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) -> bool {
-        let (moment, before) = match self.hooks {
-            None => (Moment::plain(seconds_of(now)), 0),
-            Some(_) => (self.moment(now), self.tracked_len(effect.db())),
+        let (moment, before) = match self.hooks.is_attached() {
+            false => (Moment::plain(seconds_of(now)), 0),
+            true => (self.moment(effect.db(), now), self.tracked_len(effect.db())),
         };
         match *effect {
             Effect::SetString { db, key, value, expire_at } => {
@@ -246,7 +252,7 @@ impl Partition {
                 }
             }
         }
-        if self.hooks.is_some() {
+        if self.hooks.is_attached() {
             self.note_change(effect, at, before);
         }
         true
@@ -325,7 +331,7 @@ impl Partition {
         now: Wall,
         change: impl FnOnce(&mut FilterMut<'_>) -> T,
     ) -> Option<T> {
-        let moment = self.moment(now);
+        let moment = self.moment(db, now);
         let at = locator.into();
         self.copy_on_write(db, key, at);
         let mut undo = self.needs_inverse(db, key, at).then(FilterUndo::default);
@@ -502,18 +508,10 @@ impl Partition {
         result
     }
 
-    pub(crate) fn hooks(&self) -> Option<&EvictionHooks> {
-        self.hooks.as_ref()
-    }
-
-    pub(crate) fn set_hooks(&mut self, hooks: Option<EvictionHooks>) {
-        self.hooks = hooks;
-    }
-
     /// Counts a use, and returns what to record in the entry.
-    fn moment(&self, now: Wall) -> Moment {
+    fn moment(&self, db: u8, now: Wall) -> Moment {
         let seconds = seconds_of(now);
-        self.hooks.as_ref().map_or(Moment::plain(seconds), |hooks| hooks.use_at(seconds))
+        self.hooks.of(db).map_or(Moment::plain(seconds), |hooks| hooks.use_at(seconds))
     }
 
     #[inline]
@@ -558,7 +556,7 @@ impl Partition {
         now: Wall,
         make: impl FnOnce(Access) -> KeyRecord,
     ) {
-        let moment = self.moment(now);
+        let moment = self.moment(db, now);
         let former = self.database_mut(db).set_record(at, key, moment, make);
         self.discard(former);
     }

@@ -2,7 +2,7 @@
 
 use crate::Partition;
 use crate::eviction::token::Token;
-use stdx::{PartitionId, Random, Wall};
+use stdx::{DatabaseSet, PartitionId, Random, Wall};
 
 /// What is known of one key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,17 +65,25 @@ pub trait Partitions {
 pub struct Group<'a, P> {
     partitions: &'a mut P,
     now: Wall,
+    databases: DatabaseSet,
 }
 
 impl<'a, P: Partitions> Group<'a, P> {
     /// The keys of `partitions`; `now` is what idleness is counted to.
     pub fn new(partitions: &'a mut P, now: Wall) -> Group<'a, P> {
-        Group { partitions, now }
+        Group { partitions, now, databases: DatabaseSet::ALL }
+    }
+
+    /// Only the keys of these databases.
+    #[must_use]
+    pub fn within(self, databases: DatabaseSet) -> Group<'a, P> {
+        Group { databases, ..self }
     }
 }
 
 impl<P: Partitions> Entries for Group<'_, P> {
     fn facts(&mut self, token: Token) -> Option<Facts> {
+        self.databases.contains(token.db()).then_some(())?;
         let now = self.now;
         self.partitions.with(token.partition(), |partition| partition.facts(token, now))?
     }
@@ -93,7 +101,7 @@ impl<P: Partitions> Entries for Group<'_, P> {
     }
 
     fn keys_in(&mut self, id: PartitionId) -> u64 {
-        self.partitions.with(id, |partition| partition.len_all()).unwrap_or(0)
+        self.partitions.with(id, |partition| partition.len_within(self.databases)).unwrap_or(0)
     }
 
     fn sample(
@@ -103,14 +111,15 @@ impl<P: Partitions> Entries for Group<'_, P> {
         random: &mut Random,
         visit: impl FnMut(Token, Facts),
     ) {
-        self.partitions.with(id, |partition| partition.sample(id, count, random, self.now, visit));
+        self.partitions
+            .with(id, |partition| partition.sample((id, self.databases), count, random, self.now, visit));
     }
 
     fn next_deadline(&mut self, id: PartitionId) -> Option<Wall> {
-        self.partitions.with(id, |partition| partition.next_deadline())?
+        self.partitions.with(id, |partition| partition.next_deadline_within(self.databases))?
     }
 
     fn soonest(&mut self, id: PartitionId) -> Option<(Wall, Token)> {
-        self.partitions.with(id, |partition| partition.soonest_token(id))?
+        self.partitions.with(id, |partition| partition.soonest_token(id, self.databases))?
     }
 }

@@ -67,6 +67,12 @@ impl Policy {
         NAMES.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, policy)| *policy)
     }
 
+    /// A store's own policy; `None` if it follows the node's. A limit alone makes a store a cache.
+    pub fn of_store(rules: &stdx::stores::StoreRules) -> Option<Policy> {
+        let of_cache = (rules.maxmemory > 0).then_some(Policy::Evict(Scope::All, Rule::Lru));
+        rules.policy.as_deref().and_then(Policy::parse).or(of_cache)
+    }
+
     /// Its name.
     pub fn name(self) -> &'static str {
         NAMES.iter().find(|(_, policy)| *policy == self).map_or("", |(name, _)| name)

@@ -183,7 +183,7 @@ impl Partition {
     }
 
     fn change_large_collection(&mut self, db: u8, key: &[u8], at: Locator, change: Change<'_>, now: Wall) {
-        let moment = self.moment(now);
+        let moment = self.moment(db, now);
         let undo = self.change_record(db, key, at, |record, remains| {
             record.set_access(record.access().at(moment));
             record.collection_mut()?.change_recorded(change, remains)
