@@ -34,6 +34,8 @@ pub enum Kind {
     SnapshotMark = 8,
     /// Log: when this was written, the segment was durable up to the offset in the counter field.
     Durable = 9,
+    /// Log: effects that belong to no record, and change only what this log holds of the partition.
+    Amendment = 10,
     /// Snapshot: a partition begins. Payload: the caller's state.
     PartitionBegun = 32,
     /// Snapshot: effects of the partition.
@@ -61,6 +63,7 @@ impl Kind {
             7 => Kind::State,
             8 => Kind::SnapshotMark,
             9 => Kind::Durable,
+            10 => Kind::Amendment,
             32 => Kind::PartitionBegun,
             33 => Kind::Chunk,
             34 => Kind::ChunkLz4,

@@ -232,6 +232,12 @@ impl Appender {
         self.push_at_last(Kind::CopyChunk, partition, effects)
     }
 
+    /// Appends effects that belong to no record. Recovery applies them in their place, like a chunk.
+    /// Fails with [`AppendError`]; nothing was appended then.
+    pub fn amend(&self, partition: PartitionId, effects: &[u8]) -> Result<Position, AppendError> {
+        self.push_at_last(Kind::Amendment, partition, effects)
+    }
+
     /// The full resync is complete.
     /// Fails with [`AppendError`]; nothing was appended then.
     pub fn copy_ended(&self, partition: PartitionId) -> Result<Position, AppendError> {

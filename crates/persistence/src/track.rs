@@ -42,9 +42,15 @@ impl Track {
             (Kind::Dropped, _) => Hold::Nothing,
             (Kind::CopyChunk | Kind::CopyEnded, Hold::Whole) => return Err("no copy has begun"),
             (Kind::CopyEnded, Hold::Copying) => Hold::Whole,
-            (Kind::Effects | Kind::CopyChunk | Kind::CopyEnded | Kind::State | Kind::SnapshotMark, hold) => {
-                hold
-            }
+            (
+                Kind::Effects
+                | Kind::CopyChunk
+                | Kind::CopyEnded
+                | Kind::State
+                | Kind::SnapshotMark
+                | Kind::Amendment,
+                hold,
+            ) => hold,
             _ => return Err("a frame that has no place in a log"),
         };
         match (kind, self.last) {

@@ -280,7 +280,7 @@ fn give(
             active.records += 1;
             sink.record(partition, seq, payload)
         }
-        Kind::CopyChunk => sink.snapshot_chunk(partition, seq, payload),
+        Kind::CopyChunk | Kind::Amendment => sink.snapshot_chunk(partition, seq, payload),
         Kind::State => {
             sink.state(partition, payload);
             true
