@@ -8,6 +8,7 @@
 
 mod attributes;
 mod cache_leases;
+mod default_ttl;
 
 use crate::error::{Outcome, copies};
 use crate::events::Event;
@@ -63,6 +64,15 @@ impl Access<'_> {
     /// hash [`TOUCHED_ALL`].
     #[inline(always)]
     pub(crate) fn emit(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) {
+        if self.store.has_default_ttls() {
+            return self.emit_with_default_ttl(effect, at, now);
+        }
+        self.emit_exactly(effect, at, now);
+    }
+
+    /// Like `emit`, without the store's default TTL.
+    #[inline(always)]
+    fn emit_exactly(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) {
         self.store.apply(effect, at, now);
         self.note(effect, at);
     }
@@ -352,6 +362,7 @@ impl WriteCtx<'_> {
         let (access, to_at) = self.set.of(to);
         access.store.put_large(to_db, to, to_at, moved, now);
         access.note_value(to_db, to, to_at);
+        access.give_default_ttl(to_db, to, to_at, now);
         let (access, at) = self.set.of(key);
         access.note(&Effect::Remove { db, key, cause: Cause::Deleted }, at);
         Ok(true)

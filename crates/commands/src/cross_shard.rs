@@ -164,7 +164,7 @@ pub fn apply(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         return reply.error("ERR a node sent effects on another key");
     }
     ctx.bury_expired(key);
-    effects.into_iter().for_each(|effect| ctx.emit(effect));
+    effects.into_iter().for_each(|effect| ctx.emit_exactly(key, effect));
     reply.ok();
 }
 

@@ -49,7 +49,7 @@ impl WriteCtx<'_> {
     /// Like [`WriteCtx::set_string`] for a change in place: the key keeps its attributes.
     pub(crate) fn update_string(&mut self, key: &[u8], value: &[u8], expire_at: Option<Wall>) {
         let attributes = self.attributes(key);
-        self.set_string(key, value, expire_at);
+        self.set_string_keeping_ttl(key, value, expire_at);
         self.carry_attributes(self.db, key, attributes);
     }
 

@@ -199,7 +199,13 @@ fn restore_value(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
         }
         return Ok(());
     }
-    ctx.emit(value.effect(ctx.db, key, expire_at));
+    let effect = value.effect(ctx.db, key, expire_at);
+    // Backups and imports say exactly when a key expires, so the store's TTL does not apply.
+    if options.absolute {
+        ctx.emit_exactly(key, effect);
+    } else {
+        ctx.emit(effect);
+    }
     options.attributes.apply(ctx, key);
     if let Some(used) = options.used {
         ctx.set_use(key, used);

@@ -182,7 +182,10 @@ impl Changes {
             let (words, expire_at) = (new_whole(packed), entry.and_then(|entry| entry.expire_at()));
             let elements = Elements::words(&words);
             let attributes = entry.and_then(|entry| ctx.attributes_of(key, entry));
-            ctx.emit(Effect::SetCollection { db, key, kind: Kind::Json, elements, expire_at });
+            ctx.emit_keeping_ttl(
+                key,
+                Effect::SetCollection { db, key, kind: Kind::Json, elements, expire_at },
+            );
             ctx.carry_attributes(db, key, attributes);
         }
         for (splice, revision) in self.splices.iter().zip(revision..) {

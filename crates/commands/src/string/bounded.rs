@@ -119,7 +119,7 @@ impl<'a> Options<'a> {
         let at = deadline.filter(|_| !self.keeps_ttl || current.is_none());
         if at.is_none_or(|at| at > ctx.now) {
             ctx.update_string(key, value, current);
-            if at.is_some() || (self.persists && current.is_some()) {
+            if at.is_some() || (self.persists && ctx.peek(key).is_some_and(|it| it.expire_at().is_some())) {
                 ctx.emit(Effect::ExpireAt { db: ctx.db, key, at });
             }
         } else if exists {

@@ -106,7 +106,7 @@ fn add(ctx: &mut WriteCtx<'_>, key: &[u8], by: i64) -> Outcome<i64> {
     if has_attributes {
         ctx.update_string(key, text, expire_at);
     } else {
-        ctx.set_string(key, text, expire_at);
+        ctx.set_string_keeping_ttl(key, text, expire_at);
     }
     Ok(sum)
 }

@@ -106,6 +106,14 @@ struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
+    #[inline]
+    fn set(&self, ctx: &mut WriteCtx<'_>, key: &[u8], value: &[u8], expire_at: Option<Wall>) {
+        match self.keep_deadline {
+            true => ctx.set_string_keeping_ttl(key, value, expire_at),
+            false => ctx.set_string(key, value, expire_at),
+        }
+    }
+
     /// Reads the arguments after the value. An option may be repeated, the last counts; one that contradicts
     /// an earlier one is a syntax error (Redis's `parseExtendedStringArgumentsOrReply`).
     fn parse(args: &'a [&'a [u8]]) -> Outcome<Options<'a>> {
@@ -203,7 +211,7 @@ fn set_with(
             return Ok(());
         }
     }
-    ctx.set_string(key, value, expire_at);
+    options.set(ctx, key, value, expire_at);
     options.attributes.apply(ctx, key);
     if !options.get {
         reply.ok();
@@ -269,7 +277,7 @@ fn msetex(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     for pair in pairs.chunks_exact(2) {
         let (key, value) = (pair[0], pair[1]);
         let kept = if options.keep_deadline { ctx.peek(key).and_then(|it| it.expire_at()) } else { None };
-        ctx.set_string(key, value, kept);
+        options.set(ctx, key, value, kept);
         // A separate effect: another primary gets only the effects, and must tell a new TTL from a kept one.
         if at.is_some() {
             ctx.emit(Effect::ExpireAt { db: ctx.db, key, at });

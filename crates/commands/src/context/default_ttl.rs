@@ -1,0 +1,65 @@
+//! A store's TTL: every effect that creates or replaces a key without an expiry time gets it here.
+//!
+//! The logged effects carry the absolute time, so replicas and the append-only log need no rule.
+
+use super::{Access, WriteCtx};
+use effect::Effect;
+use stdx::Wall;
+use store::Locator;
+
+impl Access<'_> {
+    /// [`Access::emit`] in a partition where some database has a default TTL.
+    #[cold]
+    #[inline(never)]
+    pub(super) fn emit_with_default_ttl(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) {
+        let (db, mut effect) = (effect.db(), *effect);
+        if let Effect::SetString { expire_at, .. }
+        | Effect::SetCollection { expire_at, .. }
+        | Effect::SetFilter { expire_at, .. } = &mut effect
+        {
+            *expire_at = expire_at.or_else(|| self.store.default_deadline(db, now));
+            return self.emit_exactly(&effect, at, now);
+        }
+        let keys = self.store.len(db);
+        self.emit_exactly(&effect, at, now);
+        let is_new = self.store.len(db) > keys || matches!(effect, Effect::CreateFilter { .. });
+        if let Some(key) = effect.key().filter(|_| is_new) {
+            self.give_default_ttl(db, key, at, now);
+        }
+    }
+
+    /// Gives a new key the TTL of its store, unless it has one.
+    pub(super) fn give_default_ttl(&mut self, db: u8, key: &[u8], at: Locator, now: Wall) {
+        if let Some(deadline) = self.store.default_deadline(db, now)
+            && self.store.peek(db, key, at, now).is_some_and(|entry| entry.expire_at().is_none())
+        {
+            self.emit_exactly(&Effect::ExpireAt { db, key, at: Some(deadline) }, at, now);
+        }
+    }
+}
+
+impl WriteCtx<'_> {
+    /// As [`WriteCtx::set_string`], where `expire_at` is what the key has now.
+    #[inline]
+    pub(crate) fn set_string_keeping_ttl(&mut self, key: &[u8], value: &[u8], expire_at: Option<Wall>) {
+        self.emit_keeping_ttl(key, Effect::SetString { db: self.db, key, value, expire_at });
+    }
+
+    /// As [`WriteCtx::emit`] for an effect on `key` whose expiry time is final, even if it has none.
+    pub(crate) fn emit_exactly(&mut self, key: &[u8], effect: Effect<'_>) {
+        let (access, at) = self.set.of(key);
+        access.emit_exactly(&effect, at, self.now);
+    }
+
+    /// As [`WriteCtx::emit`] for an effect that sets `key` with the expiry time that it has now, so that a
+    /// persistent key stays so.
+    #[inline]
+    pub(crate) fn emit_keeping_ttl(&mut self, key: &[u8], effect: Effect<'_>) {
+        let (access, at) = self.set.of(key);
+        if access.store.has_default_ttls() && access.store.peek(self.db, key, at, self.now).is_none() {
+            access.emit_with_default_ttl(&effect, at, self.now);
+        } else {
+            access.emit_exactly(&effect, at, self.now);
+        }
+    }
+}
