@@ -62,6 +62,11 @@ pub trait Host {
 
     /// The facts of `INFO`, except statistics by command.
     fn info(&self) -> InfoData;
+
+    /// A database's figures in the whole cluster, with those of other nodes as they were last heard.
+    fn store_figures(&self, _db: u8) -> crate::info::StoreFigures {
+        crate::info::StoreFigures::default()
+    }
     /// The replication part of [`Host::info`].
     fn replication(&self) -> ReplicationInfo {
         self.info().replication

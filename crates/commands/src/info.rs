@@ -34,6 +34,55 @@ pub struct InfoData {
     pub hypercache: HyperCacheInfo,
     /// `# Transactions`
     pub transactions: TransactionsInfo,
+    /// `# Stores`
+    pub stores: Vec<StoreInfo>,
+}
+
+/// A store on one node.
+#[derive(Clone, Debug, Default)]
+pub struct StoreInfo {
+    /// Its name.
+    pub name: String,
+    /// Its database.
+    pub db: u8,
+    /// Its limit in the whole cluster; 0 for none.
+    pub maxmemory: u64,
+    /// Of the partitions that the node is primary of.
+    pub figures: StoreFigures,
+}
+
+/// The size of a store, and what has happened to its keys.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StoreFigures {
+    /// Keys.
+    pub keys: u64,
+    /// Keys with a TTL.
+    pub expires: u64,
+    /// Bytes of keys and values, one copy counted.
+    pub used_memory: u64,
+    /// Reads that found their key.
+    pub hits: u64,
+    /// Reads that did not.
+    pub misses: u64,
+    /// Keys evicted for the store's limit or a node's.
+    pub evicted_keys: u64,
+    /// Keys removed because they expired.
+    pub expired_keys: u64,
+}
+
+impl StoreFigures {
+    /// The figures with their names in STORE INFO and INFO.
+    pub fn named(&self) -> [(&'static str, u64); 7] {
+        [
+            ("keys", self.keys),
+            ("expires", self.expires),
+            ("used_memory", self.used_memory),
+            ("hits", self.hits),
+            ("misses", self.misses),
+            ("evicted_keys", self.evicted_keys),
+            ("expired_keys", self.expired_keys),
+        ]
+    }
 }
 
 /// Requests that could not run as one step at one primary.

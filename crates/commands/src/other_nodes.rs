@@ -15,6 +15,8 @@ pub enum Question<'a> {
     ChangeClients(&'a [&'a [u8]]),
     /// For their numbers of keys, which then show in [`crate::host::Host::info`].
     KeyCounts,
+    /// For their figures of this database, which then show in [`crate::host::Host::store_figures`].
+    StoreFigures(u8),
     /// For the scripts with these digests, which are then in this node's cache.
     Scripts(&'a [&'a [u8]]),
 }

@@ -90,9 +90,9 @@ impl LogJournal {
     }
 
     /// The partition's encoded state, for recovery.
-    pub(crate) fn state(&self, born: Epoch) -> Vec<u8> {
+    pub(crate) fn state(&self, born: Epoch, is_partial: bool) -> Vec<u8> {
         let (cluster_id, partitions) = *self.cluster.lock();
-        PartitionState { cluster_id, partitions, born }.encode()
+        PartitionState { cluster_id, partitions, born, is_partial }.encode()
     }
 
     /// Ends [`LogJournal::write`] once everything is written and synced and the log says so.
@@ -217,11 +217,11 @@ impl Journal for LogJournal {
     }
 
     fn emptied(&self, partition: PartitionId, born: Epoch, at: Seq) {
-        self.noted(partition, self.appender.emptied(partition, at, &self.state(born)));
+        self.noted(partition, self.appender.emptied(partition, at, &self.state(born, false)));
     }
 
     fn copy_begun(&self, partition: PartitionId, born: Epoch, at: Seq) {
-        self.noted(partition, self.appender.copy_begun(partition, at, &self.state(born)));
+        self.noted(partition, self.appender.copy_begun(partition, at, &self.state(born, false)));
     }
 
     fn copy_piece(&self, partition: PartitionId, effects: &[u8]) {
@@ -234,6 +234,14 @@ impl Journal for LogJournal {
 
     fn dropped(&self, partition: PartitionId) {
         self.noted(partition, self.appender.dropped(partition));
+    }
+
+    fn amend(&self, partition: PartitionId, effects: &[u8]) {
+        self.noted(partition, self.appender.amend(partition, effects));
+    }
+
+    fn set_partial(&self, partition: PartitionId, born: Epoch, is_partial: bool) {
+        self.noted(partition, self.appender.state(partition, &self.state(born, is_partial)));
     }
 
     fn record(&self, partition: PartitionId, seq: Seq, effects: &[u8]) -> u64 {

@@ -436,6 +436,7 @@ impl Persistence {
         let Some(running) = self.running.get() else { return };
         running.saver.stop();
         if let Some(journal) = &running.journal {
+            while self.shared.backfill() {}
             journal.stop();
         }
         for thread in std::mem::take(&mut *running.threads.lock()) {

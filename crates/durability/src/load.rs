@@ -160,6 +160,9 @@ impl Loaded {
         match state {
             Some(state) => {
                 shared.restored(found.partition, state.born, found.last);
+                if state.is_partial {
+                    shared.restored_partially(found.partition);
+                }
                 self.whole.push((found.partition, state.born));
             }
             None => {

@@ -62,6 +62,10 @@ pub(crate) trait Destination: Send + Sync {
     fn written(&self) -> (u64, u64);
     /// Brings [`Destination::written`] up to date.
     fn refresh(&self) {}
+    /// Whether there are files that a save would replace.
+    fn has_files(&self) -> bool {
+        true
+    }
     /// Writes one snapshot, by [`Saver::write_partitions`].
     fn save(&self, saver: &Saver) -> Result<SnapshotSummary, SaveFailure>;
 }
@@ -115,6 +119,8 @@ struct SaverState {
     log_bytes: u64,
     /// Bytes of effects that the start has found in the log, until a snapshot replaces them.
     found_bytes: u64,
+    /// [`Shared::purges_wanted`] when the last save began that has not failed.
+    purges: u64,
 }
 
 impl Saver {
@@ -222,7 +228,11 @@ impl Saver {
             drop(desk);
             self.destination.refresh();
             let (records, bytes) = self.destination.written();
-            self.ended(self.destination.save(self), records, bytes);
+            let (purges, outcome) = (self.shared.purges_wanted(), self.destination.save(self));
+            if matches!(outcome, Ok(_) | Err(SaveFailure::Cancelled)) {
+                self.desk.lock().purges = purges;
+            }
+            self.ended(outcome, records, bytes);
         }
     }
 
@@ -248,7 +258,8 @@ impl Saver {
             && grown > 0
             && grown >= self.directives.auto_aof_rewrite_min_size()
             && u128::from(grown) * 100 >= u128::from(desk.base_bytes) * u128::from(percentage);
-        is_large || self.directives.save().is_due(since, changes)
+        let is_purge = self.shared.purges_wanted() > desk.purges && self.destination.has_files();
+        is_large || is_purge || self.directives.save().is_due(since, changes)
     }
 
     fn ended(&self, outcome: Result<SnapshotSummary, SaveFailure>, records: u64, bytes: u64) {
@@ -367,7 +378,9 @@ impl Saver {
         pace: &mut Pace,
     ) -> Result<bool, SaveFailure> {
         let (cluster_id, partitions) = self.shared.cluster_of_data();
-        let state = PartitionState { cluster_id, partitions, born: copy.born() }.encode();
+        let state =
+            PartitionState { cluster_id, partitions, born: copy.born(), is_partial: copy.is_partial() }
+                .encode();
         writer.begin_partition(partition, &state)?;
         while !copy.is_complete() {
             self.may_go_on()?;

@@ -5,10 +5,12 @@
 //! | 1 (u8)  | cluster u64| count  u16 | born   u64 |    little-endian
 //! +---------+------------+------------+------------+
 //! ```
+//! The first byte is 2 for a partial copy.
 
 use stdx::Epoch;
 
 const FORMAT: u8 = 1;
+const FORMAT_PARTIAL: u8 = 2;
 const BYTES: usize = 1 + 8 + 2 + 8;
 
 /// Kept with every partition.
@@ -20,12 +22,14 @@ pub(crate) struct PartitionState {
     pub(crate) partitions: u16,
     /// The epoch in which the partition had begun empty.
     pub(crate) born: Epoch,
+    /// Keys of stores with `PERSIST no` may be missing.
+    pub(crate) is_partial: bool,
 }
 
 impl PartitionState {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(BYTES);
-        bytes.push(FORMAT);
+        bytes.push(if self.is_partial { FORMAT_PARTIAL } else { FORMAT });
         bytes.extend_from_slice(&self.cluster_id.to_le_bytes());
         bytes.extend_from_slice(&self.partitions.to_le_bytes());
         bytes.extend_from_slice(&self.born.0.to_le_bytes());
@@ -39,10 +43,11 @@ impl PartitionState {
         let (cluster_id, rest) = rest.split_first_chunk::<8>()?;
         let (partitions, rest) = rest.split_first_chunk::<2>()?;
         let born = rest.first_chunk::<8>()?;
-        (format == FORMAT).then_some(PartitionState {
+        matches!(format, FORMAT | FORMAT_PARTIAL).then_some(PartitionState {
             cluster_id: u64::from_le_bytes(*cluster_id),
             partitions: u16::from_le_bytes(*partitions),
             born: Epoch(u64::from_le_bytes(*born)),
+            is_partial: format == FORMAT_PARTIAL,
         })
     }
 }
@@ -53,11 +58,14 @@ mod tests {
 
     #[test]
     fn round_trips_and_refuses_what_it_does_not_know() {
-        let state = PartitionState { cluster_id: 7 << 40, partitions: 256, born: Epoch(3) };
+        let state =
+            PartitionState { cluster_id: 7 << 40, partitions: 256, born: Epoch(3), is_partial: false };
         let mut bytes = state.encode();
         assert_eq!(PartitionState::decode(&bytes), Some(state));
         assert_eq!(PartitionState::decode(&bytes[1..]), None);
         bytes[0] = 2;
+        assert_eq!(PartitionState::decode(&bytes), Some(PartitionState { is_partial: true, ..state }));
+        bytes[0] = 3;
         assert_eq!(PartitionState::decode(&bytes), None);
     }
 }

@@ -5,6 +5,7 @@
 //! replicas.
 
 mod storage;
+mod stores;
 mod text;
 
 use super::Server;
@@ -36,6 +37,7 @@ pub(crate) fn response(server: &Server) -> Response<Body> {
     write_cluster(&mut text, &figures);
     write_placement(&mut text, server);
     storage::write(&mut text, &figures);
+    stores::write(&mut text, &figures.info.stores);
     write_losses(&mut text, &figures);
     write_syncs(&mut text, &figures);
     write_raft(&mut text, &server.admin.raft_figures());

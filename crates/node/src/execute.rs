@@ -54,7 +54,7 @@ pub(crate) struct Executor<'a> {
     pub(crate) layout: &'a Layout,
     pub(crate) db: u8,
     pub(crate) touch: bool,
-    pub(crate) policy: Policy,
+    pub(crate) stores: &'a stdx::stores::Stores,
     pub(crate) now: Mono,
     pub(crate) wall: Wall,
     /// Outside of attempts, a blocking command that finds no data replies at once.
@@ -89,11 +89,9 @@ pub(crate) struct Executor<'a> {
     pub(crate) counts_lookups: bool,
     /// The limits that a new stream gets.
     pub(crate) idempotence: effect::IdempotenceLimits,
-    /// Hits and misses of reads.
-    pub(crate) lookups: &'a mut (u64, u64),
     /// The commands that a script or MULTI has run.
     pub(crate) calls: &'a mut Calls,
-    /// Where errors are counted.
+    /// Where errors, hits and misses are counted.
     pub(crate) stats: &'a Stats,
     /// The limits in force, such as the slow log threshold.
     pub(crate) limits: &'a Limits,
@@ -336,7 +334,7 @@ impl<'a> Executor<'a> {
             Run::Read(read) => {
                 let mut context = ReadCtx::new(self.db, self.wall, self.layout.width(self.db), accesses);
                 context.touch = self.touch;
-                context.policy = self.policy;
+                context.policy = self.policy();
                 context.place(placed);
                 self.ask_for_misses(context.lookups());
                 let mark = self.mark(reply);
@@ -422,6 +420,12 @@ impl<'a> Executor<'a> {
             local(&mut WriteCtx::new(self.db, self.wall, self.cells.len(), one), args, &mut gather);
         }
         gather
+    }
+
+    /// The eviction policy of the selected database.
+    fn policy(&self) -> Policy {
+        let store = self.shared.has_store_policies().then(|| self.stores.of_db(self.db)).flatten();
+        store.and_then(|store| Policy::of_store(&store.rules)).unwrap_or(self.limits.eviction)
     }
 
     /// The time and the length of the reply before a command, while hot keys are tracked.

@@ -20,6 +20,7 @@ pub(crate) mod pending_invalidations;
 mod replica_data;
 mod role;
 pub(crate) mod serving;
+pub(crate) mod unpersisted;
 mod watched_keys;
 
 pub(crate) use self::branch::{Vote, Votes};
@@ -32,10 +33,11 @@ pub(crate) use self::serving::Refusal;
 use self::blocked_clients::BlockedClients;
 use self::branch::Branches;
 use self::change_times::ChangeTimes;
-use self::data_meter::DataMeter;
+use self::data_meter::{DataMeter, Pooled};
 use self::exports::ExportTimes;
 use self::pending_invalidations::PendingInvalidations;
 use self::replica_data::{Chunks, Copy, apply_all};
+use self::unpersisted::Unpersisted;
 use self::watched_keys::Watches;
 use crate::base::ReplyTo;
 use commands::context::Touched;
@@ -104,6 +106,8 @@ pub(crate) struct State {
     pub(crate) watched: bool,
     /// Its journal, if the node has persistence.
     pub(crate) kept: Option<Kept>,
+    /// What is kept off the disk.
+    pub(crate) unpersisted: Box<Unpersisted>,
     /// Records that are not durable yet: the journal position after each, and its counter.
     awaited: VecDeque<(u64, u64)>,
     /// Clients blocked on its keys.
@@ -118,6 +122,8 @@ pub(crate) struct State {
     /// Where the bytes of the store are counted, and how many are.
     pub(crate) meter: Arc<DataMeter>,
     pub(crate) counted_bytes: u64,
+    /// `Some` while any store has an eviction policy of its own.
+    pooled: Option<Box<Pooled>>,
     export_times: ExportTimes,
     /// The store was empty when the primary attached it last.
     pub(crate) is_new_copy: bool,
@@ -174,7 +180,9 @@ impl State {
             invalidations: None,
             copying: None,
             unowned: None,
-            meter: Arc::default(),
+            meter: Arc::new(DataMeter::unused()),
+            pooled: None,
+            unpersisted: Box::default(),
             counted_bytes: 0,
             export_times: ExportTimes::default(),
             is_new_copy: false,
@@ -220,6 +228,7 @@ impl State {
         self.unowned.take()?;
         self.copying = None;
         self.store.clear();
+        self.unpersisted.start_over(None, self.born);
         if let Some(Kept { journal, partition, .. }) = &self.kept {
             journal.dropped(*partition);
         }
@@ -304,7 +313,8 @@ impl State {
                 // Register first: once appended, the record may become durable at any time.
                 kept.awaits();
             }
-            let position = journal.record(*partition, primary.last(), record.bytes());
+            let effects = self.unpersisted.for_journal(&self.store, record.bytes());
+            let position = journal.record(*partition, primary.last(), &effects);
             if confirms {
                 self.awaited.push_back((position, counter));
             }
@@ -340,10 +350,17 @@ impl State {
         {
             return Some(Message::Behind { primary_epoch: self.primary_epoch, stream });
         }
-        let State { store, role, primary_epoch, born, kept, copying, .. } = self;
+        let State { store, role, primary_epoch, born, kept, copying, unpersisted, .. } = self;
         match role {
             Role::Follower { follower, .. } => {
-                follower.step(message, &mut Copy { store, now, born: *born, kept: kept.as_ref(), copying })
+                let mut answer = follower.step(
+                    message,
+                    &mut Copy { store, now, born: *born, kept: kept.as_ref(), copying, unpersisted },
+                );
+                if let Some(Message::Position { usable, .. }) = &mut answer {
+                    *usable &= !unpersisted.is_partial;
+                }
+                answer
             }
             _ if theirs < *primary_epoch => Some(Message::Fenced { primary_epoch: *primary_epoch }),
             // Our map does not know that role yet.
@@ -354,10 +371,19 @@ impl State {
     /// Abandons an unfinished sync and drops its data; the answer informs the primary.
     pub(crate) fn give_up_copy(&mut self, now: Wall) -> Option<Message<'static>> {
         self.given_up_bytes = self.store.memory_bytes();
-        let State { store, role: Role::Follower { follower, .. }, born, kept, copying, .. } = self else {
+        let State { store, role: Role::Follower { follower, .. }, born, kept, copying, unpersisted, .. } =
+            self
+        else {
             return None;
         };
-        follower.give_up_copy(&mut Copy { store, now, born: *born, kept: kept.as_ref(), copying })
+        follower.give_up_copy(&mut Copy {
+            store,
+            now,
+            born: *born,
+            kept: kept.as_ref(),
+            copying,
+            unpersisted,
+        })
     }
 
     /// Bytes of records that are kept until replicas have them, or until their outcome is known.

@@ -27,6 +27,9 @@ pub(crate) mod running_scripts;
 pub(crate) mod script_cache;
 mod settings;
 pub(crate) mod snapshot;
+mod store_figures;
+pub(crate) mod store_limits;
+mod store_rules;
 mod stores;
 pub(crate) mod telemetry;
 mod topology;
@@ -135,6 +138,9 @@ pub struct Shared {
     pub(crate) cache_leases: Arc<store::CacheLeaseCounters>,
     mailboxes: Vec<Mailbox>,
     pub(crate) eviction: Eviction,
+    store_rules: store_rules::AppliedRules,
+    store_limits: store_limits::StoreLimits,
+    store_figures: Mutex<BTreeMap<u8, store_figures::Heard>>,
     pub(crate) defrag: Mutex<Defrag>,
     /// Until when, in monotonic nanoseconds, expiry counts as behind.
     pub(crate) expiry_behind_until: AtomicU64,
@@ -199,6 +205,9 @@ impl Shared {
             memory: Memory::new(config.workers),
             transacting: transactions::no_partitions(),
             eviction: Eviction::new(),
+            store_rules: store_rules::AppliedRules::default(),
+            store_limits: store_limits::StoreLimits::new(),
+            store_figures: Mutex::default(),
             defrag: Mutex::default(),
             expiry_behind_until: AtomicU64::new(0),
             started,
@@ -281,7 +290,7 @@ impl Shared {
         }
         let get = commands::table::lookup(b"get").expect("GET is in the table");
         let outside = self.stats.of(self.config.workers);
-        outside.ran_outside(get.index(), ended.since(started).as_nanos() as u64, value.is_some());
+        outside.ran_outside(get.index(), ended.since(started).as_nanos() as u64, (db, value.is_some()));
         self.sample_outside(key, ended);
         Some(value.flatten())
     }

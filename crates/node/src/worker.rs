@@ -206,6 +206,9 @@ impl Worker {
         if !self.backups.is_empty() {
             self.advance_backups();
         }
+        if self.env.shared.has_store_limits() {
+            self.cron.keep_store_limits(&self.env, &mut self.queues);
+        }
         // Deliveries and resumed connections may have raised more events.
         self.sender().publish_events();
         self.settle();

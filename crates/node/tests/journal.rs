@@ -71,6 +71,14 @@ impl Journal for Book {
         *given
     }
 
+    fn amend(&self, _: PartitionId, _: &[u8]) {
+        unreachable!("all stores are persisted")
+    }
+
+    fn set_partial(&self, _: PartitionId, _: Epoch, _: bool) {
+        unreachable!("all stores are persisted")
+    }
+
     fn position(&self) -> u64 {
         *self.given.lock()
     }

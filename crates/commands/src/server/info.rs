@@ -31,6 +31,7 @@ enum Section {
     Keyspace,
     HyperCache,
     Transactions,
+    Stores,
 }
 
 /// Name in the command, heading, and whether it is printed without being asked for.
@@ -50,6 +51,7 @@ const SECTIONS: &[(Section, &str, &str, bool)] = &[
     (Section::Keyspace, "keyspace", "Keyspace", true),
     (Section::HyperCache, "hypercache", "HyperCache", true),
     (Section::Transactions, "transactions", "Transactions", true),
+    (Section::Stores, "stores", "Stores", false),
 ];
 
 /// Initial buffer size: a little more than the default sections take.
@@ -136,6 +138,14 @@ impl Text {
     }
 }
 
+fn stores(out: &mut Text, data: &InfoData) {
+    for store in &data.stores {
+        let figures = store.figures.named().map(|(name, value)| format!("{name}={value}")).join(",");
+        let line = format!("db={},maxmemory={},{figures}", store.db, store.maxmemory);
+        out.field(&format!("store_{}", store.name), line);
+    }
+}
+
 fn write_section(out: &mut Text, section: Section, host: &dyn Host, data: &InfoData) {
     match section {
         Section::Server => server(out, host, data),
@@ -145,6 +155,7 @@ fn write_section(out: &mut Text, section: Section, host: &dyn Host, data: &InfoD
         Section::Stats => stats(out, data),
         Section::Replication => replication(out, data),
         Section::Cpu => cpu(out, data),
+        Section::Stores => stores(out, data),
         // There are no modules.
         Section::Modules => {}
         Section::CommandStats => host.command_stats().iter().for_each(|stats| command_stats(out, stats)),

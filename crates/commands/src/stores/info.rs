@@ -2,15 +2,21 @@
 
 use super::no_such_store;
 use crate::Args;
+use crate::other_nodes::Question;
 use crate::session::SessionCtx;
 use protocol::Reply;
+use store::eviction::Policy;
 
 pub(super) fn info(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let stores = ctx.host.stores();
     let Some(store) = stores.named(args.at(2)) else { return reply.error(&no_such_store(args.at(2))) };
-    let rules = &store.rules;
-    let policy = rules.policy.clone().unwrap_or_else(|| ctx.host.info().memory.maxmemory_policy);
-    reply.map(7);
+    if ctx.host.ask_nodes(Question::StoreFigures(store.db)).answers().is_none() {
+        return;
+    }
+    let (rules, figures) = (&store.rules, ctx.host.store_figures(store.db).named());
+    let policy = Policy::of_store(rules).map(|it| it.name().to_owned());
+    let policy = policy.unwrap_or_else(|| ctx.host.info().memory.maxmemory_policy);
+    reply.map(7 + figures.len());
     text("name", &store.name, reply);
     number("db", store.db.into(), reply);
     number("maxmemory", rules.maxmemory, reply);
@@ -18,6 +24,9 @@ pub(super) fn info(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'
     number("ttl", rules.ttl_seconds, reply);
     text("persist", if rules.persist { "yes" } else { "no" }, reply);
     text("placement", rules.placement.name(), reply);
+    for (name, value) in figures {
+        number(name, value, reply);
+    }
 }
 
 fn text(name: &str, value: &str, reply: &mut Reply<'_>) {

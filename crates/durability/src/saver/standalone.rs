@@ -52,6 +52,10 @@ impl Destination for Standalone {
         (self.records.load(Ordering::Relaxed), 0)
     }
 
+    fn has_files(&self) -> bool {
+        self.dir.exists()
+    }
+
     fn refresh(&self) {
         let (now, mut before) = (self.shared.record_counters(), self.counters.lock());
         before.resize(now.len(), 0);

@@ -97,6 +97,10 @@ pub enum Counter {
 
 const COUNTERS: usize = Counter::Writes as usize + 1;
 
+/// The counters that are kept by database; they are neighbours in [`Counter`].
+const BY_DATABASE: [Counter; 4] = [Counter::Hits, Counter::Misses, Counter::Expired, Counter::Evicted];
+const _: () = assert!(Counter::Evicted as usize - Counter::Hits as usize + 1 == BY_DATABASE.len());
+
 /// Statistics of one command on one worker.
 #[derive(Debug)]
 pub struct CommandCounters {
@@ -118,6 +122,7 @@ impl CommandCounters {
 #[derive(Debug)]
 pub struct Stats {
     counters: [AtomicU64; COUNTERS],
+    databases: [[AtomicU64; BY_DATABASE.len()]; stdx::limits::DATABASES_MAX as usize],
     commands: Vec<CommandCounters>,
     errors: Mutex<BTreeMap<String, u64>>,
 }
@@ -133,6 +138,7 @@ impl Default for Stats {
         };
         Stats {
             counters: std::array::from_fn(|_| AtomicU64::new(0)),
+            databases: std::array::from_fn(|_| Default::default()),
             commands: (0..commands::table::count()).map(|_| command()).collect(),
             errors: Mutex::new(BTreeMap::new()),
         }
@@ -149,9 +155,38 @@ impl Stats {
         cell.store(cell.load(Relaxed).wrapping_add(by), Relaxed);
     }
 
+    /// Adds to a counter that is kept by database: hits, misses, expired or evicted keys.
+    #[inline]
+    pub(crate) fn add_in(&self, db: u8, counter: Counter, by: u64) {
+        let cell = self.cell_in(db, counter);
+        cell.store(cell.load(Relaxed).wrapping_add(by), Relaxed);
+    }
+
+    /// Counts the hits and misses of reads.
+    #[inline]
+    pub(crate) fn looked_up(&self, db: u8, (hits, misses): (u64, u64)) {
+        if hits > 0 {
+            self.add_in(db, Counter::Hits, hits);
+        }
+        if misses > 0 {
+            self.add_in(db, Counter::Misses, misses);
+        }
+    }
+
+    #[inline]
+    fn cell_in(&self, db: u8, counter: Counter) -> &AtomicU64 {
+        &self.databases[usize::from(db)][counter as usize - Counter::Hits as usize]
+    }
+
+    fn sum(&self, counter: usize) -> u64 {
+        let column = BY_DATABASE.iter().position(|it| *it as usize == counter);
+        let in_databases = column.map_or(0, |at| self.databases.iter().map(|it| it[at].load(Relaxed)).sum());
+        self.counters[counter].load(Relaxed) + in_databases
+    }
+
     /// The counter's value.
     pub fn get(&self, counter: Counter) -> u64 {
-        self.counters[counter as usize].load(Relaxed)
+        self.sum(counter as usize)
     }
 
     /// Records `calls` runs of a command, of `nanos` each, of which `failed` answered with an error.
@@ -175,14 +210,14 @@ impl Stats {
     }
 
     /// Notes a command that ran outside the workers, where several threads count in one set.
-    pub fn ran_outside(&self, command: usize, nanos: u64, hit: bool) {
+    pub fn ran_outside(&self, command: usize, nanos: u64, (db, hit): (u8, bool)) {
         let cell = &self.commands[command];
         cell.calls.fetch_add(1, Relaxed);
         cell.nanos.fetch_add(nanos, Relaxed);
         cell.bucket(nanos).fetch_add(1, Relaxed);
         self.counters[Counter::Commands as usize].fetch_add(1, Relaxed);
         let lookup = if hit { Counter::Hits } else { Counter::Misses };
-        self.counters[lookup as usize].fetch_add(1, Relaxed);
+        self.cell_in(db, lookup).fetch_add(1, Relaxed);
     }
 
     /// Notes that a command was refused before it ran.
@@ -212,6 +247,7 @@ const ERROR_PREFIXES_MAX: usize = 128;
 pub struct AllStats {
     sets: Vec<Stats>,
     baseline: Mutex<Option<Baseline>>,
+    database_baselines: Mutex<BTreeMap<u8, [u64; BY_DATABASE.len()]>>,
 }
 
 #[derive(Debug, Default)]
@@ -233,7 +269,7 @@ struct CommandTotals {
 impl AllStats {
     /// One set per worker and one for the control plane.
     pub fn new(workers: usize) -> AllStats {
-        AllStats { sets: (0..=workers).map(|_| Stats::default()).collect(), baseline: Mutex::new(None) }
+        AllStats { sets: (0..=workers).map(|_| Stats::default()).collect(), ..AllStats::default() }
     }
 
     /// The set of one worker; the number after the last worker's is the control plane's.
@@ -256,6 +292,23 @@ impl AllStats {
             errors: self.raw_errors(),
         };
         *self.baseline.lock() = Some(baseline);
+        (0..=u8::MAX).for_each(|db| self.reset_database(db));
+    }
+
+    /// Starts counting from zero in one database; the node's totals stay.
+    pub(crate) fn reset_database(&self, db: u8) {
+        self.database_baselines.lock().insert(db, self.raw_database(db));
+    }
+
+    /// Hits, misses, expired and evicted keys of a database since its last reset.
+    pub(crate) fn of_database(&self, db: u8) -> [u64; BY_DATABASE.len()] {
+        let baselines = self.database_baselines.lock();
+        let (now, base) = (self.raw_database(db), baselines.get(&db).copied().unwrap_or_default());
+        std::array::from_fn(|at| now[at] - base[at])
+    }
+
+    fn raw_database(&self, db: u8) -> [u64; BY_DATABASE.len()] {
+        BY_DATABASE.map(|counter| self.sets.iter().map(|set| set.cell_in(db, counter).load(Relaxed)).sum())
     }
 
     /// Error replies by prefix since the last reset.
@@ -291,7 +344,7 @@ impl AllStats {
     }
 
     fn raw(&self, counter: usize) -> u64 {
-        self.sets.iter().map(|set| set.counters[counter].load(Relaxed)).sum()
+        self.sets.iter().map(|set| set.sum(counter)).sum()
     }
 
     fn raw_command(&self, index: usize) -> CommandTotals {

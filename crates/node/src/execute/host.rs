@@ -262,6 +262,10 @@ impl Host for NodeHost<'_> {
         self.shared.info_with(self.figures())
     }
 
+    fn store_figures(&self, db: u8) -> commands::info::StoreFigures {
+        self.shared.cluster_store_figures(db, &self.figures())
+    }
+
     fn replication(&self) -> ReplicationInfo {
         self.shared.replication(&self.figures())
     }

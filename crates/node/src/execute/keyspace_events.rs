@@ -18,8 +18,7 @@ impl Executor<'_> {
     /// Takes the hits and misses of a command that has run.
     pub(super) fn note_lookups(&mut self, lookups: &mut Lookups) {
         if self.counts_lookups {
-            self.lookups.0 += lookups.hits;
-            self.lookups.1 += lookups.misses;
+            self.stats.looked_up(self.db, (lookups.hits, lookups.misses));
             if let Some(events) = &mut lookups.events {
                 self.events.append(events);
             }

@@ -10,6 +10,7 @@ use crate::base::{ArgvIter, ReplyTo, SlabId};
 use crate::execute::{Executor, access};
 use crate::partition::key_locks::{Denial, Requester};
 use crate::partition::{ALL_KEYS, Blocker, LockedState, Refusal, State};
+use crate::shared::store_limits::Verdict;
 use crate::transaction::message::{Action, End, Header, Kind, Refused, Response};
 use crate::transaction::multi::token_from;
 use crate::transaction::{Conflict, Operation, Scratch, operands};
@@ -143,6 +144,12 @@ impl Executor<'_> {
         step.is_write = command.flags.has(commands::Flags::WRITE);
         // A write counts only its sources. Copied keys were counted when they were fetched.
         self.counts_lookups = (self.counts_lookups || step.is_write) && copies.is_none();
+        if step.is_write
+            && self.shared.has_store_limits()
+            && self.shared.store_verdict(self.db) == Verdict::Wait
+        {
+            return Err(Stop::Wait(None));
+        }
         if command.run.is_everywhere() {
             return self.run_everywhere(step, operation, command, args);
         }
@@ -215,6 +222,7 @@ impl Executor<'_> {
     ) -> Option<()> {
         let place = (self.cells.len(), self.shared.hash_seed(), self.wall);
         let mut scratches = Scratch::filled(foreign.iter().copied(), copies, place)?;
+        scratches.iter_mut().for_each(|scratch| scratch.store.set_default_ttls(self.stores));
         let own = states.iter_mut().map(|(id, state)| access(*id, state, true));
         let mut all: Vec<Access<'_>> = own.chain(scratches.iter_mut().map(Scratch::access)).collect();
         all.sort_by_key(|access| access.id);

@@ -1,15 +1,103 @@
-//! Counts the bytes of all partitions as they change.
+//! Counts the bytes of all partitions as they change, and those of each store with an eviction policy.
 
-use crate::partition::State;
+use crate::partition::{Role, State};
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use stdx::limits::DATABASES_MAX;
+use store::Partition;
+use store::eviction::{Policy, Scope};
+
+/// Keys that one evictor chooses among.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Pool {
+    /// Those under the node's `maxmemory-policy`.
+    Node,
+    /// Those of a database with a policy of its own.
+    Store(u8),
+}
+
+/// Bytes of keys and values.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Usage {
+    pub(crate) used: u64,
+    /// About how many of them their policy may evict.
+    pub(crate) evictable: u64,
+}
+
+impl Usage {
+    fn of(store: &Partition, db: u8, policy: Policy) -> Usage {
+        let used = store.data_bytes(db);
+        let evictable = match policy {
+            Policy::NoEviction => 0,
+            Policy::Evict(Scope::Volatile, _) => used / store.len(db).max(1) * store.expires_len(db),
+            Policy::Evict(Scope::All, _) => used,
+        };
+        Usage { used, evictable }
+    }
+
+    pub(crate) fn plus(self, other: Usage) -> Usage {
+        Usage { used: self.used + other.used, evictable: self.evictable + other.evictable }
+    }
+
+    pub(crate) fn minus(self, other: Usage) -> Usage {
+        Usage {
+            used: self.used.saturating_sub(other.used),
+            evictable: self.evictable.saturating_sub(other.evictable),
+        }
+    }
+}
+
+/// The pool and the policy of every database, by its number.
+pub(crate) type Policies = [(Pool, Policy); DATABASES_MAX as usize];
+
+/// What a partition has added to the pools.
+pub(crate) struct Pooled {
+    policies: Arc<Policies>,
+    /// By database, in ascending order.
+    counted: Vec<(u8, Usage)>,
+}
 
 /// The bytes of all partitions.
-#[derive(Default)]
 pub(crate) struct DataMeter {
-    /// Whether every change is counted at once: only a node with a limit pays for that.
+    /// Whether every change is counted at once: only a node with a limit or with pools pays for that.
     pub(crate) is_on: AtomicBool,
     pub(crate) bytes: AtomicU64,
+    /// Used and evictable bytes in the partitions that this node is primary of.
+    pools: Box<[[AtomicU64; 2]]>,
+}
+
+impl DataMeter {
+    /// The meter of a node.
+    pub(crate) fn new() -> DataMeter {
+        DataMeter { pools: (0..=DATABASES_MAX).map(|_| Default::default()).collect(), ..DataMeter::unused() }
+    }
+
+    /// For a partition that belongs to no node yet.
+    pub(crate) fn unused() -> DataMeter {
+        DataMeter { is_on: AtomicBool::new(false), bytes: AtomicU64::new(0), pools: Box::default() }
+    }
+
+    fn counters(&self, pool: Pool) -> &[AtomicU64; 2] {
+        match pool {
+            Pool::Node => &self.pools[usize::from(DATABASES_MAX)],
+            Pool::Store(db) => &self.pools[usize::from(db)],
+        }
+    }
+
+    /// What this node is primary of in a pool. Counted only while some store has a policy.
+    pub(crate) fn usage(&self, pool: Pool) -> Usage {
+        let [used, evictable] = self.counters(pool);
+        Usage { used: used.load(Relaxed), evictable: evictable.load(Relaxed) }
+    }
+
+    fn replace(&self, pool: Pool, before: Usage, after: Usage) {
+        if before != after {
+            let [used, evictable] = self.counters(pool);
+            used.fetch_add(after.used.wrapping_sub(before.used), Relaxed);
+            evictable.fetch_add(after.evictable.wrapping_sub(before.evictable), Relaxed);
+        }
+    }
 }
 
 impl State {
@@ -27,6 +115,52 @@ impl State {
         if bytes != self.counted_bytes {
             let before = std::mem::replace(&mut self.counted_bytes, bytes);
             self.meter.bytes.fetch_add(bytes.wrapping_sub(before), Relaxed);
+        }
+        if self.pooled.is_some() {
+            self.recount_pools();
+        }
+    }
+
+    #[inline(never)]
+    fn recount_pools(&mut self) {
+        let Some(Pooled { policies, counted }) = self.pooled.as_deref_mut() else { return };
+        let is_primary = matches!(self.role, Role::Primary(_));
+        // A database stays among the used ones for ever.
+        for (at, db) in self.store.used_databases().enumerate() {
+            if counted.get(at).is_none_or(|(other, _)| *other != db) {
+                counted.insert(at, (db, Usage::default()));
+            }
+            let (pool, policy) = policies[usize::from(db)];
+            let usage = if is_primary { Usage::of(&self.store, db, policy) } else { Usage::default() };
+            self.meter.replace(pool, std::mem::replace(&mut counted[at].1, usage), usage);
+        }
+    }
+
+    /// Counts by these pools from now on; `None` if no store has a policy.
+    pub(crate) fn set_policies(&mut self, policies: Option<Arc<Policies>>) {
+        if let Some(before) = self.pooled.take() {
+            for (db, usage) in &before.counted {
+                self.meter.replace(before.policies[usize::from(*db)].0, *usage, Usage::default());
+            }
+        }
+        self.pooled = policies.map(|policies| Box::new(Pooled { policies, counted: Vec::new() }));
+        self.recount_data();
+    }
+
+    /// About how much of the partition may be evicted on a node with this policy.
+    pub(crate) fn evictable_bytes(&self, policy: Policy) -> u64 {
+        let store = &self.store;
+        match (&self.pooled, policy) {
+            (Some(pooled), _) => {
+                let of = |db| Usage::of(store, db, pooled.policies[usize::from(db)].1).evictable;
+                store.used_databases().map(of).sum()
+            }
+            (None, Policy::NoEviction) => 0,
+            (None, Policy::Evict(Scope::Volatile, _)) => {
+                let (keys, expiring) = store.lens().fold((0, 0), |sum, db| (sum.0 + db.1, sum.1 + db.2));
+                store.memory_bytes() / keys.max(1) * expiring
+            }
+            (None, Policy::Evict(..)) => store.memory_bytes(),
         }
     }
 }

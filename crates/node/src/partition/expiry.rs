@@ -1,5 +1,6 @@
 //! Active expiry in one partition: expired keys are removed by effects, as one record.
 
+use crate::base::{Counter, Stats};
 use crate::partition::State;
 use crate::partition::branch::Branch;
 use commands::context::Touched;
@@ -12,16 +13,15 @@ use store::{DueFields, Hidden, Swept};
 const REDONE_BYTES_MAX: usize = 64 * 1024;
 
 impl State {
-    /// Removes at most `budget` hidden keys or marks them stale, as one record. Returns how many, and how
-    /// many of those had reached their TTL.
+    /// Removes at most `budget` hidden keys or marks them stale, as one record. Returns how many.
     pub(crate) fn expire(
         &mut self,
         wall: Wall,
         now: Mono,
         budget: usize,
+        stats: &Stats,
         mut events: Option<&mut Vec<Event>>,
-    ) -> (usize, usize) {
-        let mut expired = 0;
+    ) -> usize {
         let mut due: Vec<(u8, Vec<u8>, u64)> = Vec::new();
         self.store.expired(wall, budget, &mut |db, key, hash| due.push((db, key.to_vec(), hash)));
         due.retain(|(_, _, hash)| !self.branches.locks.is_locked(*hash));
@@ -34,13 +34,13 @@ impl State {
                 None => self.apply_to_hidden(&Effect::Remove { db: *db, key, cause }, *hash, wall),
             }
             let is_expired = cause == Cause::Expired || stale_until.is_some();
-            expired += usize::from(is_expired);
+            stats.add_in(*db, Counter::Expired, u64::from(is_expired));
             if let Some(events) = &mut events {
                 events.push(if is_expired { Event::expired(*db, key) } else { Event::invalidated(*db, key) });
             }
         }
         self.conclude(now);
-        (due.len(), expired)
+        due.len()
     }
 
     /// Makes an expired key due again at the end of its stale window. Tracking clients hear of it now.

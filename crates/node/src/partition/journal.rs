@@ -26,6 +26,11 @@ pub trait Journal: Send + Sync {
     fn dropped(&self, partition: PartitionId);
     /// Appends a record. Returns the position after it, for [`Shared::journal_is_durable`].
     fn record(&self, partition: PartitionId, seq: Seq, effects: &[u8]) -> u64;
+    /// Appends effects that belong to no record: they remove a store's keys from the journal, or add them.
+    fn amend(&self, partition: PartitionId, effects: &[u8]);
+    /// Whether the journal lacks keys of the partition from now on. It lacks none when the partition is
+    /// emptied or a sync begins.
+    fn set_partial(&self, partition: PartitionId, born: Epoch, is_partial: bool);
     /// The position after everything appended so far.
     fn position(&self) -> u64;
     /// Whether a record must be durable before it is acknowledged (`appendfsync always`).
@@ -80,6 +85,8 @@ impl Kept {
 /// What a partition keeps for a snapshot in progress.
 #[derive(Default)]
 pub(crate) struct Copying {
+    /// The databases that it leaves out.
+    pub(crate) omitted: stdx::DatabaseSet,
     /// Effects since the last chunk.
     pub(crate) written: Vec<u8>,
     /// Set once the last chunk is taken, if later records belong to the snapshot too.
@@ -91,6 +98,7 @@ pub type Tail = Box<dyn Fn(Seq, &[u8]) + Send>;
 
 impl Copying {
     pub(crate) fn note(&mut self, seq: Seq, effects: &[u8]) {
+        let effects = &*super::unpersisted::without(self.omitted, effects);
         match &self.tail {
             Some(tail) => tail(seq, effects),
             None => self.written.extend_from_slice(effects),

@@ -6,6 +6,7 @@
 //!
 //! Transaction records are not compared: a sync drops the follower's, and its last chunk has the primary's.
 
+use crate::partition::unpersisted::Unpersisted;
 use crate::partition::{Copying, Kept};
 use effect::{Cause, Effect, RecordBuilder};
 use replication::{Applier, ChunkSource, Span, SpanDigest};
@@ -31,6 +32,7 @@ pub(crate) struct Copy<'a> {
     pub(crate) born: Epoch,
     pub(crate) kept: Option<&'a Kept>,
     pub(crate) copying: &'a mut Option<Copying>,
+    pub(crate) unpersisted: &'a mut Unpersisted,
 }
 
 impl Applier for Copy<'_> {
@@ -48,12 +50,13 @@ impl Applier for Copy<'_> {
         if let Some(Kept { journal, partition, .. }) = self.kept {
             journal.copy_begun(*partition, self.born, at);
         }
+        self.unpersisted.start_over(self.kept, self.born);
     }
 
     fn record(&mut self, seq: Seq, effects: &[u8]) -> bool {
         let applied = apply_all(self.store, effects, self.now);
         if let Some(Kept { journal, partition, .. }) = self.kept.filter(|_| applied) {
-            journal.record(*partition, seq, effects);
+            journal.record(*partition, seq, &self.unpersisted.for_journal(self.store, effects));
         }
         if let Some(copying) = self.copying {
             copying.note(seq, effects);
@@ -86,7 +89,7 @@ impl Applier for Copy<'_> {
             }
         }
         if let Some(Kept { journal, partition, .. }) = self.kept.filter(|_| !equal.bytes().is_empty()) {
-            journal.copy_piece(*partition, equal.bytes());
+            journal.copy_piece(*partition, &self.unpersisted.for_journal(self.store, equal.bytes()));
         }
         (at, differing)
     }
@@ -97,7 +100,7 @@ impl Applier for Copy<'_> {
         }
         let applied = apply_all(self.store, effects, self.now);
         if let Some(Kept { journal, partition, .. }) = self.kept.filter(|_| applied) {
-            journal.copy_piece(*partition, effects);
+            journal.copy_piece(*partition, &self.unpersisted.for_journal(self.store, effects));
             if is_last {
                 journal.copy_ended(*partition);
             }

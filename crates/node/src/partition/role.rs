@@ -45,10 +45,12 @@ impl State {
                 Role::None => {}
                 _ if begins || !had_data || change.garbage.is_some() => {
                     journal.emptied(*partition, self.born, self.last());
+                    self.unpersisted.start_over(self.kept.as_ref(), self.born);
                 }
                 _ => {}
             }
         }
+        self.adopt_partial_copy(now);
         if let Role::Primary(primary) = &mut self.role {
             let others: Vec<NodeId> = assignment.in_sync.iter().copied().filter(|node| *node != me).collect();
             let backlog_bytes = self.kept.as_ref().map_or(0, |kept| kept.backlog_bytes);
@@ -100,6 +102,7 @@ impl State {
         }
         if void || partial || (next == MapRole::None && stage == FollowerStage::Syncing) {
             self.store.clear();
+            self.unpersisted.start_over(None, self.born);
             change.garbage = Some(self.store.take_garbage());
             (log, stage) = (Log::default(), FollowerStage::Usable);
         } else if next == MapRole::None && had_data {

@@ -114,6 +114,13 @@ impl Shared {
         }
     }
 
+    /// Before the first map: notes that a restored partition lacks the keys of stores with `PERSIST no`.
+    pub fn restored_partially(&self, partition: PartitionId) {
+        if let Some(cell) = self.cells().get(partition) {
+            cell.state.lock().restored_partially();
+        }
+    }
+
     /// Before the first map: marks the partition as restored up to `at`, with data born in `born`.
     pub fn restored(&self, partition: PartitionId, born: Epoch, at: Seq) {
         if let Some(cell) = self.cells().get(partition) {

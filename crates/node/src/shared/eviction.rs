@@ -3,17 +3,21 @@
 //! Replicas never evict by themselves: they receive removals like any other change (design rule 10). A node
 //! counts all its data against its limit, replicas included, but evicts only as primary.
 //! [`crate::shared::memory_budget`] keeps the replicas from crowding out its own keys.
+//!
+//! A store with a policy has an evictor of its own, which serves both its limit and the node's.
 
+use crate::partition::data_meter::{Policies, Pool};
 use crate::partition::{PartitionLocks, Role, State};
 use crate::shared::Shared;
 use commands::context::Touched;
 use commands::events::Event;
 use parking_lot::Mutex;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-use stdx::{Mono, PartitionId, Wall};
+use stdx::stores::Stores;
+use stdx::{DatabaseSet, Mono, PartitionId, Wall};
 use store::Partition;
 use store::eviction::{Evictor, Group, Partitions, Policy, Scope, Token};
 
@@ -24,10 +28,40 @@ const EXCESS_SHARE: u64 = 128;
 /// Keys registered with the evictor at a time, after a change of policy or role.
 const ENROLLED_KEYS_MAX: usize = 512;
 
-/// The node's evictor.
+/// The evictor of each pool.
+struct Evictors {
+    node: Evictor,
+    /// The databases that `node` evicts from.
+    common: DatabaseSet,
+    stores: BTreeMap<u8, Evictor>,
+}
+
+impl Evictors {
+    fn all(&mut self) -> impl Iterator<Item = &mut Evictor> {
+        self.stores.values_mut().chain([&mut self.node])
+    }
+
+    fn of(&mut self, pool: Pool) -> Option<(&mut Evictor, DatabaseSet)> {
+        match pool {
+            Pool::Node => Some((&mut self.node, self.common)),
+            Pool::Store(db) => Some((self.stores.get_mut(&db)?, DatabaseSet::from_iter([db]))),
+        }
+    }
+
+    fn policies(&self) -> Option<Arc<Policies>> {
+        let mut policies: Policies = [(Pool::Node, self.node.policy()); _];
+        for (db, evictor) in &self.stores {
+            policies[usize::from(*db)] = (Pool::Store(*db), evictor.policy());
+        }
+        (!self.stores.is_empty()).then(|| Arc::new(policies))
+    }
+}
+
+/// The node's evictors.
 pub(crate) struct Eviction {
-    evictor: Mutex<Evictor>,
-    /// Whether the policy evicts at all.
+    evictors: Mutex<Evictors>,
+    has_store_policies: AtomicBool,
+    /// Whether any policy evicts.
     is_on: AtomicBool,
     /// Partitions with unregistered keys. A thread that holds this lock must not wait for a partition.
     enrolling: Mutex<VecDeque<PartitionId>>,
@@ -52,8 +86,8 @@ pub(crate) enum Room {
 enum Attempt {
     /// There is enough memory without it, or will be.
     Needless(Room),
-    /// It was evicted; with the partition if that has to be queued for replication.
-    Evicted(Option<PartitionId>),
+    /// It was evicted from this database; with the partition if that has to be queued for replication.
+    Evicted(u8, Option<PartitionId>),
     /// It cannot be evicted now, and has lost its place in the order; another key may be.
     GivenBack,
     /// None was found in the time that one choice may take.
@@ -65,7 +99,12 @@ enum Attempt {
 impl Eviction {
     pub(crate) fn new() -> Eviction {
         Eviction {
-            evictor: Mutex::new(Evictor::new(Policy::NoEviction, 0)),
+            evictors: Mutex::new(Evictors {
+                node: Evictor::new(Policy::NoEviction, 0),
+                common: DatabaseSet::ALL,
+                stores: BTreeMap::new(),
+            }),
+            has_store_policies: AtomicBool::new(false),
             is_on: AtomicBool::new(false),
             enrolling: Mutex::default(),
             is_enrolling: AtomicBool::new(false),
@@ -129,10 +168,13 @@ impl State {
     }
 
     /// Starts or stops reporting this partition's keys to the evictor, according to its role.
-    fn tell(&mut self, id: PartitionId, evictor: &Evictor, eviction: &Eviction) {
-        let watched = evictor.policy() != Policy::NoEviction && matches!(self.role, Role::Primary(_));
-        if watched || self.watched {
-            self.store.watch(watched.then(|| (Arc::clone(evictor.access_clock()), id)));
+    fn tell(&mut self, id: PartitionId, evictors: &Evictors, eviction: &Eviction) {
+        let watched = eviction.is_on.load(Ordering::Acquire) && matches!(self.role, Role::Primary(_));
+        if watched {
+            let own = evictors.stores.iter().map(|(db, evictor)| (*db, evictor.access_clock()));
+            self.store.watch_each(id, evictors.node.access_clock(), own);
+        } else if self.watched {
+            self.store.watch(None);
         }
         self.watched = watched;
         if !self.store.is_enrolled() {
@@ -146,32 +188,63 @@ impl State {
 impl Shared {
     /// The policy in force.
     pub fn eviction_policy(&self) -> Policy {
-        self.eviction.evictor.lock().policy()
+        self.eviction.evictors.lock().node.policy()
     }
 
     /// Evicts by `policy` from now on.
     pub(crate) fn set_eviction_policy(&self, policy: Policy) {
-        let mut evictor = self.eviction.evictor.lock();
-        if evictor.policy() == policy {
-            return;
+        let mut evictors = self.eviction.evictors.lock();
+        if evictors.node.policy() != policy {
+            evictors.node = Evictor::new(policy, self.clock.mono().0);
+            self.attach_evictors(&mut evictors);
         }
-        *evictor = Evictor::new(policy, self.clock.mono().0);
-        self.count_evictor(&evictor);
-        let is_on = policy != Policy::NoEviction;
+    }
+
+    /// Gives every store with a policy its evictor.
+    pub(super) fn set_store_policies(&self, stores: &Stores) {
+        let evictors = &mut *self.eviction.evictors.lock();
+        let mut before = std::mem::take(&mut evictors.stores);
+        for (db, policy) in stores.iter().filter_map(|it| Some((it.db, Policy::of_store(&it.rules)?))) {
+            let kept = before.remove(&db).filter(|evictor| evictor.policy() == policy);
+            evictors.stores.insert(db, kept.unwrap_or_else(|| Evictor::new(policy, self.clock.mono().0)));
+        }
+        evictors.common = DatabaseSet::ALL.iter().filter(|db| !evictors.stores.contains_key(db)).collect();
+        self.eviction.has_store_policies.store(!evictors.stores.is_empty(), Ordering::Relaxed);
+        self.set_memory_limits(&self.limits());
+        self.attach_evictors(evictors);
+    }
+
+    fn attach_evictors(&self, evictors: &mut Evictors) {
+        self.count_evictors(evictors);
+        let is_on = evictors.all().any(|evictor| evictor.policy() != Policy::NoEviction);
         self.eviction.is_on.store(is_on, Ordering::Release);
+        let policies = evictors.policies();
         for cell in self.cells().iter() {
-            cell.state.lock().tell(cell.id, &evictor, &self.eviction);
+            let mut state = cell.state.lock();
+            state.set_policies(policies.clone());
+            state.tell(cell.id, evictors, &self.eviction);
         }
+    }
+
+    /// Whether any store has a policy of its own.
+    #[inline]
+    pub(crate) fn has_store_policies(&self) -> bool {
+        self.eviction.has_store_policies.load(Ordering::Relaxed)
+    }
+
+    /// Whether the node's policy or that of any store evicts.
+    pub(crate) fn evicts(&self) -> bool {
+        self.eviction.is_on.load(Ordering::Acquire)
     }
 
     /// Updates a partition's eviction hooks after a possible change of role.
     pub(crate) fn watch_by_role(&self, id: PartitionId) {
-        let evictor = self.eviction.evictor.lock();
+        let evictors = self.eviction.evictors.lock();
         let is_on = self.eviction.is_on.load(Ordering::Acquire);
         if let Some(cell) = self.cells().get(id) {
             let mut state = cell.state.lock();
             if state.watched != (is_on && matches!(state.role, Role::Primary(_))) {
-                state.tell(id, &evictor, &self.eviction);
+                state.tell(id, &evictors, &self.eviction);
             }
         }
     }
@@ -202,17 +275,19 @@ impl Shared {
     /// Lets the evictor process the partitions' reports, unless another thread has it locked.
     pub(crate) fn digest_evictions(&self) {
         if self.eviction.is_on.load(Ordering::Acquire)
-            && let Some(mut evictor) = self.eviction.evictor.try_lock()
+            && let Some(mut evictors) = self.eviction.evictors.try_lock()
         {
-            evictor.digest();
-            self.count_evictor(&evictor);
+            evictors.all().for_each(Evictor::digest);
+            self.count_evictors(&mut evictors);
         }
     }
 
     /// Where the platform does not count memory, the limit is one of data alone.
-    fn count_evictor(&self, evictor: &Evictor) {
+    fn count_evictors(&self, evictors: &mut Evictors) {
         if self.platform.memory_used().is_some() {
-            self.memory.evictor_bytes.store(evictor.memory_bytes(), Ordering::Relaxed);
+            self.memory
+                .evictor_bytes
+                .store(evictors.all().map(|it| it.memory_bytes()).sum(), Ordering::Relaxed);
         }
     }
 
@@ -221,20 +296,21 @@ impl Shared {
         self.platform.set_apart(is_apart);
     }
 
-    /// Evicts keys until about `limit` bytes at most are in use, for not much longer than `patience`. Calls
-    /// `evicted` after each, with no lock held, with the partition if it has to be queued for replication.
+    /// Evicts keys until a store, or the whole node, uses about `limit` bytes at most, for not much longer
+    /// than `patience`. Calls `evicted` after each, with no lock held, with its database, and with the
+    /// partition if that has to be queued for replication.
     pub(crate) fn make_room(
         &self,
-        limit: u64,
+        (pool, limit): (Pool, u64),
         (now, patience): (Mono, Duration),
-        evicted: &mut dyn FnMut(Option<PartitionId>),
+        evicted: &mut dyn FnMut(u8, Option<PartitionId>),
     ) -> Room {
         if !self.eviction.is_on.load(Ordering::Acquire) || !self.may_serve(now) {
-            return self.room_at_hand(limit);
+            return self.room_in(pool, limit);
         }
         // Usually the first batch frees enough, so the clock is read only later.
         let mut until = None;
-        let is_near = || self.memory_kept() <= limit + limit / EXCESS_SHARE;
+        let is_near = || self.room_in(pool, limit + limit / EXCESS_SHARE) != Room::None;
         loop {
             // Register keys faster than they are evicted, so that there is a choice.
             let is_enrolling = self.is_enrolling();
@@ -243,11 +319,11 @@ impl Shared {
             }
             let mut count = 0;
             for _ in 0..EVICTIONS_MAX {
-                match self.evict_one(limit, now) {
+                match self.evict_one((pool, limit), now) {
                     Attempt::Needless(room) => return room,
-                    Attempt::Evicted(to_replicate) => {
+                    Attempt::Evicted(db, to_replicate) => {
                         count += 1;
-                        evicted(to_replicate);
+                        evicted(db, to_replicate);
                     }
                     // If a transaction has locked all keys, going on only makes the oldest keys the newest.
                     Attempt::GivenBack if is_near() => return Room::Enough,
@@ -275,14 +351,30 @@ impl Shared {
         }
     }
 
-    fn evict_one(&self, limit: u64, now: Mono) -> Attempt {
-        let mut evictor = self.eviction.evictor.lock();
+    fn room_in(&self, pool: Pool, limit: u64) -> Room {
+        match pool {
+            Pool::Node => self.room_at_hand(limit),
+            Pool::Store(_) if self.memory.data.usage(pool).used <= limit => Room::Enough,
+            Pool::Store(_) => Room::None,
+        }
+    }
+
+    /// The pool that gives way when the node is full: the one with the most to evict.
+    fn largest_pool(&self, evictors: &Evictors) -> Pool {
+        let pools = evictors.stores.keys().map(|db| Pool::Store(*db)).chain([Pool::Node]);
+        pools.max_by_key(|pool| self.memory.data.usage(*pool).evictable).unwrap_or(Pool::Node)
+    }
+
+    fn evict_one(&self, (pool, limit): (Pool, u64), now: Mono) -> Attempt {
+        let mut evictors = self.eviction.evictors.lock();
         // Under the lock: another worker may just have evicted something large.
-        if let room @ (Room::Enough | Room::Soon) = self.room_at_hand(limit) {
+        if let room @ (Room::Enough | Room::Soon) = self.room_in(pool, limit) {
             return Attempt::Needless(room);
         }
+        let pool = if pool == Pool::Node { self.largest_pool(&evictors) } else { pool };
+        let Some((evictor, databases)) = evictors.of(pool) else { return Attempt::NothingLeft };
         let (cells, wall) = (self.cells(), self.clock.wall());
-        let victim = evictor.victim(&mut Group::new(&mut Evictable(&cells), wall));
+        let victim = evictor.victim(&mut Group::new(&mut Evictable(&cells), wall).within(databases));
         let Some((victim, cell)) = victim.and_then(|victim| Some((victim, cells.get(victim.partition())?)))
         else {
             // Policies that keep tokens may have to look at more of them than one call does.
@@ -301,6 +393,6 @@ impl Shared {
         drop((state, events));
         // Before unlocking the evictor: the next eviction must count these bytes as freed.
         self.free(garbage);
-        Attempt::Evicted(queue.then_some(cell.id))
+        Attempt::Evicted(victim.db(), queue.then_some(cell.id))
     }
 }

@@ -53,6 +53,7 @@ impl Shared {
             }
         }
         self.add_cluster_keys(&mut info.keyspace, &figures, &routing);
+        info.stores = self.store_infos(&figures);
         self.platform.complete_info(&mut info);
         info
     }

@@ -62,7 +62,7 @@ pub(crate) struct Memory {
 impl Memory {
     pub(crate) fn new(workers: usize) -> Memory {
         Memory {
-            data: Arc::default(),
+            data: Arc::new(DataMeter::new()),
             evictor_bytes: AtomicU64::new(0),
             overhead_bytes: AtomicU64::new(0),
             samples: Mutex::default(),
@@ -99,7 +99,7 @@ impl Shared {
     pub(crate) fn set_memory_limits(&self, limits: &Limits) {
         self.memory.limit.store(limits.memory_bytes_max, Relaxed);
         self.memory.transit_limit.store(limits.transit_bytes_max, Relaxed);
-        let is_on = limits.has_budget();
+        let is_on = limits.has_budget() || self.has_store_policies();
         if !self.memory.data.is_on.swap(is_on, Relaxed) && is_on {
             self.cells().iter().for_each(|cell| cell.state.lock().recount_data());
         }

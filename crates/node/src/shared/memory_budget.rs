@@ -10,8 +10,6 @@ use crate::base::Limits;
 use crate::partition::Role;
 use crate::shared::Shared;
 use std::time::Duration;
-use store::Partition;
-use store::eviction::{Policy, Scope};
 
 /// The reserve, in percent of what a node's own keys would get if its partitions were equally large.
 const RESERVE_PERCENT: u64 = 75;
@@ -43,7 +41,7 @@ impl Shared {
         let (mut all_bytes, mut own_bytes, mut own) = (0, 0, 0);
         for id in &routing.held {
             let state = cells.get(*id)?.state.try_lock_for(LOCK_TIMEOUT)?;
-            let bytes = evictable_bytes(&state.store, limits.eviction);
+            let bytes = state.evictable_bytes(limits.eviction);
             all_bytes += bytes;
             if matches!(state.role, Role::Primary(_)) {
                 (own_bytes, own) = (own_bytes + bytes, own + 1);
@@ -53,17 +51,5 @@ impl Shared {
         let for_keys = limits.memory_bytes_max.saturating_sub(used.saturating_sub(all_bytes));
         let share = for_keys / routing.held.len().max(1) as u64 * own;
         Some(used.saturating_sub(own_bytes) + share / 100 * RESERVE_PERCENT)
-    }
-}
-
-/// About how much of a partition the policy may evict.
-fn evictable_bytes(store: &Partition, policy: Policy) -> u64 {
-    match policy {
-        Policy::NoEviction => 0,
-        Policy::Evict(Scope::Volatile, _) => {
-            let (keys, expiring) = store.lens().fold((0, 0), |sum, db| (sum.0 + db.1, sum.1 + db.2));
-            store.memory_bytes() / keys.max(1) * expiring
-        }
-        Policy::Evict(..) => store.memory_bytes(),
     }
 }

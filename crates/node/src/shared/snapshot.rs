@@ -4,9 +4,11 @@
 //! are handed out as they are taken, because one partition may be all of a node's data.
 
 use crate::partition::journal::Tail;
+use crate::partition::unpersisted::without;
 use crate::partition::{Copying, PartitionLocks};
 use crate::shared::Shared;
 use crate::wire::Route;
+use std::borrow::Cow;
 use std::sync::Arc;
 use stdx::{Cursor, Epoch, PartitionId, Seq};
 
@@ -27,6 +29,7 @@ pub struct LiveCopy {
     cells: Arc<PartitionLocks>,
     partition: PartitionId,
     born: Epoch,
+    is_partial: bool,
     /// Where the next chunk begins, if there is one.
     cursor: Option<Cursor>,
     written_bytes: usize,
@@ -41,10 +44,10 @@ impl Shared {
         if !state.is_whole().ok_or(NoCopy::NotHeld)? {
             return Err(NoCopy::NotNow);
         }
-        state.copying = Some(Copying::default());
-        let born = state.born();
+        state.copying = Some(Copying { omitted: state.unpersisted.databases, ..Copying::default() });
+        let (born, is_partial) = (state.born(), state.unpersisted.is_snapshot_partial());
         drop(state);
-        Ok(LiveCopy { cells, partition, born, cursor: Some(Cursor::default()), written_bytes: 0 })
+        Ok(LiveCopy { cells, partition, born, is_partial, cursor: Some(Cursor::default()), written_bytes: 0 })
     }
 
     /// Ends the snapshots of all partitions at one moment.
@@ -84,6 +87,11 @@ impl LiveCopy {
         self.born
     }
 
+    /// Whether it lacks the keys of stores with `PERSIST no`.
+    pub fn is_partial(&self) -> bool {
+        self.is_partial
+    }
+
     /// Whether the last chunk was taken.
     pub fn is_complete(&self) -> bool {
         self.cursor.is_none()
@@ -118,15 +126,23 @@ impl LiveCopy {
             let is_same_life = state.born() == self.born;
             let copying = state.copying.as_mut().filter(|_| is_same_life).ok_or(NoCopy::NotNow)?;
             let written = std::mem::take(&mut copying.written);
-            let (piece, next) = state.piece(cursor);
+            let omitted = copying.omitted;
+            let cursor = state.store.skip_databases(cursor, omitted);
+            let (mut piece, next) = state.piece(cursor);
+            if let Cow::Owned(rest) = without(omitted, &piece) {
+                piece = rest;
+            }
             owed_bytes.get_or_insert(written.len() * CATCH_UP_PERCENT / 100);
             taken_bytes += piece.len();
             self.written_bytes += written.len();
             pieces.extend([written, piece].into_iter().filter(|bytes| !bytes.is_empty()));
             self.cursor = next;
             if next.is_none() {
-                state.copying =
-                    at_end(state.last()).map(|tail| Copying { tail: Some(tail), ..Copying::default() });
+                state.copying = at_end(state.last()).map(|tail| Copying {
+                    omitted,
+                    tail: Some(tail),
+                    ..Copying::default()
+                });
                 break;
             }
         }

@@ -63,7 +63,10 @@ impl Shared {
         let level = if map.is_bootstrapped() { map.feature_level().number() } else { 0 };
         self.topology.feature_level.store(level, Ordering::Relaxed);
         self.count(self.config.workers, Counter::LastCopiesLost, map.lost_since(&before) as u64);
-        self.take_roles(&before, &map, is_sole, &mut mail);
+        self.with_store_limits(&map, || {
+            self.apply_store_rules(&map);
+            self.take_roles(&before, &map, is_sole, &mut mail);
+        });
         *self.topology.routing.write() = Arc::new(Routing::new(Arc::clone(&map), self.me()));
         self.serving.is_sole_member.store(is_sole, Ordering::SeqCst);
         if self.is_fenced() {

@@ -28,9 +28,14 @@ pub(crate) enum Topic {
     Replicated = 7,
     /// Answered with 1 once all that the node has logged so far is on disk; with 0 if it has no log.
     Durable = 8,
+    /// From level 6: the sender's usage of the stores with a limit; answered with the receiver's.
+    StoreUsage = 9,
+    /// From level 6: a database, as one byte. Answered with little-endian words: its four counters, then for
+    /// each whole copy 1 at the primary, the partition, keys, keys with a TTL and bytes.
+    StoreFigures = 10,
 }
 
-const TOPICS: [Topic; 9] = [
+const TOPICS: [Topic; 11] = [
     Topic::Client,
     Topic::KeyCounts,
     Topic::Scripts,
@@ -40,6 +45,8 @@ const TOPICS: [Topic; 9] = [
     Topic::Monitored,
     Topic::Replicated,
     Topic::Durable,
+    Topic::StoreUsage,
+    Topic::StoreFigures,
 ];
 
 impl Topic {
@@ -70,6 +77,7 @@ impl From<Question<'_>> for Query {
                 Topic::Client.query(arguments)
             }
             Question::KeyCounts => Topic::KeyCounts.query(&[]),
+            Question::StoreFigures(db) => Topic::StoreFigures.query(&[&[db]]),
             Question::Scripts(digests) => Topic::Scripts.query(digests),
         };
         Query { argv, is_change: matches!(question, Question::ChangeClients(_)) }

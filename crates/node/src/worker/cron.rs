@@ -4,6 +4,7 @@ mod defrag;
 pub(crate) mod expiry;
 mod maxmemory;
 mod replica_memory;
+mod store_memory;
 
 use self::expiry::Expiry;
 use crate::worker::{Env, Notifications, Queues};
@@ -16,6 +17,8 @@ pub(crate) struct Cron {
     expiry: Expiry,
     /// Data exceeds the memory limit, and some of it can be evicted.
     is_evicting: bool,
+    /// The same for the limit of some store.
+    is_evicting_stores: bool,
     /// Members that went down and are still down, with the time this was noticed.
     down_members: Vec<(NodeId, Mono)>,
     warn_at: Mono,
@@ -25,7 +28,12 @@ pub(crate) struct Cron {
 impl Cron {
     /// When `tick` has work.
     pub(super) fn next_tick(&self, env: &Env) -> Mono {
-        if self.expiry.is_under_way() || self.is_evicting || env.enrols() { env.now } else { self.defrag_at }
+        let has_store_work = self.is_evicting_stores || (env.index == 0 && env.shared.is_backfilling());
+        if has_store_work || self.expiry.is_under_way() || self.is_evicting || env.enrols() {
+            env.now
+        } else {
+            self.defrag_at
+        }
     }
 
     /// Does a short step of each kind of work that is due.
@@ -35,6 +43,11 @@ impl Cron {
         }
         if env.now >= self.defrag_at {
             self.defragment(env);
+        }
+        // Stores are evicted from at the end of this turn.
+        self.is_evicting_stores = false;
+        if env.index == 0 {
+            env.shared.backfill();
         }
         if env.enrols() {
             env.shared.enrol();

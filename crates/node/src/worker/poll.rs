@@ -65,6 +65,8 @@ pub(crate) enum Then {
     Invalidated { client: SlabId, target: u64 },
     /// A WAIT or WAITAOF goes on.
     Wait(ReplyTo),
+    /// A round of [`crate::shared::store_limits`] ends.
+    Usage,
 }
 
 impl Polls {
@@ -112,6 +114,11 @@ impl Poll {
     pub(crate) fn of_wait(env: &Env, topic: Topic, reply_to: ReplyTo) -> Poll {
         let nodes = partners(env).chain([env.routing.me]);
         Poll::new(env, nodes, topic.query(&[]), Mono(u64::MAX), Then::Wait(reply_to))
+    }
+
+    /// Exchanges the usage of stores with all other nodes.
+    pub(crate) fn of_usage(env: &Env, report: &[u8]) -> Poll {
+        Poll::new(env, partners(env), Topic::StoreUsage.query(&[report]), env.now + PATIENCE, Then::Usage)
     }
 
     fn is_complete(&self) -> bool {

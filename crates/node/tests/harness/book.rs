@@ -10,6 +10,7 @@ struct Page {
     born: Epoch,
     last: Seq,
     is_whole: bool,
+    is_partial: bool,
     effects: Vec<Vec<u8>>,
 }
 
@@ -26,6 +27,12 @@ impl Book {
         self.pages.lock().get(&partition).map(|page| page.is_whole)
     }
 
+    /// Whether this text is anywhere in it.
+    pub(crate) fn mentions(&self, text: &str) -> bool {
+        let has_it = |bytes: &Vec<u8>| bytes.windows(text.len()).any(|it| it == text.as_bytes());
+        self.pages.lock().values().flat_map(|page| &page.effects).any(has_it)
+    }
+
     /// What a start does with it: the partitions that are whole.
     pub(crate) fn restore(&self, shared: &Shared, partitions: u16) {
         let mut pages = self.pages.lock();
@@ -38,11 +45,16 @@ impl Book {
                 shared.clock().wall()
             )));
             shared.restored(*partition, page.born, page.last);
+            if page.is_partial {
+                shared.restored_partially(*partition);
+            }
         }
     }
 
     fn begin(&self, partition: PartitionId, born: Epoch, last: Seq, is_whole: bool) {
-        self.pages.lock().insert(partition, Page { born, last, is_whole, effects: Vec::new() });
+        self.pages
+            .lock()
+            .insert(partition, Page { born, last, is_whole, is_partial: false, effects: Vec::new() });
     }
 
     fn with(&self, partition: PartitionId, change: impl FnOnce(&mut Page)) {
@@ -88,6 +100,14 @@ impl Journal for Book {
         let mut given = self.given.lock();
         *given += 1;
         *given
+    }
+
+    fn amend(&self, partition: PartitionId, effects: &[u8]) {
+        self.with(partition, |page| page.effects.push(effects.to_vec()));
+    }
+
+    fn set_partial(&self, partition: PartitionId, _: Epoch, is_partial: bool) {
+        self.with(partition, |page| page.is_partial = is_partial);
     }
 
     fn position(&self) -> u64 {

@@ -183,7 +183,9 @@ impl Cluster {
             lease.renewed_at = now;
             lease.next_id += 1;
             lease.holder.sent(lease.next_id, now);
-            let granted = self.control.granter.renew(super::id(node), 1, now, now, &self.control.map);
+            let incarnation = self.control.map.member(super::id(node)).map_or(1, |member| member.incarnation);
+            let granted =
+                self.control.granter.renew(super::id(node), incarnation, now, now, &self.control.map);
             if let Ok(grant) = granted {
                 let arrives = now + Duration::from_micros(self.random.below(3_000));
                 lease.grants.push(arrives, (lease.next_id, grant));

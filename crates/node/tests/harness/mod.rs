@@ -298,7 +298,8 @@ impl Cluster {
             }
             let at = self.random.below(self.setup.workers as u64) as usize;
             let outbound = node::LinkPeer { node: id(to), incarnation, outbound: true };
-            let inbound = node::LinkPeer { node: id(node), incarnation: 1, outbound: false };
+            let incarnation = self.control.map.member(id(node)).map_or(1, |member| member.incarnation);
+            let inbound = node::LinkPeer { node: id(node), incarnation, outbound: false };
             let Some(mine) = self.nodes[node].workers[worker].link_opened(outbound) else { continue };
             let theirs = self.nodes[to].workers[at].link_opened(inbound).expect("inbound links are taken");
             self.net.join(((node, worker), mine), ((to, at), theirs));

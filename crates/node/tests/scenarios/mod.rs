@@ -34,6 +34,7 @@ mod relays;
 mod resync;
 mod script_users;
 mod scripts;
+mod store_rules;
 mod stores;
 mod tags;
 mod top_keys;

@@ -56,8 +56,10 @@ impl Rules {
             Err(crate::base::errors::TOO_NEW.to_owned())
         } else if self.is_full && self.needs_room(command) {
             Err(crate::base::errors::OUT_OF_MEMORY.to_owned())
-        } else {
+        } else if self.allows_full || self.has_written {
             Ok(command)
+        } else {
+            shared.store_refusal(command, args, db).map_or(Ok(command), Err)
         }
     }
 

@@ -34,6 +34,15 @@ impl Journal for Written {
         self.copy_piece(partition, effects);
         self.position()
     }
+
+    fn amend(&self, _: PartitionId, _: &[u8]) {
+        unreachable!("all stores are persisted")
+    }
+
+    fn set_partial(&self, _: PartitionId, _: Epoch, _: bool) {
+        unreachable!("all stores are persisted")
+    }
+
     fn position(&self) -> u64 {
         self.0.lock().len() as u64
     }
@@ -78,6 +87,7 @@ fn check_sync(source: &Partition, mut store: Partition, is_by_difference: bool) 
         assert!(!sent.is_empty(), "the sync goes on");
         let copy = &mut Copy {
             store: &mut store,
+            unpersisted: &mut Unpersisted::default(),
             now: NOW,
             born: PRIMARY_EPOCH,
             kept: Some(&kept),

@@ -159,6 +159,7 @@ impl Copies {
         let Some(mut scratch) = Scratch::single(&self.copies(), planner.hash_seed, planner.wall) else {
             return planner.error(CORRUPT);
         };
+        scratch.store.set_default_ttls(planner.routing.map.stores());
         let at = (planner.operation.db, planner.wall);
         let reply = planner.reply(|reply| scratch.run(planner.command, planner.args, at, reply));
         let reply = match planner.command.run {

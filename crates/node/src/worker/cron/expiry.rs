@@ -13,7 +13,7 @@
 //!
 //! Keys that were invalidated by tag or prefix go the same way, once a sweep has marked them as expired.
 
-use crate::base::{Counter, wakes};
+use crate::base::wakes;
 use crate::partition::State;
 use crate::partition::locks::Cell;
 use crate::worker::{Cron, Env, Notifications, Queues};
@@ -148,7 +148,8 @@ impl Cron {
         if let Some(notes) = &mut notes {
             notes.extend(swept.stale.iter().map(|(db, key)| Event::expired(*db, key)));
         }
-        let (removed, expired) = state.expire(env.wall, env.now, keys_max, notes.as_deref_mut());
+        let removed =
+            state.expire(env.wall, env.now, keys_max, env.shared.stats.of(env.index), notes.as_deref_mut());
         let fields = state.expire_fields(env.wall, env.now, keys_max - removed, notes);
         if removed + fields + swept.work == 0 {
             return 0;
@@ -170,7 +171,6 @@ impl Cron {
         drop(state);
         queues.deliveries.extend(woken.into_iter().map(wakes));
         env.shared.free(garbage);
-        env.stat(Counter::Expired, expired as u64);
         if to_replicate {
             queues.to_replicate.push(cell.id);
         }

@@ -1,6 +1,7 @@
 //! Enforcing `maxmemory`: before commands that need memory, and between turns.
 
 use crate::base::{Counter, SlabId};
+use crate::partition::data_meter::Pool;
 use crate::shared::{LARGE_BYTES, Mail, Room};
 use crate::wire::memory_budget::Message;
 use crate::worker::{Cron, Env, PeerLinks, Queues};
@@ -8,10 +9,9 @@ use commands::{Args, Command, Flags};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stdx::NodeId;
-use store::eviction::Policy;
 
 /// How long a command waits for eviction while data far exceeds the limit.
-const EVICTING_MAX: Duration = Duration::from_millis(5);
+pub(super) const EVICTING_MAX: Duration = Duration::from_millis(5);
 /// A command with a large value waits `EVICTING_MAX` for each this many bytes of it.
 const EVICTING_BYTES: u64 = 1024 * 1024;
 
@@ -31,6 +31,17 @@ impl Env {
         self.index == 0 && self.shared.is_enrolling()
     }
 
+    /// Evicts until a store or the node is down to a size, and returns how many keys that took.
+    pub(super) fn evict(&self, queues: &mut Queues, aim: (Pool, u64), patience: Duration) -> (Room, u64) {
+        let mut count = 0;
+        let room = self.shared.make_room(aim, (self.now, patience), &mut |db, to_replicate| {
+            count += 1;
+            self.shared.stats.of(self.index).add_in(db, Counter::Evicted, 1);
+            queues.to_replicate.extend(to_replicate);
+        });
+        (room, count)
+    }
+
     fn bytes_of_key(&self, db: u8, key: &[u8]) -> u64 {
         let Some(cell) = self.cells.get(self.routing.layout().partition_of(db, key)) else { return 0 };
         let store = &cell.state.lock().store;
@@ -44,7 +55,7 @@ impl PeerLinks {
         if env.index != 0 {
             return;
         }
-        let evicts = env.limits.memory_bytes_max > 0 && env.limits.eviction != Policy::NoEviction;
+        let evicts = env.limits.memory_bytes_max > 0 && env.shared.evicts();
         let peers: Vec<(NodeId, SlabId)> = self.outbound().iter().map(|(node, key)| (*node, *key)).collect();
         for (node, key) in peers {
             let Some(link) = self.link_mut(key) else { continue };
@@ -176,12 +187,7 @@ impl Cron {
         }
         // A replica's memory budget causes eviction, but never delays or refuses a command.
         let patience = if used + bytes > limit { patience } else { Duration::ZERO };
-        let (mut count, to_replicate) = (0, &mut queues.to_replicate);
-        let room = env.shared.make_room(aim, (env.now, patience), &mut |evicted| {
-            count += 1;
-            to_replicate.extend(evicted);
-        });
-        env.stat(Counter::Evicted, count);
+        let (room, count) = env.evict(queues, (Pool::Node, aim), patience);
         self.is_evicting = count > 0 && env.shared.memory_kept() > aim;
         if room == Room::Enough { room } else { env.shared.room_at_hand(limit) }
     }

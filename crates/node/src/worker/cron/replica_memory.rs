@@ -7,7 +7,6 @@ use cluster::{Assignment, ClusterMap};
 use replication::Message;
 use std::time::Duration;
 use stdx::Wall;
-use store::eviction::Policy;
 
 /// Replicas may exceed the limit by the limit divided by this, so that a just-full primary's data fits.
 const LEEWAY_SHARE: u64 = 64;
@@ -81,7 +80,7 @@ impl Cron {
     pub(crate) fn copy_room(&mut self, env: &Env, queues: &mut Queues) -> Option<CopyRoom> {
         let limit = Some(env.limits.memory_bytes_max).filter(|limit| *limit > 0)?;
         let has_room = self.make_room(env, queues, Duration::ZERO) != Room::None;
-        let evicts = has_room && env.limits.eviction != Policy::NoEviction;
+        let evicts = has_room && env.shared.evicts();
         Some(CopyRoom { limit, evicts, awaits_member: self.awaits_member(env) })
     }
 

@@ -21,6 +21,7 @@ use super::parsed_batch::{Argv, FEW_ARGS, Step};
 use crate::base::{Counter, KeyLocation, Owner, ReplyTo, SlabId, Stats, wakes};
 use crate::execute::access;
 use crate::partition::{CachedGuard, PartitionLocks, State};
+use crate::shared::store_limits::grown_database;
 use crate::shared::{Routing, Shared};
 use crate::worker::client::connection::Connection;
 use crate::worker::client::order::Path;
@@ -202,7 +203,8 @@ impl FastPath<'_> {
         }
         if replies.len > 0 {
             let started = std::mem::replace(&mut self.env.now, self.env.shared.clock.mono());
-            tally.close(self.env.now.0 - started.0, lookups, Stats::ran);
+            tally.close(self.env.now.0 - started.0, Stats::ran);
+            stats.looked_up(db, lookups);
             stats.add(Counter::Commands, replies.len as u64);
         }
         pending
@@ -226,7 +228,7 @@ impl Env {
             ran += 1;
         }
         let started = std::mem::replace(&mut self.now, self.shared.clock.mono());
-        tally.close(self.now.0 - started.0, (0, 0), Stats::ran);
+        tally.close(self.now.0 - started.0, Stats::ran);
         stats.add(Counter::Commands, ran as u64);
         self.account_run(connection, batch, input, steps.start + ran - 1, started);
         ran
@@ -372,6 +374,9 @@ impl<'w> BatchRunner<'w> {
             {
                 return None;
             }
+            if self.shared.has_store_limits() && self.shared.is_store_tight(self.client.db) {
+                return None;
+            }
             let value = value()?;
             let access = &mut access(location.partition, state, false);
             fast_op::set(access, self.client, (key, value), location.locator, &mut reply);
@@ -392,6 +397,8 @@ impl<'w> BatchRunner<'w> {
         let (partitions, Client { db, touch, now }) = (self.cells.len(), self.client);
         if self.tells_expiry && state.store.is_overdue(db, args.at(1), location.locator, now)
             || self.shared.is_too_new(command, args)
+            || self.shared.has_store_limits()
+                && grown_database(command, args, db).is_some_and(|db| self.shared.is_store_tight(db))
         {
             return None;
         }

@@ -118,7 +118,10 @@ impl FastPath<'_> {
         let mut known = None;
         for (request, location) in requests.iter().zip(locations) {
             let start = out.len();
-            runner.client.db = request.db;
+            if runner.client.db != request.db {
+                stats.looked_up(runner.client.db, std::mem::take(&mut runner.lookups));
+                runner.client.db = request.db;
+            }
             runner.client.touch = request.touch;
             runner.version = request.version;
             runner.commit.to_come = RepliesToCome::by_id(request.id);
@@ -132,11 +135,12 @@ impl FastPath<'_> {
                 break;
             }
         }
-        let (lookups, woken) = runner.finish();
+        let (db, (lookups, woken)) = (runner.client.db, runner.finish());
         self.queues.deliveries.extend(woken.into_iter().map(wakes));
         if !replies.is_empty() {
             let started = std::mem::replace(&mut self.env.now, self.env.shared.clock.mono());
-            tally.close(self.env.now.0 - started.0, lookups, Stats::ran_for_peer);
+            tally.close(self.env.now.0 - started.0, Stats::ran_for_peer);
+            stats.looked_up(db, lookups);
         }
     }
 

@@ -15,6 +15,19 @@ use protocol::Reply;
 use stdx::Mono;
 
 impl LocalRunner<'_> {
+    /// Makes room in the stores that the commands add to; the error if one is full.
+    fn admit_to_stores(&mut self, plan: &WirePlan<'_>) -> Result<Option<String>, Refusal> {
+        for queued in plan.commands.iter().take_while(|_| self.env.shared.has_store_limits()) {
+            if let Ok(command) = queued.command
+                && let Some(error) =
+                    self.env.admit_to_store(self.queues, (command, Args::new(queued.argv)), queued.db)?
+            {
+                return Ok(Some(error));
+            }
+        }
+        Ok(None)
+    }
+
     /// At the primary: checks the watched keys and runs the commands as one.
     pub(crate) fn run_transaction(
         &mut self,
@@ -33,6 +46,10 @@ impl LocalRunner<'_> {
             && self.cron.is_out_of_memory(self.env, self.queues)
         {
             Reply::new(out, meta.version).error(&format!("{EXEC_REFUSED}{OUT_OF_MEMORY}"));
+            return Ok(Executed::default());
+        }
+        if let Some(error) = self.admit_to_stores(&plan)? {
+            Reply::new(out, meta.version).error(&format!("{EXEC_REFUSED}{error}"));
             return Ok(Executed::default());
         }
         // All scripts of a transaction run for the same user.

@@ -19,6 +19,11 @@ impl Worker {
         let values = answers.replies.iter().map(|(_, value)| value);
         match query.iter().next().and_then(Topic::decode) {
             Some(Topic::KeyCounts) => self.env.shared.take_key_counts(values),
+            Some(Topic::StoreFigures) => {
+                if let Some(&[db]) = query.iter().nth(1) {
+                    self.env.shared.take_store_figures(db, &answers.replies);
+                }
+            }
             Some(Topic::Scripts) => values.for_each(|value| cache_scripts(&self.env, value)),
             _ => {}
         }
@@ -45,6 +50,10 @@ impl Worker {
                 // The target may be open and have missed it. A client drops its cache with its connection.
                 _ => self.clients.kill(&self.env, &mut self.queues, client),
             },
+            Then::Usage => {
+                let reports = answers.replies.iter().filter_map(|(_, value)| value.as_bytes());
+                self.env.shared.end_usage_round(reports, !answers.silent.is_empty());
+            }
             Then::Wait(reply_to) => {
                 self.clients.advance_wait(&self.env, &mut self.queues, reply_to, answers.sum() == asked);
             }

@@ -30,6 +30,14 @@ impl Worker {
                 self.env.shared.count_keys().encode(&mut reply);
                 Some(())
             }
+            Some(Topic::StoreUsage) => arguments
+                .first()
+                .and_then(|it| self.env.shared.exchange_usage(it))
+                .map(|own| reply.bulk(&own)),
+            Some(Topic::StoreFigures) => arguments
+                .first()
+                .and_then(|it| it.first())
+                .map(|db| reply.bulk(&self.env.shared.count_store(*db))),
             Some(Topic::Scripts) => {
                 let scripts = self.env.shared.scripts.lock();
                 let found: BTreeSet<_> =

@@ -111,10 +111,16 @@ impl TransactionRunner<'_> {
 impl Env {
     /// Checks memory, and queues the comparison of the watched keys.
     fn begin_member(&self, member: &mut Member, rounds: &mut Rounds, context: Context) -> Result<(), Pause> {
-        if member.needs_room() && member.is_full {
+        let mut statements = member.statements.iter().take_while(|_| self.shared.has_store_limits());
+        let error = match member.needs_room() && member.is_full {
+            true => Some(OUT_OF_MEMORY.to_owned()),
+            false => statements
+                .find_map(|it| self.shared.store_refusal(it.command, Args::new(&it.arguments()), it.db)),
+        };
+        if let Some(error) = error {
             let prefix = if member.scope == Scope::Transaction { EXEC_REFUSED } else { "" };
             let refusal = member.progress.refusal.insert(Vec::new());
-            Reply::new(refusal, member.version).error(&format!("{prefix}{OUT_OF_MEMORY}"));
+            Reply::new(refusal, member.version).error(&format!("{prefix}{error}"));
             return Ok(());
         }
         rounds.needs_room |= member.needs_room();

@@ -16,6 +16,8 @@ use stdx::Mono;
 const MEMBERS_MAX: usize = 128;
 /// A group with this many bytes of arguments takes no more requests.
 const BYTES_MAX: usize = 1024 * 1024;
+/// Or this share of the limit of a store that it adds to: its keys cannot be evicted before it ends.
+const STORE_LIMIT_SHARE: u64 = 256;
 
 /// How many successors first take the lock that aborted a transaction.
 const CONTENDED_SUCCESSORS: u8 = 16;
@@ -81,6 +83,7 @@ pub(crate) struct Group {
     pub(crate) successors: SmallVec<[SlabId; 1]>,
     pub(crate) writes: bool,
     bytes: usize,
+    bytes_max: usize,
 }
 
 impl Group {
@@ -88,6 +91,7 @@ impl Group {
         Group {
             writes: member.writes(),
             bytes: member.len_bytes(),
+            bytes_max: BYTES_MAX,
             members: vec![member],
             phase: Phase::Collecting,
             age_us,
@@ -106,7 +110,7 @@ impl Group {
     pub(crate) fn is_open(&self) -> bool {
         self.phase == Phase::Collecting
             && self.members.len() < MEMBERS_MAX
-            && self.bytes < BYTES_MAX
+            && self.bytes < self.bytes_max
             && self.members[0].may_share()
     }
 
@@ -114,6 +118,16 @@ impl Group {
         self.writes |= member.writes();
         self.bytes += member.len_bytes();
         self.members.push(member);
+    }
+
+    /// Keeps the group small against the limits of the stores that its newest request adds to.
+    pub(crate) fn fit_into(&mut self, stores: &stdx::stores::Stores) {
+        let statements =
+            self.members.last().into_iter().filter(|it| it.needs_room()).flat_map(|it| &it.statements);
+        let limits = statements.filter_map(|it| stores.of_db(it.db)).map(|store| store.rules.maxmemory);
+        let shares =
+            limits.filter(|limit| *limit > 0).flat_map(|limit| usize::try_from(limit / STORE_LIMIT_SHARE));
+        self.bytes_max = shares.fold(self.bytes_max, usize::min);
     }
 
     /// Records the lock that aborted an attempt.

@@ -79,6 +79,9 @@ impl TransactionRunner<'_> {
         let unavailable = || (Response::refusal(Refused::Unavailable), 0);
         let Some(header) = body.next().and_then(Header::decode) else { return Some(unavailable()) };
         let (id, meta) = (header.id, self.env.new_meta(0, Version::Resp2));
+        if header.needs_room && self.env.shared.has_store_limits() {
+            self.cron.keep_store_limits(self.env, self.queues);
+        }
         match header.kind {
             Kind::Step(_) if header.needs_room && self.cron.is_out_of_memory(self.env, self.queues) => {
                 return Some((Response::refusal(Refused::Full), 0));

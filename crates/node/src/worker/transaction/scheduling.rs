@@ -153,6 +153,9 @@ impl Transactions {
         let transactions = &mut *self;
         if let Some(Some(group)) = transactions.groups.get_mut(key) {
             group.needs_locks |= needs_locks;
+            if env.shared.has_store_limits() {
+                group.fit_into(env.routing.map.stores());
+            }
             group
                 .keys
                 .extend(keys.into_iter().filter(|hash| transactions.by_key.insert(*hash, key) != Some(key)));

@@ -1,6 +1,6 @@
 //! Statistics are written once per batch, not per command.
 
-use crate::base::{Counter, Stats};
+use crate::base::Stats;
 use commands::Command;
 use smallvec::SmallVec;
 
@@ -45,23 +45,12 @@ impl<'s> Tally<'s> {
     }
 
     /// The clock was read once, so each command gets the batch's average time. `note` is e.g. [`Stats::ran`].
-    pub(crate) fn close(
-        mut self,
-        nanos: u64,
-        (hits, misses): (u64, u64),
-        note: impl Fn(&Stats, usize, u64, u64, u64),
-    ) {
+    pub(crate) fn close(mut self, nanos: u64, note: impl Fn(&Stats, usize, u64, u64, u64)) {
         self.turn_to(None);
         let commands: u64 = self.runs.iter().map(|(_, count, _)| count).sum();
         let each = nanos / commands.max(1);
         for (command, count, failed) in &self.runs {
             note(self.stats, command.index(), *count, each, *failed);
-        }
-        if hits > 0 {
-            self.stats.add(Counter::Hits, hits);
-        }
-        if misses > 0 {
-            self.stats.add(Counter::Misses, misses);
         }
     }
 }

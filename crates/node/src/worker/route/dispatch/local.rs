@@ -1,7 +1,7 @@
 //! Runs a request on this node's partitions: its reply is ready, waits for a commit, or is withheld.
 
 use crate::base::transaction_id::Mode;
-use crate::base::{Counter, Delivery, IN_DOUBT, ReplyTo, TRY_AGAIN, wakes};
+use crate::base::{Delivery, IN_DOUBT, ReplyTo, TRY_AGAIN, wakes};
 use crate::execute::{Executed, Executor};
 use crate::partition::Refusal;
 use crate::wire::{Route, Scope};
@@ -19,7 +19,7 @@ impl LocalRunner<'_> {
         reply_to: ReplyTo,
         run: impl FnOnce(&mut Executor<'_>) -> T,
     ) -> T {
-        let (mut lookups, mut woken, mut refused) = ((0, 0), Vec::new(), Vec::new());
+        let (mut woken, mut refused) = (Vec::new(), Vec::new());
         let (mut unlocked, notes_events) = (Vec::new(), self.env.shared.events().is_on());
         let (events, published) = self.notify.buffers();
         let mut executor = Executor {
@@ -28,7 +28,7 @@ impl LocalRunner<'_> {
             layout: self.env.routing.layout(),
             db: meta.db,
             touch: meta.touch,
-            policy: self.env.limits.eviction,
+            stores: self.env.routing.map.stores(),
             scope: meta.scope,
             now: self.env.now,
             wall: self.env.wall,
@@ -47,7 +47,6 @@ impl LocalRunner<'_> {
             published,
             refused: &mut refused,
             woken: &mut woken,
-            lookups: &mut lookups,
             counts_lookups: true,
             idempotence: self.env.idempotence(),
             limits: &self.env.limits,
@@ -63,12 +62,6 @@ impl LocalRunner<'_> {
         self.queues.has_woken |= !woken.is_empty();
         self.queues.deliveries.extend(woken.into_iter().map(wakes));
         refused.into_iter().for_each(|refused| self.queues.note_denial(self.env, reply_to, refused));
-        if lookups.0 > 0 {
-            self.env.stat(Counter::Hits, lookups.0);
-        }
-        if lookups.1 > 0 {
-            self.env.stat(Counter::Misses, lookups.1);
-        }
         result
     }
 
@@ -82,6 +75,12 @@ impl LocalRunner<'_> {
     ) -> Result<Outcome, Refusal> {
         let Invocation { command, args, meta, reply_to } = *call;
         let mark = out.len();
+        if self.env.shared.has_store_limits()
+            && (matches!(meta.scope, Scope::Keys | Scope::Limited) || meta.scope.is_attempt())
+            && let Some(error) = self.env.admit_to_store(self.queues, (command, args), meta.db)?
+        {
+            return Ok(refuse(&error, meta, out));
+        }
         let executed = match (meta.scope, command.run) {
             (Scope::Node, Run::Nodes { local, .. }) => {
                 let mut host = self.queues.host(self.env, None);

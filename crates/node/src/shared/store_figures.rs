@@ -1,0 +1,100 @@
+//! Statistics of stores: this node's for INFO, and the cluster's for STORE INFO.
+//!
+//! As in [`super::key_counts`], keys are counted by partition: at its primary, or else at a replica, or else
+//! as last heard.
+
+use super::totals::Totals;
+use crate::partition::Role;
+use crate::shared::Shared;
+use commands::info::{StoreFigures, StoreInfo};
+use protocol::Value;
+use std::collections::BTreeMap;
+use stdx::NodeId;
+
+/// What was last heard of one database.
+#[derive(Default)]
+pub(super) struct Heard {
+    /// By partition: keys, those with a TTL, and bytes.
+    partitions: BTreeMap<u64, [u64; 3]>,
+    /// By node: hits, misses, expired and evicted keys.
+    counters: BTreeMap<NodeId, [u64; 4]>,
+}
+
+impl Shared {
+    /// A new store counts from zero.
+    pub(super) fn reset_store_figures(&self, db: u8) {
+        self.stats.reset_database(db);
+        self.store_figures.lock().remove(&db);
+    }
+
+    /// The answer to [`crate::wire::query::Topic::StoreFigures`].
+    pub(crate) fn count_store(&self, db: u8) -> Vec<u8> {
+        let mut words = self.stats.of_database(db).to_vec();
+        for cell in self.cells().iter() {
+            let state = cell.state.lock();
+            if state.has_whole_copy() {
+                words.extend([u64::from(matches!(state.role, Role::Primary(_))), u64::from(cell.id.0)]);
+                words.extend([state.store.len(db), state.store.expires_len(db), state.store.data_bytes(db)]);
+            }
+        }
+        words.into_iter().flat_map(u64::to_le_bytes).collect()
+    }
+
+    /// Takes the answers of the other nodes.
+    pub(crate) fn take_store_figures(&self, db: u8, answers: &[(NodeId, Value)]) {
+        let (own, mut copies) = (self.count_store(db), Vec::new());
+        let mut all = self.store_figures.lock();
+        let heard = all.entry(db).or_default();
+        let answers = answers.iter().filter_map(|(node, answer)| Some((*node, answer.as_bytes()?)));
+        for (node, bytes) in answers.chain([(self.me(), &own[..])]) {
+            let words: Vec<u64> = bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
+            if let Some((counters, rest)) = words.split_first_chunk() {
+                heard.counters.insert(node, *counters);
+                copies.extend_from_slice(rest.as_chunks::<5>().0);
+            }
+        }
+        // Primaries come last, and so prevail.
+        copies.sort_unstable();
+        heard.partitions.extend(copies.into_iter().map(|[_, partition, sizes @ ..]| (partition, sizes)));
+    }
+
+    /// The figures of the whole cluster.
+    pub(crate) fn cluster_store_figures(&self, db: u8, totals: &Totals) -> StoreFigures {
+        let (mut figures, map) = (self.own_store_figures(db, totals), self.map());
+        let all = self.store_figures.lock();
+        let Some(heard) = all.get(&db) else { return figures };
+        let foreign = (0..).zip(&totals.is_primary).filter(|(_, is_own)| !**is_own);
+        for [keys, expires, bytes] in foreign.filter_map(|(partition, _)| heard.partitions.get(&partition)) {
+            figures.keys += keys;
+            figures.expires += expires;
+            figures.used_memory += bytes;
+        }
+        for [hits, misses, expired, evicted] in
+            map.partners_of(self.me()).filter_map(|it| heard.counters.get(&it.node))
+        {
+            figures.hits += hits;
+            figures.misses += misses;
+            figures.expired_keys += expired;
+            figures.evicted_keys += evicted;
+        }
+        figures
+    }
+
+    fn own_store_figures(&self, db: u8, totals: &Totals) -> StoreFigures {
+        let (keys, expires) = totals.keys.get(&db).copied().unwrap_or_default();
+        let used_memory = totals.primary_bytes.get(&db).copied().unwrap_or(0);
+        let [hits, misses, expired_keys, evicted_keys] = self.stats.of_database(db);
+        StoreFigures { keys, expires, used_memory, hits, misses, evicted_keys, expired_keys }
+    }
+
+    /// Every store, with the figures of the partitions that this node is primary of.
+    pub(super) fn store_infos(&self, totals: &Totals) -> Vec<StoreInfo> {
+        let info = |store: &stdx::stores::Store| StoreInfo {
+            name: store.name.clone(),
+            db: store.db,
+            maxmemory: store.rules.maxmemory,
+            figures: self.own_store_figures(store.db, totals),
+        };
+        self.stores().iter().map(info).collect()
+    }
+}

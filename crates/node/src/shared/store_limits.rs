@@ -1,0 +1,288 @@
+//! `MAXMEMORY` of stores: one limit for the keys of all primaries.
+//!
+//! In a *round*, a node sends its usage to all others and gets theirs. Between rounds it may add only its
+//! part of what is free, so the limit holds however fast clients write and however slow the links are. See
+//! `docs/design/0020-memory-in-a-cluster.md`.
+
+mod quota;
+
+use self::quota::Quota;
+pub(crate) use self::quota::Verdict;
+use crate::partition::data_meter::{Pool, Usage};
+use crate::shared::{Mail, Shared};
+use cluster::ClusterMap;
+use commands::cross_shard::CrossShard;
+use commands::{Args, Command, Flags};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
+use stdx::hash::mix64;
+use stdx::limits::DATABASES_MAX;
+use stdx::stores::Placement;
+use stdx::{Mono, NodeId};
+
+/// How often small changes are reported.
+const ROUND_PERIOD: Duration = Duration::from_millis(50);
+
+/// The limits of all stores.
+pub(crate) struct StoreLimits {
+    /// Whether any store has one.
+    is_on: AtomicBool,
+    /// By database: [`Quota::threshold`].
+    thresholds: Box<[AtomicU64]>,
+    /// A thread that holds this lock takes no other.
+    quotas: Mutex<Quotas>,
+}
+
+#[derive(Default)]
+struct Quotas {
+    by_database: BTreeMap<u8, Quota>,
+    /// Identifies the limits and the primaries. Usages add up only under one view; `None` while it changes.
+    view: Option<u64>,
+    /// The other primaries, each with its newest report under this view.
+    reports: BTreeMap<NodeId, Option<Report>>,
+    /// Reports made so far.
+    sequence: u64,
+    /// What the last round began with, and when.
+    sent: Report,
+    sent_at: Mono,
+    is_in_round: bool,
+    /// A write waits for the end of a round.
+    is_awaited: bool,
+    /// Some node has not answered in the last round, so writes wait for none.
+    has_silent_node: bool,
+}
+
+/// A node's usage of all stores with a limit. On a link: little-endian words, in the order of the fields.
+#[derive(Clone, Default)]
+struct Report {
+    node: u64,
+    view: u64,
+    sequence: u64,
+    usages: BTreeMap<u8, Usage>,
+}
+
+impl Report {
+    fn encode(&self) -> Vec<u8> {
+        let usages = self.usages.iter().flat_map(|(db, it)| [u64::from(*db), it.used, it.evictable]);
+        [self.node, self.view, self.sequence].into_iter().chain(usages).flat_map(u64::to_le_bytes).collect()
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Report> {
+        let words: Vec<u64> = bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
+        let (&[node, view, sequence], usages) = words.as_chunks().0.split_first()?;
+        let usage =
+            |&[db, used, evictable]: &[u64; 3]| Some((u8::try_from(db).ok()?, Usage { used, evictable }));
+        Some(Report { node, view, sequence, usages: usages.iter().map(usage).collect::<Option<_>>()? })
+    }
+
+    fn of(&self, db: u8) -> Usage {
+        self.usages.get(&db).copied().unwrap_or_default()
+    }
+}
+
+impl StoreLimits {
+    pub(crate) fn new() -> StoreLimits {
+        StoreLimits {
+            is_on: AtomicBool::new(false),
+            thresholds: (0..DATABASES_MAX).map(|_| AtomicU64::new(u64::MAX)).collect(),
+            quotas: Mutex::default(),
+        }
+    }
+
+    fn publish(&self, quotas: &Quotas) {
+        for (db, quota) in &quotas.by_database {
+            self.thresholds[usize::from(*db)].store(quota.threshold(), Relaxed);
+        }
+    }
+}
+
+impl Quotas {
+    fn knows_all(&self) -> bool {
+        self.reports.values().all(Option::is_some)
+    }
+
+    fn hear(&mut self, reports: impl IntoIterator<Item = Report>) {
+        for report in reports.into_iter().filter(|report| Some(report.view) == self.view) {
+            if let Some(known) = self.reports.get_mut(&NodeId(report.node))
+                && known.as_ref().is_none_or(|known| known.sequence < report.sequence)
+            {
+                *known = Some(report);
+            }
+        }
+        let knows_all = self.knows_all();
+        for (db, quota) in &mut self.by_database {
+            let usages = self.reports.values().flatten().map(|report| report.of(*db));
+            let sum = usages.clone().fold(Usage::default(), Usage::plus);
+            if knows_all || sum.used > quota.others.used {
+                (quota.others, quota.others_spare) = (sum, usages.map(|usage| quota.spare(usage)).sum());
+            }
+        }
+    }
+}
+
+/// The database to which a command of a client in `db` may add data.
+pub(crate) fn grown_database(command: &Command, args: Args<'_>, db: u8) -> Option<u8> {
+    match (command.cross_shard, command.first_database()) {
+        (CrossShard::CopiesToDb(destination), _) => destination(args).or(Some(db)),
+        _ if command.flags.has(Flags::DENYOOM) => Some(db),
+        // It moves a key, which takes no memory of the node.
+        (_, Some(at)) if command.key_positions(args).next().is_some() => {
+            u8::try_from(protocol::parse_i64(args.get(at)?)?).ok()
+        }
+        _ => None,
+    }
+}
+
+impl Shared {
+    fn store_usage(&self, db: u8) -> Usage {
+        self.memory.data.usage(Pool::Store(db))
+    }
+
+    /// Whether any store has a limit.
+    #[inline(always)]
+    pub(crate) fn has_store_limits(&self) -> bool {
+        self.store_limits.is_on.load(Relaxed)
+    }
+
+    /// Whether a write to this database needs a [verdict](Shared::store_verdict).
+    #[inline(never)]
+    pub(crate) fn is_store_tight(&self, db: u8) -> bool {
+        self.store_usage(db).used >= self.store_limits.thresholds[usize::from(db)].load(Relaxed)
+    }
+
+    /// The databases that are [tight](Shared::is_store_tight).
+    pub(crate) fn tight_stores(&self) -> stdx::DatabaseSet {
+        let quotas = self.store_limits.quotas.lock();
+        quotas.by_database.keys().copied().filter(|db| self.is_store_tight(*db)).collect()
+    }
+
+    /// What has to happen before this node adds data to a database.
+    pub(crate) fn store_verdict(&self, db: u8) -> Verdict {
+        if !self.is_store_tight(db) {
+            return Verdict::Go;
+        }
+        let quotas = &mut *self.store_limits.quotas.lock();
+        let Some(quota) = quotas.by_database.get_mut(&db) else { return Verdict::Go };
+        let verdict = match quotas.view {
+            Some(_) => quota.verdict(self.store_usage(db), !quotas.has_silent_node),
+            None => Verdict::Wait,
+        };
+        self.store_limits.thresholds[usize::from(db)].store(quota.threshold(), Relaxed);
+        quotas.is_awaited |= verdict == Verdict::Wait;
+        verdict
+    }
+
+    /// The error for a command of a client in `db`, if it would add data to a store that is full.
+    pub(crate) fn store_refusal(&self, command: &Command, args: Args<'_>, db: u8) -> Option<String> {
+        self.has_store_limits().then_some(())?;
+        let db = grown_database(command, args, db).filter(|db| self.store_verdict(*db) == Verdict::Full)?;
+        let quotas = self.store_limits.quotas.lock();
+        let name = &quotas.by_database.get(&db)?.name;
+        Some(format!("OOM command not allowed when used memory > 'maxmemory' of store '{name}'."))
+    }
+
+    /// Takes the limits of a map, around `apply`, which gives the partitions their rules and roles.
+    pub(super) fn with_store_limits(&self, map: &ClusterMap, apply: impl FnOnce()) {
+        let (limits, stores) = (&self.store_limits, map.stores());
+        let is_alive = |node: &NodeId| map.member(*node).is_some_and(|member| member.is_alive());
+        let primaries: BTreeSet<_> =
+            map.assignments.iter().filter_map(|it| it.primary.filter(is_alive)).collect();
+        let words = map.assignments.iter().map(|it| it.reign.0).chain(primaries.iter().map(|node| node.0));
+        let view = Some(words.fold(mix64(stores.version()), |view, word| mix64(view ^ word)) | 1);
+        let mut quotas = limits.quotas.lock();
+        if quotas.view == view {
+            drop(quotas);
+            return apply();
+        }
+        quotas.view = None;
+        let total = |(db, quota): (&u8, &Quota)| (*db, quota.others.plus(self.store_usage(*db)));
+        let totals: BTreeMap<u8, Usage> = quotas.by_database.iter().map(total).collect();
+        drop(quotas);
+        apply();
+        let mut quotas = limits.quotas.lock();
+        quotas.by_database.clear();
+        for store in stores.iter().filter(|store| store.rules.maxmemory > 0) {
+            let own = self.store_usage(store.db);
+            let count = if store.rules.placement == Placement::Together { 1 } else { primaries.len().max(1) };
+            // Until the others report, assume that data has only moved.
+            let others = totals.get(&store.db).filter(|_| count > 1).map(|total| total.minus(own));
+            let quota = Quota {
+                name: store.name.clone(),
+                limit: store.rules.maxmemory,
+                primaries: count as u64,
+                others: others.unwrap_or_default(),
+                acknowledged: own.used,
+                ..Quota::default()
+            };
+            quotas.by_database.insert(store.db, quota);
+        }
+        for db in totals.keys().filter(|db| !quotas.by_database.contains_key(db)) {
+            limits.thresholds[usize::from(*db)].store(u64::MAX, Relaxed);
+        }
+        quotas.reports =
+            primaries.into_iter().filter(|node| *node != self.me()).map(|node| (node, None)).collect();
+        quotas.view = view;
+        limits.publish(&quotas);
+        limits.is_on.store(!quotas.by_database.is_empty(), Relaxed);
+    }
+
+    fn report(&self, quotas: &mut Quotas) -> Report {
+        quotas.sequence += 1;
+        let usages =
+            quotas.by_database.iter_mut().map(|(db, it)| (*db, it.report(self.store_usage(*db)))).collect();
+        self.store_limits.publish(quotas);
+        Report { node: self.me().0, view: quotas.view.unwrap_or(0), sequence: quotas.sequence, usages }
+    }
+
+    /// Begins a round if one is needed, and returns the report for all other nodes.
+    pub(crate) fn begin_usage_round(&self, now: Mono) -> Option<Vec<u8>> {
+        let quotas = &mut *self.store_limits.quotas.lock();
+        let view = quotas.view.filter(|_| !quotas.is_in_round)?;
+        let is_due = now.since(quotas.sent_at) >= ROUND_PERIOD;
+        let wants = |(db, quota): (&u8, &Quota)| {
+            quota.wants_round(self.store_usage(*db), quotas.sent.of(*db), is_due)
+        };
+        let is_needed = match quotas.has_silent_node || !quotas.knows_all() {
+            true => is_due,
+            false => quotas.by_database.iter().any(wants),
+        };
+        if !is_needed && !quotas.is_awaited && quotas.sent.view == view {
+            return None;
+        }
+        (quotas.sent, quotas.sent_at, quotas.is_in_round) = (self.report(quotas), now, true);
+        quotas.by_database.iter_mut().for_each(|(db, quota)| quota.told = quotas.sent.of(*db));
+        Some(quotas.sent.encode())
+    }
+
+    /// Takes another node's report and returns this one's; `None` if it is malformed.
+    pub(crate) fn exchange_usage(&self, report: &[u8]) -> Option<Vec<u8>> {
+        let mut quotas = self.store_limits.quotas.lock();
+        quotas.hear([Report::decode(report)?]);
+        Some(self.report(&mut quotas).encode())
+    }
+
+    /// Ends the round with the reports of the nodes that have answered.
+    pub(crate) fn end_usage_round<'a>(&self, reports: impl Iterator<Item = &'a [u8]>, has_silent_node: bool) {
+        let mut quotas = self.store_limits.quotas.lock();
+        quotas.hear(reports.filter_map(Report::decode));
+        (quotas.is_in_round, quotas.has_silent_node) = (false, has_silent_node);
+        if quotas.view == Some(quotas.sent.view) {
+            let is_final = quotas.knows_all() || has_silent_node;
+            for (db, quota) in &mut quotas.by_database {
+                quota.acknowledged = quota.told.used;
+                if is_final {
+                    quota.take_share(self.store_usage(*db));
+                }
+            }
+        }
+        self.store_limits.publish(&quotas);
+        let is_awaited = std::mem::take(&mut quotas.is_awaited);
+        drop(quotas);
+        if is_awaited {
+            (0..self.config.workers).for_each(|worker| self.post(worker, Mail::RetryDeferred));
+        }
+    }
+}

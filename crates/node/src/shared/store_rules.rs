@@ -1,0 +1,78 @@
+//! Hands the rules of stores to the partitions and evictors, and drives what follows from a change.
+
+use crate::shared::Shared;
+use cluster::ClusterMap;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use stdx::PartitionId;
+use stdx::stores::Stores;
+
+/// The rules that the partitions have.
+#[derive(Default)]
+pub(crate) struct AppliedRules {
+    stores: Mutex<Option<Arc<Stores>>>,
+    /// Partitions whose journal may lack keys of a store that is persisted again.
+    backfills: Mutex<Vec<PartitionId>>,
+    /// Whether the last step of a backfill has found work.
+    is_backfilling: AtomicBool,
+    purges: AtomicU64,
+}
+
+impl Shared {
+    /// Applies the rules of a new map, before its roles.
+    pub(super) fn apply_store_rules(&self, map: &ClusterMap) {
+        let (cells, stores) = (self.cells(), map.stores());
+        if cells.len() == 0 {
+            return;
+        }
+        let before = self.store_rules.stores.lock().replace(Arc::clone(stores));
+        if before.as_ref().is_some_and(|before| before.version() == stores.version()) {
+            return;
+        }
+        for store in stores.iter().filter(|store| store.db != 0) {
+            if before.as_ref().and_then(|it| it.of_db(store.db)).is_none_or(|it| it.id != store.id) {
+                self.reset_store_figures(store.db);
+            }
+        }
+        self.set_store_policies(stores);
+        let (mut backfills, mut is_on_disk) = (Vec::new(), false);
+        for cell in cells.iter() {
+            let mut state = cell.state.lock();
+            state.store.set_default_ttls(stores);
+            is_on_disk |= state.set_unpersisted(map, before.is_none());
+            backfills.extend(state.unpersisted.needs_backfill().then_some(cell.id));
+            let garbage = state.store.take_garbage();
+            drop(state);
+            self.free(garbage);
+        }
+        *self.store_rules.backfills.lock() = backfills;
+        self.store_rules.purges.fetch_add(u64::from(is_on_disk), Relaxed);
+    }
+
+    /// How often a store whose keys may be in this node's files has got `PERSIST no`. A save removes them.
+    pub fn purges_wanted(&self) -> u64 {
+        self.store_rules.purges.load(Relaxed)
+    }
+
+    /// Logs a few existing keys of a store that has got `PERSIST yes`; false if there is nothing to do now.
+    pub fn backfill(&self) -> bool {
+        let (cells, mut has_worked) = (self.cells(), false);
+        self.store_rules.backfills.lock().retain(|id| {
+            has_worked
+                || cells.get(*id).is_some_and(|cell| {
+                    let mut state = cell.state.lock();
+                    has_worked = state.backfill();
+                    state.unpersisted.needs_backfill()
+                })
+        });
+        self.store_rules.is_backfilling.store(has_worked, Relaxed);
+        has_worked
+    }
+
+    /// Whether [`Shared::backfill`] should be called again at once.
+    pub(crate) fn is_backfilling(&self) -> bool {
+        self.store_rules.is_backfilling.load(Relaxed)
+    }
+}

@@ -1,0 +1,53 @@
+//! Enforcing the `MAXMEMORY` of stores: before commands that add data, and at the end of a turn.
+
+use super::maxmemory::EVICTING_MAX;
+use crate::partition::Refusal;
+use crate::partition::data_meter::Pool;
+use crate::shared::store_limits::{Verdict, grown_database};
+use crate::worker::poll::Poll;
+use crate::worker::{Cron, Env, Queues};
+use commands::{Args, Command, Run};
+use std::time::Duration;
+
+impl Env {
+    /// Makes room for a command of a client in `db`. Returns its error if the store is full; `Err` if it has
+    /// to wait for the other primaries' figures.
+    pub(crate) fn admit_to_store(
+        &self,
+        queues: &mut Queues,
+        (command, args): (&Command, Args<'_>),
+        db: u8,
+    ) -> Result<Option<String>, Refusal> {
+        // A script is refused only when it comes to add data.
+        let is_script = matches!(command.run, Run::Script(_));
+        let Some(grown) = grown_database(command, args, db).or(is_script.then_some(db)) else {
+            return Ok(None);
+        };
+        match self.shared.store_verdict(grown) {
+            Verdict::Go => return Ok(None),
+            Verdict::Wait => return Err(Refusal::NotNow),
+            Verdict::Evict(bytes) => drop(self.evict(queues, (Pool::Store(grown), bytes), EVICTING_MAX)),
+            Verdict::Full => {}
+        }
+        Ok(self.shared.store_refusal(command, args, db))
+    }
+}
+
+impl Cron {
+    /// Evicts a batch from every store that is above its limit, and starts a round if one is needed.
+    #[inline(never)]
+    pub(crate) fn keep_store_limits(&mut self, env: &Env, queues: &mut Queues) {
+        self.is_evicting_stores = false;
+        for db in env.shared.tight_stores().iter() {
+            if let Verdict::Evict(bytes) = env.shared.store_verdict(db) {
+                let (_, count) = env.evict(queues, (Pool::Store(db), bytes), Duration::ZERO);
+                self.is_evicting_stores |= count > 0 && env.shared.store_verdict(db) != Verdict::Go;
+            }
+        }
+        if env.routing.can_query()
+            && let Some(report) = env.shared.begin_usage_round(env.now)
+        {
+            queues.polls.push(Poll::of_usage(env, &report));
+        }
+    }
+}
