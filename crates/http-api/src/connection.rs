@@ -14,7 +14,7 @@ use hyper_util::rt::TokioIo;
 use node::STALL_MAX;
 use parking_lot::Mutex;
 use std::convert::Infallible;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsRawFd, RawFd};
 use std::pin::pin;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -39,6 +39,7 @@ const HEAD_BYTES_MAX: usize = 128 * 1024;
 pub(crate) struct Activity {
     /// The client's address.
     pub(crate) peer: IpAddr,
+    pub(crate) port: u16,
     steps: AtomicU64,
     under_way: AtomicU32,
     /// Notified when a new connection needs this one's slot.
@@ -65,9 +66,10 @@ impl Drop for Waiting {
 pub(crate) struct Busy(Arc<Activity>);
 
 impl Activity {
-    pub(super) fn of(peer: IpAddr) -> Activity {
+    pub(super) fn of(peer: SocketAddr) -> Activity {
         Activity {
-            peer,
+            peer: peer.ip(),
+            port: peer.port(),
             steps: AtomicU64::default(),
             under_way: AtomicU32::default(),
             leaves: Notify::new(),
@@ -245,7 +247,7 @@ mod tests {
 
     #[test]
     fn a_long_response_is_no_idleness_as_long_as_it_is_taken() {
-        let activity = Arc::new(Activity::of(IpAddr::V4(Ipv4Addr::LOCALHOST)));
+        let activity = Arc::new(Activity::of((Ipv4Addr::LOCALHOST, 0).into()));
         let text = vec![7; 1_000_000];
         let mut response = respond::json(StatusCode::OK, text.clone());
         response.body_mut().follow(&activity);

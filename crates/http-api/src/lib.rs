@@ -216,7 +216,7 @@ pub async fn serve(
 }
 
 fn admit(server: &Arc<Server>, mut stream: impl Stream, peer: SocketAddr) {
-    let activity = Arc::new(Activity::of(peer.ip()));
+    let activity = Arc::new(Activity::of(peer));
     if !server.slots.admit(&activity) {
         server.counts.refused.fetch_add(1, Ordering::Relaxed);
         tokio::spawn(async move {

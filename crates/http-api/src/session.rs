@@ -40,7 +40,7 @@ impl Session {
         user: &Arc<User>,
         store: Option<&[u8]>,
     ) -> Result<Session, Failure> {
-        let peer = SocketAddr::new(activity.peer.to_canonical(), 0);
+        let peer = SocketAddr::new(activity.peer.to_canonical(), activity.port);
         let mut session = Session {
             pipe: server.backend.connect(user, peer).map_err(refusal)?,
             user: Arc::clone(user),
@@ -177,7 +177,9 @@ impl Session {
             let read = tokio::select! {
                 biased;
                 read = poll_fn(|context| self.pipe.poll_read(context)) => read,
-                _ = self.stop.wait_for(|stopped| *stopped), if self.waiting.is_some() => Err(PipeClosed::Disconnected),
+                _ = self.stop.wait_for(|stopped| *stopped), if self.waiting.is_some() => {
+                    Err(PipeClosed::Disconnected)
+                }
             };
             self.received = read.map_err(closed)?.into();
         }
@@ -217,8 +219,8 @@ fn closed(reason: PipeClosed) -> Failure {
         PipeClosed::NoUser => Failure::new(StatusCode::UNAUTHORIZED, "the user was deleted or disabled"),
         PipeClosed::TooManyClients => Failure::unavailable("max number of clients reached"),
         PipeClosed::Disconnected => refusal(
-            "INDOUBT disconnected before the reply: by CLIENT KILL, a change of the user, a limit on client memory or \
-             a shutdown",
+            "INDOUBT disconnected before the reply: by CLIENT KILL, a change of the user, a limit on \
+             client memory or a shutdown",
         ),
     }
 }

@@ -71,13 +71,13 @@ fn make_room(taken: &mut VecDeque<Weak<Activity>>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::net::{IpAddr, Ipv4Addr};
+    use std::net::Ipv4Addr;
 
     #[test]
     fn who_has_left_is_forgotten() {
         let slots = Slots::new(10);
         for _ in 0..1_000 {
-            assert!(slots.admit(&Arc::new(Activity::of(IpAddr::V4(Ipv4Addr::LOCALHOST)))));
+            assert!(slots.admit(&Arc::new(Activity::of((Ipv4Addr::LOCALHOST, 0).into()))));
         }
         assert!(slots.taken.lock().len() <= ENDED_MAX + 1);
     }
@@ -86,7 +86,7 @@ mod tests {
     fn who_is_idle_makes_room_and_who_is_busy_does_not() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
         let slots = Slots::new(2);
-        let activity = || Arc::new(Activity::of(IpAddr::V4(Ipv4Addr::LOCALHOST)));
+        let activity = || Arc::new(Activity::of((Ipv4Addr::LOCALHOST, 0).into()));
         let (busy, idle, next, last) = (activity(), activity(), activity(), activity());
         let (request, mut held) = (busy.begin(), Vec::new());
         for one in [&busy, &idle] {

@@ -1,7 +1,7 @@
 //! Client connections without a socket, for callers inside the process: the caller's end.
 //!
-//! To its worker, a pipe is a client like any other, with a session, ACL checks and memory limits. It is cheap
-//! enough to open one for each HTTP request, so no state can pass from one request to the next.
+//! To its worker, a pipe is a client like any other, with a session, ACL checks and memory limits. It is
+//! cheap enough to open one for each HTTP request, so no state can pass from one request to the next.
 
 use crate::base::SlabId;
 use crate::shared::{Mail, Reservation, Shared};

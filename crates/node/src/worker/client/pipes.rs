@@ -23,8 +23,8 @@ impl Drop for PipeEnd {
 }
 
 impl Connection {
-    /// Whether a denied command runs all the same, because HTTP routes send it on their own behalf. The commands
-    /// that follow it are still checked for their database and keys.
+    /// Whether a denied command runs all the same, because HTTP routes send it on their own behalf. The
+    /// commands that follow it are still checked for their database and keys.
     pub(super) fn waives(&self, command: &Command, denial: &Denial) -> bool {
         use ConnectionOp::{Exec, Multi, Unwatch, Watch};
         let is_framing = command.has(Properties::SELECTS_DB)
