@@ -38,9 +38,9 @@ pub(crate) fn adopt_token(request: &mut Request<Incoming>) {
     }
 }
 
-/// Refuses a GET that an image or a link may have caused, since it would run a command. Without TLS, browsers do
-/// not say where such a request comes from, and they add a remembered Basic login by themselves. So it needs what
-/// a foreign page cannot supply: a Bearer header, or a token that is a real password.
+/// Refuses a GET that an image or a link may have caused, since it would run a command. Without TLS, browsers
+/// do not say where such a request comes from, and they add a remembered Basic login by themselves. So it
+/// needs what a foreign page cannot supply: a Bearer header, or a token that is a real password.
 fn refuse_links(user: &User, request: &Request<Incoming>) -> Result<(), Failure> {
     let credentials = request.headers().get(AUTHORIZATION).map_or(&[][..], HeaderValue::as_bytes);
     let is_bearer = credentials.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"bearer"));
@@ -136,7 +136,7 @@ fn is_stream(command: &Command) -> bool {
 
 /// Queues a client's command, or gives the error reply to it.
 fn queue(session: &mut Session, words: &Argv, may_stream: bool) -> Result<(), String> {
-    let words: Vec<&[u8]> = words.iter().collect();
+    let mut words: Vec<&[u8]> = words.iter().collect();
     let command = session.find(&words)?;
     let advice = match command.run {
         _ if is_stream(command) => (!may_stream).then_some("name it in the path, for a stream of events"),
@@ -153,6 +153,10 @@ fn queue(session: &mut Session, words: &Argv, may_stream: bool) -> Result<(), St
     };
     if let Some(advice) = advice {
         return Err(format!("ERR '{}' is not available here over HTTP: {advice}", command.name));
+    }
+    // Unlike Redis, the SDK's examples have white space before the first line of a library.
+    if let ("function|load", Some(code)) = (command.name, words.last_mut()) {
+        *code = code.trim_ascii_start();
     }
     session.queue(command, &words);
     Ok(())

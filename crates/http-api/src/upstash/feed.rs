@@ -1,6 +1,7 @@
 //! Responses that are sent while the node produces them: subscriptions and long pipelines.
 //!
-//! What a slow client has not read stays in the node's output buffer, where the limits on client memory apply.
+//! What a slow client has not read stays in the node's output buffer, where the limits on client memory
+//! apply.
 
 use super::render;
 use crate::connection::Activity;

@@ -138,8 +138,8 @@ impl Format {
 
 /// Writes a message as a server-sent event: its parts with commas between them.
 ///
-/// The SDK takes each line for a message, so a line break in a payload could forge one. A part that has any is
-/// written as JSON, which the SDK parses.
+/// The SDK takes each line for a message, so a line break in a payload could forge one. A part that has any
+/// is written as JSON, which the SDK parses.
 pub(super) fn event(out: &mut Vec<u8>, mut message: &[u8]) -> Result<(), Failure> {
     out.extend_from_slice(b"data: ");
     while !message.is_empty() {

@@ -15,7 +15,8 @@ use std::fmt;
 const COMMANDS_MAX: usize = 100_000;
 /// Most arguments of all commands in a body.
 const ARGUMENTS_MAX: usize = 1024 * 1024;
-/// Says that the strings of the body are encoded, since JSON cannot hold all bytes. Upstash has no such header.
+/// Says that the strings of the body are encoded, since JSON cannot hold all bytes. Upstash has no such
+/// header.
 const ARGUMENT_ENCODING: &str = "hypercache-argument-encoding";
 const TOKEN: &str = "_token";
 

@@ -57,8 +57,8 @@ fn pipelines_go_on_after_an_error_and_transactions_are_discarded() {
     {
         check(&node, &[], &[("POST /redis/pipeline", body, r#"400 {"error":"ERR the body must be"#)]);
     }
-    let lasting = "SELECT 1,MULTI,WATCH n,HELLO 3,AUTH x,RESET,QUIT,MONITOR,SYNC,SUBSCRIBE a b,UNSUBSCRIBE a b,\
-        CLIENT REPLY OFF,CLIENT TRACKING ON,REPLCONF ACK 1";
+    let lasting = "SELECT 1,MULTI,WATCH n,HELLO 3,AUTH x,RESET,QUIT,MONITOR,SYNC,SUBSCRIBE a b,\
+        UNSUBSCRIBE a b,CLIENT REPLY OFF,CLIENT TRACKING ON,REPLCONF ACK 1";
     for line in lasting.split(',') {
         let body = json!([line.split(' ').collect::<Vec<_>>(), ["GET", "n"]]).to_string();
         let answer = send(&node, "POST /redis/pipeline", &[], &body).answer();
