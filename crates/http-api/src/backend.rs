@@ -26,6 +26,10 @@ pub trait Backend: Send + Sync + 'static {
     fn connect(&self, _user: &User, _peer: SocketAddr) -> Result<Pipe, &'static str> {
         Err("ERR this backend offers no client connections")
     }
+    /// The databases that clients can select, each with its name if it is a store.
+    fn databases(&self) -> Vec<(u8, Option<String>)> {
+        Vec::new()
+    }
     /// Has the key's primary log the correlation id of a request that is forwarded to it.
     fn log_at_primary(&self, _key: &[u8], _command: &str, _correlation_id: &str) {}
     /// Reserves bytes of the `maxmemory-clients` budget; `None` if there is plenty. `waker` is called if they

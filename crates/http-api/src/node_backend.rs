@@ -107,6 +107,12 @@ impl Backend for NodeBackend {
         Ok(Pipe::open(Arc::clone(&self.shared), worker, user.name(), peer))
     }
 
+    fn databases(&self) -> Vec<(u8, Option<String>)> {
+        let (stores, numbered) = (self.shared.stores(), self.shared.dialect().databases());
+        let all = (0..=u8::MAX).map(|db| (db, stores.of_db(db).map(|store| store.name.clone())));
+        all.filter(|(db, name)| name.is_some() || u16::from(*db) < numbered).collect()
+    }
+
     fn log_at_primary(&self, key: &[u8], command: &str, correlation_id: &str) {
         self.shared.log_at_primary(key, command, correlation_id);
     }

@@ -37,6 +37,7 @@ enum Route<'a> {
     Events,
     Link,
     Redis,
+    Console(&'a str),
 }
 
 impl<'a> Route<'a> {
@@ -44,7 +45,11 @@ impl<'a> Route<'a> {
         if let Some(key) = path.strip_prefix(CACHE) {
             return Some(Route::Cache(key));
         }
+        if let Some(file) = path.strip_prefix("/console/") {
+            return Some(Route::Console(file));
+        }
         Some(match path {
+            "/console" => Route::Console(""),
             "/health" => Route::Health,
             "/livez" => Route::Live,
             "/readyz" => Route::Ready,
@@ -97,6 +102,7 @@ impl<'a> Route<'a> {
             | Route::Live
             | Route::Ready
             | Route::Redis
+            | Route::Console(_)
             | Route::Link => None,
         }
     }
@@ -217,6 +223,7 @@ async fn dispatch(
         (Route::Cache(key), Some(user)) => cache::handle(server, user, correlation, key, request).await,
         (Route::TopKeys(by), Some(user)) => top_keys::top(server, user, &uri, by).await,
         (Route::Redis, Some(user)) => upstash::handle(server, activity, user, request).await,
+        (Route::Console(file), Some(user)) => crate::dashboard::console::file(server, user, file),
         (Route::Link, _) => {
             let request = place.take().expect("it was there all the time");
             Ok(admin::link(server, request).await)
@@ -233,7 +240,9 @@ async fn administer(
     method: &Method,
 ) -> Result<Response<Body>, Failure> {
     match route {
-        Route::Cache(_) | Route::TopKeys(_) | Route::Redis => unreachable!("nobody gets here without a user"),
+        Route::Cache(_) | Route::TopKeys(_) | Route::Redis | Route::Console(_) => {
+            unreachable!("nobody gets here without a user")
+        }
         Route::Link | Route::Events => unreachable!("the caller has dealt with it"),
         Route::Health => Ok(admin::health(server)),
         Route::Live => Ok(admin::live(server)),

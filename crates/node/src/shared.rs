@@ -332,6 +332,11 @@ impl Shared {
         self.post(worker % self.mailboxes.len(), Mail::Call(call));
     }
 
+    /// The command names and databases that this node offers.
+    pub fn dialect(&self) -> &commands::dialect::Dialect {
+        &self.dialect
+    }
+
     /// Delivers a message on this node only: for events of the cluster, which every node learns by itself.
     pub fn announce(&self, channel: &[u8], message: &[u8]) {
         let kind = commands::session::ChannelKind::Channel;

@@ -3,6 +3,8 @@
 //! The page has no build step and loads nothing from elsewhere: style and script are inlined, so that one
 //! response is all a browser needs, also where there is no way out to the internet.
 
+pub(crate) mod console;
+
 const HTML: &str = include_str!("index.html");
 const CSS: &str = include_str!("dashboard.css");
 const JS: &str = include_str!("dashboard.js");
