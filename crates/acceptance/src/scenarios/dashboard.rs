@@ -80,7 +80,8 @@ fn look(context: &Context, node: &NodeAddress, directory: &Path, legible: &[Stri
         .output()
 }
 
-fn judge(what: &str, output: &Output, report: &mut Report) {
+/// Reports the end of a script that prints a line for each check.
+pub(super) fn judge(what: &str, output: &Output, report: &mut Report) {
     let printed = String::from_utf8_lossy(&output.stdout);
     printed.lines().for_each(|line| report.note(line));
     String::from_utf8_lossy(&output.stderr).lines().for_each(|line| report.note(line));

@@ -4,6 +4,7 @@ mod addresses;
 mod chart;
 mod clients;
 mod compose;
+mod console;
 mod cross_node;
 mod dashboard;
 mod demo;
@@ -35,6 +36,7 @@ mod severed;
 mod slow;
 mod transactions;
 mod upgrade;
+mod upstash;
 
 use harness::context::Context;
 use harness::report::Report;
@@ -156,6 +158,8 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         run: frameworks::run,
     },
     Scenario { name: "dashboard", what: "the dashboard in headless Chromium", run: dashboard::run },
+    Scenario { name: "console", what: "the console in headless Chromium", run: console::run },
+    Scenario { name: "upstash", what: "Upstash's SDKs, through each of three nodes", run: upstash::run },
     Scenario {
         name: "monitoring",
         what: "metrics, alert rules and the Grafana board in Prometheus",
