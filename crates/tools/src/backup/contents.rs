@@ -1,13 +1,16 @@
 //! Reads a backup to its checksum, and says what it holds.
 
 use crate::import::progress::{Progress, bytes};
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use commands::generic::payload::backup::{
-    ERROR_FIELD, FORMAT, FORMAT_FIELD, KEYS_FIELD, USER_FIELD, has_field_ttls,
+    ERROR_FIELD, FORMAT, FORMAT_FIELD, KEYS_FIELD, STORE_FIELD, USER_FIELD, has_field_ttls,
 };
 use commands::generic::payload::{RdbReader, Record};
+use commands::stores::definition;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::BufRead;
+use stdx::stores::StoreDefinition;
 
 /// What a sound backup holds.
 #[derive(Default)]
@@ -16,8 +19,10 @@ pub(super) struct Contents {
     keys: u64,
     /// Keys that cannot expire.
     pub(super) lasting_keys: u64,
-    /// The highest database that has a key.
-    pub(super) last_database: usize,
+    /// The databases that have keys.
+    pub(super) databases: BTreeSet<usize>,
+    /// The stores, by database.
+    pub(super) stores: BTreeMap<usize, StoreDefinition>,
     libraries: u64,
     /// Name and rules of each.
     pub(super) users: Vec<Vec<u8>>,
@@ -54,6 +59,11 @@ impl Contents {
                 Record::Library(_) => contents.libraries += 1,
                 Record::Field(name, value) => match std::str::from_utf8(&name) {
                     Ok(USER_FIELD) => contents.users.push(value),
+                    Ok(STORE_FIELD) => {
+                        let store =
+                            definition::parse_line(&value).map_err(|why| anyhow!("a store: {why}"))?;
+                        contents.stores.insert(store.db.context("a store has no database")?.into(), store);
+                    }
                     Ok(KEYS_FIELD) => expected = protocol::parse_i64(&value).unwrap_or_default(),
                     Ok(ERROR_FIELD) => bail!("the cluster aborted it: {}", value.escape_ascii()),
                     _ => {}
@@ -69,7 +79,7 @@ impl Contents {
     }
 
     fn count(&mut self, db: usize, may_expire: bool) {
-        self.last_database = self.last_database.max(db);
+        self.databases.insert(db);
         self.keys += 1;
         self.lasting_keys += u64::from(!may_expire);
     }

@@ -7,6 +7,7 @@ pub mod command;
 mod contents;
 mod fetch;
 mod restore;
+mod stores;
 
 /// The file name that stands for standard output or input.
 const STANDARD_STREAM: &str = "-";

@@ -1,6 +1,7 @@
-//! Restores a backup: checks all of the file, then loads functions and keys, and users last.
+//! Restores a backup: checks all of the file, then loads stores, functions and keys, and users last.
 
 use super::contents::Contents;
+use super::stores::Stores;
 use super::{BUFFER_BYTES, STANDARD_STREAM};
 use crate::import::address::Address;
 use crate::import::progress::Progress;
@@ -56,12 +57,8 @@ impl Checked {
         let address = &options.target;
         let mut target = Target::connect(address, options.connections)?;
         target.must_serve_all_keys()?;
-        ensure!(
-            self.contents.last_database < target.databases,
-            "the backup uses database {}, and {address} has {}: raise `databases` there; nothing was changed",
-            self.contents.last_database,
-            target.databases
-        );
+        let stores = Stores::plan(&self.contents, &target, address)
+            .map_err(|error| anyhow!("{error}; nothing was changed"))?;
         ensure!(
             options.existing != Existing::Refuse || target.keys_before == 0,
             "{address} holds {} keys: --flush deletes them first; --replace keeps those that the backup does not have",
@@ -81,7 +78,7 @@ impl Checked {
             target.ask(&[b"FUNCTION", b"FLUSH"])?;
         }
         let mut progress = Progress::begin();
-        let loaded = self.load(&mut target, options.has_users.then_some(&kept[..]), &mut progress);
+        let loaded = self.load(&mut target, &stores, options.has_users.then_some(&kept[..]), &mut progress);
         progress.end_line();
         let flag = if options.existing == Existing::Replace { "--replace" } else { "--flush" };
         loaded.map_err(|error| {
@@ -90,15 +87,24 @@ impl Checked {
     }
 
     /// Without `kept`, no users are restored.
-    fn load(self, target: &mut Target, kept: Option<&[Vec<u8>]>, progress: &mut Progress) -> Result<Outcome> {
+    fn load(
+        self,
+        target: &mut Target,
+        stores: &Stores,
+        kept: Option<&[Vec<u8>]>,
+        progress: &mut Progress,
+    ) -> Result<Outcome> {
         let (Checked { file, contents }, mut import) = (self, Import::default());
+        stores.create(target)?;
         import.snapshot(RdbReader::of_backup(file), Some(contents.bytes), target, progress)?;
         let missing = contents.lasting_keys.saturating_sub(target.count_keys()? + target.refusals.count);
+        let stores_report = stores.finish(target)?;
         ensure!(
             missing == 0,
             "{missing} keys were evicted or deleted meanwhile: raise maxmemory, and keep clients away"
         );
         let mut outcome = import.outcome(target, None, progress);
+        outcome.text += &stores_report;
         if let Some(kept) = kept {
             outcome.text += &restore_users(target, &contents.users, kept)?;
         }

@@ -26,6 +26,7 @@ mod restore_scan;
 mod rewrite;
 mod scan;
 mod shared;
+mod stores;
 mod stream;
 pub(crate) mod target;
 mod ttls;

@@ -6,10 +6,12 @@
 
 use super::address::Address;
 use super::link::{Link, LinkError, arguments_of, error_in};
+use super::stores::{Census, database_in};
 use anyhow::{Context, Result, anyhow, bail};
 use commands::attributes::{Attributes, options_for};
 use commands::generic::payload::{Part, payload_of};
 use protocol::Value;
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io::Write;
 use std::thread::sleep;
@@ -208,6 +210,10 @@ impl TargetConnection {
 pub(crate) struct Target {
     /// Databases that it has.
     pub(crate) databases: usize,
+    /// The database of each store that it had at first.
+    pub(crate) stores: BTreeMap<String, usize>,
+    /// Its databases for those of the snapshot that are stores.
+    store_databases: BTreeMap<usize, usize>,
     /// Keys in them before anything was written.
     pub(crate) keys_before: u64,
     /// Keys that were sent.
@@ -229,10 +235,12 @@ impl Target {
         let mut connections: Vec<TargetConnection> =
             (0..connections).map(|_| TargetConnection::connect(address)).collect::<Result<_>>()?;
         let first = connections.first_mut().context(NO_CONNECTION)?;
-        let sizes = sizes(&mut first.link)?;
+        let census = Census::take(&mut first.link)?;
         Ok(Target {
-            databases: sizes.len(),
-            keys_before: sizes.iter().sum(),
+            databases: census.databases,
+            store_databases: census.stores.values().map(|db| (*db, *db)).collect(),
+            stores: census.stores,
+            keys_before: census.keys,
             keys: 0,
             bytes: 0,
             refusals: Refusals::default(),
@@ -249,6 +257,13 @@ impl Target {
         self.refusals.count += other.refusals.count;
         self.refusals.named.extend(other.refusals.named);
         self.refusals.named.truncate(NAMED_MAX);
+    }
+
+    /// Sends the keys of the snapshot's database `db` to the store of this name.
+    pub(crate) fn load_into_store(&mut self, db: usize, name: &str) -> Result<()> {
+        let own = database_in(&self.ask(&[b"STORE", b"INFO", name.as_bytes()])?)?;
+        self.store_databases.insert(db, own);
+        Ok(())
     }
 
     /// Deletes all keys of all databases.
@@ -284,7 +299,7 @@ impl Target {
         let connection = self.connections.get_mut(self.current).context(NO_CONNECTION)?;
         connection.finish(&mut self.refusals)?;
         connection.db = 0;
-        Ok(sizes(&mut connection.link)?.iter().sum())
+        Ok(Census::take(&mut connection.link)?.keys)
     }
 
     /// Sends a command and waits for its reply.
@@ -311,7 +326,7 @@ impl Target {
         (code, value): (u8, &[u8]),
         attributes: Option<Attributes<'_>>,
     ) -> Result<()> {
-        if db >= self.databases {
+        if db >= self.databases && !self.store_databases.contains_key(&db) {
             let why = format!("it is in database {db}, and the target has `databases {}`", self.databases);
             self.refusals.add(&[key], &why);
             return Ok(());
@@ -319,7 +334,7 @@ impl Target {
         self.keys += 1;
         self.bytes += value.len() as u64;
         let connection = self.connections.get_mut(self.current).context(NO_CONNECTION)?;
-        connection.select(db, &mut self.refusals)?;
+        connection.select(*self.store_databases.get(&db).unwrap_or(&db), &mut self.refusals)?;
         let (head, tail) = payload_of(code, value);
         let (deadline, length) = (deadline.to_string(), head.len() + value.len() + tail.len());
         let mut before =
@@ -344,7 +359,7 @@ impl Target {
     /// Writes a part of a large value. The first replaces any existing key, and the last sets the TTL.
     pub(crate) fn restore_part(&mut self, part: &Part<'_>, attributes: Option<Attributes<'_>>) -> Result<()> {
         let connection = self.connections.get_mut(self.current).context(NO_CONNECTION)?;
-        connection.select(part.db, &mut self.refusals)?;
+        connection.select(*self.store_databases.get(&part.db).unwrap_or(&part.db), &mut self.refusals)?;
         if part.is_first {
             self.keys += 1;
             self.written_length = 0;

@@ -1,0 +1,93 @@
+//! The stores of a backup: they are defined before their keys are loaded, and get their limits afterwards.
+
+use super::contents::Contents;
+use crate::import::address::Address;
+use crate::import::target::Target;
+use anyhow::{Context, Result, ensure};
+use commands::stores::definition::describe;
+use stdx::limits::DATABASES_DEFAULT;
+use stdx::stores::{DEFAULT_STORE, StoreDefinition, StoreRules};
+
+/// Where a store of the backup goes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Destination {
+    /// The target's store of that name.
+    Existing,
+    /// A new store in the same database.
+    Same,
+    /// A new store in a free database, because another has its own.
+    Free,
+}
+
+/// The stores of a backup, each with its database there.
+pub(super) struct Stores(Vec<(Destination, usize, StoreDefinition)>);
+
+impl Stores {
+    /// Fails if the target has no place for a store or a database. Changes nothing.
+    pub(super) fn plan(contents: &Contents, target: &Target, address: &Address) -> Result<Stores> {
+        let mut plain = contents.databases.clone();
+        plain.retain(|db| !contents.stores.contains_key(db));
+        if let Some(last) = plain.last() {
+            ensure!(
+                *last < target.databases,
+                "the backup uses database {last}, and {address} has {}: raise `databases` there",
+                target.databases
+            );
+        }
+        // Applications select these by number.
+        let is_numbered = |db: usize| db < usize::from(DATABASES_DEFAULT) || plain.contains(&db);
+        let mut stores = Vec::new();
+        for (&db, store) in &contents.stores {
+            let name = &store.name;
+            let other = target.stores.iter().find(|(other, at)| **at == db && *other != DEFAULT_STORE);
+            let destination = match (target.stores.get(name), other) {
+                _ if name == DEFAULT_STORE => Destination::Existing,
+                (Some(&at), _) => {
+                    ensure!(
+                        at == db || !(is_numbered(at) || is_numbered(db)),
+                        "the store {name} has database {db} in the backup and {at} at {address}: drop it"
+                    );
+                    Destination::Existing
+                }
+                (None, Some((other, _))) => {
+                    ensure!(
+                        !is_numbered(db),
+                        "database {db} is the store {name} in the backup and {other} at {address}: drop it"
+                    );
+                    Destination::Free
+                }
+                (None, None) => Destination::Same,
+            };
+            stores.push((destination, db, store.clone()));
+        }
+        stores.sort_by_key(|(destination, ..)| *destination);
+        Ok(Stores(stores))
+    }
+
+    /// Defines the stores without the rules that would evict or expire the keys being loaded.
+    pub(super) fn create(&self, target: &mut Target) -> Result<()> {
+        for (destination, db, StoreDefinition { name, rules, .. }) in &self.0 {
+            let command = match destination {
+                Destination::Existing => format!("SET {name}"),
+                Destination::Same => format!("CREATE {name} DB {db}"),
+                Destination::Free => format!("CREATE {name}"),
+            };
+            send(target, &command, &StoreRules { maxmemory: 0, ttl_seconds: 0, ..rules.clone() })?;
+            target.load_into_store(*db, name)?;
+        }
+        Ok(())
+    }
+
+    /// Gives the stores all their rules; returns the line of the report.
+    pub(super) fn finish(&self, target: &mut Target) -> Result<String> {
+        for (_, _, store) in &self.0 {
+            send(target, &format!("SET {}", store.name), &store.rules)?;
+        }
+        Ok(if self.0.is_empty() { String::new() } else { format!("stores restored: {}\n", self.0.len()) })
+    }
+}
+
+fn send(target: &mut Target, command: &str, rules: &StoreRules) -> Result<()> {
+    let line = format!("STORE {command} {}", describe(rules));
+    target.ask(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>()).map(drop).context(line)
+}
