@@ -18,6 +18,16 @@ fn map_of(fixture: &str) -> ClusterMap {
     cluster::raft::last_map(&RaftLog::new(copy)).expect("it opens")
 }
 
+fn check_stores(map: &ClusterMap) {
+    let stores = map.stores();
+    let seen = stores.iter().map(|it| (&*it.name, it.db, it.rules.ttl_seconds, it.home.is_some()));
+    assert!(
+        seen.eq([("default", 0, 0, false), ("jobs", 1, 0, true), ("pages", 16, 60, false)]),
+        "{stores:?}"
+    );
+    assert!(stores.emptied_at(2) > stores.emptied_at(16) && map.closed_database().is_none());
+}
+
 #[test]
 fn raft_logs_of_every_format_open() {
     for (fixture, level) in [
@@ -39,6 +49,9 @@ fn raft_logs_of_every_format_open() {
         // Likewise, and `node-1` has a shard port.
         ("format-5-entries.raft", FeatureLevel::REDIS_8),
         ("format-5-snapshot.raft", FeatureLevel::REDIS_8),
+        // Likewise, with a configured store, a changed one and a dropped one.
+        ("format-6-entries.raft", FeatureLevel::STORES),
+        ("format-6-snapshot.raft", FeatureLevel::STORES),
     ] {
         let map = map_of(fixture);
         map.check().expect("a sound map");
@@ -53,6 +66,9 @@ fn raft_logs_of_every_format_open() {
         }
         let shard_port = map.members.keys().find_map(|node| map.shard_port_of(*node));
         assert_eq!(shard_port, (level >= FeatureLevel::REDIS_8).then_some(7379), "{fixture}");
+        if level >= FeatureLevel::STORES {
+            check_stores(&map);
+        }
         let mut members: Vec<_> =
             map.members.values().map(|member| (&*member.name, member.is_witness())).collect();
         members.sort_unstable();
