@@ -1,6 +1,6 @@
-//! Users, libraries and settings are changed by the Raft group, like the map that carries them.
+//! Users, libraries, settings and stores are changed by the Raft group, like the map that carries them.
 
-use cluster::{MapCommand, Refusal};
+use cluster::{MapCommand, Refusal, StoreCommand};
 use commands::acl::Users;
 use node::ProposalOutcome;
 use std::sync::Arc;
@@ -18,12 +18,13 @@ const TELLS_EVERY: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 impl Core {
-    /// Proposes a change of users, function libraries or settings.
+    /// Proposes a change of users, function libraries, settings or stores.
     pub(super) async fn propose_change(self: &Arc<Self>, command: MapCommand) -> ProposalOutcome {
-        let is_config = matches!(command, MapCommand::SetConfig(_));
+        let awaits_members =
+            matches!(command, MapCommand::SetConfig(_) | MapCommand::Stores(StoreCommand::Request { .. }));
         match self.ask_leader(Request::Propose(command), PATIENCE).await {
             Ok(Answer::Applied(applied)) => match applied.refused {
-                None if is_config => {
+                None if awaits_members => {
                     self.await_members(applied.version).await;
                     ProposalOutcome::Agreed
                 }

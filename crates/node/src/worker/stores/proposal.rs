@@ -46,10 +46,12 @@ impl Proposal {
 
     /// Proposes it if it `is_next` and no other change is under way; returns its result once there is one.
     pub(super) fn advance(&mut self, env: &Env, is_next: bool) -> Option<Result<(), Failure>> {
-        if let Some(result) = env.routing.map.store_result(self.ticket) {
+        let is_over = env.now >= self.deadline;
+        // Raft answers once the other members have the request, even those without a data link to this node.
+        let is_answered = self.answer.as_ref().is_some_and(|answer| answer.get().is_some());
+        if let Some(result) = env.routing.map.store_result(self.ticket).filter(|_| is_answered || is_over) {
             return Some(result.clone().map_err(Failure::Refused));
         }
-        let is_over = env.now >= self.deadline;
         match self.answer.as_ref().map(|answer| answer.get()) {
             None | Some(Some(ProposalOutcome::Stale)) => {
                 if !is_over && is_next && env.routing.layout().closed().is_none() {
