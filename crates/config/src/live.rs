@@ -412,7 +412,9 @@ fn changed(current: &Settings, pairs: &[(&str, &str)]) -> Result<Settings, SetEr
 
 fn shown(name: &str, value: &Value) -> String {
     match value {
-        Value::Secret(secret) if name != "requirepass" && !secret.is_empty() => HIDDEN.to_string(),
+        Value::Secret(secret) if !matches!(name, "requirepass" | "store") && !secret.is_empty() => {
+            HIDDEN.to_string()
+        }
         value => value.to_string(),
     }
 }

@@ -145,7 +145,7 @@ fn flag(directive: &'static Directive) -> Arg {
     }
     Arg::new(directive.name)
         .long(directive.name)
-        .value_name(directive.kind.placeholder())
+        .value_name(if directive.name == "store" { "DEFINITION" } else { directive.kind.placeholder() })
         .help(help)
         .help_heading(directive.section.title())
         .action(ArgAction::Append)
