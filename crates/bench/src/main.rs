@@ -12,6 +12,7 @@ mod durability;
 mod expiry;
 mod hitratio;
 mod peers;
+mod queues;
 mod transaction_cost;
 
 use harness::{EXIT_USAGE, floor};
@@ -24,11 +25,14 @@ fn main() -> ExitCode {
         Some(("durability", rest)) => durability::main(rest),
         Some(("backup", rest)) => backup::main(rest),
         Some(("hitratio", rest)) => hitratio::main(rest),
+        Some(("queues", rest)) => queues::main(rest),
         Some(("expiry", rest)) => expiry::main(rest),
         Some((transaction_cost::NAME, rest)) => transaction_cost::main(rest),
         Some((floor::NAME, rest)) => floor::main(rest),
         _ => {
-            eprintln!("usage: compare peers|hitratio|durability|backup|expiry|transaction-cost [--help]");
+            eprintln!(
+                "usage: compare peers|hitratio|durability|backup|expiry|queues|transaction-cost [--help]"
+            );
             ExitCode::from(EXIT_USAGE)
         }
     }

@@ -68,7 +68,8 @@ fn simulate(root: &Path, arguments: &[String]) -> Result<()> {
 /// Runs one of the benches.
 pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
     let (name, rest) = arguments.split_first().ok_or(
-        "which bench: latency, http, lua, memory, peers, hitratio, durability, expiry, transactions or backup?",
+        "which bench: latency, http, lua, memory, peers, hitratio, durability, expiry, queues, \
+         transactions or backup?",
     )?;
     match name.as_str() {
         "peers" => {
@@ -81,6 +82,11 @@ pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
         }
         "hitratio" | "durability" | "expiry" => {
             install_packages(root, REDIS_PACKAGES)?;
+            return comparison(root, arguments);
+        }
+        "queues" => {
+            tools::install_clients(root)?;
+            frameworks::install_only(root, &["Valkey", "Sidekiq", "RQ", "BullMQ"])?;
             return comparison(root, arguments);
         }
         "backup" => return comparison(root, arguments),

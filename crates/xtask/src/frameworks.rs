@@ -61,7 +61,12 @@ pub(crate) fn install(root: &Path) -> Result<()> {
 
 /// Installs only the [`REFERENCES`], which takes no root.
 pub(crate) fn install_references(root: &Path) -> Result<()> {
-    for (name, source) in FRAMEWORKS.iter().filter(|(name, _)| REFERENCES.contains(name)) {
+    install_only(root, &REFERENCES)
+}
+
+/// Installs those with these names.
+pub(crate) fn install_only(root: &Path, names: &[&str]) -> Result<()> {
+    for (name, source) in FRAMEWORKS.iter().filter(|(name, _)| names.contains(name)) {
         note_missing(root, name, install_one(root, name, source).err().as_deref())?;
     }
     Ok(())
