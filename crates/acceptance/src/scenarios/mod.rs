@@ -34,6 +34,7 @@ mod redis_tests;
 mod restart;
 mod severed;
 mod slow;
+mod stores;
 mod transactions;
 mod upgrade;
 mod upstash;
@@ -75,6 +76,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         name: "events",
         what: "invalidations and keyspace events at one node of changes through the others",
         run: events::run,
+    },
+    Scenario {
+        name: "stores",
+        what: "stores and tags through failover, rebalancing, restarts, backup and restore",
+        run: stores::run,
     },
     Scenario { name: "slow", what: "kill -9 of one node while another runs a long command", run: slow::run },
     Scenario {
