@@ -55,13 +55,9 @@ impl ClusterMap {
             &MapCommand::BootstrapAtLevel4 { cluster_id, partitions, replication_factor } => {
                 self.bootstrap(cluster_id, partitions, replication_factor, FeatureLevel::OPERATIONS, effects)
             }
-            &MapCommand::BootstrapAtLevel3 { cluster_id, partitions, replication_factor } => self.bootstrap(
-                cluster_id,
-                partitions,
-                replication_factor,
-                FeatureLevel::FLOW_CONTROL,
-                effects,
-            ),
+            &MapCommand::BootstrapAtLevel3 { cluster_id, partitions, replication_factor: copies } => {
+                self.bootstrap(cluster_id, partitions, copies, FeatureLevel::FLOW_CONTROL, effects)
+            }
             &MapCommand::BootstrapAtLevel2 { cluster_id, partitions, replication_factor } => self.bootstrap(
                 cluster_id,
                 partitions,

@@ -191,8 +191,7 @@ impl Worker {
                 client = connection.session.addr,
                 "an HTTP request on the port for Redis clients: closed"
             );
-            connection.killed = true;
-            connection.closing = true;
+            (connection.killed, connection.closing) = (true, true);
             return Next::Continue;
         }
         if command.is_some_and(|command| self.env.awaits_stores(connection, command, args)) {

@@ -291,8 +291,7 @@ impl ParsedBatch {
     ) {
         let first = self.steps.len();
         let end_max = first.saturating_add(most).min(COMMANDS_MAX);
-        let (mut end, mut resumes) = (at, !parser.is_at_start());
-        let mut tail = Tail::Open;
+        let (mut end, mut resumes, mut tail) = (at, !parser.is_at_start(), Tail::Open);
         while self.steps.len() < end_max && self.locations.len() < KEYS_MAX {
             let rest = input.get(end..).unwrap_or_default();
             if !resumes && let Some((known, argv, consumed)) = self.shapes.find(rest, limits) {

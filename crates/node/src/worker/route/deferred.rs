@@ -71,8 +71,7 @@ impl Worker {
         let Deferred { mut request, reply_to, deadline, blocker } = deferred;
         self.env.route_again(&mut request);
         let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
-        let args = Args::new(&argv);
-        let meta = meta_of(&request, deadline);
+        let (args, meta) = (Args::new(&argv), meta_of(&request, deadline));
         let mut out = Vec::new();
         let outcome = if self.env.now >= deadline {
             self.peers.note_missed_part(&self.env, &self.multi_node_ops, reply_to, &request);

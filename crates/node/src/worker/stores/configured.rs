@@ -75,7 +75,7 @@ impl Configured {
         match result {
             Ok(()) => tracing::info!(store, "a configured store is in force"),
             Err(Failure::Refused(error)) if error != StoreError::Unavailable => {
-                tracing::error!(store, %error, "a configured store is refused; the cluster's stores stay as they are");
+                tracing::error!(store, %error, "a configured store is refused, and nothing is changed");
             }
             Err(failure) => {
                 tracing::debug!(store, %failure, "a configured store is not in force yet");
