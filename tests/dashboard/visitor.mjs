@@ -95,6 +95,7 @@ export class Visitor {
   /** Checks that no text has become markup, and takes the screenshots. */
   async look(name) {
     assert.deepEqual([await this.texts("img"), this.complaints], [[], []], name);
+    assert.doesNotMatch(String(await this.texts("body")), /NaN|undefined/);
     for (const value of this.shots ? ["dark", "light"] : []) {
       await this.page.emulateMediaFeatures([{ name: "prefers-color-scheme", value }]);
       await this.page.screenshot({ path: `${this.shots}/console-${name}-${value}.png` });

@@ -65,3 +65,16 @@ fn a_subscriber_that_does_not_read_is_disconnected() {
     let (mut publisher, payload) = (node.client(), "x".repeat(100_000));
     assert!((0..1_000).any(|_| publisher.ask(&["PUBLISH", "a", &payload]) == "0"));
 }
+
+#[test]
+fn a_request_waits_for_the_fill_of_a_lease() {
+    let node = start(&[]);
+    let mut holder = node.client();
+    let miss = holder.ask(&["CACHE.GET", "k", "LEASE", "60000"]);
+    let [gone, served] = [(); 2].map(|()| send(&node, "POST /redis/cache.get/k?WAIT=60000", &[], ""));
+    wait_for_info(&node, "blocked_clients:2");
+    drop(gone);
+    wait_for_info(&node, "blocked_clients:1");
+    assert_eq!(holder.ask(&["CACHE.FILL", "k", miss.rsplit(' ').next().expect("a token"), "v"]), "1");
+    assert_eq!(served.answer(), r#"200 {"result":["hit","v",null]}"#);
+}
