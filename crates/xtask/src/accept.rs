@@ -2,7 +2,7 @@
 
 use crate::artifacts::Build;
 use crate::command::{cargo, run};
-use crate::{Result, frameworks, fuzz, redis_tests, released, tools};
+use crate::{Result, frameworks, fuzz, redis_tests, released, tools, web_clients};
 use std::path::Path;
 
 /// The other servers of the comparison: Debian's packages, and a file of each.
@@ -51,6 +51,7 @@ pub(crate) fn accept(root: &Path, arguments: &[String]) -> Result<()> {
     }
     tools::install_clients(root)?;
     frameworks::install(root)?;
+    web_clients::install(root)?;
     if arguments.iter().any(|name| ["all", "upgrade"].contains(name)) {
         released::install(root)?;
     }

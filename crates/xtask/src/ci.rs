@@ -91,6 +91,7 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
     summary.step("ruff", || run(root, &tools::ruff(root)?, &["check", "--no-cache"]));
     // Without these, `test` skips the comparison with them, which must not count as a pass.
     summary.step("Redis is installed", || tools::install_from_conda(root, &tools::REDIS));
+    summary.step("Upstash's SDKs are installed", || crate::web_clients::install_sdks(root));
     summary.step("Valkey is installed", || tools::install_from_conda(root, &tools::VALKEY));
     let goes_on = |summary: &Summary| options.full || summary.failed().is_empty();
     if goes_on(&summary) {
@@ -140,6 +141,7 @@ fn run_tests(root: &Path, options: Options, profile: &[&str], summary: &mut Summ
             all_scenarios(root, &build, summary);
         } else {
             summary.step("core scenarios", || scenarios(root, &build, &build, CORE_SCENARIOS));
+            summary.step("web clients", || scenarios(root, &build, &build, crate::web_clients::SCENARIOS));
         }
     }
     if !options.full {
@@ -168,9 +170,12 @@ fn install(root: &Path, full: bool, summary: &mut Summary) {
     } else {
         summary.step("tools", || frameworks::install_references(root));
     }
+    summary.step("SDKs and browser", || crate::web_clients::install(root));
     match tools::missing(root) {
         Ok(missing) => {
-            let is_needed = |name: &str| full || frameworks::REFERENCES.contains(&name);
+            let is_needed = |name: &str| {
+                full || frameworks::REFERENCES.contains(&name) || crate::web_clients::NAMES.contains(&name)
+            };
             for (name, reason) in missing.iter().filter(|(name, _)| is_needed(name)) {
                 summary.skip(&format!("what needs {name}"), reason);
             }

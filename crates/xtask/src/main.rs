@@ -22,6 +22,7 @@ mod runner;
 mod summary;
 mod tidy;
 mod tools;
+mod web_clients;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

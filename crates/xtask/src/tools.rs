@@ -179,7 +179,7 @@ fn install_python_packages(root: &Path) -> Result<()> {
     from_pypi(root, "venv", "clients", PYTHON_PACKAGES).map(drop)
 }
 
-fn install_node_packages(root: &Path) -> Result<()> {
+pub(crate) fn install_node_packages(root: &Path) -> Result<()> {
     from_npm(root, "node", NODE_PACKAGES)
 }
 
@@ -194,7 +194,7 @@ pub(crate) fn ruff(root: &Path) -> Result<String> {
     Ok(from_pypi(root, "ruff", "ruff", RUFF_PACKAGES)?.join("bin/ruff").display().to_string())
 }
 
-fn from_npm(root: &Path, name: &str, packages: &[&str]) -> Result<()> {
+pub(crate) fn from_npm(root: &Path, name: &str, packages: &[&str]) -> Result<()> {
     let dir = tools_dir(root).join(name);
     let stamp = Stamp::new(&dir, "clients", packages);
     if stamp.holds() {
