@@ -5,6 +5,8 @@
 //! Its keys may thus have older values, or reappear after deletion; the result lists those partitions. All
 //! data is held in memory meanwhile, as in the node.
 
+#[cfg(test)]
+mod tags_fixture;
 mod transactions;
 
 use commands::attributes::options_for;

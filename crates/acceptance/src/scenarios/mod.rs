@@ -35,6 +35,7 @@ mod restart;
 mod severed;
 mod slow;
 mod stores;
+mod tags;
 mod transactions;
 mod upgrade;
 mod upstash;
@@ -81,6 +82,21 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         name: "stores",
         what: "stores and tags through failover, rebalancing, restarts, backup and restore",
         run: stores::run,
+    },
+    Scenario {
+        name: "tags",
+        what: "tags survive a failover, rebalancing, a restart and a restore",
+        run: tags::run,
+    },
+    Scenario {
+        name: "tag-leak",
+        what: "memory returns after tagged keys expire or are evicted",
+        run: tags::leak::run,
+    },
+    Scenario {
+        name: "tag-cost",
+        what: "bytes for a tag, and the time of a large invalidation",
+        run: tags::cost::run,
     },
     Scenario { name: "slow", what: "kill -9 of one node while another runs a long command", run: slow::run },
     Scenario {

@@ -1,0 +1,63 @@
+//! A log and a snapshot with attributes and invalidations, kept for ever: every later version has to read them.
+
+use super::extract;
+use crate::state::PartitionState;
+use effect::{Attributes, Cause, Effect, Elements, RecordBuilder};
+use persistence::{Options, Plan, RealDisk};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use stdx::{Epoch, PartitionId, Seq, Wall};
+
+fn fixture() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/tags")
+}
+
+#[test]
+fn stored_attributes_and_invalidations_are_read() {
+    let (disk, mut out) = (RealDisk::open_to_read(&fixture()).expect("part of the sources"), Vec::new());
+    let extracted = extract(Arc::new(disk), Wall(1), &mut out).expect("readable");
+    assert_eq!((extracted.keys, extracted.expired), (1, 3));
+    let out = String::from_utf8(out).expect("plain keys");
+    let words: Vec<&str> = out.lines().filter(|line| !line.starts_with(['*', '$'])).collect();
+    assert_eq!(words.join(" "), "SET kept v SET kept v XX KEEPTTL TAGS 1 kept CONTENTTYPE a/b STALE 2");
+}
+
+#[test]
+#[ignore = "writes the fixture, once"]
+fn write_fixture() {
+    let (db, mut keys, mut later) = (0, RecordBuilder::new(), RecordBuilder::new());
+    for key in ["kept", "dead", "stale", "prefixed", "removed"].map(str::as_bytes) {
+        keys.push(&Effect::SetString { db, key, value: b"v", expire_at: None });
+        let tags = [key];
+        let attributes = Attributes { tags: Elements::words(&tags), content_type: b"a/b", stale_ms: 2_000 };
+        keys.push(&Effect::SetAttributes { db, key, attributes });
+    }
+    later.push(&Effect::InvalidateTag { db, tag: b"dead", stale_until: None });
+    later.push(&Effect::InvalidateTag { db, tag: b"stale", stale_until: Some(Wall(300)) });
+    later.push(&Effect::RemovePrefix { db, prefix: b"pre" });
+    later.push(&Effect::Remove { db, key: b"removed", cause: Cause::Invalidated });
+
+    std::fs::create_dir_all(fixture()).expect("room");
+    let disk = Arc::new(RealDisk::open(&fixture()).expect("a disk that works"));
+    let options = Options {
+        segment_bytes_max: 1 << 20,
+        snapshots_kept: 1,
+        compress: false,
+        room_bytes: 0,
+        new_log_id: 0xfeed,
+    };
+    let mut log = Plan::read(disk, Arc::default()).expect("empty").begin(&[], options).expect("room");
+    let state = PartitionState { cluster_id: 7, partitions: 1, born: Epoch(1) }.encode();
+    let (partition, seq) = (PartitionId(0), |counter| Seq { epoch: Epoch(1), counter });
+    log.appender.emptied(partition, seq(0), &state).expect("anything may be begun");
+    log.appender.append(partition, seq(1), keys.bytes()).expect("it follows");
+    let mut writer = log.snapshots.begin().expect("room");
+    writer.begin_partition(partition, &state).expect("room");
+    writer.chunk(keys.bytes()).expect("room");
+    writer.mark().expect("it is held");
+    writer.end_partition().expect("it was begun");
+    log.flusher.write().and_then(|_| log.flusher.sync()).expect("room");
+    log.snapshots.commit(&mut writer).expect("all is durable");
+    log.appender.append(partition, seq(2), later.bytes()).expect("it follows");
+    log.flusher.close().expect("room");
+}
