@@ -133,7 +133,7 @@ pub fn fetch(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         Some(entry) => entry.with_effect(db, &mut |effect| record.push(&effect)),
         None => {}
     }
-    if let Some(attributes) = ctx.export(args.at(1)) {
+    if let Some(attributes) = ctx.attributes(args.at(1)) {
         record.push(&Effect::SetAttributes { db, key: args.at(1), attributes: attributes.borrowed() });
     }
     reply.bulk(record.bytes());

@@ -9,6 +9,7 @@ use effect::{Attributes, Effect, Elements};
 use protocol::Reply;
 use std::collections::BTreeSet;
 use stdx::Wall;
+use store::Probed;
 
 /// Longest prefix of DELPREFIX: every partition keeps a copy until its keys are gone.
 pub const PREFIX_BYTES_MAX: usize = 4_096;
@@ -134,12 +135,13 @@ fn check_invalidation(args: Args<'_>) -> Result<(), String> {
     parse_invalidation(args).and_then(|(tags, _)| check_tags(tags)).map_err(|error| error.to_string())
 }
 
-fn invalidate(ctx: &mut WriteCtx<'_>, args: Args<'_>, _gather: &mut Gather) {
+fn invalidate(ctx: &mut WriteCtx<'_>, args: Args<'_>, gather: &mut Gather) {
     let Ok((tags, stale_ms)) = parse_invalidation(args) else { return };
     let (db, stale_until) = (ctx.db, (stale_ms > 0).then_some(Wall(ctx.now.0.saturating_add(stale_ms))));
     ctx.void_tokens_of_tags(tags);
     for tag in tags {
-        if ctx.only().tag_len(db, tag) > 0 {
+        ctx.probe(Probed::Tag(tag), gather);
+        if ctx.only().tag_outlasts(db, tag, stale_until) {
             ctx.emit(Effect::InvalidateTag { db, tag, stale_until });
         }
     }
@@ -153,9 +155,10 @@ fn check_prefix(args: Args<'_>) -> Result<(), String> {
     }
 }
 
-fn delprefix(ctx: &mut WriteCtx<'_>, args: Args<'_>, _gather: &mut Gather) {
+fn delprefix(ctx: &mut WriteCtx<'_>, args: Args<'_>, gather: &mut Gather) {
     ctx.void_tokens_of_prefix(Some(ctx.db), args.at(1));
-    if ctx.only().len(ctx.db) > 0 {
+    let is_done = ctx.probe(Probed::Prefix(args.at(1)), gather);
+    if !is_done && ctx.only().len(ctx.db) > 0 {
         ctx.emit(Effect::RemovePrefix { db: ctx.db, prefix: args.at(1) });
     }
 }

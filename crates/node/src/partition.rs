@@ -11,7 +11,6 @@ mod commit_gate;
 pub(crate) mod data_meter;
 mod emptied;
 mod expiry;
-mod exports;
 pub(crate) mod journal;
 pub(crate) mod key_locks;
 pub(crate) mod locks;
@@ -34,7 +33,6 @@ use self::blocked_clients::BlockedClients;
 use self::branch::Branches;
 use self::change_times::ChangeTimes;
 use self::data_meter::{DataMeter, Pooled};
-use self::exports::ExportTimes;
 use self::pending_invalidations::PendingInvalidations;
 use self::replica_data::{Chunks, Copy, apply_all};
 use self::unpersisted::Unpersisted;
@@ -124,7 +122,6 @@ pub(crate) struct State {
     pub(crate) counted_bytes: u64,
     /// `Some` while any store has an eviction policy of its own.
     pooled: Option<Box<Pooled>>,
-    export_times: ExportTimes,
     /// The store was empty when the primary attached it last.
     pub(crate) is_new_copy: bool,
     /// Size that the data had reached when a sync was abandoned for lack of memory.
@@ -184,7 +181,6 @@ impl State {
             pooled: None,
             unpersisted: Box::default(),
             counted_bytes: 0,
-            export_times: ExportTimes::default(),
             is_new_copy: false,
             given_up_bytes: 0,
         }

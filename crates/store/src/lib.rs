@@ -80,7 +80,7 @@ pub use hash_range::{HashRange, PLACE_END};
 pub use list::{Iter as ListIter, IterBack as ListIterBack, ListRef};
 pub use locator::Locator;
 pub use moved::Moved;
-pub use partition::{Hidden, Partition, Swept};
+pub use partition::{Hidden, Partition, Probed, Reading, Swept};
 pub use set::SetRef;
 pub use sorted_set::{SortedSetEntries, SortedSetRef};
 pub use stream::{

@@ -53,7 +53,9 @@ impl Partition {
                 .set_record(db, key, at, now, |access| KeyRecord::large(key, kind, value, expire_at, access));
             true
         });
-        self.note_change(&Effect::SetString { db, key, value: b"", expire_at }, at, before);
+        let effect = Effect::SetString { db, key, value: b"", expire_at };
+        self.raise_probes(&effect);
+        self.note_change(&effect, at, before);
     }
 
     /// Visits the effects that set this key as it is, if it is there.

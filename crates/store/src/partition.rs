@@ -8,6 +8,7 @@ mod attributes;
 mod by_database;
 mod databases;
 mod invalidation;
+mod probes;
 mod recording;
 #[cfg(test)]
 mod tests;
@@ -15,6 +16,7 @@ mod transactions;
 
 pub use self::attributes::Hidden;
 pub use self::invalidation::Swept;
+pub use self::probes::{Probed, Reading};
 use crate::access::{Access, Moment, seconds_of};
 use crate::cache_leases::CacheLeases;
 use crate::checkpoint::Checkpoint;
@@ -50,7 +52,7 @@ pub struct Partition {
     noise: Cell<u64>,
     /// Changes append their inverses to `undo`.
     is_recording: bool,
-    /// It is recording, or has a checkpoint or invalidations: one test for every write.
+    /// It is recording, or has a checkpoint, invalidations or probes: one test for every write.
     has_slow_writes: bool,
     /// Some database may have invalidations that are not settled: one test for every read.
     has_invalidations: bool,
@@ -67,10 +69,9 @@ pub struct Partition {
     undo: Undo,
     transactions: Transactions,
     checkpoints: Vec<Checkpoint>,
-    /// Numbers invalidations and labels.
+    /// Numbers invalidations, labels and the versions of probes.
     serial: u64,
-    /// See [`Partition::take_exports`].
-    exports: Option<bool>,
+    probes: Option<Box<probes::Probes>>,
 }
 
 impl Partition {
@@ -90,7 +91,7 @@ impl Partition {
             has_slow_writes: false,
             has_invalidations: false,
             serial: 0,
-            exports: None,
+            probes: None,
             checkpoints: Vec::new(),
             undo: Undo::default(),
             transactions: Transactions::default(),

@@ -212,7 +212,8 @@ impl Selector {
         patterns.iter().any(|(access, pattern)| access.covers(wanted) && glob::matches(pattern, key))
     }
 
-    /// Whether one pattern covers every key with this prefix: it matches the prefix, and ends with a wildcard.
+    /// Whether one pattern covers every key with this prefix: it matches the prefix, and ends with a
+    /// wildcard.
     fn allows_prefix(&self, prefix: &[u8], wanted: Access) -> bool {
         let Some(patterns) = &self.keys else { return true };
         let is_open = |it: &[u8]| it.ends_with(b"*") && !it.ends_with(b"\\*") && !it.contains(&b'[');

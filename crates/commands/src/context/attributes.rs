@@ -1,9 +1,10 @@
 //! What handlers do with attributes, and with keys that are hidden because they expired or were invalidated.
 
 use super::{ReadCtx, WriteCtx};
+use crate::Gather;
 use effect::{Effect, OwnedAttributes};
 use stdx::Wall;
-use store::{EntryRef, Hidden};
+use store::{EntryRef, Hidden, Probed};
 
 macro_rules! reads {
     ($context:ident) => {
@@ -19,14 +20,6 @@ macro_rules! reads {
                 self.set.of_ref(key).0.store.attributes(self.db, entry)
             }
 
-            /// The attributes of a value that is about to get another key. An invalidation in progress
-            /// learns from this that the value may have got past it.
-            pub(crate) fn export(&mut self, key: &[u8]) -> Option<OwnedAttributes> {
-                let attributes = self.attributes_of(key, self.peek(key)?);
-                self.set.of(key).0.store.note_export(attributes.is_some());
-                attributes
-            }
-
             /// The attributes of `key`, if it exists and has any.
             pub fn attributes(&self, key: &[u8]) -> Option<OwnedAttributes> {
                 self.attributes_of(key, self.peek(key).filter(EntryRef::has_attributes)?)
@@ -39,6 +32,14 @@ reads!(ReadCtx);
 reads!(WriteCtx);
 
 impl WriteCtx<'_> {
+    /// Reads a probe of the only partition, whose keys the command invalidates, and adds its version to the
+    /// sum. Returns whether none of them was written since the last such invalidation.
+    pub(crate) fn probe(&mut self, probed: Probed<'_>, gather: &mut Gather) -> bool {
+        let reading = self.set.accesses[0].store.probe(self.db, probed, self.now);
+        gather.sum = gather.sum.wrapping_add_unsigned(reading.version);
+        reading.is_unchanged
+    }
+
     /// Gives a key whose value was just replaced these attributes, if there are any.
     pub(crate) fn carry_attributes(&mut self, db: u8, key: &[u8], attributes: Option<OwnedAttributes>) {
         if let Some(attributes) = attributes {

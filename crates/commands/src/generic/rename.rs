@@ -137,7 +137,7 @@ fn rename_key(ctx: &mut WriteCtx<'_>, args: Args<'_>, only_free: bool) -> Outcom
     if from == to || (only_free && ctx.peek(to).is_some()) {
         return Ok(!only_free);
     }
-    let attributes = ctx.export(from);
+    let attributes = ctx.attributes(from);
     if !ctx.move_large((ctx.db, from), (ctx.db, to))? {
         Taken::of(ctx.get(from))?.ok_or(CommandError::NoSuchKey)?.set(ctx, ctx.db, to)?;
         ctx.remove(from);
@@ -173,7 +173,7 @@ fn copy_key(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
         return Ok(false);
     }
     taken.set(ctx, db, to)?;
-    let attributes = ctx.export(from);
+    let attributes = ctx.attributes(from);
     ctx.carry_attributes(db, to, attributes);
     Ok(true)
 }
@@ -186,7 +186,7 @@ fn move_to(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
     if ctx.peek(key).is_none() || ctx.peek_in(to, key).is_some() {
         return Ok(false);
     }
-    let attributes = ctx.export(key);
+    let attributes = ctx.attributes(key);
     if !ctx.move_large((from, key), (to, key))? {
         let Some(taken) = Taken::of(ctx.get(key))? else { return Ok(false) };
         taken.set(ctx, to, key)?;

@@ -1,4 +1,5 @@
-//! A log and a snapshot with attributes and invalidations, kept for ever: every later version has to read them.
+//! A log and a snapshot with attributes and invalidations, kept for ever: every later version has to read
+//! them.
 
 use super::extract;
 use crate::state::PartitionState;

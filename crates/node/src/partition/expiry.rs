@@ -63,6 +63,7 @@ impl State {
 
     /// Turns about `budget` invalidated keys into expired ones, in any role: see [`store::Partition::sweep`].
     pub(crate) fn sweep(&mut self, budget: usize, may_search: bool, wall: Wall) -> Swept {
+        self.store.expire_probes(wall);
         let open_bytes = || self.branches.open.iter().map(Branch::effects_len).sum::<usize>();
         if !self.store.has_invalidations() || open_bytes() > REDONE_BYTES_MAX {
             return Swept::default();
@@ -73,7 +74,16 @@ impl State {
         swept
     }
 
-    /// Likewise for expired hash fields. A hash is removed with its last field.
+    /// Once the last key has gone, frees the tables and buffers that were kept for reuse.
+    pub(crate) fn shrink_if_empty(&mut self) {
+        if self.touched.capacity() > 0 && self.branches.open.is_empty() && self.store.is_empty() {
+            self.touched.shrink_to_fit();
+            self.store.free_empty_tables();
+            self.count_data();
+        }
+    }
+
+    /// As [`State::expire`], for hash fields. A hash is removed with its last field.
     pub(crate) fn expire_fields(
         &mut self,
         wall: Wall,

@@ -31,8 +31,6 @@ impl State {
             self.restart_cache_leases(assignment, now, wall);
             if role == MapRole::Primary {
                 self.change_times.note(commands::context::TOUCHED_ALL);
-                // It cannot know what its predecessor has exported.
-                self.store.note_export(true);
                 self.recover_branches(now, wall);
             }
         } else if role == MapRole::None && !keep {

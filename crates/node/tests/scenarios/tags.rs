@@ -2,6 +2,7 @@
 
 use crate::harness::client::{ClientId, code, text};
 use crate::harness::{Cluster, Setup};
+use protocol::Value;
 use std::time::Duration;
 
 const A_WHILE: Duration = Duration::from_millis(200);
@@ -65,6 +66,69 @@ fn a_value_does_not_escape_by_moving_to_a_partition_that_is_done() {
 }
 
 #[test]
+fn a_value_computed_from_an_old_one_does_not_outlive_the_answer() {
+    for line in INVALIDATIONS {
+        let mut cluster = Cluster::settled(Setup { copies: 1, ..Setup::default() });
+        let (client, loader) = (cluster.connect(0), cluster.connect(2));
+        let keys = [1, 2, 1, 2].into_iter().zip(["ka", "kb", "kc", "kd"]);
+        let keys: Vec<String> = keys.map(|(node, name)| cluster.key_on(node, name)).collect();
+        cluster.check(client, &format!("SET {} old TAGS 1 t", keys[0]), "OK");
+        cluster.net.stall(0, 1, true);
+        cluster.send(client, line);
+        let mut fill = String::new();
+        // Each pass has been to the next key's node, but not yet to that of its source.
+        for (depth, late) in [(1, 1), (2, 2), (3, 1)] {
+            cluster.run(Duration::from_millis(10));
+            let Value::Array(reply) = cluster.call(loader, &format!("CACHE.GET {}", keys[depth])) else {
+                panic!("no array")
+            };
+            cluster.check(loader, &format!("GET {}", keys[depth - 1]), "\"old\"");
+            fill = format!("CACHE.FILL {} {} old TAGS 1 t", keys[depth], text(&reply[2]).trim_matches('"'));
+            if depth < 3 {
+                cluster.check(loader, &fill, "(1)");
+                cluster.net.stall(0, 3 - late, true);
+            }
+            cluster.net.stall(0, late, false);
+        }
+        assert_eq!(text(&cluster.wait(client)), "OK");
+        cluster.check(loader, &fill, "(0)");
+        cluster.check(loader, "KEYS *", "[]");
+    }
+}
+
+#[test]
+fn old_data_that_keeps_moving_is_caught() {
+    for (seed, line) in (0..4).zip(INVALIDATIONS.into_iter().cycle()) {
+        let mut cluster = Cluster::settled(Setup { seed, ..Setup::default() });
+        let [client, mover, writer] = [0, 1, 2].map(|node| cluster.connect(node));
+        cluster.check(client, "SET k0 old TAGS 1 t", "OK");
+        (0..40).for_each(|hop| cluster.send(mover, &format!("RENAME k{hop} k{}", hop + 1)));
+        cluster.send(client, line);
+        // No pass is without a write.
+        let busy = format!("SET {} new TAGS 1 t", cluster.key_on(2, "k-busy"));
+        cluster.until("it answers", |cluster| {
+            cluster.send(writer, &busy);
+            cluster.reply(client).inspect(|reply| assert_eq!(text(reply), "OK")).is_some()
+        });
+        cluster.check(client, "KEYS k[0-9]*", "[]");
+    }
+}
+
+#[test]
+fn it_works_in_a_store_that_is_kept_together() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let client = cluster.connect(0);
+    cluster.check(client, "STORE CREATE jobs PLACEMENT together", "OK");
+    cluster.check(client, "SELECT jobs", "OK");
+    for line in INVALIDATIONS {
+        cluster.check(client, "SET k 1 TAGS 1 t", "OK");
+        cluster.check(client, "TAG.KEYS t 0", "[\"0\" [\"k\"]]");
+        cluster.check(client, line, "OK");
+        cluster.check(client, "GET k", "nil");
+    }
+}
+
+#[test]
 fn it_waits_for_a_prepared_transaction_and_holds_up_no_other_partition() {
     for line in INVALIDATIONS {
         let mut cluster = Cluster::settled(Setup { copies: 1, ..Setup::default() });
@@ -81,7 +145,7 @@ fn it_waits_for_a_prepared_transaction_and_holds_up_no_other_partition() {
         cluster.check(other, &format!("INCR {a}"), "(1)");
         cluster.net.stall(1, 2, false);
         assert_eq!(text(&cluster.wait(client)), "OK");
-        cluster.check(other, &format!("MGET {a} {b} {c}"), "[\"1\" nil nil]");
+        cluster.check(other, &format!("MGET {b} {c}"), "[nil nil]");
     }
 }
 

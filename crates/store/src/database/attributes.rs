@@ -57,7 +57,8 @@ impl Database {
         self.tombstones.is_some() || self.labels().is_some_and(|it| it.all_retired().next().is_some())
     }
 
-    /// If a pending invalidation with a serial number up to `as_of` hides the key: until when it may be stale.
+    /// If a pending invalidation with a serial number up to `as_of` hides the key: until when it may be
+    /// stale.
     #[inline]
     pub(crate) fn invalidation_of(&self, record: &KeyRecord, as_of: u64) -> Option<Wall> {
         if self.tombstones().is_some_and(|tombstones| tombstones.cover(record.key(), as_of)) {

@@ -40,14 +40,11 @@ impl Partition {
         self.database(db)?.attributes(entry.record())
     }
 
-    /// Notes that a value is read in order to be stored under another key, perhaps in another partition.
-    pub fn note_export(&mut self, has_attributes: bool) {
-        self.exports = self.exports.max(Some(has_attributes));
-    }
-
-    /// If values were exported since the last call: whether any had attributes.
-    pub fn take_exports(&mut self) -> Option<bool> {
-        self.exports.take()
+    /// Whether invalidating a tag with this stale window may change any key.
+    pub fn tag_outlasts(&self, db: u8, tag: &[u8], stale_until: Option<Wall>) -> bool {
+        let Some(labels) = self.database(db).and_then(|database| database.labels()) else { return false };
+        let until = stale_until.unwrap_or(INVALIDATED);
+        labels.ids((LabelKind::Tag, tag)).any(|id| labels.retired(id).is_none_or(|it| it.until > until))
     }
 
     /// The state of a key that has expired or was invalidated; `None` if it is visible or missing.

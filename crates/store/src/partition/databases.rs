@@ -6,6 +6,17 @@ use stdx::limits::DATABASES_DEFAULT;
 
 type Slot = Option<Box<Database>>;
 
+impl super::Partition {
+    /// Frees the tables that have no key. No undo log may hold changes.
+    pub fn free_empty_tables(&mut self) {
+        for db in self.used_databases() {
+            if self.len(db) == 0 {
+                self.databases.take(db);
+            }
+        }
+    }
+}
+
 /// The default databases are found by index, and the others by binary search.
 #[derive(Debug, Default)]
 #[repr(C)]

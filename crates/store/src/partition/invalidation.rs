@@ -38,8 +38,8 @@ impl Partition {
         self.has_invalidations
     }
 
-    /// Settles about `budget` invalidated keys, which [`Partition::expired`] then finds. The keys of a tag are
-    /// indexed; those of a prefix are searched for only with `may_search`. No undo log may hold changes.
+    /// Settles about `budget` invalidated keys, which [`Partition::expired`] then finds. The keys of a tag
+    /// are indexed; those of a prefix are searched for only with `may_search`. No undo log may hold changes.
     pub fn sweep(&mut self, budget: usize, may_search: bool, now: Wall) -> Swept {
         let (mut swept, used, turn) = (Swept::default(), self.used_databases(), self.expiry_turn);
         for db in used.clone().filter(|db| *db >= turn).chain(used.filter(|db| *db < turn)) {

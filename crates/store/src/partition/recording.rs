@@ -71,7 +71,8 @@ impl Partition {
     }
 
     pub(super) fn refresh_write_path(&mut self) {
-        self.has_slow_writes = self.is_recording || self.has_checkpoints() || self.has_invalidations;
+        self.has_slow_writes =
+            self.is_recording || self.has_checkpoints() || self.has_invalidations || self.probes.is_some();
     }
 
     /// [`Partition::apply`] with all that may have to precede a change.
@@ -79,6 +80,7 @@ impl Partition {
     pub(super) fn apply_slowly(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) -> bool {
         if let Some(key) = effect.key() {
             self.settle_for_write(effect.db(), key, at, now);
+            self.raise_probes(effect);
         }
         self.apply_recorded(effect, at, now)
     }

@@ -1,7 +1,7 @@
 //! Tags leave nothing behind: after many tagged keys have expired or were evicted, memory is where it began.
 //!
 //! Every key has a tag of its own, one of a thousand, and one that all share. The beginning is measured after
-//! a few untagged keys have come and gone the same way, because a node allocates its tables on first use.
+//! a few untagged keys have come and gone the same way, because a node allocates some buffers on first use.
 
 use super::{connect, pipeline, single, wait_until};
 use harness::Result;
@@ -37,7 +37,8 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     Ok(report)
 }
 
-/// Writes under this `maxmemory`, and waits until no key is left. With a limit, the last ones are evicted too.
+/// Writes under this `maxmemory`, and waits until no key is left. With a limit, the last ones are evicted
+/// too.
 fn churn(client: &mut RespClient, limit: u64, writes: impl Iterator<Item = String>) -> Result<()> {
     let maxmemory = |bytes: u64| [format!("CONFIG SET maxmemory {bytes}")];
     pipeline(client, maxmemory(limit).into_iter().chain(writes), drop)?;

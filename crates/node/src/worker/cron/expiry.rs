@@ -143,7 +143,7 @@ impl Cron {
             // Where there are replicas, this has been done with every write.
             state.change_times.stamp(|| env.shared.clock.mono());
         }
-        state.stamp_exports(|| env.shared.clock.mono());
+        state.shrink_if_empty();
         let mut notes = env.shared.events().is_on().then_some(notify.buffers().0);
         if let Some(notes) = &mut notes {
             notes.extend(swept.stale.iter().map(|(db, key)| Event::expired(*db, key)));

@@ -1,12 +1,17 @@
-//! TAG.INVALIDATE and DELPREFIX outside transactions: they visit each partition once, and lock no keys.
+//! TAG.INVALIDATE and DELPREFIX outside transactions: they pass over the partitions, and lock no keys.
 //!
-//! 1. Every primary runs the command in those of its partitions that can take it now, and names the others.
-//! 2. Each of those gets a request of its own, which waits for locks and handovers like any command.
-//! 3. A value may meanwhile have moved from a partition that was still to come to one that was done. If any
-//!    partition has exported one since the start, the command runs again, as a transaction over all of them.
+//! In a *pass*, every primary runs the command in those of its partitions that can take it now, and names the
+//! others. Each of those then gets a request of its own, which waits for locks and handovers like any
+//! command.
+//!
+//! During a pass, old data may get from a partition that is still to come to one that is done: by a RENAME,
+//! or in a value that a client computes from it. So passes are repeated until no partition has seen a write
+//! of such a key between two of them ([`store::Partition::probe`]). No such key existed anywhere when the
+//! last pass began, and that pass has voided all earlier cache leases. If writes keep coming, a transaction
+//! ends it.
 //!
 //! A primary answers with an array of little-endian numbers: two bytes for each partition that it has left
-//! out, and eight for the microseconds in which the others have exported nothing.
+//! out, and eight for a digest of the others' probes.
 
 use super::scatter_gather::{Kind, half_done};
 use crate::base::transaction_id::Mode;
@@ -15,83 +20,86 @@ use crate::execute::Executed;
 use crate::partition::Refusal;
 use crate::wire::{Request, Route, Scope};
 use crate::worker::{Hints, Invocation, LocalRunner, Meta, Outcome, Worker, meta_of};
-use commands::table::{PartitionFn, Permission};
+use commands::table::PartitionFn;
 use commands::{Args, Command, Gather, Merge};
 use protocol::{Reply, Value};
-use std::time::Duration;
+use stdx::hash::mix64;
 use stdx::{Mono, PartitionId, Random};
 
-/// The clocks of two nodes differ in their rates by less than one part in this many.
-const DRIFT_SHARE: u32 = 10;
+/// Passes before it resorts to a transaction.
+const PASSES_MAX: u32 = 4;
 
 /// An invalidation whose parts are in flight.
 pub(crate) struct Invalidating {
     command: &'static Command,
     request: Request,
-    began: Mono,
     deadline: Mono,
-    /// The least that an earlier round has reported, if there was one.
-    unexported_for: Option<Duration>,
+    progress: Progress,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+struct Progress {
+    /// Passes that are complete.
+    passes: u32,
+    /// The sum of the digests of the last of them.
+    former: Option<u64>,
+    /// That of the current pass so far.
+    digest: u64,
 }
 
 impl Worker {
-    /// Sends every primary its share; `None` if a partition has no primary.
-    pub(crate) fn begin_invalidation(
-        &mut self,
-        call: &Invocation<'_>,
-        partitions: &[PartitionId],
-        out: &mut Vec<u8>,
-    ) -> Option<Outcome> {
-        let shares = self.env.shares_of(partitions).filter(|shares| !shares.is_empty())?;
+    /// Starts the first pass; `None` if there is no map yet.
+    pub(crate) fn begin_invalidation(&mut self, call: &Invocation<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
+        if self.env.routing.partitions() == 0 {
+            return None;
+        }
         if self.env.limits.replicas_min > 0 {
             // Only a transaction can be refused as a whole.
             return Some(self.transaction_runner().begin_transaction(call, Hints::default(), out));
         }
-        let invalidating = Invalidating {
-            command: call.command,
-            request: call.meta.request(call.args),
-            began: self.env.now,
-            deadline: call.meta.deadline,
-            unexported_for: None,
-        };
-        self.start_invalidation_round(call, shares, invalidating);
-        // A later write of the connection must not be hit by a later round.
+        self.start_pass(call, Progress::default());
+        // A later write of the connection must not be hit by a later pass.
         Some(Outcome::Deferred)
     }
 
-    fn start_invalidation_round(
+    fn start_pass(&mut self, call: &Invocation<'_>, progress: Progress) {
+        let routing = &self.env.routing;
+        let partitions = routing.layout().home(call.meta.db).map_or_else(|| routing.all(), |home| vec![home]);
+        // While a partition has no primary, they wait as one share, which is split when it is retried.
+        let shares = self.env.shares_of(&partitions).unwrap_or_else(|| vec![partitions]);
+        self.send_invalidation(call, shares, progress);
+    }
+
+    fn send_invalidation(
         &mut self,
         call: &Invocation<'_>,
         shares: Vec<Vec<PartitionId>>,
-        invalidating: Invalidating,
+        progress: Progress,
     ) {
-        let meta = Meta { scope: Scope::Partitions, ..*call.meta };
-        self.start_shares(
-            &Invocation { meta: &meta, ..*call },
-            shares,
-            Kind::Invalidation(Box::new(invalidating)),
-        );
+        let Invocation { command, args, meta, .. } = *call;
+        let state = Invalidating { command, request: meta.request(args), deadline: meta.deadline, progress };
+        let meta = Meta { scope: Scope::Partitions, ..*meta };
+        self.start_shares(&Invocation { meta: &meta, ..*call }, shares, Kind::Invalidation(Box::new(state)));
     }
 
-    /// All parts of a round have answered.
+    /// All parts in flight have answered.
     pub(super) fn invalidation_answered(
         &mut self,
         state: &Invalidating,
         reply_to: ReplyTo,
         parts: &[Vec<u8>],
     ) {
-        let (mut left, mut unexported_for) = (Vec::new(), state.unexported_for.unwrap_or(Duration::MAX));
+        let (mut left, mut progress) = (Vec::new(), state.progress);
         for part in parts {
             let Ok(Some((Value::Array(numbers), _))) = protocol::decode(part) else {
-                let error = if state.unexported_for.is_some() || half_done(parts) { IN_DOUBT } else { part };
+                let error = if progress != Progress::default() || half_done(parts) { IN_DOUBT } else { part };
                 return self.queues.deliveries.push_back((reply_to, Delivery::Bytes(error.to_vec())));
             };
             for number in numbers.iter().filter_map(Value::as_bytes) {
                 if let Ok(partition) = number.try_into() {
                     left.push(vec![PartitionId(u16::from_le_bytes(partition))]);
-                } else {
-                    let micros = number.try_into().map_or(0, u64::from_le_bytes);
-                    unexported_for = unexported_for.min(Duration::from_micros(micros));
+                } else if let Ok(digest) = number.try_into() {
+                    progress.digest = progress.digest.wrapping_add(u64::from_le_bytes(digest));
                 }
             }
         }
@@ -99,16 +107,14 @@ impl Worker {
         let meta = meta_of(&state.request, state.deadline);
         let call = Invocation { command: state.command, args: Args::new(&argv), meta: &meta, reply_to };
         if !left.is_empty() {
-            let (request, unexported_for) = (state.request.clone(), Some(unexported_for));
-            return self.start_invalidation_round(
-                &call,
-                left,
-                Invalidating { request, unexported_for, ..*state },
-            );
+            return self.send_invalidation(&call, left, progress);
         }
-        let (took, mut out) = (self.env.shared.clock.mono().since(state.began), Vec::new());
-        if unexported_for > took + took / DRIFT_SHARE {
+        let next = Progress { passes: progress.passes + 1, former: Some(progress.digest), digest: 0 };
+        let mut out = Vec::new();
+        if progress.former == next.former || self.env.routing.layout().width(meta.db) == 1 {
             Reply::new(&mut out, meta.version).ok();
+        } else if next.passes < PASSES_MAX {
+            return self.start_pass(&call, next);
         } else if self.transaction_runner().begin_transaction(&call, Hints::default(), &mut out)
             != Outcome::Ready
         {
@@ -127,10 +133,8 @@ impl LocalRunner<'_> {
         routes: &[Route],
         out: &mut Vec<u8>,
     ) -> Result<Executed, Refusal> {
-        let Invocation { command, args, meta, reply_to } = *call;
-        let only_tagged = command.permission != Permission::Prefix;
-        let (mut gather, mut total) = (Gather::new(Random::seeded(0)), Executed::default());
-        let mut unexported_for = Duration::MAX;
+        let Invocation { args, meta, reply_to, .. } = *call;
+        let (mut gather, mut total, mut digest) = (Gather::new(Random::seeded(0)), Executed::default(), 0u64);
         self.executor(meta, reply_to, |executor| {
             executor.check(routes)?;
             for route in routes {
@@ -145,17 +149,14 @@ impl LocalRunner<'_> {
                 total.lease_lost |= done.lease_lost;
                 total.wrote |= done.wrote;
                 total.gates += done.gates;
-                if let Some(cell) = executor.cells.get(route.partition) {
-                    let mut state = cell.state.lock();
-                    let own = state.unexported_for(only_tagged, executor.shared.clock.mono());
-                    unexported_for = unexported_for.min(own);
-                }
+                // The versions of two primaries cannot be compared.
+                let primary = mix64(route.primary_epoch.0 << u16::BITS | u64::from(route.partition.0));
+                digest =
+                    digest.wrapping_add(mix64(primary ^ std::mem::take(&mut gather.sum).cast_unsigned()));
             }
             Ok(())
         })?;
-        gather
-            .items
-            .push(u64::try_from(unexported_for.as_micros()).unwrap_or(u64::MAX).to_le_bytes().to_vec());
+        gather.items.push(digest.to_le_bytes().to_vec());
         gather.finish(Merge::Concat, &mut Reply::new(out, meta.version));
         Ok(total)
     }

@@ -72,6 +72,7 @@ impl Env {
         db: u8,
         is_shard: bool,
     ) -> Vec<PartitionId> {
+        let is_shard = is_shard && request.tag.is_none();
         let (first, wanted) = (scan::split_cursor(request.cursor).0, request.count);
         if let Some(home) = self.routing.layout().home(db) {
             let asks_each_node = is_shard && request.form == scan::CursorForm::Number;
@@ -83,7 +84,7 @@ impl Env {
         if request.form.slot().is_some() {
             return all.take(1).collect();
         }
-        if is_shard && request.tag.is_none() && request.form == scan::CursorForm::Number {
+        if is_shard && request.form == scan::CursorForm::Number {
             return all.filter(|id| self.routing.own_primary_epoch(*id).is_some()).collect();
         }
         let (mut lock, mut keys, mut looked_at) = (CachedGuard::default(), 0, 0);

@@ -110,15 +110,13 @@ impl Worker {
         }
         match (meta.scope, command.run) {
             (Scope::Keys, Run::Partitions { merge, validate, .. }) => match validate(args) {
+                Ok(()) if command.has(Properties::INVALIDATES) => self.begin_invalidation(call, out),
                 Ok(()) => {
                     let partitions = self.env.partitions_for(command, self.is_shard_for(reply_to));
                     if partitions.is_empty() && self.env.routing.partitions() > 0 {
                         let nothing = Gather::new(Random::seeded(self.env.random.next_u64()));
                         nothing.finish(merge, &mut Reply::new(out, meta.version));
                         return Some(Outcome::Ready);
-                    }
-                    if command.has(Properties::INVALIDATES) {
-                        return self.begin_invalidation(call, &partitions, out);
                     }
                     if self.env.needs_transaction(&partitions, merge) {
                         let mut runner = self.transaction_runner();
