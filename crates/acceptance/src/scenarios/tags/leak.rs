@@ -1,7 +1,7 @@
 //! Tags leave nothing behind: after many tagged keys have expired or were evicted, memory is where it began.
 //!
 //! Every key has a tag of its own, one of a thousand, and one that all share. The beginning is measured after
-//! a few untagged keys have come and gone the same way, because a node allocates some buffers on first use.
+//! a few such keys have come and gone the same way, because a node allocates some buffers on first use.
 
 use super::{connect, pipeline, single, wait_until};
 use harness::Result;
@@ -17,18 +17,20 @@ const PERCENT_MAX: f64 = 102.0;
 pub(crate) fn run(context: &Context) -> Result<Report> {
     let (writes, mut report) = (context.operations(10_000_000, 50_000), Report::default());
     for (title, evicts) in [("expired", false), ("were evicted", true)] {
-        let cluster = Cluster::formed(&context.binary, &single().flag("--maxmemory-policy", "allkeys-lru"))?;
+        // The slow log would fill up on a busy machine.
+        let options = single().flag("--slowlog-max-len", "0");
+        let cluster = Cluster::formed(&context.binary, &options.flag("--maxmemory-policy", "allkeys-lru"))?;
         let client = &mut connect(&cluster, 0)?;
         let (cold, ttl) = (client.figure("memory", "used_memory")?, if evicts { "" } else { " PX 300" });
         let limit = if evicts { cold + if context.short { 8 << 20 } else { 64 << 20 } } else { 0 };
-        churn(client, limit, (0..WARM_UP_KEYS).map(|number| format!("SET key:{number} value{ttl}")))?;
+        let set = |it: u64| format!("SET key:{it} value{ttl} TAGS 3 all group:{} own:{it}", it % 1_000);
+        churn(client, limit, (writes..writes + WARM_UP_KEYS).map(set))?;
         let before = client.figure("memory", "used_memory")?;
-        let set = |it| format!("SET key:{it} value{ttl} TAGS 3 all group:{} own:{it}", it % 1_000);
         churn(client, limit, (0..writes).map(set))?;
         let mut percent = 0.0;
         let returned = wait_until("memory returns", || {
             percent = client.figure("memory", "used_memory")? as f64 * 100.0 / before as f64;
-            Ok(percent <= PERCENT_MAX)
+            Ok(percent <= PERCENT_MAX && client.figure("memory", "used_memory_dataset")? == 0)
         });
         report.require_ok(title, returned);
         report.note(format!("used_memory: {cold} bytes at the start, {before} after the warm-up"));
