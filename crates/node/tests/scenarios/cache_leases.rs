@@ -159,7 +159,8 @@ fn when_a_lease_ends_the_first_waiter_gets_the_next_token() {
         (300, "PING"),
         (60_000, "CACHE.RELEASE KEY TOKEN"),
         (60_000, "DEL KEY"),
-        (60_000, "DELPREFIX KEY"),
+        // On its own it would void the next token too, in its second pass.
+        (60_000, "MULTI; DELPREFIX KEY; EXEC"),
         (60_000, "TAG.INVALIDATE a; CACHE.FILL KEY TOKEN old TAGS 1 a"),
     ] {
         let token = miss(&mut cluster, client, &format!("{key} LEASE {lease_ms}"));
