@@ -188,7 +188,7 @@ mod tests {
     fn kinds_are_what_they_are_numbered() {
         let known = (0..=u8::MAX).filter_map(Kind::of);
         assert!(known.clone().all(|kind| Kind::of(kind as u8) == Some(kind)));
-        assert_eq!(known.count(), 15);
+        assert_eq!(known.count(), 16);
     }
 
     /// The example of `docs/formats/append-only-log.md`.

@@ -42,8 +42,8 @@ fn written() -> SimDisk {
     disk
 }
 
-fn kept(format: u8) -> Vec<(String, Vec<u8>)> {
-    let entries = std::fs::read_dir(dir(format)).expect("the fixtures are part of the sources");
+fn kept(dir: PathBuf) -> Vec<(String, Vec<u8>)> {
+    let entries = std::fs::read_dir(dir).expect("the fixtures are part of the sources");
     let mut files: Vec<_> = entries
         .map(|entry| {
             let path = entry.expect("readable").path();
@@ -61,7 +61,7 @@ fn files_of_every_format_are_read() {
 }
 
 fn check(format: u8) {
-    let disk = SimDisk::with_files(&kept(format));
+    let disk = SimDisk::with_files(&kept(dir(format)));
     let plan = plan(&disk);
     assert!(plan.damage().is_empty() && plan.tail().is_none(), "{:?}", plan.damage());
     let (model, damaged) = Model::recover(&plan, 1).expect("readable");
@@ -74,6 +74,25 @@ fn check(format: u8) {
     assert_eq!(model.partitions[&partition(1)].state, b"reign 4");
 }
 
+/// Amendments were added within format 2, so their files are beside its others.
+fn amended() -> (SimDisk, PathBuf) {
+    let disk = SimDisk::default();
+    let mut log = open(&disk);
+    log.appender.emptied(partition(1), seq(1, 0), b"").expect("anything may be begun");
+    log.appender.amend(partition(1), &encode_chunk(&[b"amended".to_vec()])).expect("held");
+    append(&log, 1, 0, &["written"]);
+    log.flusher.close().expect("a disk that works");
+    (disk, dir(2).with_file_name("amendment"))
+}
+
+#[test]
+fn an_amendment_is_replayed_in_its_place() {
+    let disk = SimDisk::with_files(&kept(amended().1));
+    let (model, damaged) = Model::recover(&plan(&disk), 1).expect("readable");
+    assert!(damaged.is_empty() && model.partitions[&partition(1)].whole);
+    assert_eq!(texts(&model, 1), ["amended", "written"]);
+}
+
 /// Detects an unintended change of the format.
 #[test]
 fn the_same_calls_still_give_the_same_bytes() {
@@ -81,15 +100,17 @@ fn the_same_calls_still_give_the_same_bytes() {
     let ours = |files: Vec<(String, Vec<u8>)>| -> Vec<_> {
         files.into_iter().filter(|(name, _)| !name.ends_with(".snap")).collect()
     };
-    let same = ours(written().files()) == ours(kept(FORMAT));
+    let same = ours(written().files()) == ours(kept(dir(FORMAT)));
     assert!(same, "the format has changed: give it a new number, and fixtures of its own");
 }
 
 #[test]
 #[ignore = "writes the fixtures, once"]
 fn write_fixtures() {
-    std::fs::create_dir_all(dir(FORMAT)).expect("room");
-    for (name, bytes) in written().files() {
-        std::fs::write(dir(FORMAT).join(name), bytes).expect("room");
+    for (disk, dir) in [(written(), dir(FORMAT)), amended()].into_iter().filter(|(_, dir)| !dir.exists()) {
+        std::fs::create_dir_all(&dir).expect("room");
+        for (name, bytes) in disk.files() {
+            std::fs::write(dir.join(name), bytes).expect("room");
+        }
     }
 }
