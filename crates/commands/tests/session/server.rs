@@ -83,7 +83,8 @@ fn info_sections() {
             "Cluster",
             "Keyspace",
             "HyperCache",
-            "Transactions"
+            "Transactions",
+            "Stores"
         ]
     );
     assert_eq!(client.text("INFO modules keyspace"), "# Modules\r\n\r\n# Keyspace\r\n");
