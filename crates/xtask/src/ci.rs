@@ -7,8 +7,16 @@ use crate::{Result, dist, frameworks, released, runner, tidy, tools};
 use std::path::Path;
 
 /// The scenarios of the quick tier. They need no root, and no program but Redis and Valkey.
-const CORE_SCENARIOS: &[&str] =
-    &["form", "cross-node", "kill", "restart", "transactions", "differential", "command-table"];
+const CORE_SCENARIOS: &[&str] = &[
+    "form",
+    "cross-node",
+    "kill",
+    "restart",
+    "transactions",
+    "store-limits",
+    "differential",
+    "command-table",
+];
 
 /// `--full` runs every scenario but these. The first three measure speed ratios, so on a busy machine they
 /// would fail spuriously. The others are campaigns.

@@ -34,6 +34,7 @@ mod redis_tests;
 mod restart;
 mod severed;
 mod slow;
+mod store_limits;
 mod stores;
 mod tags;
 mod transactions;
@@ -144,6 +145,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         name: "memory-mixed",
         what: "all of those clients at once, on three nodes",
         run: memory::mixed::run,
+    },
+    Scenario {
+        name: "store-limits",
+        what: "a cache store overflows beside a queue store",
+        run: store_limits::run,
     },
     Scenario { name: "idle-memory", what: "resident memory of idle nodes", run: idle_memory::run },
     Scenario { name: "http", what: "HTTP GET beside RESP GET on one processor", run: http::run },
