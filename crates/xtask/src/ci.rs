@@ -13,6 +13,7 @@ const CORE_SCENARIOS: &[&str] = &[
     "kill",
     "restart",
     "transactions",
+    "stampede",
     "store-limits",
     "differential",
     "command-table",

@@ -34,6 +34,7 @@ mod redis_tests;
 mod restart;
 mod severed;
 mod slow;
+mod stampede;
 mod store_limits;
 mod stores;
 mod tags;
@@ -68,6 +69,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         what: "commands over several primaries behave as on one Redis",
         run: transactions::run,
     },
+    Scenario { name: "stampede", what: "1,000 clients miss one key, and one loads it", run: stampede::run },
     Scenario { name: "kill", what: "kill -9 of a random node under write load", run: kill::run },
     Scenario {
         name: "restart",
