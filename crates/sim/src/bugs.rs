@@ -249,4 +249,24 @@ pub const BUGS: &[Bug] = &[
         what: "a lease does not run out while its machine is suspended",
         seed: Some(17),
     },
+    Bug {
+        name: "fill-despite-an-invalidated-tag",
+        what: "a fill is accepted although one of its tags was invalidated since its token",
+        seed: Some(0),
+    },
+    Bug {
+        name: "keep-the-token-of-a-missing-key",
+        what: "a delete that finds no key leaves its cache lease",
+        seed: Some(0),
+    },
+    Bug {
+        name: "keep-the-tokens-of-a-prefix",
+        what: "DELPREFIX leaves the cache leases of its keys",
+        seed: Some(0),
+    },
+    Bug {
+        name: "invalidate-without-replicas",
+        what: "an invalidation of tags or of a prefix is not replicated",
+        seed: Some(2),
+    },
 ];

@@ -328,7 +328,8 @@ impl World {
                 End::Answered(self.now, seen)
             }
             Err(error) => match error.split(' ').next() {
-                Some("TRYAGAIN" | "CLUSTERDOWN" | "EXECABORT") => End::Refused,
+                // A script that invalidates locks all keys, so these clients can get BUSY too.
+                Some("TRYAGAIN" | "CLUSTERDOWN" | "EXECABORT" | "BUSY") => End::Refused,
                 Some("INDOUBT") => {
                     clients.in_doubt += 1;
                     *clients.doubts.entry(entry.key).or_default() += 1;

@@ -180,6 +180,8 @@ fn campaign(arguments: &Arguments) -> ExitCode {
              {refused} refused, {in_doubt} in doubt; {} multi-key commands never succeeded",
             multi_key.never_succeeded().len()
         );
+        let counts = multi_key.cache.named().map(|(name, count)| format!("{count} {name}"));
+        println!("cache-aside workload: {}", counts.join(", "));
     }
     anomalies.iter().for_each(|(anomaly, seeds)| println!("{anomaly}: {seeds} seeds"));
     let real = clock.mono().since(started);

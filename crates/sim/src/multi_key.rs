@@ -14,12 +14,16 @@ use std::time::Duration;
 use stdx::Mono;
 use workload::{Client, CommandLine, Workload, Workloads};
 
-const CLIENTS: usize = 5;
+const CLIENTS: usize = 7;
+/// Clients from this one on run the cache-aside workload.
+const FIRST_CACHE_ASIDE: usize = 5;
 /// Their numbers in a trace begin here, after those of the single-key clients.
 const FIRST_NUMBER: usize = 10;
 /// Operations of one client in one burst, and the time from one burst to the next.
 const BURST_OPERATIONS_MAX: u64 = 4;
 const BURST_PERIOD_MAX: Duration = Duration::from_millis(250);
+/// Operations of a cache-aside client in one burst: they are cheap, and one race takes four.
+const CACHE_OPERATIONS_MAX: u64 = 20;
 /// A burst begins up to this many network delays before a fault.
 const DELAYS_BEFORE_FAULT_MAX: u64 = 8;
 /// Share of bursts before which a client connects anew.
@@ -89,8 +93,12 @@ impl MultiKeyClients {
 }
 
 impl World {
-    /// Loads the functions that the workloads call, and plans the first burst.
+    /// Creates the store and the functions that the workloads use, and plans the first burst.
     pub(crate) fn begin_multi_key_clients(&mut self, limit: Duration) -> Result<(), String> {
+        match self.call(0, workload::create_store(), limit)? {
+            Value::Simple(_) => {}
+            other => return Err(format!("STORE CREATE was answered {other:?}")),
+        }
         match self.call(0, workload::load_library(), limit)? {
             Value::Bulk(_) => self.plan(self.now, Event::Burst { repeats: true }),
             other => return Err(format!("FUNCTION LOAD was answered {other:?}")),
@@ -121,7 +129,8 @@ impl World {
                 self.disconnect(number);
                 self.multi_key.sessions[number].connection = self.connect_anywhere();
             }
-            self.multi_key.sessions[number].operations_left = 1 + self.random.below(BURST_OPERATIONS_MAX);
+            let most = if number < FIRST_CACHE_ASIDE { BURST_OPERATIONS_MAX } else { CACHE_OPERATIONS_MAX };
+            self.multi_key.sessions[number].operations_left = 1 + self.random.below(most);
             self.plan_multi_key_client(number);
         }
         if repeats {
@@ -137,7 +146,10 @@ impl World {
         let session = &mut clients.sessions[number];
         if session.awaited == 0 && session.operations_left > 0 && !self.clients.are_idle {
             session.operations_left -= 1;
-            let pipeline = clients.workloads.begin(client, clients.workload, self.now);
+            let pipeline = match number {
+                ..FIRST_CACHE_ASIDE => clients.workloads.begin(client, clients.workload, self.now),
+                _ => clients.workloads.begin_cache_aside(client, self.now),
+            };
             clients.write(number, &pipeline, self.now);
         }
         if let Some(connection) = &mut clients.sessions[number].connection

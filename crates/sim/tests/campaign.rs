@@ -14,12 +14,15 @@ const COVERAGE_SEEDS_MAX: u64 = 100;
 #[test]
 fn no_write_is_lost_and_no_read_is_stale() {
     let (mut answered, mut crashes) = (0, 0);
+    let mut figures = workload::Figures::default();
     for seed in 0..SEEDS {
         let report = run(Setup::of_seed(seed, NODES));
         assert!(report.violations.is_empty(), "seed {seed}:\n{}", report.violations.join("\n"));
         answered += report.answered;
         crashes += report.crashes;
+        figures.add(&report.multi_key);
     }
+    assert!(figures.cache.named().iter().all(|(_, count)| *count > SEEDS), "{:?}", figures.cache);
     assert!(
         answered > 100 * SEEDS as usize && crashes > SEEDS as usize / 2,
         "{answered} answers, {crashes} crashes"

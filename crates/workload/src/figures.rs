@@ -18,6 +18,31 @@ pub struct Figures {
     pub in_doubt: u64,
     /// For each command by name: how often its reply was not an error, nil, empty or 0.
     pub successes: BTreeMap<&'static str, u64>,
+    /// The cache-aside workload, which the other counts leave out.
+    pub cache: CacheFigures,
+}
+
+/// Counts of the cache-aside workload's answered operations.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CacheFigures {
+    pub(crate) hits: u64,
+    pub(crate) stale_hits: u64,
+    pub(crate) fills: u64,
+    pub(crate) refused_fills: u64,
+    pub(crate) invalidations: u64,
+}
+
+impl CacheFigures {
+    /// Each count with its name. A run in which one is 0 has not tested the cache.
+    pub fn named(&self) -> [(&'static str, u64); 5] {
+        [
+            ("hits", self.hits),
+            ("stale hits", self.stale_hits),
+            ("fills", self.fills),
+            ("refused fills", self.refused_fills),
+            ("invalidations", self.invalidations),
+        ]
+    }
 }
 
 impl Figures {
@@ -27,6 +52,11 @@ impl Figures {
         self.multi_key += other.multi_key;
         self.refused += other.refused;
         self.in_doubt += other.in_doubt;
+        self.cache.hits += other.cache.hits;
+        self.cache.stale_hits += other.cache.stale_hits;
+        self.cache.fills += other.cache.fills;
+        self.cache.refused_fills += other.cache.refused_fills;
+        self.cache.invalidations += other.cache.invalidations;
         for (name, count) in &other.successes {
             *self.successes.entry(name).or_default() += count;
         }

@@ -4,6 +4,8 @@
 //! - [`Workload::Bank`]: transfer money between accounts and read them all; the total must never change.
 //! - [`Workload::Generic`]: run every multi-key command of the command table beside single-key ones; one
 //!   sequential store must explain all replies.
+//! - [`Workloads::begin_cache_aside`]: fill a cache from a model database, and invalidate it; no read may be
+//!   older than an answered invalidation. It has keys of its own, and no groups.
 //!
 //! A driver owns connections and time. It asks [`Workloads`] for a client's next commands, sends them as one
 //! pipeline, and hands back the replies or reports a broken connection. Each operation stays within one
@@ -12,13 +14,14 @@
 //!
 //! The crate must not know servers, sockets or clocks, nor how a node executes transactions.
 //!
-//! # Left out
+//! # Left out of the groups
 //!
 //! Expiry, whole-keyspace commands (`KEYS`, `SCAN`, `FLUSHALL`), databases other than 0, and the order of
 //! pipelined operations: a client has only one in flight. A needless abort by `WATCH` is not a violation.
 
 mod append;
 mod bank;
+mod cache_aside;
 mod figures;
 mod generic;
 mod group;
@@ -27,7 +30,8 @@ mod request;
 mod violation;
 mod workloads;
 
-pub use figures::{Figures, held_by_transactions};
+pub use cache_aside::create_store;
+pub use figures::{CacheFigures, Figures, held_by_transactions};
 pub use generic::multi_key_commands;
 pub use group::{KeyGroup, Workload};
 pub use operation::{Client, CommandLine, Operation};

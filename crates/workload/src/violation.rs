@@ -30,6 +30,8 @@ pub enum Anomaly {
     NotLinearizable,
     /// The search for such an order ran out of steps.
     Undecided,
+    /// A cache returns data older than an answered invalidation.
+    InvalidatedRead,
     /// A reply that the request must never get.
     UnexpectedReply,
 }
@@ -65,6 +67,7 @@ impl fmt::Display for Anomaly {
             Anomaly::WrongTotal => "wrong total",
             Anomaly::NotLinearizable => "not linearizable",
             Anomaly::Undecided => "search budget exhausted",
+            Anomaly::InvalidatedRead => "read of invalidated data",
             Anomaly::UnexpectedReply => "unexpected reply",
         })
     }

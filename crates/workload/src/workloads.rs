@@ -1,5 +1,6 @@
 //! All workloads of a run, as a driver sees them: pipelines out, replies in.
 
+use crate::cache_aside::CacheAside;
 use crate::operation::{Form, Outcome, line, show};
 use crate::{Anomaly, Client, CommandLine, Figures, KeyGroup, Operation, Violation, Workload, request};
 use protocol::Value;
@@ -42,6 +43,7 @@ pub struct Workloads {
     pending: BTreeMap<usize, Pending>,
     unexpected: Vec<Violation>,
     figures: Figures,
+    cache_aside: CacheAside,
 }
 
 impl Workloads {
@@ -57,6 +59,7 @@ impl Workloads {
             pending: BTreeMap::new(),
             unexpected: Vec::new(),
             figures: Figures::default(),
+            cache_aside: CacheAside::new(!seed),
         }
     }
 
@@ -69,12 +72,22 @@ impl Workloads {
         self.send(Pending { group: id, stage, operation }, client, now)
     }
 
+    /// Like [`Workloads::begin`], for the cache-aside workload.
+    pub fn begin_cache_aside(&mut self, client: Client, now: Mono) -> Vec<CommandLine> {
+        self.cache_aside.begin(client, now)
+    }
+
     /// Takes one reply for each command of the client's last pipeline. If the operation goes on, returns the
     /// pipeline to send next on the same connection.
     ///
     /// # Panics
     /// If the client has no operation in flight.
     pub fn receive(&mut self, client: usize, replies: &[Value], now: Mono) -> Option<Vec<CommandLine>> {
+        if self.cache_aside.awaits(client) {
+            let checked = self.cache_aside.receive((client, now), replies, &mut self.figures.cache);
+            self.unexpected.extend(checked.err().filter(|_| self.unexpected.len() < UNEXPECTED_MAX));
+            return None;
+        }
         let mut pending = self.pending.remove(&client).expect("replies follow a request");
         pending.operation.ended = now;
         match pending.stage {
@@ -92,6 +105,7 @@ impl Workloads {
 
     /// The client's connection broke or timed out. Does nothing if it has no operation in flight.
     pub fn abandon(&mut self, client: usize, now: Mono) {
+        self.cache_aside.abandon(client);
         let Some(mut pending) = self.pending.remove(&client) else { return };
         pending.operation.ended = now;
         pending.operation.outcome = match pending.stage {
@@ -137,7 +151,7 @@ impl Workloads {
         std::mem::take(&mut self.groups).into_values().collect()
     }
 
-    /// Hands over the violations that need no checker: replies that a request must never get.
+    /// Hands over the violations that one reply shows: it is impossible, or has invalidated data.
     pub fn take_unexpected(&mut self) -> Vec<Violation> {
         std::mem::take(&mut self.unexpected)
     }

@@ -4,7 +4,7 @@
 //! a node also joins and leaves. Afterwards the cluster must heal by itself, and every key must hold what was
 //! acknowledged; no read may ever be older than that (see `registers`). Other clients contend for a few keys,
 //! whose histories must be linearizable (see `contenders`). Still others run multi-key transactions, which
-//! must be atomic and strictly serializable (see [`multi_key`]).
+//! must be atomic and strictly serializable, or use the cluster as a cache (see [`multi_key`]).
 
 mod faults;
 mod multi_key;
@@ -171,7 +171,7 @@ fn play(
     options.machines = true;
     let mut cluster = Cluster::formed(&context.binary, &options)?;
     let addresses = cluster.addresses();
-    MultiKey::load_library(&addresses[0])?;
+    MultiKey::prepare(&addresses[0])?;
     let stop = AtomicBool::new(false);
     let played: Result<Duration> = thread::scope(|scope| {
         for writer in 0..WRITERS {
@@ -188,7 +188,7 @@ fn play(
                 (Random::seeded(random.next_u64()), &stop, &addresses[session % addresses.len()]);
             scope.spawn(move || contenders.contend_until((session, node), stop, PACE, random));
         }
-        for number in 0..multi_key::CLIENTS.len() {
+        for number in 0..multi_key::CLIENTS {
             let (random, stop, nodes) = (Random::seeded(!(context.seed + number as u64)), &stop, &addresses);
             scope.spawn(move || multi_key.work_until(number, nodes, stop, random));
         }

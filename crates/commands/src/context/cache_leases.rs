@@ -46,7 +46,7 @@ impl ReadCtx<'_> {
         access.store.cache_leases.is_held((self.db, at.hash()), self.now)
     }
 
-    /// A token for the key, unless another client is loading it. A lease is no content, so a read may take it.
+    /// A token for the key, unless another client is loading it. A read may take it: it is no content.
     pub(crate) fn grant_token(&mut self, key: &[u8], lease_ms: u64) -> Option<u64> {
         let (access, at) = self.set.of(key);
         access.store.cache_leases.grant((self.db, at.hash()), key, self.now, lease_ms)

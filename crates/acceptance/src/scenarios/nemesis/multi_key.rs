@@ -19,8 +19,10 @@ use std::time::{Duration, Instant};
 use stdx::{Mono, Random};
 use workload::{Anomaly, Client, CommandLine, Figures, KeyGroup, Violation, Workload, Workloads};
 
+/// Those beyond [`WORKLOADS`] run the cache-aside workload.
+pub(super) const CLIENTS: usize = WORKLOADS.len() + 3;
 /// The workload of each client.
-pub(super) const CLIENTS: [Workload; 12] = {
+const WORKLOADS: [Workload; 12] = {
     use Workload::{Append, Bank, Generic};
     [Append, Append, Append, Append, Bank, Bank, Bank, Generic, Generic, Generic, Generic, Generic]
 };
@@ -66,9 +68,14 @@ impl MultiKey {
         }
     }
 
-    /// Loads the functions that the workloads call.
-    pub(super) fn load_library(node: &NodeAddress) -> Result<()> {
-        match RespClient::connect(node.resp, TIMEOUT)?.command(&workload::load_library())? {
+    /// Creates the store and the functions that the workloads use.
+    pub(super) fn prepare(node: &NodeAddress) -> Result<()> {
+        let mut connection = RespClient::connect(node.resp, TIMEOUT)?;
+        match connection.command(&workload::create_store())? {
+            Reply::Simple(_) => {}
+            other => return Err(format!("STORE CREATE was answered {other:?}").into()),
+        }
+        match connection.command(&workload::load_library())? {
             Reply::Bulk(_) => Ok(()),
             other => Err(format!("FUNCTION LOAD was answered {other:?}").into()),
         }
@@ -88,7 +95,10 @@ impl MultiKey {
             if let Ok(mut connection) = RespClient::connect(nodes[client.node - 1].resp, TIMEOUT) {
                 while !stop.load(Relaxed) && !random.chance(RECONNECTS) {
                     let running = self.running.read().expect("no audit panics");
-                    let request = lock(&self.workloads).begin(client, CLIENTS[number], self.now());
+                    let request = match WORKLOADS.get(number) {
+                        Some(workload) => lock(&self.workloads).begin(client, *workload, self.now()),
+                        None => lock(&self.workloads).begin_cache_aside(client, self.now()),
+                    };
                     if !self.finish(number, &mut connection, request) {
                         break;
                     }
@@ -141,12 +151,14 @@ impl MultiKey {
              refused {refused}, in doubt {in_doubt}"
         ));
         let (mut cycles, mut halves, mut others, mut all_witnesses) = (0, 0, 0, String::new());
+        let mut invalidated = 0;
         for (anomaly, (count, witnesses)) in &findings.violations {
             report.note(format!("{count} times {}", witnesses[0]));
             all_witnesses.extend(witnesses.iter().map(|witness| format!("{witness}\n\n")));
             match anomaly {
                 Anomaly::Cycle => cycles += count,
                 Anomaly::HalfApplied | Anomaly::WrongTotal => halves += count,
+                Anomaly::InvalidatedRead => invalidated += count,
                 _ => others += count,
             }
         }
@@ -160,13 +172,17 @@ impl MultiKey {
         report.exactly(&format!("dependency cycles, {nodes} nodes"), cycles, 0);
         report.exactly(&format!("transactions half applied, {nodes} nodes"), halves, 0);
         report.exactly(&format!("other multi-key violations, {nodes} nodes"), others, 0);
+        report.exactly(&format!("reads older than an answered invalidation, {nodes} nodes"), invalidated, 0);
+        for (name, count) in figures.cache.named() {
+            report.at_least(&format!("cache-aside {name}, {nodes} nodes"), count as f64, 1.0, "");
+        }
         let held = findings.locks_held.len() as u64;
         report.exactly(&format!("locks held 5 s after healing, {nodes} nodes"), held, 0);
         Ok(figures)
     }
 
     fn read_all_groups(&self, node: &NodeAddress) -> Result<()> {
-        let client = Client { number: CLIENTS.len(), node: 1 };
+        let client = Client { number: CLIENTS, node: 1 };
         let mut connection = RespClient::connect(node.resp, TIMEOUT)?;
         let mut progress_at = Instant::now();
         lock(&self.workloads).retire_all();
