@@ -14,6 +14,7 @@ mod dialect;
 mod document;
 mod limits;
 mod live;
+mod origins;
 mod redis_conf;
 pub mod redis_names;
 pub mod redis_only;

@@ -118,6 +118,7 @@ impl Directive {
     /// Whether its value may be several words without quotes, in Redis's format and as a flag.
     pub fn takes_several_words(&self) -> bool {
         matches!(self.kind, Kind::Address | Kind::HostPorts | Kind::BufferLimits | Kind::SavePoints)
+            || self.name == crate::origins::NAME
             || self.has_lines()
     }
 
@@ -129,6 +130,7 @@ impl Directive {
     /// Like [`Kind::parse`], but takes words of Redis and Valkey for the nearest that this server has.
     pub(crate) fn parse(&self, text: &str, current: Option<&Value>) -> Result<Value, Refusal> {
         let text = match self.name {
+            crate::origins::NAME => return crate::origins::parse(text),
             "loglevel" if text.eq_ignore_ascii_case("nothing") => "warning",
             "log-format" if text.eq_ignore_ascii_case("legacy") => "text",
             _ => text,
@@ -428,6 +430,9 @@ pub const DIRECTIVES: &[Directive] = &[
         "Most idempotent IDs that a new stream remembers of one producer. XCFGSET changes it for one stream.").live().redis(),
     Directive::new(Clients, "http-max-body", Kind::Bytes { min: 1024, max: GB }, "64mb",
         "Largest body of an HTTP request.").unit("bytes"),
+    Directive::new(Clients, "http-cors-origins", Kind::Name, "",
+        "Origins whose web pages may use the HTTP API (CORS), such as `https://app.example.com`. Any number, \
+         separated by blanks or commas."),
     Directive::new(Clients, "http-json-mark", Kind::Bool, "yes",
         "Whether `/api/cache` marks stored JSON values other than strings, so that they keep their type. \
          With `no`, Redis clients can parse them, and HTTP reads them as strings."),

@@ -57,6 +57,12 @@ impl Directives {
         self.number(const { index_of("http-json-mark") }) != 0
     }
 
+    /// The origins whose web pages may use the HTTP API.
+    pub fn http_cors_origins(&self) -> Vec<String> {
+        let origins = self.configured.value(const { index_of(crate::origins::NAME) }).to_string();
+        origins.split_whitespace().map(str::to_owned).collect()
+    }
+
     /// Connections that may wait to be accepted.
     pub fn tcp_backlog(&self) -> i32 {
         i32::try_from(self.number(const { index_of("tcp-backlog") })).expect("the table's range fits i32")
