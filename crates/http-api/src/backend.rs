@@ -41,6 +41,10 @@ pub trait Backend: Send + Sync + 'static {
     fn marks_json(&self) -> bool {
         true
     }
+    /// The origins whose web pages may use the API, as browsers write them. Asked once, at the start.
+    fn cors_origins(&self) -> Vec<String> {
+        Vec::new()
+    }
     /// The metrics for `/metrics`.
     fn figures(&self) -> Figures;
     /// The metrics for `/api/filter/stats`.

@@ -4,6 +4,7 @@ use super::backend::{Place, Reply, Respond};
 use super::failure::Failure;
 use super::respond::{self, Body};
 use super::room::Room;
+use super::route::{Answer, Call};
 use super::{Server, auth, body, json, value};
 use commands::acl::User;
 use hyper::body::Incoming;
@@ -15,19 +16,12 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 use tracing::debug;
 
-/// The methods of a key.
-pub(crate) const ALLOW: &str = "GET, HEAD, PUT, POST, DELETE";
 /// What a response of the hot route takes besides key and value, about.
 const ENVELOPE_BYTES: usize = 128;
 
-/// Carries out a request on the key written as `encoded` in its path.
-pub(crate) async fn handle(
-    server: &Server,
-    user: &Arc<User>,
-    correlation: &HeaderValue,
-    encoded: &str,
-    request: &mut Request<Incoming>,
-) -> Result<Response<Body>, Failure> {
+/// Carries out a request on the key in its path.
+pub(crate) async fn handle(call: Call<'_>) -> Answer {
+    let Call { server, user, correlation, request, parts: [encoded, _], .. } = call;
     let key = decode(encoded)?;
     match *request.method() {
         Method::GET | Method::HEAD => {
@@ -57,7 +51,8 @@ pub(crate) fn get_now(server: &Server, user: &User, encoded: &str) -> Result<Res
     Ok(response)
 }
 
-fn decode(encoded: &str) -> Result<Cow<'_, [u8]>, Failure> {
+/// The key in a path.
+pub(crate) fn decode(encoded: &str) -> Result<Cow<'_, [u8]>, Failure> {
     let key = percent::decode(encoded).map_err(|at| {
         Failure::bad_request(format!(
             "the key has a % without two hex digits after it, at character {}",

@@ -16,7 +16,7 @@ pub(crate) struct Failure {
     /// A human-readable description.
     pub(crate) message: Cow<'static, str>,
     /// Methods that the path has, for 405.
-    pub(crate) allow: Option<&'static str>,
+    pub(crate) allow: Option<HeaderValue>,
     /// Whether to close the connection, because the rest of the request's body is unread.
     pub(crate) closes: bool,
 }
@@ -70,7 +70,7 @@ impl Failure {
         let mut response = respond::json(self.status, out);
         let headers = response.headers_mut();
         if let Some(allow) = self.allow {
-            headers.insert(ALLOW, HeaderValue::from_static(allow));
+            headers.insert(ALLOW, allow);
         }
         if self.status == StatusCode::SERVICE_UNAVAILABLE {
             headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));

@@ -1,5 +1,9 @@
 //! Writes JSON as bytes, without building a tree: the hot route's responses are assembled with these.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::Serialize;
+
 const HEX: &[u8; 16] = b"0123456789abcdef";
 
 /// Whether a byte cannot stand for itself in a JSON string (RFC 8259, section 7).
@@ -53,6 +57,72 @@ fn escape(out: &mut Vec<u8>, byte: u8) {
 /// Appends `true` or `false`.
 pub(crate) fn boolean(out: &mut Vec<u8>, value: bool) {
     out.extend_from_slice(if value { b"true" } else { b"false" });
+}
+
+/// Appends a key or tag: a string, or `{"base64": ...}` if it is not text.
+pub(crate) fn bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => string(out, text),
+        Err(_) => out.extend(Object::new().field("base64", STANDARD.encode(bytes)).finish()),
+    }
+}
+
+/// An object that is written field by field.
+pub(crate) struct Object(Vec<u8>);
+
+impl Object {
+    pub(crate) fn new() -> Object {
+        Object(vec![b'{'])
+    }
+
+    /// Adds a field whose JSON `write` appends.
+    pub(crate) fn with(mut self, name: &str, write: impl FnOnce(&mut Vec<u8>)) -> Object {
+        if self.0.last() != Some(&b'{') {
+            self.0.push(b',');
+        }
+        string(&mut self.0, name);
+        self.0.push(b':');
+        write(&mut self.0);
+        self
+    }
+
+    pub(crate) fn field(self, name: &str, value: impl Serialize) -> Object {
+        self.with(name, |out| serde_json::to_writer(out, &value).expect("plain data is always JSON"))
+    }
+
+    /// Adds a field if it has a value.
+    pub(crate) fn optional(self, name: &str, value: Option<impl Serialize>) -> Object {
+        if value.is_some() { self.field(name, value) } else { self }
+    }
+
+    pub(crate) fn bytes(self, name: &str, value: &[u8]) -> Object {
+        self.with(name, |out| bytes(out, value))
+    }
+
+    pub(crate) fn nested(self, name: &str, fields: impl FnOnce(Object) -> Object) -> Object {
+        Object(fields(self.with(name, |out| out.push(b'{'))).finish())
+    }
+
+    pub(crate) fn list<T>(
+        self,
+        name: &str,
+        items: impl IntoIterator<Item = T>,
+        mut write: impl FnMut(&mut Vec<u8>, T),
+    ) -> Object {
+        self.with(name, |out| {
+            out.push(b'[');
+            for (at, item) in items.into_iter().enumerate() {
+                out.extend((at > 0).then_some(b','));
+                write(out, item);
+            }
+            out.push(b']');
+        })
+    }
+
+    pub(crate) fn finish(mut self) -> Vec<u8> {
+        self.0.push(b'}');
+        self.0
+    }
 }
 
 /// JSON text without the white space between its tokens. `text` must be valid.

@@ -4,8 +4,7 @@
 //! # Path of a request
 //! [`serve`] accepts connections and gives each to a task (`connection`), where hyper speaks HTTP/1.1. Every
 //! request goes to `service`, which takes or makes the correlation id, checks the password, and matches the
-//! path to a handler. There is no router: there are only a dozen routes, the hot one is compared first, and
-//! wrong methods and unknown paths get the same JSON answers as everything else.
+//! path to a handler. The table in `routes` has every path, and `/openapi.json` is made from it too.
 //!
 //! `GET /api/cache/{key}` for a local key is answered on the thread that parsed it: the value is read with
 //! [`Backend::read_now`] and the response is written as bytes, without a channel or JSON tree. Every other
@@ -17,7 +16,7 @@
 //! traits with nothing in them that this module does not call, so that tests can stand in for a whole node.
 //!
 //! # Left out
-//! HTTP/2, compression, ranges and conditional requests; CORS, since cross-origin use is not intended.
+//! HTTP/2, compression and ranges.
 //!
 //! Must not know event loops or the disk.
 
@@ -29,21 +28,28 @@ mod cache;
 mod connection;
 mod control_admin;
 mod correlation;
+mod cors;
 pub mod dashboard;
 mod failure;
+mod field;
 mod figures;
 mod filters;
 mod hangup;
+mod input;
 mod json;
 pub mod loading;
 mod metrics;
 mod node_backend;
+mod openapi;
 mod page;
 mod respond;
 mod room;
+mod route;
+mod routes;
 mod service;
 mod session;
 mod slots;
+mod stores;
 mod stream;
 mod top_keys;
 mod ttl;
@@ -120,6 +126,7 @@ pub(crate) struct Server {
     pub(crate) slots: Slots,
     pub(crate) max_body: usize,
     pub(crate) is_local: bool,
+    pub(crate) origins: cors::Origins,
     pub(crate) correlations: correlation::Source,
     pub(crate) streams: Arc<Semaphore>,
     pub(crate) snapshots: stream::Snapshots,
@@ -163,6 +170,7 @@ pub async fn serve(
     listener.set_nonblocking(true)?;
     let listener = TcpListener::from_std(listener)?;
     let server = Arc::new(Server {
+        origins: cors::Origins(state.backend.cors_origins()),
         backend: state.backend,
         admin: state.admin,
         gate: state.gate,

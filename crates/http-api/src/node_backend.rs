@@ -22,18 +22,31 @@ pub struct NodeBackend {
     next_worker: AtomicUsize,
     is_witness: bool,
     marks_json: bool,
+    cors_origins: Vec<String>,
 }
 
 impl NodeBackend {
     /// Commands go to the workers in turn, or are refused if the node is a witness.
     pub fn new(shared: Arc<Shared>, is_witness: bool) -> NodeBackend {
-        NodeBackend { shared, next_worker: AtomicUsize::new(0), is_witness, marks_json: true }
+        NodeBackend {
+            shared,
+            next_worker: AtomicUsize::new(0),
+            is_witness,
+            marks_json: true,
+            cors_origins: Vec::new(),
+        }
     }
 
     /// Sets `http-json-mark`, which is on by default.
     #[must_use]
     pub fn with_json_mark(self, marks_json: bool) -> NodeBackend {
         NodeBackend { marks_json, ..self }
+    }
+
+    /// Sets `http-cors-origins`, of which there are none by default.
+    #[must_use]
+    pub fn with_cors_origins(self, cors_origins: Vec<String>) -> NodeBackend {
+        NodeBackend { cors_origins, ..self }
     }
 
     fn post(&self, user: &Arc<User>, words: &[&[u8]], has_room: bool, respond: Respond) {
@@ -123,6 +136,10 @@ impl Backend for NodeBackend {
 
     fn marks_json(&self) -> bool {
         self.marks_json
+    }
+
+    fn cors_origins(&self) -> Vec<String> {
+        self.cors_origins.clone()
     }
 
     fn figures(&self) -> Figures {

@@ -112,6 +112,13 @@ pub(crate) fn json(status: StatusCode, text: impl Into<Bytes>) -> Response<Body>
     with_type(status, JSON, text)
 }
 
+/// A response without content.
+pub(crate) fn empty(status: StatusCode) -> Response<Body> {
+    let mut response = Response::new(Body::of(Bytes::new()));
+    *response.status_mut() = status;
+    response
+}
+
 /// A response of some other type, not to be kept by caches on the way.
 pub(crate) fn fresh(content_type: &'static str, text: impl Into<Bytes>) -> Response<Body> {
     let mut response = with_type(StatusCode::OK, HeaderValue::from_static(content_type), text);

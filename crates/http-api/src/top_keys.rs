@@ -1,15 +1,13 @@
 //! `GET /api/keys/hot`, `/api/keys/big` and `/api/keys/prefixes`: the keys that clients of all nodes ask for
 //! most, as HOTKEYS, and those that take most memory, as BIGKEYS.
 
-use super::Server;
 use super::cache::call;
 use super::failure::Failure;
-use super::respond::{self, Body};
-use commands::acl::User;
-use hyper::{Response, StatusCode, Uri};
+use super::respond;
+use super::route::{Answer, Call};
+use hyper::StatusCode;
 use protocol::Value;
 use serde_json::json;
-use std::sync::Arc;
 
 const COUNT_DEFAULT: &str = "10";
 
@@ -22,13 +20,8 @@ pub(crate) enum By {
 }
 
 /// The response; `?count=N` says how many.
-pub(crate) async fn top(
-    server: &Server,
-    user: &Arc<User>,
-    uri: &Uri,
-    by: By,
-) -> Result<Response<Body>, Failure> {
-    let query = uri.query().unwrap_or_default();
+pub(crate) async fn top(Call { server, user, request, .. }: Call<'_>, by: By) -> Answer {
+    let query = request.uri().query().unwrap_or_default();
     let count = query.split('&').find_map(|pair| pair.strip_prefix("count=")).unwrap_or(COUNT_DEFAULT);
     if count.parse::<u16>().is_err() {
         return Err(Failure::new(StatusCode::BAD_REQUEST, "count is a number up to 65535"));

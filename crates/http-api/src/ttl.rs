@@ -23,18 +23,12 @@ impl Ttl {
         if text == "null" {
             return;
         }
-        let name: String = name.chars().take(SHOWN_CHARS_MAX).collect();
-        let unit_ms = match name.to_ascii_lowercase().replace(['_', '-', ' '], "").as_str() {
-            "ttl" | "ttlsec" | "ttlsecs" | "ttlseconds" | "ttlinseconds" => 1_000,
-            "ttlms" | "ttlmillis" | "ttlmilliseconds" => 1,
-            // Their unit, or whether they are a duration at all, would be a guess.
-            "ex" | "px" | "exp" | "exat" | "pxat" | "maxage" | "timeout" | "timetolive" | "lifetime" => {
-                return self.ignore(name);
+        let name = shown(name);
+        let Some(unit_ms) = unit_ms(&name) else {
+            if is_vague(&name) {
+                self.ignore(name);
             }
-            other if other.starts_with("ttl") || other.ends_with("ttl") || other.contains("expir") => {
-                return self.ignore(name);
-            }
-            _ => return,
+            return;
         };
         if self.chosen.as_ref().is_some_and(|(chosen, _)| chosen == "ttl" || name != "ttl") {
             return self.ignore(name);
@@ -43,6 +37,20 @@ impl Ttl {
         if let Some((former, _)) = self.chosen.replace((name, ms)) {
             self.ignore(former);
         }
+    }
+
+    /// Like [`Ttl::offer`], but refuses a wrong value even if another TTL overrides it.
+    pub(crate) fn offer_valid(&mut self, name: &str, text: &str) -> Result<(), Failure> {
+        if let Some(unit_ms) = unit_ms(name).filter(|_| text != "null") {
+            milliseconds(name, text, unit_ms)?;
+        }
+        self.offer(name, text);
+        Ok(())
+    }
+
+    /// Whether any name counts.
+    pub(crate) fn is_given(&self) -> bool {
+        self.chosen.is_some()
     }
 
     /// Considers every parameter of a query string.
@@ -72,12 +80,42 @@ impl Ttl {
     }
 }
 
+/// As much of a name or value as a message repeats.
+pub(crate) fn shown(text: &str) -> String {
+    text.chars().take(SHOWN_CHARS_MAX).collect()
+}
+
+/// Whether a name is a spelling of `ttl` with a clear unit.
+pub(crate) fn is_name(name: &str) -> bool {
+    name.len() <= SHOWN_CHARS_MAX && unit_ms(name).is_some()
+}
+
+fn letters(name: &str) -> String {
+    name.to_ascii_lowercase().replace(['_', '-', ' '], "")
+}
+
+fn unit_ms(name: &str) -> Option<u64> {
+    match letters(name).as_str() {
+        "ttl" | "ttlsec" | "ttlsecs" | "ttlseconds" | "ttlinseconds" => Some(1_000),
+        "ttlms" | "ttlmillis" | "ttlmilliseconds" => Some(1),
+        _ => None,
+    }
+}
+
+/// Whether a name looks like a TTL whose unit, or whether it is a duration at all, would be a guess.
+fn is_vague(name: &str) -> bool {
+    match letters(name).as_str() {
+        "ex" | "px" | "exp" | "exat" | "pxat" | "maxage" | "timeout" | "timetolive" | "lifetime" => true,
+        other => other.starts_with("ttl") || other.ends_with("ttl") || other.contains("expir"),
+    }
+}
+
 /// The milliseconds of a number of units; 0 is none.
 fn milliseconds(name: &str, text: &str, unit_ms: u64) -> Result<Option<u64>, Failure> {
     let (max, unit) =
         (TTL_SECONDS_MAX * 1_000 / unit_ms, if unit_ms == 1 { "milliseconds" } else { "seconds" });
     let refused = |why: &str| {
-        let shown: String = text.chars().take(SHOWN_CHARS_MAX).collect();
+        let shown = shown(text);
         Failure::bad_request(format!(
             "the field \"{name}\" must be a number of {unit} from 0 to {max}: {shown} {why}"
         ))

@@ -100,7 +100,7 @@ pub(crate) fn parse(body: &[u8], query: &str, marks_json: bool) -> Result<Store,
 }
 
 /// A body without its byte order mark. Windows tools write one, often with UTF-16.
-fn as_utf8(body: &[u8]) -> Result<Cow<'_, [u8]>, Failure> {
+pub(crate) fn as_utf8(body: &[u8]) -> Result<Cow<'_, [u8]>, Failure> {
     let (is_little_endian, (pairs, odd)) = match body {
         [0xff, 0xfe, rest @ ..] => (true, rest.as_chunks::<2>()),
         [0xfe, 0xff, rest @ ..] => (false, rest.as_chunks()),
@@ -115,7 +115,7 @@ fn as_utf8(body: &[u8]) -> Result<Cow<'_, [u8]>, Failure> {
 }
 
 /// The bytes to store for the JSON text of a value.
-fn stored(text: &str, marks_json: bool) -> Result<Vec<u8>, Failure> {
+pub(crate) fn stored(text: &str, marks_json: bool) -> Result<Vec<u8>, Failure> {
     if text.starts_with('"') {
         let decoded: Result<Cow<'_, str>, _> = serde_json::from_str(text);
         let unpaired =
@@ -143,13 +143,21 @@ fn write_marked_or_binary(out: &mut Vec<u8>, stored: &[u8]) {
         out.extend_from_slice(text.as_bytes());
         return;
     }
+    write_plain(out, stored);
+}
+
+/// Like [`write()`], for bytes in which the mark means nothing.
+pub(crate) fn write_plain(out: &mut Vec<u8>, stored: &[u8]) {
+    if let Ok(text) = std::str::from_utf8(stored) {
+        return json::string(out, text);
+    }
     out.push(b'"');
     out.extend_from_slice(STANDARD.encode(stored).as_bytes());
     out.extend_from_slice(b"\",\"encoding\":\"base64\"");
 }
 
 /// Any RESP client can write the mark: what precedes it goes into a response only if it is JSON.
-fn valid_json(bytes: &[u8]) -> Option<&str> {
+pub(crate) fn valid_json(bytes: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(bytes).ok()?;
     let raw: &RawValue = serde_json::from_str(text).ok()?;
     Some(raw.get())

@@ -168,7 +168,8 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     let state = HttpState {
         backend: Arc::new(
             NodeBackend::new(Arc::clone(&shared), config.is_witness())
-                .with_json_mark(config.directives.http_json_mark()),
+                .with_json_mark(config.directives.http_json_mark())
+                .with_cors_origins(config.directives.http_cors_origins()),
         ),
         admin: Arc::new(control),
         gate: Arc::new(UsersGate(Arc::clone(&shared))),

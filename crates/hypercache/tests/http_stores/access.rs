@@ -1,0 +1,84 @@
+//! Who may do what: ACLs and origins.
+
+use super::Api;
+use serde_json::json;
+
+#[test]
+fn the_acl_holds_on_every_route() {
+    let api = Api::one_node(&[]);
+    api.redis(&[
+        ("MSET app:1 1 secret 2", "OK"),
+        ("ACL SETUSER app on >pw ~app:* +@read +@write db=s", "OK"),
+        ("ACL SETUSER writer on >pw %W~app:* +set", "OK"),
+    ]);
+    let (app, value) = ("Authorization: Bearer app:pw", r#"{"value":3}"#);
+    for (request, body) in [
+        ("GET cache/secret", ""),
+        ("HEAD raw/secret", ""),
+        ("PUT cache/secret", value),
+        ("PUT raw/secret", "3"),
+        ("DELETE cache/secret", ""),
+        ("GET keys/secret", ""),
+        ("PATCH keys/secret?ttl=1", ""),
+        ("POST counters/secret", ""),
+        ("POST leases/secret", ""),
+        ("PUT leases/secret?token=t", value),
+        ("DELETE leases/secret?token=t", ""),
+        ("DELETE prefixes/s", ""),
+        ("POST invalidate", r#"{"tags":["t"]}"#),
+        ("POST batch", r#"{"operations":[{"op":"delete","key":"app:1"},{"op":"get","key":"secret"}]}"#),
+        ("GET /api/stores/default/cache/app:1", ""),
+    ] {
+        api.expect(403, request, app, body);
+    }
+    api.expect(403, "PUT raw/secret", &format!("{app}\nIf-Match: \"guess\""), "3");
+    api.redis(&[("MGET app:1 secret", "1 2")]);
+    assert_eq!(api.expect(200, "GET keys", app, "").json()["keys"], json!(["app:1"]));
+    api.expect(200, "GET cache/app:1", app, "");
+
+    let writer = "Authorization: Bearer writer:pw";
+    assert_eq!(api.expect(200, "PUT cache/app:1", writer, value).json()["data"].get("ttl"), None);
+    for request in
+        ["GET cache/app:1", "GET keys", "GET /api/stores", "GET /api/stores/s", "DELETE /api/stores/s"]
+    {
+        api.expect(403, request, writer, "");
+    }
+    api.expect(403, "POST /api/stores", writer, r#"{"name":"t"}"#);
+    api.expect(403, "PATCH /api/stores/s", writer, r#"{"default_ttl":1}"#);
+}
+
+#[test]
+fn only_pages_of_listed_origins_read_and_write() {
+    let api = Api::one_node(&["--http-cors-origins", "http://localhost:3000,https://App.example/"]);
+    api.redis(&[("CONFIG SET requirepass pw", "OK")]);
+    let from = |origin| format!("Origin: {origin}\nSec-Fetch-Site: cross-site\n");
+    let (listed, user) = (from("https://app.example"), "Authorization: Bearer pw");
+    let asks =
+        "Access-Control-Request-Method: POST\nAccess-Control-Request-Headers: authorization,upstash-encoding";
+    for (path, body) in
+        [("counters/n", ""), ("/api/cache/k", r#"{"value":1}"#), ("/redis/pipeline", r#"[["PING"]]"#)]
+    {
+        let preflight = api.expect(204, &format!("OPTIONS {path}"), &format!("{listed}{asks}"), "");
+        assert_eq!(preflight.header("access-control-allow-headers"), Some("authorization,upstash-encoding"));
+        assert!(preflight.header("access-control-allow-methods").is_some_and(|it| it.contains("POST")));
+        let post = format!("POST {path}");
+        for answer in [
+            preflight,
+            api.expect(401, &post, &listed, body),
+            api.expect(200, &post, &format!("{listed}{user}"), body),
+        ] {
+            assert_eq!(answer.header("access-control-allow-origin"), Some("https://app.example"));
+            assert!(answer.header("access-control-expose-headers").is_some_and(|it| it.contains("ETag")));
+            assert_eq!(answer.header("access-control-allow-credentials"), None);
+        }
+        for foreign in ["http://app.example", "https://app.example.test", "null"].map(from) {
+            api.expect(403, &format!("OPTIONS {path}"), &format!("{foreign}{asks}"), "");
+            api.expect(403, &post, &format!("{foreign}{user}"), body);
+        }
+    }
+    for (origin, is_shared) in [(listed, true), (from("null"), false), (String::new(), false)] {
+        let read = api.expect(200, "GET /api/cache/k", &format!("{origin}{user}"), "");
+        assert_eq!(read.header("vary"), Some("Origin"));
+        assert_eq!(read.header("access-control-allow-origin").is_some(), is_shared);
+    }
+}
