@@ -6,7 +6,7 @@ use crate::summary::Summary;
 use crate::{Result, dist, frameworks, released, runner, tidy, tools};
 use std::path::Path;
 
-/// The scenarios of the quick tier. They need no root, and no program but Redis and Valkey.
+/// The scenarios of the quick tier. They need no root, and no program but Redis, Valkey and Schemathesis.
 const CORE_SCENARIOS: &[&str] = &[
     "form",
     "cross-node",
@@ -17,6 +17,7 @@ const CORE_SCENARIOS: &[&str] = &[
     "store-limits",
     "differential",
     "command-table",
+    "openapi",
 ];
 
 /// `--full` runs every scenario but these. The first three measure speed ratios, so on a busy machine they
@@ -102,6 +103,7 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
     summary.step("Redis is installed", || tools::install_from_conda(root, &tools::REDIS));
     summary.step("Upstash's SDKs are installed", || crate::web_clients::install_sdks(root));
     summary.step("Valkey is installed", || tools::install_from_conda(root, &tools::VALKEY));
+    summary.step("Schemathesis is installed", || tools::install_schemathesis(root));
     let goes_on = |summary: &Summary| options.full || summary.failed().is_empty();
     if goes_on(&summary) {
         let clippy = ["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
@@ -214,6 +216,9 @@ fn all_scenarios(root: &Path, build: &Build, summary: &mut Summary) {
     let Some(server) = summary.step("optimised server", optimised) else { return };
     summary.step("packages", || {
         dist::dist(root, &["--check", "--binary", server.program("hypercache")?].map(str::to_owned))
+    });
+    summary.step("Schemathesis at length", || {
+        run(root, build.program("acceptance")?, &["openapi", "--binary", server.program("hypercache")?])
     });
     summary.step("scenarios", || {
         let help = output_of(root, build.program("acceptance")?, &["--help"]);

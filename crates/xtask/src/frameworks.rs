@@ -7,7 +7,7 @@ use crate::Result;
 use crate::command::run;
 use crate::tools::{
     COMPOSE, CondaServer, HELM, REDIS, Stamp, VALKEY, install_debian_packages, install_from_conda,
-    note_missing, tools_dir,
+    install_schemathesis, note_missing, tools_dir,
 };
 use std::path::Path;
 
@@ -18,10 +18,12 @@ enum Source {
     /// A file and Debian's package that has it.
     Debian(&'static str, &'static str),
     Conda(&'static CondaServer),
+    /// A program with an installer of its own.
+    Tool(fn(&Path) -> Result<()>),
 }
 
-/// The servers that replies are compared with. Every tier of tests installs them.
-pub(crate) const REFERENCES: [&str; 2] = ["Redis", "Valkey"];
+/// What replies are checked with. Every tier of tests installs them.
+pub(crate) const REFERENCES: [&str; 3] = ["Redis", "Valkey", "Schemathesis"];
 
 /// By the names that the scenarios know them by.
 const FRAMEWORKS: &[(&str, Source)] = &[
@@ -44,6 +46,7 @@ const FRAMEWORKS: &[(&str, Source)] = &[
     ("phpredis", Source::Debian("/usr/share/doc/php-redis", "php-redis")),
     ("Redis", Source::Conda(&REDIS)),
     ("Valkey", Source::Conda(&VALKEY)),
+    ("Schemathesis", Source::Tool(install_schemathesis)),
     ("hiredis", Source::Debian("/usr/include/hiredis/hiredis.h", "libhiredis-dev")),
     ("Helm", Source::Conda(&HELM)),
     ("kubernetes-validate", Source::Python(&["kubernetes-validate==1.37.0"])),
@@ -77,6 +80,7 @@ fn install_one(root: &Path, name: &str, source: &Source) -> Result<()> {
     let (stamp, program, arguments, packages) = match source {
         Source::Debian(file, _) if Path::new(file).exists() => return Ok(()),
         Source::Conda(server) => return install_from_conda(root, server),
+        Source::Tool(install) => return install(root),
         Source::Debian(_, package) => return install_debian_packages(root, &[package]),
         Source::Python(packages) => {
             let venv = tools.join("venv");

@@ -10,6 +10,10 @@ use std::path::{Path, PathBuf};
 
 const CARGO_DENY_VERSION: &str = "0.20.2";
 
+/// With the libraries that generate its requests, so that a seed keeps its meaning.
+const SCHEMATHESIS_PACKAGES: &[&str] =
+    &["schemathesis==4.32.5", "hypothesis==6.179.0", "jsonschema-rs==0.60.3"];
+
 /// The nightly toolchain that Miri comes from, pinned: it is not in every one of them.
 pub(crate) const MIRI_TOOLCHAIN: &str = "nightly-2026-05-20";
 
@@ -173,6 +177,11 @@ pub(crate) fn install_debian_packages(root: &Path, packages: &[&str]) -> Result<
 /// Installs a server of conda-forge.
 pub(crate) fn install_from_conda(root: &Path, server: &CondaServer) -> Result<()> {
     from_conda(root, server.dir, &[server.package]).map(drop)
+}
+
+/// Installs Schemathesis, in an environment of its own.
+pub(crate) fn install_schemathesis(root: &Path) -> Result<()> {
+    from_pypi(root, "schemathesis", "schemathesis", SCHEMATHESIS_PACKAGES).map(drop)
 }
 
 fn install_python_packages(root: &Path) -> Result<()> {

@@ -28,6 +28,7 @@ mod messages;
 mod migration;
 mod monitoring;
 mod nemesis;
+mod openapi;
 mod pause;
 mod redis_benchmark;
 mod redis_tests;
@@ -154,6 +155,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         run: store_limits::run,
     },
     Scenario { name: "idle-memory", what: "resident memory of idle nodes", run: idle_memory::run },
+    Scenario { name: "openapi", what: "Schemathesis against the OpenAPI document", run: openapi::run },
     Scenario { name: "http", what: "HTTP GET beside RESP GET on one processor", run: http::run },
     Scenario {
         name: "malformed",
