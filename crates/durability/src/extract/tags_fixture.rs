@@ -48,7 +48,7 @@ fn write_fixture() {
         new_log_id: 0xfeed,
     };
     let mut log = Plan::read(disk, Arc::default()).expect("empty").begin(&[], options).expect("room");
-    let state = PartitionState { cluster_id: 7, partitions: 1, born: Epoch(1) }.encode();
+    let state = PartitionState { cluster_id: 7, partitions: 1, born: Epoch(1), is_partial: false }.encode();
     let (partition, seq) = (PartitionId(0), |counter| Seq { epoch: Epoch(1), counter });
     log.appender.emptied(partition, seq(0), &state).expect("anything may be begun");
     log.appender.append(partition, seq(1), keys.bytes()).expect("it follows");

@@ -166,7 +166,8 @@ mod tests {
             new_log_id: 0xfeed,
         };
         let mut log = Plan::read(disk, Arc::default()).expect("empty").begin(&[], options).expect("room");
-        let state = PartitionState { cluster_id: 7, partitions: 4, born: Epoch(1) }.encode();
+        let state =
+            PartitionState { cluster_id: 7, partitions: 4, born: Epoch(1), is_partial: false }.encode();
         let seq = |counter| Seq { epoch: Epoch(1), counter };
         let prepare = |id, participants: &[u16], key| record(id, participants, Some(&set(key)));
         let in_snapshot = [

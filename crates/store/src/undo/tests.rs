@@ -54,7 +54,9 @@ fn state(partition: &Partition) -> Vec<String> {
                 let trimmed = stream.trimmed(Trim::Length(stream.len() / 2), true, None);
                 line += &format!(" {} {:?} {trimmed:?}", stream.blocks_len(), stream.newest_id());
             }
-            with_effect(db, record, &mut |effect| line += &format!(" digest {}", entry_digest(1, &effect)));
+            with_effect(db, record, record.expire_at(), &mut |effect| {
+                line += &format!(" digest {}", entry_digest(1, &effect))
+            });
             lines.push(line);
         }
     }
