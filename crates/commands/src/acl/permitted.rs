@@ -122,10 +122,6 @@ impl Permitted {
         self.all &= allow;
     }
 
-    pub(super) fn limits_first_argument(&self, command: &Command) -> bool {
-        self.first_arguments.iter().any(|(of, _)| *of == command.index())
-    }
-
     fn has(&self, index: usize) -> bool {
         self.bits.get(index / 64).is_some_and(|word| word >> (index % 64) & 1 == 1)
     }

@@ -203,10 +203,6 @@ impl Selector {
         }
     }
 
-    pub(super) fn limits_first_argument(&self, command: &Command) -> bool {
-        self.commands.limits_first_argument(command)
-    }
-
     fn allows_key(&self, key: &[u8], wanted: Access) -> bool {
         let Some(patterns) = &self.keys else { return true };
         patterns.iter().any(|(access, pattern)| access.covers(wanted) && glob::matches(pattern, key))

@@ -146,9 +146,9 @@ impl User {
         Ok(())
     }
 
-    /// Whether a rule allows the command only with certain first arguments, as `+select|3` does.
-    pub fn limits_first_argument(&self, command: &crate::Command) -> bool {
-        self.all_selectors().any(|selector| selector.limits_first_argument(command))
+    /// Whether all of its rights are limited by `db=`.
+    pub fn lists_databases(&self) -> bool {
+        self.all_selectors().all(|selector| selector.databases.is_some())
     }
 
     fn add_password(&mut self, digest: Digest) {

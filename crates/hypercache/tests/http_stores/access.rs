@@ -9,7 +9,7 @@ fn the_acl_holds_on_every_route() {
     api.redis(&[
         ("MSET app:1 1 secret 2", "OK"),
         ("ACL SETUSER app on >pw ~app:* +@read +@write db=s", "OK"),
-        ("ACL SETUSER writer on >pw %W~app:* +set", "OK"),
+        ("ACL SETUSER writer on >pw %W~app:* +set +select", "OK"),
     ]);
     let (app, value) = ("Authorization: Bearer app:pw", r#"{"value":3}"#);
     for (request, body) in [

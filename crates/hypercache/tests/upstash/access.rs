@@ -34,7 +34,9 @@ fn a_request_has_the_rights_of_its_user_and_no_others() {
         ("AUTH ann pw", "OK"),
         ("MULTI", "-NOPERM User ann has no permissions to run the 'multi' command"),
     ]);
-    admin.check(&[("ACL SETUSER ann alldbs +select|1", "OK")]);
+    admin.check(&[("ACL SETUSER ann alldbs", "OK")]);
+    check(&node, &ann, &[("POST /redis/incr/a", "", "200"), ("POST /redis/stores/1/incr/a", "", "403")]);
+    admin.check(&[("ACL SETUSER ann +select|1", "OK")]);
     check(
         &node,
         &ann,

@@ -27,13 +27,10 @@ impl Connection {
     /// commands that follow it are still checked for their database and keys.
     pub(super) fn waives(&self, command: &Command, denial: &Denial) -> bool {
         use ConnectionOp::{Exec, Multi, Unwatch, Watch};
-        let is_framing = command.has(Properties::SELECTS_DB)
+        // Without `db=`, it is `-select` or `+select|3` that keeps a user out of other databases.
+        let is_framing = (command.has(Properties::SELECTS_DB) && self.session.user.lists_databases())
             || [Multi, Exec, Watch, Unwatch].into_iter().any(|op| command.is(op));
-        // `+select|3` limits a user to databases, as `db=` does.
-        self.pipe.is_some()
-            && is_framing
-            && denial.reason == Reason::Command
-            && !self.session.user.limits_first_argument(command)
+        self.pipe.is_some() && is_framing && denial.reason == Reason::Command
     }
 }
 
