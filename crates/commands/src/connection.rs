@@ -241,11 +241,16 @@ pub(crate) fn ping(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'
     }
 }
 
-/// `SELECT index`.
+/// `SELECT index|name`.
 fn select(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let (stores, name) = (ctx.host.stores(), args.at(1));
     if is_store_name(name) {
-        let Some(store) = stores.named(name) else { return reply.error(&no_such_store(name)) };
+        let store = match stores.named(name) {
+            Some(store) => store,
+            // A cluster that has never had a store answers as Redis does.
+            None if stores.version() == 0 => return reply.error(NOT_AN_INTEGER),
+            None => return reply.error(&no_such_store(name)),
+        };
         let is_default = name == DEFAULT_STORE.as_bytes();
         ctx.session.db = store.db;
         ctx.session.selection = if is_default { Selection::Database } else { Selection::Store(store.id) };

@@ -125,13 +125,6 @@ pub(super) const RULES: &[Rule] = &[
         },
     },
     Rule {
-        name: "select-name",
-        parts: false,
-        explains: |call| {
-            call.theirs_is_error("ERR value is not an integer") && call.ours_is_error(&["ERR no such store"])
-        },
-    },
-    Rule {
         name: "error-text",
         parts: false,
         explains: |call| match (call.theirs.error(), call.ours.error()) {

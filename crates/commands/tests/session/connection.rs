@@ -69,7 +69,7 @@ fn ping_echo_select_quit() {
     assert_eq!(client.session.db, 15);
     client.check("SELECT 256", "-ERR DB index is out of range\r\n");
     client.check("SELECT -1", "-ERR DB index is out of range\r\n");
-    client.check("SELECT abc", "-ERR no such store 'abc'\r\n");
+    client.check("SELECT abc", "-ERR value is not an integer or out of range\r\n");
     client.check("SELECT 1x", "-ERR value is not an integer or out of range\r\n");
     client.check(
         "SELECT 99999999999",
