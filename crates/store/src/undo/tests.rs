@@ -55,7 +55,7 @@ fn state(partition: &Partition) -> Vec<String> {
                 line += &format!(" {} {:?} {trimmed:?}", stream.blocks_len(), stream.newest_id());
             }
             with_effect(db, record, record.expire_at(), &mut |effect| {
-                line += &format!(" digest {}", entry_digest(1, &effect))
+                line += &format!(" digest {}", entry_digest(1, &effect));
             });
             lines.push(line);
         }
