@@ -1,0 +1,153 @@
+"""Cache-aside under a lease: of all callers that miss a key, one loads it."""
+
+import asyncio
+import logging
+import math
+import time
+from collections.abc import Awaitable, Callable, Iterable
+from contextvars import ContextVar
+from dataclasses import dataclass
+from typing import Any
+
+from redis import exceptions
+
+from ._client import Client, check_seconds, milliseconds, write_options
+
+# Waiters poll. With WAIT each would hold a connection, and a stampede would leave none for the fill.
+FIRST_PAUSE = 0.005
+LONGEST_PAUSE = 0.1
+#: Seconds for which a server that cannot be reached is left alone.
+RETRY_AFTER = 1.0
+
+_UNREACHABLE = (exceptions.ConnectionError, exceptions.TimeoutError)
+_REFUSED_FOR_NOW = (exceptions.ClusterDownError, exceptions.TryAgainError, exceptions.OutOfMemoryError)
+_MISSING = object()
+
+logger = logging.getLogger("hypercache")
+# Set during a load. What that makes of a stale value would be stored as fresh, so it gets none.
+_loading = ContextVar("hypercache_loading", default=False)
+
+
+def _is_outage(error: exceptions.RedisError) -> bool:
+    if isinstance(error, exceptions.AuthenticationError):
+        return False
+    return isinstance(error, _UNREACHABLE + _REFUSED_FOR_NOW) or str(error).startswith("INDOUBT")
+
+
+@dataclass(frozen=True)
+class Lifetime:
+    """Seconds for which a value is fresh, is served stale afterwards, and is refreshed before."""
+
+    ttl: float | None
+    stale: float
+    early: float
+
+    def __post_init__(self) -> None:
+        check_seconds("stale", self.stale)
+        check_seconds("early", self.early)
+        if self.ttl is None:
+            if self.stale or self.early:
+                raise ValueError("stale and early need a time to live")
+            return
+        check_seconds("ttl", self.ttl, may_be_zero=False)
+        if math.ceil(self.early) >= self.ttl:
+            raise ValueError("early, in whole seconds, must be less than the time to live")
+
+
+class Lookup:
+    """One call's way from the read to the fill."""
+
+    def __init__(
+        self, client: Client, key: str, lifetime: Lifetime, tags: Iterable[str], *, survives_outage: bool
+    ) -> None:
+        self._client, self._key, self._survives_outage = client, key, survives_outage
+        self._get_options = ["LEASE", milliseconds(client.lease)]
+        if lifetime.early:
+            self._get_options += ["EARLY", math.ceil(lifetime.early)]
+        self._fill_options = write_options(lifetime.ttl, tags, lifetime.stale)
+        self._started = time.monotonic()
+        self._token: bytes | None = None
+        self._value: Any = _MISSING
+        #: Whether the result was loaded, but not stored.
+        self.is_unstored = False
+
+    def run(self, load: Callable[[], Any]) -> Any:
+        while pause := self._read():
+            time.sleep(pause)
+        if self._value is not _MISSING:
+            return self._value
+        outer = _loading.set(True)
+        try:
+            return self._fill(load())
+        except BaseException:
+            self._release()
+            raise
+        finally:
+            _loading.reset(outer)
+
+    async def arun(
+        self, load: Callable[[], Awaitable[Any]], in_thread: Callable[..., Awaitable[Any]] = asyncio.to_thread
+    ) -> Any:
+        while pause := await in_thread(self._read):
+            await asyncio.sleep(pause)
+        if self._value is not _MISSING:
+            return self._value
+        outer = _loading.set(True)
+        try:
+            return await in_thread(self._fill, await load())
+        except BaseException:
+            await asyncio.shield(in_thread(self._release))
+            raise
+        finally:
+            _loading.reset(outer)
+
+    def _read(self) -> float:
+        """Asks for a value or a token. Returns the pause before the next attempt, or 0 for none."""
+        reply = self._send("CACHE.GET", *self._get_options)
+        if reply is None:
+            return 0
+        state, data, self._token = reply
+        if self._token is not None:
+            return 0
+        if state == b"hit" or (state == b"stale" and not _loading.get()):
+            try:
+                self._value = self._client.serializer.loads(data)
+                return 0
+            except Exception:
+                logger.warning("deleting %s, which cannot be deserialized", self._key, exc_info=True)
+                self._send("DEL")
+        waited = time.monotonic() - self._started
+        return 0 if waited >= self._client.wait else min(FIRST_PAUSE + waited / 4, LONGEST_PAUSE)
+
+    def _fill(self, value: Any) -> Any:
+        self.is_unstored = True
+        if self._token is not None:
+            data = self._client.serializer.dumps(value)
+            reply = self._send("CACHE.FILL", self._token, data, *self._fill_options)
+            self.is_unstored = reply != 1
+            if reply is None:
+                self._release()
+        return value
+
+    def _release(self) -> None:
+        if self._token is None:
+            return
+        try:
+            self._send("CACHE.RELEASE", self._token)
+        except exceptions.RedisError as error:
+            # The caller needs the exception of the load, and the lease ends by itself.
+            logger.warning("the lease of %s was not released: %s", self._key, error)
+
+    def _send(self, command: str, *arguments: object) -> Any:
+        """Returns the reply, or None in an outage that the caller is to survive."""
+        if self._survives_outage and time.monotonic() < self._client.retry_at:
+            return None
+        try:
+            return self._client.send(command, self._key, *arguments)
+        except exceptions.RedisError as error:
+            if not (self._survives_outage and _is_outage(error)):
+                raise
+            if isinstance(error, _UNREACHABLE):
+                self._client.retry_at = time.monotonic() + RETRY_AFTER
+            logger.warning("%s failed, so the call is not cached: %s", command, error)
+            return None
