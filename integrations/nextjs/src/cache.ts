@@ -1,0 +1,169 @@
+// Reads, writes and invalidations for both handlers. Nothing is ever stored without a lease.
+import { createHash } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+import { deserialize, serialize } from "node:v8";
+import { type Claim, Claims, now } from "./claims.js";
+import { Connection } from "./connection.js";
+import type { Settings } from "./options.js";
+import { RevalidatedPaths } from "./paths.js";
+
+/** The server's limit. Longer tags are hashed. */
+const MAX_TAG_BYTES = 1024;
+/** Waiting polls, because `WAIT` would hold up all else on the connection. */
+const POLL_MS = 25;
+
+export interface Query<T> {
+  /** Of the path that reads data. Pages have none, since they carry theirs as ordinary tags. */
+  implicitTags?: string[];
+  /** Whether Next.js will replace this entry, although it is fresh for the server. */
+  isDue: (entry: T) => boolean;
+}
+
+/** A hit has only an entry, a miss only a claim, and a stale or due entry both. */
+export interface Found<T> {
+  entry?: T;
+  claim?: Claim;
+}
+
+/** Times are in seconds from now; an absent one is unlimited. */
+export interface Lifetime {
+  tags: string[];
+  revalidate?: number | false;
+  expire?: number;
+}
+
+/** The profile of a `revalidateTag`: for how many seconds entries may be served stale. */
+export interface Durations {
+  expire?: number;
+}
+
+export const digest = (text: string): string => createHash("sha256").update(text).digest("base64url");
+
+const serverTags = (tags: string[]) =>
+  [...new Set(tags)].filter(Boolean).map((tag) => Buffer.byteLength(tag) > MAX_TAG_BYTES ? digest(tag) : tag);
+
+export const isBuilding = (): boolean => process.env.NEXT_PHASE === "phase-production-build";
+
+function failure(what: string, cause: unknown): Error {
+  const reason = cause instanceof AggregateError ? cause.errors.join("; ") : String(cause);
+  return new Error(`HyperCache: ${what}: ${reason}`, { cause });
+}
+
+export class Cache {
+  private readonly connection: Connection;
+  private readonly paths: RevalidatedPaths;
+  /** Unused leases of this process. After a failed render, the next one takes its lease over. */
+  private readonly held: Claims;
+  private readonly invalidations = new Set<Promise<void>>();
+
+  constructor(readonly settings: Settings) {
+    this.connection = new Connection(settings);
+    this.paths = new RevalidatedPaths(this.connection, `${settings.prefix}paths`);
+    this.held = new Claims(settings.leaseMs);
+  }
+
+  async read<T>(key: string, query: Query<T>): Promise<Found<T>> {
+    // A route handler responds without waiting for its invalidations.
+    await Promise.allSettled(this.invalidations);
+    const found = await this.tolerating("a read failed and counts as a miss", () => this.lookUp(key, query));
+    return found ?? { claim: { at: now() } };
+  }
+
+  /** Stores an entry, unless it was invalidated since the claim. Returns whether it did. */
+  async fill(key: string, claim: Claim, entry: unknown, lifetime: Lifetime): Promise<boolean> {
+    if (!claim.lease) return false;
+    const { token, version } = claim.lease;
+    const expire = Math.min(lifetime.expire ?? Infinity, this.settings.maxAgeSeconds);
+    const fresh = typeof lifetime.revalidate === "number" ? Math.min(lifetime.revalidate, expire) : expire;
+    const tags = serverTags(lifetime.tags);
+    const options = ["PX", Math.max(1, Math.ceil(fresh * 1000))];
+    if (expire > fresh) options.push("STALE", Math.ceil(expire - fresh));
+    if (tags.length > 0) options.push("TAGS", tags.length, ...tags);
+    this.held.delete(key, claim);
+    const reply = await this.tolerating("an entry was not stored", () =>
+      this.send<number>("CACHE.FILL", key, token, serialize({ entry, version }), ...options));
+    if (reply === undefined) await this.release(key, claim);
+    return reply === 1;
+  }
+
+  async release(key: string, claim: Claim | undefined): Promise<void> {
+    const token = claim?.lease?.token;
+    if (!token) return;
+    this.held.delete(key, claim);
+    await this.tolerating("a lease was not released", () => this.send("CACHE.RELEASE", key, token));
+  }
+
+  /** For an entry that Next.js replaces without a lease: the next reader loads it with one. */
+  async remove(key: string): Promise<void> {
+    await this.tolerating("a replaced entry was not removed", () => this.send("DEL", key));
+  }
+
+  /** Rejects unless the cluster has confirmed it. */
+  async invalidate(tags: string[], durations?: Durations): Promise<void> {
+    const names = serverTags(tags);
+    if (names.length === 0 || isBuilding()) return;
+    const stale = durations ? Math.min(durations.expire ?? Infinity, this.settings.maxAgeSeconds) : 0;
+    const attempt = async () => {
+      // Data first, or a page could be rendered again from the old data.
+      await this.paths.add(tags);
+      await this.connection.send(["TAG.INVALIDATE", ...names, "STALE", Math.floor(stale)]);
+    };
+    // It is idempotent, and the first attempt may meet a dead connection or a failover.
+    const done = attempt().catch(attempt);
+    this.invalidations.add(done);
+    try {
+      await done;
+    } catch (cause) {
+      throw failure("an invalidation failed", cause);
+    } finally {
+      this.invalidations.delete(done);
+    }
+  }
+
+  report(what: string, cause: unknown): void {
+    this.settings.onError(failure(what, cause));
+  }
+
+  private async lookUp<T>(key: string, { implicitTags, isDue }: Query<T>): Promise<Found<T>> {
+    const { leaseMs, waitMs, maxAgeSeconds } = this.settings;
+    const get = (...options: (string | number)[]) =>
+      this.send<[unknown, Buffer | null, Buffer | null]>("CACHE.GET", key, "LEASE", leaseMs, ...options);
+    const deadline = now() + waitMs;
+    for (;;) {
+      const versions = implicitTags ? this.paths.versions(implicitTags) : { latest: 0, required: 0 };
+      const [{ latest, required }, [state, bytes, offered]] = await Promise.all([versions, get()]);
+      const entry = bytes ? this.decode<T>(bytes, required) : undefined;
+      const isHit = String(state) === "hit";
+      if (isHit && entry && !isDue(entry)) return { entry };
+      // Every entry expires within this `EARLY`, so it asks for the lease of a fresh one.
+      const token = isHit ? (await get("EARLY", maxAgeSeconds + 1))[2] : offered;
+      if (token) this.held.set(key, { at: now(), lease: { token: String(token), version: latest } });
+      if (token || entry || now() >= deadline) return { entry, claim: this.held.get(key) ?? { at: now() } };
+      await sleep(POLL_MS);
+    }
+  }
+
+  private decode<T>(bytes: Buffer, requiredVersion: number): T | undefined {
+    try {
+      const { entry, version } = deserialize(bytes) as { entry: T; version: number };
+      return version >= requiredVersion ? entry : undefined;
+    } catch (cause) {
+      this.report("an unreadable entry counts as a miss", cause);
+      return undefined;
+    }
+  }
+
+  private send<Reply>(command: string, key: string, ...rest: (string | number | Buffer)[]): Promise<Reply> {
+    return this.connection.send([command, this.settings.prefix + key, ...rest]);
+  }
+
+  private async tolerating<T>(what: string, operation: () => Promise<T>): Promise<T | undefined> {
+    if (isBuilding() || this.connection.isDown) return undefined;
+    try {
+      return await operation();
+    } catch (cause) {
+      this.report(what, cause);
+      return undefined;
+    }
+  }
+}

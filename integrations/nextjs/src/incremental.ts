@@ -1,0 +1,115 @@
+// Next.js's `cacheHandler`: pages, route handlers, images, `fetch` and `unstable_cache`.
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { type Cache, digest, type Durations, isBuilding, type Lifetime } from "./cache.js";
+import { type Claim, now } from "./claims.js";
+
+// Next.js exports none of these types. They name the fields in use, and a test compares them with its own.
+export interface RequestContext {
+  serverDistDir?: string;
+  _requestHeaders?: Record<string, unknown>;
+}
+
+interface Context {
+  kind?: string;
+  fetchCache?: boolean;
+  tags?: string[];
+  softTags?: string[];
+  revalidate?: number | false;
+  cacheControl?: { revalidate: number | false; expire: number | undefined };
+}
+
+export interface Value {
+  kind: string;
+  revalidate?: number;
+  headers?: Record<string, unknown>;
+  pageData?: unknown;
+}
+
+interface Entry<V> extends Pick<Context, "cacheControl"> {
+  value: V | null;
+  lastModified: number;
+}
+
+const buildIds = new Map<string, string>();
+
+function buildOf({ serverDistDir = ".next/server" }: RequestContext): string {
+  const id = buildIds.get(serverDistDir) ?? readFileSync(join(serverDistDir, "../BUILD_ID"), "utf8").trim();
+  buildIds.set(serverDistDir, id);
+  // All builds that have a `deploymentId` have the same build id.
+  return `${id}:${process.env.NEXT_DEPLOYMENT_ID ?? ""}`;
+}
+
+function lifetimeOf(value: Value | null, context: Context): Lifetime {
+  if (context.fetchCache) return { tags: context.tags ?? [], revalidate: value?.revalidate };
+  const header = value?.headers?.["x-next-cache-tags"];
+  return { tags: typeof header === "string" ? header.split(",") : [], ...context.cacheControl };
+}
+
+/** Next.js makes one for each request, and one for all images. */
+export class IncrementalHandler<V extends Value = Value> {
+  /** Loads of one key cannot be told apart, so they all use the claim of the first. */
+  private readonly loads = new Map<string, { claim: Claim; count: number }>();
+  /** The request comes from `res.revalidate()`. Next.js checks the secret before it renders. */
+  private readonly isOnDemand: boolean;
+
+  constructor(private readonly cache: Cache, private readonly request: RequestContext) {
+    this.isOnDemand = request._requestHeaders?.["x-prerender-revalidate"] !== undefined;
+  }
+
+  async get(cacheKey: string, context: Context): Promise<Entry<V> | null> {
+    if (isBuilding()) return null;
+    const key = this.keyOf(cacheKey, context);
+    const isData = context.kind === "FETCH";
+    const freshSince = ({ value, cacheControl }: Entry<V>) =>
+      now() - (context.revalidate || value?.revalidate || cacheControl?.revalidate || Infinity) * 1000;
+    const isDue = (entry: Entry<V>) => (this.isOnDemand && !isData) || entry.lastModified < freshSince(entry);
+    const implicitTags = isData ? (context.softTags ?? []) : undefined;
+    const startedAt = now();
+    const { entry, claim } = await this.cache.read(key, { implicitTags, isDue });
+    if (!claim || context.kind === "IMAGE") return entry ?? null;
+    const load = this.loads.get(key) ?? { claim, count: 0 };
+    this.loads.set(key, { ...load, count: load.count + 1 });
+    if (!entry) return null;
+    // Data is stale for all readers, or a page made from it would be stored as fresh.
+    if (isData) return { ...entry, lastModified: Math.min(entry.lastModified, freshSince(entry) - 1) };
+    if (this.isOnDemand) return entry;
+    // Next.js renders nothing for a prefetch. An older claim is that of another request.
+    const headers = this.request._requestHeaders ?? {};
+    const isPrefetch = headers.purpose === "prefetch" || headers["next-router-prefetch"] === "1";
+    if (isPrefetch && claim.at >= startedAt) await this.cache.release(key, claim);
+    // Next.js tells a stale page by its age. Only the holder of the lease is to render it.
+    const cacheControl = { revalidate: 1, expire: entry.cacheControl?.expire };
+    return { ...entry, cacheControl, lastModified: claim.lease ? now() - 1001 : now() };
+  }
+
+  async set(cacheKey: string, value: V | null, context: Context): Promise<void> {
+    if (isBuilding()) return;
+    const key = this.keyOf(cacheKey, context);
+    const load = this.loads.get(key);
+    if (load && --load.count === 0) this.loads.delete(key);
+    // Nothing invalidates an image, so its claim need not precede its load.
+    const isImage = context.kind === "IMAGE";
+    const claim = isImage ? (await this.cache.read(key, { isDue: () => true })).claim : load?.claim;
+    // Props reach the browser as JSON, and a structured clone would lose their `toJSON`.
+    if (value?.pageData) value = { ...value, pageData: JSON.parse(JSON.stringify(value.pageData)) };
+    const entry: Entry<V> = { value, lastModified: now(), cacheControl: context.cacheControl };
+    if (claim && (await this.cache.fill(key, claim, entry, lifetimeOf(value, context)))) return;
+    if (!claim || this.isOnDemand) await this.cache.remove(key);
+  }
+
+  revalidateTag(tags: string | string[], durations?: Durations): Promise<void> {
+    return this.cache.invalidate([tags].flat(), durations);
+  }
+
+  resetRequestCache(): void {
+    // No entries are kept in the process.
+  }
+
+  private keyOf(cacheKey: string, { kind, fetchCache, tags = [] }: Context): string {
+    if (kind === "IMAGE") return `image:${cacheKey}`;
+    // Next.js's key leaves the tags out, but an entry must carry those of each of its readers.
+    if (kind === "FETCH" || fetchCache) return `data:${digest(JSON.stringify([cacheKey, tags.toSorted()]))}`;
+    return `page:${buildOf(this.request)}:${cacheKey}`;
+  }
+}

@@ -1,0 +1,3 @@
+import { createCacheHandler } from "hypercache-nextjs";
+
+export default createCacheHandler({ timeoutMs: 60_000 });

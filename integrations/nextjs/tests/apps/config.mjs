@@ -1,0 +1,8 @@
+import { resolve } from "node:path";
+
+export default {
+  cacheHandler: resolve("../cache-handler.mjs"),
+  cacheHandlers: { default: resolve("../use-cache-handler.mjs") },
+  turbopack: { root: resolve("../..") },
+  experimental: { cpus: 1, turbopackMinify: false, turbopackSourceMaps: false },
+};

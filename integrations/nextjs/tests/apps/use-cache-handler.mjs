@@ -1,0 +1,3 @@
+import { createUseCacheHandler } from "hypercache-nextjs";
+
+export default createUseCacheHandler({ timeoutMs: 60_000 });

@@ -1,0 +1,232 @@
+// The installed handlers against a cluster, called as Next.js calls them, in orders that it is hard to cause.
+import assert from "node:assert/strict";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { text } from "node:stream/consumers";
+import { after, afterEach, beforeEach, test } from "node:test";
+import { createCacheHandler, createUseCacheHandler } from "hypercache-nextjs";
+import { createStore, NODES, PATIENCE_MS, proxyTo, until } from "./support.mjs";
+
+const store = await createStore("handlers");
+const errors = [];
+after(() => store.destroy());
+beforeEach(() => store.flushDb());
+afterEach(() => assert.deepEqual(errors.splice(0), []));
+
+function instance(url, { build = "one", ...more } = {}) {
+  mkdirSync(`builds/${build}`, { recursive: true });
+  writeFileSync(`builds/${build}/BUILD_ID`, build);
+  const onError = (error) => errors.push(error.message);
+  const options = { url, store: "handlers", timeoutMs: PATIENCE_MS, onError, ...more };
+  const Handler = createCacheHandler(options);
+  const serverDistDir = `builds/${build}/server`;
+  const request = (_requestHeaders) => new Handler({ serverDistDir, _requestHeaders });
+  return { request, functions: createUseCacheHandler(options) };
+}
+const pair = () => [instance(NODES[0]), instance(NODES[1])];
+
+const now = () => performance.timeOrigin + performance.now();
+const PAGE = { kind: "APP_PAGE" };
+const FOREVER = { cacheControl: { revalidate: false } };
+const page = (html, tags = ["t"]) => ({ ...PAGE, html, headers: { "x-next-cache-tags": tags.join() } });
+const result = (body, more) => ({
+  value: new Blob([body]).stream(), tags: [], timestamp: now(), stale: 9, revalidate: 600, expire: 900,
+  ...more,
+});
+
+// Each reads one kind of entry, and returns what Next.js would make of it and a way to store a new one.
+const READERS = {
+  async page(app, { tags, headers, revalidate = false } = {}) {
+    const handler = app.request(headers);
+    const entry = await handler.get("k", PAGE);
+    const isStale = entry?.lastModified + (entry?.cacheControl.revalidate || Infinity) * 1000 < now();
+    const save = (html) => handler.set("k", page(html, tags), { cacheControl: { revalidate } });
+    return { value: entry?.value.html, isStale, save };
+  },
+  async data(app, { tags = ["t"], path = "/a", revalidate = 600 } = {}) {
+    const handler = app.request();
+    const entry = await handler.get("k", { kind: "FETCH", tags, softTags: [`_N_T_${path}`], revalidate });
+    const save = (data) => handler.set("k", { kind: "FETCH", data, revalidate }, { fetchCache: true, tags });
+    return { value: entry?.value.data, isStale: entry?.lastModified + revalidate * 1000 < now(), save };
+  },
+  async function({ functions }, { tags = ["t"], path = "/a", revalidate = 600 } = {}) {
+    const entry = await functions.get("k", [`_N_T_${path}`]);
+    const timestamp = now();
+    const save = (body) => functions.set("k", Promise.resolve(result(body, { tags, timestamp, revalidate })));
+    return { value: entry && (await text(entry.value)), isStale: entry?.revalidate < 0, save };
+  },
+};
+
+for (const [kind, read] of Object.entries(READERS)) {
+  const put = async (app, value, options) => (await read(app, options)).save(value);
+  const expect = async (app, value, options) => assert.equal((await read(app, options)).value, value);
+
+  test(`${kind}: shared in the store until its tag is invalidated, however long that is`, async () => {
+    const [a, b] = pair();
+    const options = { tags: ["é".repeat(600)] };
+    await put(a, "one", options);
+    assert.equal((await store.keys(`next:${kind}:*`)).length, 1);
+    await b.request().revalidateTag("another");
+    await expect(b, "one", options);
+    await b.functions.updateTags(options.tags);
+    await expect(a, undefined, options);
+  });
+
+  test(`${kind}: stale after its time, and after an invalidation with a profile`, async () => {
+    const [a, b] = pair();
+    await put(a, "one", { revalidate: 0.05 });
+    await until(async () => (await read(a)).isStale);
+    await put(a, "two");
+    await b.request().revalidateTag("t", { expire: 0xfffffffe });
+    const [holder, other] = [await read(a), await read(b)];
+    assert.deepEqual([holder.value, holder.isStale, other.value], ["two", true, "two"]);
+    if (kind !== "page") assert(other.isStale);
+    await holder.save("three");
+    await other.save("late");
+    await expect(b, "three");
+    await b.request().revalidateTag("t", { expire: 0 });
+    await expect(a, undefined);
+  });
+
+  test(`${kind}: a slow render stores nothing, even if its process has a newer lease`, async () => {
+    const app = instance(NODES[0], { leaseMs: 1 });
+    const slow = await read(app);
+    await instance(NODES[1]).request().revalidateTag("t");
+    await store.sendCommand(["DELPREFIX", `next:${kind}:`]);
+    const next = await read(app);
+    await slow.save("old");
+    await next.save("new");
+    await expect(app, "new");
+  });
+
+  test(`${kind}: a render that an invalidation overtakes stores nothing`, async () => {
+    const [a, b] = pair();
+    const slow = await read(a);
+    await b.request().revalidateTag("t");
+    await slow.save("old");
+    await expect(b, undefined);
+  });
+
+  test(`${kind}: a render takes over the lease of one that failed, and others can wait for it`, async () => {
+    const app = instance(NODES[0]);
+    await read(app);
+    await Promise.all([expect(instance(NODES[1], { waitMs: PATIENCE_MS }), "one"), put(app, "one")]);
+  });
+
+  test(`${kind}: an unreadable entry is reported and replaced`, async () => {
+    const [a, b] = pair();
+    await put(a, "one");
+    await store.set((await store.keys(`next:${kind}:*`))[0], "junk", { KEEPTTL: true });
+    await put(b, "two");
+    assert.match(errors.pop(), /unreadable/);
+    await expect(a, "two");
+  });
+
+  if (kind === "page") continue;
+
+  test(`${kind}: revalidatePath reaches what another path stored, even after an eviction`, async () => {
+    const [a, b] = pair();
+    const slow = await read(a);
+    await b.request().revalidateTag("_N_T_/b");
+    await slow.save("old");
+    await expect(b, "old", { path: "/c" });
+    await expect(b, undefined, { path: "/b" });
+    await put(b, "new", { path: "/b" });
+    await expect(a, "new", { path: "/b" });
+    await b.request().revalidateTag("_N_T_/b");
+    await store.del("next:paths");
+    await expect(a, undefined, { path: "/b" });
+  });
+}
+
+test("the record of paths is bounded, and trimming it loses no revalidation", async () => {
+  const [a] = pair();
+  await (await READERS.data(a)).save("old");
+  await a.request().revalidateTag("_N_T_/a");
+  const score = (await store.zScore("next:paths", "latest")) + 1;
+  await store.zAdd("next:paths", Array.from({ length: 9999 }, (_, n) => ({ score, value: `_N_T_/${n}` })));
+  await a.request().revalidateTag("_N_T_/b");
+  assert.equal(await store.zCard("next:paths"), 10_002);
+  assert.equal(await store.zScore("next:paths", "_N_T_/a"), null);
+  assert.equal((await READERS.data(a)).value, undefined);
+});
+
+test("Buffers, Maps, images and missing pages come back as they were", async () => {
+  const [a, b] = pair();
+  const bytes = Buffer.from([0, 255, 128]);
+  const segments = { ...page("é"), rscData: bytes, segmentData: new Map([["/_tree", bytes]]) };
+  for (const [key, value] of Object.entries([segments, { kind: "IMAGE", buffer: bytes }, null])) {
+    const [handler, context] = [a.request(), { kind: value?.kind ?? "PAGES", ...FOREVER }];
+    assert.equal(await handler.get(key, context), null);
+    await handler.set(key, value, context);
+    assert.deepEqual((await b.request().get(key, context)).value, value);
+  }
+});
+
+test("builds share data but no pages", async () => {
+  const [old, next] = [instance(NODES[0]), instance(NODES[1], { build: "two" })];
+  for (const [read, seen] of [[READERS.page, undefined], [READERS.data, "one"]]) {
+    await (await read(old)).save("one");
+    assert.equal((await read(next)).value, seen);
+  }
+});
+
+test("a prefetch of a stale page neither keeps a lease nor ends that of a render", async () => {
+  const [a, b] = pair();
+  const prefetch = { headers: { "next-router-prefetch": "1" } };
+  await (await READERS.page(a)).save("one");
+  await a.request().revalidateTag("t", {});
+  await READERS.page(a, prefetch);
+  const render = await READERS.page(b);
+  await READERS.page(b, prefetch);
+  await render.save("two");
+  assert.equal((await READERS.page(a)).value, "two");
+});
+
+test("res.revalidate() voids a render that is under way", async () => {
+  const [a, b] = pair();
+  const slow = await READERS.page(a);
+  await (await READERS.page(b, { headers: { "x-prerender-revalidate": "secret" } })).save("new");
+  await slow.save("old");
+  assert.equal((await READERS.page(a)).value, undefined);
+});
+
+test("a broken stream frees its lease, and a read waits for a pending write", async () => {
+  const [a, b] = pair();
+  await READERS.function(a);
+  const value = new ReadableStream({ pull: (controller) => controller.error(new Error("broken")) });
+  await a.functions.set("k", Promise.resolve(result("", { value })));
+  assert.match(errors.pop(), /broken/);
+  const [, found] = await Promise.all([(await READERS.function(b)).save("one"), READERS.function(b)]);
+  assert.equal(found.value, "one");
+});
+
+for (const state of ["down", "silent"]) {
+  test(`a node that is ${state} gives logged misses and failed invalidations, until it is back`, async () => {
+    const proxy = await proxyTo(NODES[0]);
+    const app = instance(proxy.url, { timeoutMs: 300 });
+    const isServed = async () => (await READERS.page(app)).value === "one";
+    await (await READERS.page(instance(NODES[1]))).save("one");
+    await until(isServed);
+    proxy.turn(state);
+    const miss = await READERS.page(app);
+    assert.equal(miss.value, undefined);
+    assert.match(errors.pop(), /a read failed/);
+    await assert.rejects(app.request().revalidateTag("t"), /an invalidation failed/);
+    proxy.turn("up");
+    await until(isServed);
+    await miss.save("without a lease");
+    await until(isServed);
+    errors.length = 0;
+  });
+}
+
+test("mistakes are named, without the password", async () => {
+  assert.throws(() => createCacheHandler({ stor: "x" }), /unknown option stor/);
+  assert.throws(() => createCacheHandler({ leaseMs: 0 }), /leaseMs must be/);
+  assert.throws(() => createCacheHandler({ url: "redis://:secret@[" }), /^(?!.*secret).*url must be/);
+  await assert.rejects(instance(NODES[0], { store: "absent" }).request().revalidateTag("t"), /no such store/);
+  await assert.rejects(instance(NODES[0].replace("//", "//u:p@")).request().revalidateTag("t"), /WRONGPASS/);
+  const tags = Array.from({ length: 1025 }, (_, n) => `t${n}`);
+  await (await READERS.page(instance(NODES[0]), { tags })).save("one");
+  assert.match(errors.pop(), /not stored.*tags/i);
+});
