@@ -3,7 +3,7 @@
 use crate::artifacts::{Build, Executable};
 use crate::command::{cargo, cargo_output, output_of, run};
 use crate::summary::Summary;
-use crate::{Result, dist, frameworks, released, runner, tidy, tools};
+use crate::{Result, dist, frameworks, integrations, released, runner, tidy, tools};
 use std::path::Path;
 
 /// The scenarios of the quick tier. They need no root, and no program but Redis, Valkey and Schemathesis.
@@ -42,17 +42,6 @@ const UNOPTIMISED: &[&str] = &[
     "hypercache-harness",
     "acceptance",
     "bench",
-];
-
-/// The arguments of eslint. Scripts that are older than this check are left out.
-const ESLINT: &[&str] = &[
-    "--config=tests/eslint.config.mjs",
-    "tests/eslint.config.mjs",
-    "tests/dashboard/figures.mjs",
-    "tests/clients/node_redis_json.mjs",
-    "tests/clients/sentinel_node.mjs",
-    "tests/clients/shards_node.mjs",
-    "tests/frameworks/rate_limiter.mjs",
 ];
 
 /// Features that no server for users may have.
@@ -97,8 +86,7 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
     let mut summary = Summary::default();
     summary.step("format", || cargo(root, &["fmt", "--all", "--check"]));
     summary.step("tidy", || tidy::tidy(root));
-    summary.step("eslint", || run(root, &tools::eslint(root)?, ESLINT));
-    summary.step("ruff", || run(root, &tools::ruff(root)?, &["check", "--no-cache"]));
+    integrations::lint_steps(root, &mut summary);
     // Without these, `test` skips the comparison with them, which must not count as a pass.
     summary.step("Redis is installed", || tools::install_from_conda(root, &tools::REDIS));
     summary.step("Upstash's SDKs are installed", || crate::web_clients::install_sdks(root));
@@ -129,6 +117,7 @@ pub(crate) fn test(root: &Path, arguments: &[String]) -> Result<()> {
 pub(crate) fn setup(root: &Path) -> Result<()> {
     let mut summary = Summary::default();
     install(root, true, &mut summary);
+    summary.step("tools of the adapters", || tools::node_checkers(root).and(tools::adapter_python(root)));
     summary.step("cargo-deny", || tools::cargo_deny(root));
     summary.finish()
 }
@@ -145,6 +134,9 @@ fn run_tests(root: &Path, options: Options, profile: &[&str], summary: &mut Summ
         let seeds = if options.full { SIMULATED_IN_FULL } else { SIMULATED };
         let simulate = || run(root, build.program("simulate")?, &["--seeds", seeds]);
         summary.step(&format!("{seeds} simulated clusters"), simulate);
+        if let Some(server) = summary.step("server for the adapters", || build.program("hypercache")) {
+            integrations::test_steps(root, server, options.full, summary);
+        }
         if options.full {
             // Criterion does not measure without `cargo bench`.
             let benches = ["test", "--workspace", "--locked", "--no-fail-fast", "--examples", "--bench", "*"];

@@ -14,6 +14,7 @@ mod dist;
 mod files;
 mod frameworks;
 mod fuzz;
+mod integrations;
 mod redis_tests;
 mod registries;
 mod release_checks;
@@ -36,12 +37,15 @@ const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
   ci [--full] [--without-miri]
-                             format, tidy, clippy, test: what continuous integration runs
-  test                       unit and integration tests, 50 simulated clusters and the core scenarios; needs no root
+                             format, tidy, lint, clippy, test: what continuous integration runs
+  test                       unit and integration tests, 50 simulated clusters, the adapters and the core scenarios; needs no root
   test --full [--without-miri]
                              also 500 clusters, the other scenarios, dist --check, each bench once, the fuzz targets' check, deny, Miri
   miri                       unit tests of crates with unsafe code under Miri, which it installs
   tidy                       house rules that no compiler checks
+  lint                       eslint, ruff, tsc and mypy
+  integrations [--full] [--binary PATH]
+                             the adapters, packed and installed, against a cluster; --full also builds Next.js applications
   deny                       licences, bans, sources, and advisories where their database can be fetched
   setup                      only install what test --full needs
   dist [tarball] [deb] [image] [--binary PATH] [--check]
@@ -88,6 +92,8 @@ fn main() -> ExitCode {
     let done = match job.as_str() {
         "ci" => ci::ci(&root, rest),
         "test" => ci::test(&root, rest),
+        "lint" => integrations::lint(&root),
+        "integrations" => integrations::integrations(&root, rest),
         "miri" => ci::miri(&root),
         "tidy" => tidy::tidy(&root),
         "deny" => ci::deny(&root),

@@ -37,7 +37,7 @@ pub(crate) fn from_pypi(root: &Path, dir: &str, name: &str, packages: &[&str]) -
     let stamp = Stamp::new(&venv, name, packages);
     if !stamp.holds() {
         run(root, "python3", &["-m", "venv", &text(&venv)])?;
-        let install = ["install", "--quiet", "--disable-pip-version-check"];
+        let install = ["install", "--quiet", "--no-compile", "--disable-pip-version-check"];
         run(root, &text(&venv.join("bin/pip")), &[&install[..], packages].concat())?;
         stamp.write()?;
     }

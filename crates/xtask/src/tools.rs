@@ -50,8 +50,26 @@ pub(crate) const COMPOSE: CondaServer = CondaServer { dir: "compose", package: "
 /// Client libraries of other languages, pinned: a new release must not break an old commit.
 const PYTHON_PACKAGES: &[&str] = &["redis==8.1.0"];
 const RUFF_PACKAGES: &[&str] = &["ruff==0.17.8"];
-const ESLINT_PACKAGES: &[&str] = &["eslint@9.39.1", "@eslint/js@9.39.1"];
 const NODE_PACKAGES: &[&str] = &["ioredis@5.11.1", "puppeteer-core@24.43.1"];
+
+/// The client under the Next.js adapter.
+pub(crate) const NODE_REDIS: &str = "@redis/client@6.4.0";
+const NODE_TYPES: &str = "@types/node@20.19.43";
+/// What the Next.js adapter is tested in.
+pub(crate) const NEXT_PACKAGES: &[&str] = &["next@16.5.3", "react@19.3.1", "react-dom@19.3.1", NODE_TYPES];
+/// eslint and tsc, with the types that they read.
+const NODE_CHECKERS: &[&str] = &[
+    "eslint@9.39.1",
+    "@eslint/js@9.39.1",
+    "globals@16.5.0",
+    "typescript@6.0.3",
+    "typescript-eslint@8.77.0",
+    NODE_TYPES,
+    NODE_REDIS,
+];
+/// What builds, checks and runs the Python adapter.
+const PYTHON_ADAPTER_PACKAGES: &[&str] =
+    &["redis==8.1.0", "django==5.2.20", "flit_core==4.2.0", "mypy==2.5.0", "django-stubs==5.2.9"];
 
 /// The tools directory of this checkout. Symlinks are resolved, because installers embed this path in what
 /// they install and several checkouts may share one directory.
@@ -192,10 +210,16 @@ pub(crate) fn install_node_packages(root: &Path) -> Result<()> {
     from_npm(root, "node", NODE_PACKAGES)
 }
 
-/// Installs eslint, and gives its path.
-pub(crate) fn eslint(root: &Path) -> Result<String> {
-    from_npm(root, "eslint", ESLINT_PACKAGES)?;
-    Ok(tools_dir(root).join("eslint/node_modules/.bin/eslint").display().to_string())
+/// Installs eslint and tsc, and gives their `node_modules`.
+pub(crate) fn node_checkers(root: &Path) -> Result<PathBuf> {
+    from_npm(root, "eslint", NODE_CHECKERS)?;
+    Ok(tools_dir(root).join("eslint/node_modules"))
+}
+
+/// Installs Django and mypy, and gives the path of their Python.
+pub(crate) fn adapter_python(root: &Path) -> Result<String> {
+    let venv = from_pypi(root, "python-adapter", "adapter", PYTHON_ADAPTER_PACKAGES)?;
+    Ok(venv.join("bin/python").display().to_string())
 }
 
 /// Installs ruff, and gives its path.
