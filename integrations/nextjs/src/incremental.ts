@@ -1,6 +1,5 @@
 // Next.js's `cacheHandler`: pages, route handlers, images, `fetch` and `unstable_cache`.
-import { readFileSync } from "node:fs";
-import { join } from "node:path";
+import { buildId, emptyShell } from "./build.js";
 import { type Cache, digest, type Durations, isBuilding, type Lifetime } from "./cache.js";
 import { type Claim, now } from "./claims.js";
 
@@ -13,6 +12,7 @@ export interface RequestContext {
 interface Context {
   kind?: string;
   fetchCache?: boolean;
+  isFallback?: boolean;
   tags?: string[];
   softTags?: string[];
   revalidate?: number | false;
@@ -31,15 +31,6 @@ interface Entry<V> extends Pick<Context, "cacheControl"> {
   lastModified: number;
 }
 
-const buildIds = new Map<string, string>();
-
-function buildOf({ serverDistDir = ".next/server" }: RequestContext): string {
-  const id = buildIds.get(serverDistDir) ?? readFileSync(join(serverDistDir, "../BUILD_ID"), "utf8").trim();
-  buildIds.set(serverDistDir, id);
-  // All builds that have a `deploymentId` have the same build id.
-  return `${id}:${process.env.NEXT_DEPLOYMENT_ID ?? ""}`;
-}
-
 function lifetimeOf(value: Value | null, context: Context): Lifetime {
   if (context.fetchCache) return { tags: context.tags ?? [], revalidate: value?.revalidate };
   const header = value?.headers?.["x-next-cache-tags"];
@@ -52,13 +43,17 @@ export class IncrementalHandler<V extends Value = Value> {
   private readonly loads = new Map<string, { claim: Claim; count: number }>();
   /** The request comes from `res.revalidate()`. Next.js checks the secret before it renders. */
   private readonly isOnDemand: boolean;
+  private readonly serverDir: string;
 
   constructor(private readonly cache: Cache, private readonly request: RequestContext) {
     this.isOnDemand = request._requestHeaders?.["x-prerender-revalidate"] !== undefined;
+    this.serverDir = request.serverDistDir ?? ".next/server";
   }
 
   async get(cacheKey: string, context: Context): Promise<Entry<V> | null> {
     if (isBuilding()) return null;
+    const shell = context.kind === "APP_PAGE" && context.isFallback && emptyShell(this.serverDir, cacheKey);
+    if (shell) return { value: shell as V, lastModified: now() };
     const key = this.keyOf(cacheKey, context);
     const isData = context.kind === "FETCH";
     const freshSince = ({ value, cacheControl }: Entry<V>) =>
@@ -110,6 +105,6 @@ export class IncrementalHandler<V extends Value = Value> {
     if (kind === "IMAGE") return `image:${cacheKey}`;
     // Next.js's key leaves the tags out, but an entry must carry those of each of its readers.
     if (kind === "FETCH" || fetchCache) return `data:${digest(JSON.stringify([cacheKey, tags.toSorted()]))}`;
-    return `page:${buildOf(this.request)}:${cacheKey}`;
+    return `page:${buildId(this.serverDir)}:${cacheKey}`;
   }
 }

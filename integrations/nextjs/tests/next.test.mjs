@@ -62,10 +62,11 @@ async function start(t, app, node, variables) {
   return Object.assign(run, { proxy, send, get, revalidate });
 }
 
-async function isStored(tag) {
+async function isStored(tag, prefix) {
   for (let cursor = "0", keys; ; ) {
     [cursor, keys] = await store.sendCommand(["TAG.KEYS", tag, cursor]);
-    if (keys.length > 0 || cursor === "0") return keys.length > 0;
+    if (keys.some((key) => key.startsWith(prefix))) return true;
+    if (cursor === "0") return false;
   }
 }
 
@@ -74,9 +75,10 @@ async function share(a, b, route) {
   const data = row(`row${rows.size}`);
   const path = `${route}/${data.id}`;
   assert.equal(await a.get(path), "old");
-  await until(() => isStored(data.id));
+  await until(() => isStored(data.id, ["/isr", "/static"].includes(route) ? "next:page:" : "next:"));
+  const { reads } = data;
   data.value = "new";
-  assert.deepEqual([await b.get(path), data.reads], ["old", 1]);
+  assert.deepEqual([await b.get(path), data.reads], ["old", reads]);
   return { tag: data.id, path };
 }
 
@@ -101,7 +103,8 @@ async function revalidates(t, a, b, route) {
   await t.test(`${route}: a slow render cannot put old data back`, async () => {
     const data = row(`row${rows.size}`);
     data.during = () => b.revalidate({ tag: Object.assign(data, { value: "new" }).id });
-    assert.equal(await a.get(`${route}/${data.id}`), "old");
+    await a.get(`${route}/${data.id}`);
+    assert.equal(data.value, "new");
     assert.equal(await b.get(`${route}/${data.id}`), "new");
     await until(async () => (await a.get(`${route}/${data.id}`)) === "new");
   });
@@ -156,18 +159,24 @@ test('"use cache" with Cache Components', async (t) => {
   });
   await t.test("the other instance serves the segments of a page", async () => {
     const headers = { "rsc": "1", "next-router-prefetch": "1", "next-router-segment-prefetch": "/_tree" };
-    const response = await b.send("/static/built", { headers });
+    const response = await b.send((await share(a, b, "/static")).path, { headers });
     assert.deepEqual([response.status, response.headers.get("x-nextjs-cache")], [200, "HIT"]);
     assert.match(await response.text(), /"static"/);
+  });
+  await t.test("an empty fallback shell brings no data of the build back", async () => {
+    row("layout").value = "new";
+    await a.revalidate({ tag: "layout" });
+    assert.match(await (await b.send("/static/unseen")).text(), /<h1>new</);
   });
   await t.test("an outage gives logged misses, and fails an invalidation", async () => {
     const { tag, path } = await share(a, b, "/static");
     assert.doesNotMatch(a.log + b.log, /Error/);
+    const untouched = await share(a, b, "/partial");
     a.proxy.turn("down");
     assert.equal(await a.get(path), "new");
     assert.equal((await a.send(path, update(tag))).status, 500);
     await until(() => a.log.includes("a read failed") && a.log.includes("an invalidation failed"));
     a.proxy.turn("up");
-    await until(async () => (await a.send("/static/built")).headers.get("x-nextjs-cache") === "HIT");
+    await until(async () => (await a.get(untouched.path)) === "old");
   });
 });
