@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { deserialize, serialize } from "node:v8";
-import { type Claim, Claims, now } from "./claims.js";
+import { type Claim, Claims, now, RecentMisses } from "./claims.js";
 import { Connection } from "./connection.js";
 import type { Settings } from "./options.js";
 import { RevalidatedPaths } from "./paths.js";
@@ -50,6 +50,7 @@ function failure(what: string, cause: unknown): Error {
 }
 
 export class Cache {
+  readonly pageMisses = new RecentMisses();
   private readonly connection: Connection;
   private readonly paths: RevalidatedPaths;
   /** Unused leases of this process. After a failed render, the next one takes its lease over. */

@@ -36,3 +36,26 @@ export class Claims {
     if (this.claims.get(key) === claim) this.claims.delete(key);
   }
 }
+
+const MAX_RECENT_MISSES = 1024;
+
+/**
+ * Next.js misses a page through one handler, and stores what replaces its fallback shell through another,
+ * made when the request began. The first miss since then is the request's own or an earlier one, so its
+ * claim covers the render.
+ */
+export class RecentMisses {
+  /** How many there have ever been. */
+  count = 0;
+  private readonly misses: { key: string; claim: Claim }[] = [];
+
+  add(key: string, claim: Claim): void {
+    this.count++;
+    if (this.misses.push({ key, claim }) > MAX_RECENT_MISSES) this.misses.shift();
+  }
+
+  firstSince(count: number, key: string): Claim | undefined {
+    const start = this.misses.length - (this.count - count);
+    return start < 0 ? undefined : this.misses.slice(start).find((miss) => miss.key === key)?.claim;
+  }
+}

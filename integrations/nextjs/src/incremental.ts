@@ -37,17 +37,20 @@ function lifetimeOf(value: Value | null, context: Context): Lifetime {
   return { tags: typeof header === "string" ? header.split(",") : [], ...context.cacheControl };
 }
 
-/** Next.js makes one for each request, and one for all images. */
+/** Next.js makes several for each request, and one for all images. */
 export class IncrementalHandler<V extends Value = Value> {
   /** Loads of one key cannot be told apart, so they all use the claim of the first. */
   private readonly loads = new Map<string, { claim: Claim; count: number }>();
   /** The request comes from `res.revalidate()`. Next.js checks the secret before it renders. */
   private readonly isOnDemand: boolean;
   private readonly serverDir: string;
+  private readonly missesAtStart: number;
+  private hasHitPage = false;
 
   constructor(private readonly cache: Cache, private readonly request: RequestContext) {
     this.isOnDemand = request._requestHeaders?.["x-prerender-revalidate"] !== undefined;
     this.serverDir = request.serverDistDir ?? ".next/server";
+    this.missesAtStart = cache.pageMisses.count;
   }
 
   async get(cacheKey: string, context: Context): Promise<Entry<V> | null> {
@@ -62,6 +65,10 @@ export class IncrementalHandler<V extends Value = Value> {
     const implicitTags = isData ? (context.softTags ?? []) : undefined;
     const startedAt = now();
     const { entry, claim } = await this.cache.read(key, { implicitTags, isDue });
+    if (context.kind === "APP_PAGE") {
+      if (claim) this.cache.pageMisses.add(key, claim);
+      else this.hasHitPage = true;
+    }
     if (!claim || context.kind === "IMAGE") return entry ?? null;
     const load = this.loads.get(key) ?? { claim, count: 0 };
     this.loads.set(key, { ...load, count: load.count + 1 });
@@ -85,7 +92,8 @@ export class IncrementalHandler<V extends Value = Value> {
     if (load && --load.count === 0) this.loads.delete(key);
     // Nothing invalidates an image, so its claim need not precede its load.
     const isImage = context.kind === "IMAGE";
-    const claim = isImage ? (await this.cache.read(key, { isDue: () => true })).claim : load?.claim;
+    let claim = isImage ? (await this.cache.read(key, { isDue: () => true })).claim : load?.claim;
+    if (!this.hasHitPage) claim ??= this.cache.pageMisses.firstSince(this.missesAtStart, key);
     // Props reach the browser as JSON, and a structured clone would lose their `toJSON`.
     if (value?.pageData) value = { ...value, pageData: JSON.parse(JSON.stringify(value.pageData)) };
     const entry: Entry<V> = { value, lastModified: now(), cacheControl: context.cacheControl };

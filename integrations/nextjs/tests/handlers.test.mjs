@@ -182,6 +182,18 @@ test("a prefetch of a stale page neither keeps a lease nor ends that of a render
   assert.equal((await READERS.page(a)).value, "two");
 });
 
+test("a page stored through another handler of its request has that request's lease", async () => {
+  const [a, b] = pair();
+  const slow = a.request();
+  await READERS.page(a);
+  await store.sendCommand(["DELPREFIX", "next:page:"]);
+  const next = a.request();
+  await READERS.page(a);
+  await slow.set("k", page("old"), FOREVER);
+  await next.set("k", page("new"), FOREVER);
+  assert.equal((await READERS.page(b)).value, "new");
+});
+
 test("res.revalidate() voids a render that is under way", async () => {
   const [a, b] = pair();
   const slow = await READERS.page(a);

@@ -159,7 +159,9 @@ test('"use cache" with Cache Components', async (t) => {
   });
   await t.test("the other instance serves the segments of a page", async () => {
     const headers = { "rsc": "1", "next-router-prefetch": "1", "next-router-segment-prefetch": "/_tree" };
-    const response = await b.send((await share(a, b, "/static")).path, { headers });
+    await a.send("/static/prefetched", { headers });
+    await until(() => isStored("prefetched", "next:page:"));
+    const response = await b.send("/static/prefetched", { headers });
     assert.deepEqual([response.status, response.headers.get("x-nextjs-cache")], [200, "HIT"]);
     assert.match(await response.text(), /"static"/);
   });
