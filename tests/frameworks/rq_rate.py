@@ -7,10 +7,9 @@ import sys
 import time
 
 import redis
-from rq import Queue, SimpleWorker
-
 import rq_jobs
 from checks import HOST
+from rq import Queue, SimpleWorker
 
 port, jobs = map(int, sys.argv[1:3])
 connection = redis.Redis(HOST, port, db=1)
