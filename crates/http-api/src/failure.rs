@@ -40,6 +40,8 @@ impl Failure {
         let Some(Reply::Error(text)) = reply else {
             return Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "unexpected reply to the command");
         };
+        // Routes use transactions on their own behalf, so it is the cause that counts.
+        let text = text.strip_prefix(commands::transaction::EXEC_REFUSED).unwrap_or(text);
         let (code, message) = text.split_once(' ').unwrap_or((text, text));
         let status = match code {
             "OOM" => StatusCode::INSUFFICIENT_STORAGE,
@@ -96,6 +98,7 @@ mod tests {
     fn error_replies_have_their_status() {
         for (reply, status, error, message) in [
             ("OOM command not allowed", 507, "OOM", "command not allowed"),
+            ("EXECABORT Transaction discarded because of: OOM full", 507, "OOM", "full"),
             ("CLUSTERDOWN no lease", 503, "CLUSTERDOWN", "no lease"),
             ("TRYAGAIN moving", 503, "TRYAGAIN", "moving"),
             ("NOREPLICAS too few", 503, "NOREPLICAS", "too few"),
