@@ -32,6 +32,8 @@ pub(crate) struct StoreLimits {
     is_on: AtomicBool,
     /// By database: [`Quota::threshold`].
     thresholds: Box<[AtomicU64]>,
+    /// By database: the limit.
+    bytes_max: Box<[AtomicU64]>,
     /// A thread that holds this lock takes no other.
     quotas: Mutex<Quotas>,
 }
@@ -88,6 +90,7 @@ impl StoreLimits {
         StoreLimits {
             is_on: AtomicBool::new(false),
             thresholds: (0..DATABASES_MAX).map(|_| AtomicU64::new(u64::MAX)).collect(),
+            bytes_max: (0..DATABASES_MAX).map(|_| AtomicU64::new(u64::MAX)).collect(),
             quotas: Mutex::default(),
         }
     }
@@ -148,9 +151,20 @@ impl Shared {
     }
 
     /// Whether a write to this database needs a [verdict](Shared::store_verdict).
-    #[inline(never)]
     pub(crate) fn is_store_tight(&self, db: u8) -> bool {
         self.store_usage(db).used >= self.store_limits.thresholds[usize::from(db)].load(Relaxed)
+    }
+
+    /// Whether one of these alone is above the limit: storing it would evict all keys, and then itself.
+    pub(crate) fn exceeds_store(&self, db: u8, values: &[&[u8]]) -> bool {
+        let limit = self.store_limits.bytes_max[usize::from(db)].load(Relaxed);
+        values.iter().any(|value| value.len() as u64 > limit)
+    }
+
+    /// Whether a write of these values may go ahead without eviction, waiting or refusal.
+    #[inline(never)]
+    pub(crate) fn store_has_room(&self, db: u8, values: &[&[u8]]) -> bool {
+        !self.is_store_tight(db) && !self.exceeds_store(db, values)
     }
 
     /// The databases that are [tight](Shared::is_store_tight).
@@ -175,13 +189,18 @@ impl Shared {
         verdict
     }
 
-    /// The error for a command of a client in `db`, if it would add data to a store that is full.
+    /// The error for a command of a client in `db`, if it would add data to a store that is full or too small.
     pub(crate) fn store_refusal(&self, command: &Command, args: Args<'_>, db: u8) -> Option<String> {
         self.has_store_limits().then_some(())?;
-        let db = grown_database(command, args, db).filter(|db| self.store_verdict(*db) == Verdict::Full)?;
+        let db = grown_database(command, args, db)?;
+        let cause = match self.exceeds_store(db, args.tail(1)) {
+            true => "a value is larger than",
+            false if self.store_verdict(db) == Verdict::Full => "used memory >",
+            false => return None,
+        };
         let quotas = self.store_limits.quotas.lock();
         let name = &quotas.by_database.get(&db)?.name;
-        Some(format!("OOM command not allowed when used memory > 'maxmemory' of store '{name}'."))
+        Some(format!("OOM command not allowed when {cause} 'maxmemory' of store '{name}'."))
     }
 
     /// Takes the limits of a map, around `apply`, which gives the partitions their rules and roles.
@@ -217,10 +236,12 @@ impl Shared {
                 acknowledged: own.used,
                 ..Quota::default()
             };
+            limits.bytes_max[usize::from(store.db)].store(quota.limit, Relaxed);
             quotas.by_database.insert(store.db, quota);
         }
         for db in totals.keys().filter(|db| !quotas.by_database.contains_key(db)) {
             limits.thresholds[usize::from(*db)].store(u64::MAX, Relaxed);
+            limits.bytes_max[usize::from(*db)].store(u64::MAX, Relaxed);
         }
         quotas.reports =
             primaries.into_iter().filter(|node| *node != self.me()).map(|node| (node, None)).collect();

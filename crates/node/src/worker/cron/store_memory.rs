@@ -24,10 +24,10 @@ impl Env {
             return Ok(None);
         };
         match self.shared.store_verdict(grown) {
-            Verdict::Go => return Ok(None),
+            Verdict::Go if !self.shared.exceeds_store(grown, args.tail(1)) => return Ok(None),
             Verdict::Wait => return Err(Refusal::NotNow),
             Verdict::Evict(bytes) => drop(self.evict(queues, (Pool::Store(grown), bytes), EVICTING_MAX)),
-            Verdict::Full => {}
+            Verdict::Go | Verdict::Full => {}
         }
         Ok(self.shared.store_refusal(command, args, db))
     }

@@ -374,10 +374,10 @@ impl<'w> BatchRunner<'w> {
             {
                 return None;
             }
-            if self.shared.has_store_limits() && self.shared.is_store_tight(self.client.db) {
+            let value = value()?;
+            if self.shared.has_store_limits() && !self.shared.store_has_room(self.client.db, &[value]) {
                 return None;
             }
-            let value = value()?;
             let access = &mut access(location.partition, state, false);
             fast_op::set(access, self.client, (key, value), location.locator, &mut reply);
         }
@@ -398,7 +398,8 @@ impl<'w> BatchRunner<'w> {
         if self.tells_expiry && state.store.is_overdue(db, args.at(1), location.locator, now)
             || self.shared.is_too_new(command, args)
             || self.shared.has_store_limits()
-                && grown_database(command, args, db).is_some_and(|db| self.shared.is_store_tight(db))
+                && grown_database(command, args, db)
+                    .is_some_and(|db| !self.shared.store_has_room(db, args.tail(1)))
         {
             return None;
         }

@@ -202,3 +202,17 @@ fn under_the_limit_of_a_node_each_store_has_its_policy() {
         assert_eq!(figure(&mut cluster, rest, "default", "evicted_keys") > 0, policy != "noeviction");
     }
 }
+
+#[test]
+fn a_value_above_the_limit_is_refused_and_evicts_nothing() {
+    let (mut cluster, client) = limited(Setup::default(), "");
+    write(&mut cluster, client, "SET k# V", 20);
+    let value = "v".repeat(LIMIT as usize + 1);
+    for command in ["SET a", "SET b", "SET c", "APPEND k1", "HSET h f", "RPUSH l", "MSET a 1 b 2 c"] {
+        let reply = text(&cluster.call(client, &format!("{command} {value}")));
+        assert!(reply.contains("a value is larger than 'maxmemory' of store 's'"), "{command}: {reply}");
+    }
+    cluster.check(client, "DBSIZE", "(20)");
+    define(&mut cluster, "SET s MAXMEMORY 0");
+    cluster.check(client, &format!("SET a {value}"), "OK");
+}
