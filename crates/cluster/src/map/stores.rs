@@ -75,7 +75,7 @@ impl fmt::Display for StoreError {
             ),
             StoreError::IsDefault => write!(f, "ERR the store '{DEFAULT_STORE}' cannot be dropped"),
             StoreError::HasKeys(db) => {
-                write!(f, "ERR database {db} has keys: PLACEMENT can change only while it is empty")
+                write!(f, "ERR database {db} has keys: PLACEMENT can change only after FLUSHDB")
             }
             StoreError::Unavailable => {
                 f.write_str("CLUSTERDOWN not every primary can confirm that the store's database is empty")
