@@ -164,9 +164,18 @@ fn when_a_lease_ends_the_first_waiter_gets_the_next_token() {
         (60_000, "TAG.INVALIDATE a; CACHE.FILL KEY TOKEN old TAGS 1 a"),
     ] {
         let token = miss(&mut cluster, client, &format!("{key} LEASE {lease_ms}"));
-        let (began, [first, others @ ..]) = (cluster.now(), waiters(&mut cluster, &key));
+        let (began, mut waiting) = (cluster.now(), waiters(&mut cluster, &key));
         run_all(&mut cluster, client, &end.replace("KEY", &key).replace("TOKEN", &token));
-        let next = token_in(&cluster.wait(first), "miss");
+        let mut answered = None;
+        cluster.until("a waiter is answered", |cluster| {
+            answered = (0..waiting.len()).find_map(|at| Some((at, cluster.reply(waiting[at])?)));
+            answered.is_some()
+        });
+        let (at, reply) = answered.expect("it was waited for");
+        // While a transaction's lock holds up the first, the next is woken too.
+        assert!(at == 0 || end.starts_with("MULTI"), "{end}");
+        waiting.swap(0, at);
+        let (next, [_, others @ ..]) = (token_in(&reply, "miss"), waiting);
         assert!(cluster.now().since(began) < Duration::from_millis(370), "{end}");
         cluster.check(client, &format!("CACHE.FILL {key} {next} v"), "(1)");
         assert_eq!(others.map(|other| text(&cluster.wait(other))), [HIT; 2], "{end}");
