@@ -64,7 +64,7 @@ const GET: Blocking = Blocking {
     },
     ready: |ctx, args| {
         let key = args.at(1);
-        !ctx.is_leased(key) || ctx.peek(key).is_some() || ctx.peek_stale(key).is_some()
+        !ctx.is_leased(key) || ctx.peek(key).is_some() || stale_string(ctx, key).is_some()
     },
     nothing: |reply, _| {
         reply_state(reply, "busy", None);
@@ -123,7 +123,7 @@ fn get(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<
     if let Some(entry) = ctx.get(key) {
         needs_fill = early_ms > 0 && entry.expire_at().is_some_and(|at| at.0 <= soon);
         reply_entry(reply, "hit", &entry)?;
-    } else if let Some(entry) = ctx.peek_stale(key) {
+    } else if let Some(entry) = stale_string(ctx, key) {
         reply_entry(reply, "stale", &entry)?;
     } else if ctx.is_leased(key) {
         return Ok(());
@@ -135,6 +135,11 @@ fn get(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<
         None => reply.null(),
     }
     Ok(())
+}
+
+/// A stale value of another type is missing, as it is for every other command.
+fn stale_string<'c>(ctx: &'c ReadCtx<'_>, key: &[u8]) -> Option<EntryRef<'c>> {
+    ctx.peek_stale(key).filter(|entry| string_of(entry).is_ok())
 }
 
 fn reply_entry(reply: &mut Reply<'_>, state: &str, entry: &EntryRef<'_>) -> Outcome<()> {

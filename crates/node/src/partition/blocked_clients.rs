@@ -217,7 +217,9 @@ impl BlockedClients {
         let mut seen: HashSet<Arc<[u8]>> = HashSet::new();
         // By group and idle time, the claimable entries for which no client has been woken.
         let mut claimable = HashMap::new();
-        let has_value = entry.is_some() || store.peek_stale(db, &queue.key, hash, now).is_some();
+        let stale = || store.peek_stale(db, &queue.key, hash, now);
+        let has_value =
+            entry.is_some() || stale().is_some_and(|it| matches!(it.value(), ValueRef::String(_)));
         let mut is_leased = store.cache_leases.is_held(place, now);
         queue.clients.retain(|client| {
             let is_wanted = client.kind.is_none() || client.kind == kind;

@@ -305,3 +305,13 @@ fn tracking_clients_and_subscribers_hear_of_a_fill() {
     assert_eq!(text(&cluster.wait(tracker)), format!(r#"["invalidate" ["{key}"]]"#));
     assert_eq!(text(&cluster.wait(listener)), format!(r#"["message" "__keyevent@0__:set" "{key}"]"#));
 }
+
+#[test]
+fn a_stale_value_of_another_type_is_a_miss() {
+    let (mut cluster, client, key) = start(1);
+    run_all(&mut cluster, client, &format!("HSET {key} f 1; TAG.ADD {key} t; TAG.INVALIDATE t STALE 100"));
+    let token = miss(&mut cluster, client, &key);
+    let waiting = waiters(&mut cluster, &key);
+    cluster.check(client, &format!("CACHE.FILL {key} {token} v"), "(1)");
+    assert_eq!(waiting.map(|it| text(&cluster.wait(it))), [HIT; 3]);
+}
