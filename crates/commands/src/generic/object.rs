@@ -66,6 +66,14 @@ const SUBCOMMANDS: &[Command] = &[
         run: Run::Read(content_type),
         ..BASE
     },
+    Command {
+        name: "object|pttl",
+        since: "0.1.0",
+        feature_level: |_| crate::attributes::FEATURE_LEVEL,
+        summary: "Returns what PTTL does, without counting a hit or a miss.",
+        run: Run::Read(pttl),
+        ..BASE
+    },
     ROW.help("object|help", "6.2.0", help),
 ];
 
@@ -110,6 +118,14 @@ fn content_type(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         Some(attributes) if !attributes.content_type.is_empty() => reply.bulk(&attributes.content_type),
         _ => reply.null(),
     }
+}
+
+fn pttl(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+    reply.integer(match ctx.peek(args.at(2)).map(|entry| entry.expire_at()) {
+        None => -2,
+        Some(None) => -1,
+        Some(Some(at)) => at.0.saturating_sub(ctx.now.0).cast_signed(),
+    });
 }
 
 fn freq(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {

@@ -77,7 +77,7 @@ impl Entry {
     /// A command that reads a value, and those that [`Entry::read`] needs after it.
     pub(super) fn commands(read: Words<'_>) -> Vec<Words<'_>> {
         let key = read[1];
-        vec![read, vec![b"OBJECT", b"CONTENTTYPE", key], vec![b"PTTL", key]]
+        vec![read, vec![b"OBJECT", b"CONTENTTYPE", key], vec![b"OBJECT", b"PTTL", key]]
     }
 
     pub(super) fn read(value: Option<Vec<u8>>, rest: &mut Replies) -> Result<Option<Entry>, Failure> {

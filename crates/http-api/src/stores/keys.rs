@@ -89,7 +89,8 @@ pub(crate) async fn describe(call: Call<'_>) -> Answer {
         None => {}
     }
     let changes = commands.len();
-    commands.extend(["TYPE", "TAG.LIST", "PTTL"].map(|name| vec![name.as_bytes(), &key]));
+    commands.extend(["TYPE", "TAG.LIST"].map(|name| vec![name.as_bytes(), &key]));
+    commands.push(vec![b"OBJECT", b"PTTL", &key]);
     let mut replies = exchange.atomically(&commands).await?;
     (0..changes).try_for_each(|_| replies.value().map(drop))?;
     let Some(kind) = replies.text()?.filter(|kind| kind != "none") else {

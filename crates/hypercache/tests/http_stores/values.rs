@@ -148,3 +148,14 @@ fn bad_input_is_refused_by_name_and_writes_nothing() {
     api.expect(400, "POST counters/k", "If-Match: *", "");
     api.redis(&[("DBSIZE", "0")]);
 }
+
+#[test]
+fn a_read_counts_one_hit_or_miss_and_a_write_none() {
+    let api = Api::one_node(&[]);
+    api.expect(200, "PUT cache/k", "", r#"{"value":1}"#);
+    api.expect(200, "POST counters/n", "", "");
+    api.expect(200, "GET cache/k", "", "");
+    api.expect(404, "GET raw/none", "", "");
+    let store = api.expect(200, "GET /api/stores/s", "", "").json();
+    assert_eq!(["hits", "misses"].map(|name| store["stats"][name].as_u64()), [Some(1); 2], "{store}");
+}
