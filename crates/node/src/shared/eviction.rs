@@ -14,7 +14,7 @@ use commands::events::Event;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::time::Duration;
 use stdx::stores::Stores;
 use stdx::{DatabaseSet, Mono, PartitionId, Wall};
@@ -67,6 +67,8 @@ pub(crate) struct Eviction {
     enrolling: Mutex<VecDeque<PartitionId>>,
     /// Whether there are any.
     is_enrolling: AtomicBool,
+    /// The partitions below this number may have invalidated keys to free.
+    reclaimable: AtomicU16,
     /// Keys are evicted above this size for the sake of replicas: see [`crate::shared::memory_budget`].
     pub(crate) allowed_bytes: AtomicU64,
 }
@@ -108,6 +110,7 @@ impl Eviction {
             is_on: AtomicBool::new(false),
             enrolling: Mutex::default(),
             is_enrolling: AtomicBool::new(false),
+            reclaimable: AtomicU16::new(0),
             allowed_bytes: AtomicU64::new(u64::MAX),
         }
     }
@@ -351,7 +354,23 @@ impl Shared {
         }
     }
 
-    fn room_in(&self, pool: Pool, limit: u64) -> Room {
+    /// Notes that this partition, and perhaps those below it, have invalidated keys.
+    pub(crate) fn note_reclaimable(&self, id: PartitionId) {
+        self.eviction.reclaimable.fetch_max(id.0 + 1, Ordering::Relaxed);
+    }
+
+    /// Where to look for invalidated keys before a live one is evicted.
+    pub(crate) fn next_to_reclaim(&self) -> Option<PartitionId> {
+        self.eviction.reclaimable.load(Ordering::Relaxed).checked_sub(1).map(PartitionId)
+    }
+
+    /// Moves on to the partition below, unless another worker has, or a new invalidation has come.
+    pub(crate) fn note_reclaimed(&self, id: PartitionId) {
+        _ = self.eviction.reclaimable.compare_exchange(id.0 + 1, id.0, Ordering::Relaxed, Ordering::Relaxed);
+    }
+
+    /// Whether a store, or the whole node, is within `limit`.
+    pub(crate) fn room_in(&self, pool: Pool, limit: u64) -> Room {
         match pool {
             Pool::Node => self.room_at_hand(limit),
             Pool::Store(_) if self.memory.data.usage(pool).used <= limit => Room::Enough,

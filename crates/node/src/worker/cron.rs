@@ -3,6 +3,7 @@
 mod defrag;
 pub(crate) mod expiry;
 mod maxmemory;
+mod reclaim;
 mod replica_memory;
 mod store_memory;
 

@@ -154,6 +154,10 @@ impl Cron {
         if removed + fields + swept.work == 0 {
             return 0;
         }
+        if removed > 0 && swept.work > swept.searched && state.store.has_invalidations() {
+            // Invalidated in a transaction, or under a former primary; the other partitions will be alike.
+            env.shared.note_reclaimable(PartitionId(env.cells.len() - 1));
+        }
         let is_long_ago = |at: Wall| {
             at != INVALIDATED && Duration::from_millis(env.wall.0.saturating_sub(at.0)) >= LONG_ROUND
         };

@@ -33,6 +33,9 @@ impl Env {
 
     /// Evicts until a store or the node is down to a size, and returns how many keys that took.
     pub(super) fn evict(&self, queues: &mut Queues, aim: (Pool, u64), patience: Duration) -> (Room, u64) {
+        if let Some(count) = self.reclaim(queues, aim, patience) {
+            return (Room::Enough, count);
+        }
         let mut count = 0;
         let room = self.shared.make_room(aim, (self.now, patience), &mut |db, to_replicate| {
             count += 1;

@@ -146,6 +146,9 @@ impl LocalRunner<'_> {
                         continue;
                     }
                 };
+                if done.wrote {
+                    executor.shared.note_reclaimable(route.partition);
+                }
                 total.lease_lost |= done.lease_lost;
                 total.wrote |= done.wrote;
                 total.gates += done.gates;

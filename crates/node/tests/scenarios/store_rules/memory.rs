@@ -216,3 +216,16 @@ fn a_value_above_the_limit_is_refused_and_evicts_nothing() {
     define(&mut cluster, "SET s MAXMEMORY 0");
     cluster.check(client, &format!("SET a {value}"), "OK");
 }
+
+#[test]
+fn invalidated_keys_go_before_live_ones_are_evicted() {
+    for (rules, invalidation) in [("", "TAG.INVALIDATE t"), ("PLACEMENT together", "DELPREFIX old")] {
+        let (mut cluster, client) = limited(Setup { nodes: 1, ..Setup::default() }, rules);
+        write(&mut cluster, client, "SET live# V", KEYS / 10);
+        write(&mut cluster, client, "SET old# V TAGS 1 t", KEYS * 7 / 10);
+        cluster.check(client, invalidation, "OK");
+        assert!(percent(&cluster) > 70, "the sweep has not come yet");
+        write(&mut cluster, client, "SET new# V", KEYS * 7 / 10);
+        assert_eq!(figure(&mut cluster, client, "s", "evicted_keys"), 0, "{invalidation}");
+    }
+}

@@ -1,0 +1,63 @@
+//! Freeing invalidated keys ahead of active expiry, so that no live key is evicted in their place.
+
+use crate::partition::data_meter::Pool;
+use crate::partition::locks::Cell;
+use crate::shared::Room;
+use crate::worker::{Env, Queues};
+use commands::events::Event;
+use std::time::Duration;
+
+/// Keys in one step. It also bounds the search for a rare prefix, which is given up after one in vain.
+const STEP_KEYS: usize = 16;
+
+impl Env {
+    /// Removes invalidated keys until a store or the node is down to a size, or there are none. Returns how
+    /// many it removed if `patience` ran out first.
+    pub(super) fn reclaim(&self, queues: &mut Queues, aim: (Pool, u64), patience: Duration) -> Option<u64> {
+        let (mut count, mut until) = (0, None);
+        while let Some(id) = self.shared.next_to_reclaim()
+            && self.shared.room_in(aim.0, aim.1) == Room::None
+            && self.shared.may_serve(self.now)
+        {
+            let removed = self.cells.get(id).map_or(0, |cell| self.reclaim_in(queues, cell, aim.0));
+            if removed == 0 {
+                self.shared.note_reclaimed(id);
+                continue;
+            }
+            count += removed;
+            let time = self.shared.clock.mono();
+            if time >= *until.get_or_insert(time + patience) {
+                return Some(count);
+            }
+        }
+        None
+    }
+
+    /// One step in one partition; returns by how many keys that has relieved the pool.
+    fn reclaim_in(&self, queues: &mut Queues, cell: Cell<'_>, pool: Pool) -> u64 {
+        let mut state = cell.state.lock();
+        if state.primary().is_none() || state.is_handing_over || !state.store.has_invalidations() {
+            return 0;
+        }
+        let swept = state.sweep(STEP_KEYS, true, self.wall);
+        let len = |store: &store::Partition| match pool {
+            Pool::Store(db) => store.len(db),
+            Pool::Node => store.used_databases().map(|db| store.len(db)).sum(),
+        };
+        let before = len(&state.store);
+        let mut events = Vec::new();
+        let mut notes = self.shared.events().is_on().then_some(&mut events);
+        if let Some(notes) = &mut notes {
+            notes.extend(swept.stale.iter().map(|(db, key)| Event::expired(*db, key)));
+        }
+        state.expire(self.wall, self.now, swept.work, self.shared.stats.of(self.index), notes);
+        if state.has_peers() && !std::mem::replace(&mut state.is_replication_queued, true) {
+            queues.to_replicate.push(cell.id);
+        }
+        let (after, garbage) = (len(&state.store), state.store.take_garbage());
+        self.shared.note_events(&mut events);
+        drop(state);
+        self.shared.free(garbage);
+        before.saturating_sub(after)
+    }
+}
