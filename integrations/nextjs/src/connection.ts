@@ -5,6 +5,7 @@ import type { Settings } from "./options.js";
 
 /** After a connection has failed, reads and writes do not try another for so long. */
 const RETRY_AFTER_MS = 1000;
+const DROPPED = "the selected one was dropped";
 const BINARY = { typeMapping: { [RESP_TYPES.BLOB_STRING]: Buffer } };
 
 // Next.js aborts a prerender in whose context the client reads the clock or draws a random number.
@@ -36,7 +37,17 @@ export class Connection {
 
   send<Reply>(command: Argument[]): Promise<Reply> {
     const words = command.map((word) => (typeof word === "number" ? String(word) : word));
-    return outsideRender(() => this.exchange<Reply>(words));
+    return outsideRender(async () => {
+      try {
+        return await this.exchange<Reply>(words);
+      } catch (error) {
+        const { store } = this.settings;
+        if (!store || !(error instanceof ErrorReply) || !error.message.includes(DROPPED)) throw error;
+        // It may have been created again.
+        await this.exchange(["SELECT", store]);
+        return this.exchange<Reply>(words);
+      }
+    });
   }
 
   private async exchange<Reply>(words: (string | Buffer)[]): Promise<Reply> {

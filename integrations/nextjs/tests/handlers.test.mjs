@@ -242,3 +242,13 @@ test("mistakes are named, without the password", async () => {
   await (await READERS.page(instance(NODES[0]), { tags })).save("one");
   assert.match(errors.pop(), /not stored.*tags/i);
 });
+
+test("a store that is created again is used", async () => {
+  const app = instance(NODES[0], { store: "again" });
+  for (const value of ["one", "two"]) {
+    await store.sendCommand(["STORE", "CREATE", "again"]);
+    await (await READERS.page(app)).save(value);
+    assert.equal((await READERS.page(app)).value, value);
+    await store.sendCommand(["STORE", "DROP", "again"]);
+  }
+});

@@ -172,6 +172,13 @@ print(cached(Cache({NODES[1]!r}, store={STORE!r}), ttl=9, name="counter")(lambda
                 self.assertRaises(error, down.invalidate, "t")
                 self.assertRaises(error, down.forget, count)
 
+    def test_a_store_that_is_created_again_is_used(self):
+        count = counter(Cache(NODES[0], store="again"))
+        for expected in (1, 2):
+            default_store.execute_command("STORE", "CREATE", "again")
+            self.assertEqual([count(), count()], [expected, expected])
+            default_store.execute_command("STORE", "DROP", "again")
+
     def test_mistakes_are_named(self):
         cycle = []
         cycle.append(cycle)

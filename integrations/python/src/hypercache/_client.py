@@ -72,9 +72,22 @@ class Client:
             # redis-py passes this to SELECT on every new connection.
             pool.connection_kwargs["db"] = store
         self.redis = redis.Redis.from_pool(pool)
-        self.send: Callable[..., Any] = self.redis.execute_command
         #: After an outage, callers that can do without the cache skip it until this monotonic time.
         self.retry_at = -math.inf
+
+    def send(self, *words: Any) -> Any:
+        execute: Callable[..., Any] = self.redis.execute_command
+        return self.in_store(lambda: execute(*words))
+
+    def in_store(self, request: Callable[[], Any]) -> Any:
+        """Makes a request, and again on a new connection if the store was dropped: it may be back."""
+        try:
+            return request()
+        except redis.ResponseError as error:
+            if "the selected one was dropped" not in str(error):
+                raise
+        self.redis.connection_pool.disconnect(inuse_connections=False)
+        return request()
 
     def invalidate(self, tags: Iterable[str], stale: float) -> None:
         check_seconds("stale", stale)

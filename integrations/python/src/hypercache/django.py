@@ -115,14 +115,18 @@ class HyperCache(BaseCache):
             self.delete_many(data, version)
             return []
         options = write_options(ttl, tags)
-        pipeline: Any = self._client.redis.pipeline(transaction=False)
-        for key, value in data.items():
-            name = self.make_and_validate_key(key, version)
-            pipeline.execute_command("SET", name, self._client.serializer.dumps(value), *options)
-        # redis-py would quote the value in its own exception.
-        for reply in pipeline.execute(raise_on_error=False):
-            if isinstance(reply, Exception):
-                raise reply
+
+        def write() -> None:
+            pipeline: Any = self._client.redis.pipeline(transaction=False)
+            for key, value in data.items():
+                name = self.make_and_validate_key(key, version)
+                pipeline.execute_command("SET", name, self._client.serializer.dumps(value), *options)
+            # redis-py would quote the value in its own exception.
+            for reply in pipeline.execute(raise_on_error=False):
+                if isinstance(reply, Exception):
+                    raise reply
+
+        self._client.in_store(write)
         return []
 
     def get_or_set(
