@@ -27,24 +27,24 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "acknowledge-before-replicas",
         what: "a write is confirmed without its replicas",
-        seed: Some(17),
+        seed: Some(19),
     },
     Bug {
         name: "drop-the-replica-late",
         what: "a lost replica is not waited for before the map drops it",
         seed: None,
     },
-    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(72) },
-    Bug { name: "serve-without-lease", what: "a node serves although its lease is over", seed: Some(12) },
+    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(1) },
+    Bug { name: "serve-without-lease", what: "a node serves although its lease is over", seed: Some(13) },
     Bug { name: "vote-for-two-founders", what: "two nodes each create a cluster", seed: Some(77) },
     Bug { name: "count-the-lease-from-receipt", what: "a lease counts from its arrival", seed: None },
     Bug { name: "grant-without-quorum", what: "a leader without a quorum grants leases", seed: None },
     Bug {
         name: "fail-over-at-once",
         what: "a node is failed over while its lease may still hold",
-        seed: Some(0),
+        seed: Some(3),
     },
-    Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(15) },
+    Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(5) },
     Bug {
         name: "keep-the-old-membership",
         what: "a node without its memory keeps its roles",
@@ -161,7 +161,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "recover-without-locks",
         what: "a new primary serves keys of transactions that are undecided",
-        seed: Some(1),
+        seed: Some(26),
     },
     Bug {
         name: "skip-the-watch",
@@ -197,7 +197,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "abort-what-is-in-doubt",
         what: "a coordinator starts again although all participants may have prepared",
-        seed: Some(82),
+        seed: Some(25),
     },
     Bug {
         name: "abort-a-prepare-alone",
@@ -207,22 +207,22 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "commit-without-all-votes",
         what: "a participant commits although others have not answered",
-        seed: Some(1),
+        seed: Some(9),
     },
     Bug {
         name: "commit-without-prepare",
         what: "a primary logs a write to several partitions without a prepare",
-        seed: Some(29),
+        seed: Some(18),
     },
     Bug {
         name: "acknowledge-an-unconfirmed-prepare",
         what: "a prepare counts before the replicas have it",
-        seed: Some(18),
+        seed: Some(21),
     },
     Bug {
         name: "forget-the-outcome-at-once",
         what: "a participant keeps no record that it has committed",
-        seed: Some(4),
+        seed: Some(3),
     },
     Bug {
         name: "prepare-behind-the-fence",
@@ -232,7 +232,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "copy-what-is-not-committed",
         what: "a copy of a partition has changes of open transactions",
-        seed: Some(71),
+        seed: Some(0),
     },
     Bug {
         name: "drop-the-slow-replica",
@@ -242,12 +242,12 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "purge-before-the-snapshot",
         what: "the Raft log is purged on disk before the snapshot that covers it is stored",
-        seed: Some(21),
+        seed: Some(12),
     },
     Bug {
         name: "stop-the-clock-in-suspend",
         what: "a lease does not run out while its machine is suspended",
-        seed: Some(17),
+        seed: Some(98),
     },
     Bug {
         name: "fill-despite-an-invalidated-tag",
@@ -257,12 +257,12 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "keep-the-token-of-a-missing-key",
         what: "a delete that finds no key leaves its cache lease",
-        seed: Some(0),
+        seed: Some(1),
     },
     Bug {
         name: "keep-the-tokens-of-a-prefix",
         what: "DELPREFIX leaves the cache leases of its keys",
-        seed: Some(0),
+        seed: Some(1),
     },
     Bug {
         name: "invalidate-without-replicas",
