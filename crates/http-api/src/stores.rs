@@ -106,7 +106,7 @@ impl<'a> Exchange<'a> {
 
     /// A write, and a look at the TTL that it leaves, if the user may see that.
     fn with_ttl<'w>(&self, write: Words<'w>) -> Vec<Words<'w>> {
-        let ttl = vec![b"OBJECT", b"PTTL", write[1]];
+        let ttl: Words<'w> = vec![b"OBJECT", b"PTTL", write[1]];
         if self.session.permits(&ttl) { vec![write, ttl] } else { vec![write] }
     }
 
