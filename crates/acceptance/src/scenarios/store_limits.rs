@@ -47,8 +47,14 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         );
     }
     // The nodes are full of those caches, which have to give way under either policy.
-    let used = admin.figure("memory", "used_memory")? - admin.figure("memory", "used_memory_startup")?;
-    let used = used - admin.figure("memory", "mem_not_counted_for_evict")?;
+    // A limit below what the fullest node holds as a replica would leave it nothing to evict.
+    let mut used = 0;
+    for node in &cluster.nodes {
+        let mut client = connect(node, "default")?;
+        let mut memory = |name| client.figure("memory", name);
+        let uncounted = memory("used_memory_startup")? + memory("mem_not_counted_for_evict")?;
+        used = used.max(memory("used_memory")? - uncounted);
+    }
     let keys = figure(&store_info(&mut admin, spread.name)?, "keys")?;
     for name in ["noeviction", "allkeys-lru"] {
         call(&mut admin, &format!("CONFIG SET maxmemory {used} maxmemory-policy {name}"))?;
