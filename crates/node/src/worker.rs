@@ -307,6 +307,9 @@ impl Worker {
         }
         if self.env.now >= self.timers.idle_at {
             self.timers.idle_at = self.env.now + IDLE_PERIOD;
+            if self.env.index == 0 {
+                self.env.shared.renew_idle_evictors(self.env.now);
+            }
             self.clients.close_idle(&self.env, &mut self.queues);
             self.clients.close_slow(&self.env, &mut self.queues);
         }

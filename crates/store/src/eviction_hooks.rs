@@ -234,7 +234,7 @@ impl Partition {
     }
 
     /// Keys of these databases.
-    pub(crate) fn len_within(&self, databases: DatabaseSet) -> u64 {
+    pub fn len_within(&self, databases: DatabaseSet) -> u64 {
         self.used_databases().filter(|db| databases.contains(*db)).map(|db| self.len(db)).sum()
     }
 

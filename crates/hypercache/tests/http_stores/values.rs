@@ -157,5 +157,9 @@ fn a_read_counts_one_hit_or_miss_and_a_write_none() {
     api.expect(200, "GET cache/k", "", "");
     api.expect(404, "GET raw/none", "", "");
     let store = api.expect(200, "GET /api/stores/s", "", "").json();
-    assert_eq!(["hit_count", "miss_count"].map(|name| store["stats"][name].as_u64()), [Some(1); 2], "{store}");
+    assert_eq!(
+        ["hit_count", "miss_count"].map(|name| store["stats"][name].as_u64()),
+        [Some(1); 2],
+        "{store}"
+    );
 }

@@ -217,6 +217,25 @@ impl Shared {
         self.attach_evictors(evictors);
     }
 
+    /// Replaces the evictors whose last key has gone. They drop dead tokens only as other keys come and go.
+    pub(crate) fn renew_idle_evictors(&self, now: Mono) {
+        let Some(mut evictors) = self.eviction.evictors.try_lock() else { return };
+        let Evictors { node, common, stores } = &mut *evictors;
+        let is_empty = |state: &State| !state.watched || state.store.len_within(*common) == 0;
+        let is_idle = node.was_used()
+            && self.cells().iter().all(|cell| cell.state.try_lock().is_some_and(|state| is_empty(&state)));
+        let idle = stores.iter_mut().filter_map(|(db, evictor)| {
+            (evictor.was_used() && self.memory.data.usage(Pool::Store(*db)).used == 0).then_some(evictor)
+        });
+        let mut has_renewed = false;
+        for evictor in idle.chain(is_idle.then_some(node)) {
+            (*evictor, has_renewed) = (Evictor::new(evictor.policy(), now.0), true);
+        }
+        if has_renewed {
+            self.attach_evictors(&mut evictors);
+        }
+    }
+
     fn attach_evictors(&self, evictors: &mut Evictors) {
         self.count_evictors(evictors);
         let is_on = evictors.all().any(|evictor| evictor.policy() != Policy::NoEviction);

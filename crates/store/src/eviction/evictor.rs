@@ -35,6 +35,7 @@ pub struct Evictor {
     removals: u32,
     /// Tokens that are to be looked at, because databases were flushed.
     flushed: u64,
+    was_used: bool,
 }
 
 /// The state of a rule.
@@ -71,6 +72,7 @@ impl Evictor {
             notes: Vec::new(),
             removals: 0,
             flushed: 0,
+            was_used: false,
         }
     }
 
@@ -89,6 +91,7 @@ impl Evictor {
     pub fn digest(&mut self) {
         let mut notes = std::mem::take(&mut self.notes);
         self.access_clock.take_notes(&mut notes);
+        self.was_used |= !notes.is_empty();
         for note in notes.drain(..) {
             self.take(note);
         }
@@ -140,6 +143,11 @@ impl Evictor {
     /// Whether no token is held.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// Whether any partition has ever reported to it.
+    pub fn was_used(&self) -> bool {
+        self.was_used
     }
 
     /// Dead tokens not yet dropped.

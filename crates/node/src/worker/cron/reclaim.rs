@@ -42,7 +42,7 @@ impl Env {
         let swept = state.sweep(STEP_KEYS, true, self.wall);
         let len = |store: &store::Partition| match pool {
             Pool::Store(db) => store.len(db),
-            Pool::Node => store.used_databases().map(|db| store.len(db)).sum(),
+            Pool::Node => store.len_all(),
         };
         let before = len(&state.store);
         let mut events = Vec::new();
