@@ -14,6 +14,8 @@ const VALUE_BYTES: u64 = 1_000;
 const PIPELINE: u64 = 50;
 const OVERFLOW: u64 = 10;
 const TOLERANCE_PERCENT: f64 = 5.0;
+/// A node counts as overhead what has been in use for a second.
+const OVERHEAD_KNOWN_AFTER: Duration = Duration::from_secs(2);
 const SAMPLE_PERIOD: Duration = Duration::from_millis(5);
 
 /// One cache store and its load.
@@ -47,14 +49,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         );
     }
     // The nodes are full of those caches, which have to give way under either policy.
-    // A limit below what the fullest node holds as a replica would leave it nothing to evict.
-    let mut used = 0;
-    for node in &cluster.nodes {
-        let mut client = connect(node, "default")?;
-        let mut memory = |name| client.figure("memory", name);
-        let uncounted = memory("used_memory_startup")? + memory("mem_not_counted_for_evict")?;
-        used = used.max(memory("used_memory")? - uncounted);
-    }
+    let used = fullest_node_bytes(&cluster)?;
     let keys = figure(&store_info(&mut admin, spread.name)?, "keys")?;
     for name in ["noeviction", "allkeys-lru"] {
         call(&mut admin, &format!("CONFIG SET maxmemory {used} maxmemory-policy {name}"))?;
@@ -69,6 +64,20 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         |line: &&str| line.starts_with("hypercache_store_memory_max_bytes{") && line.ends_with(&sample);
     report.exactly("series with the limit of a store", text.lines().filter(is_limit).count() as u64, 1);
     Ok(report)
+}
+
+/// The most that any node would count against `maxmemory`. Its overhead is as large as the short form's data.
+fn fullest_node_bytes(cluster: &Cluster) -> Result<u64> {
+    call(&mut connect(&cluster.nodes[0], "default")?, "CONFIG SET maxmemory 100gb")?;
+    std::thread::sleep(OVERHEAD_KNOWN_AFTER);
+    let mut most = 0;
+    for node in &cluster.nodes {
+        let mut client = connect(node, "default")?;
+        let mut memory = |name| client.figure("memory", name);
+        let uncounted = memory("used_memory_startup")? + memory("mem_not_counted_for_evict")?;
+        most = most.max(memory("used_memory")? - uncounted);
+    }
+    Ok(most)
 }
 
 /// Runs the load, and returns the lowest use since the first eviction, in percent of the limit.
