@@ -46,7 +46,10 @@ impl ClusterMap {
 
     fn dispatch(&mut self, command: &MapCommand, effects: &mut Effects) -> Result<(), Refusal> {
         match command {
-            &MapCommand::Bootstrap { cluster_id, partitions, replication_factor } => {
+            &MapCommand::Bootstrap { cluster_id, partitions, replication_factor: copies } => {
+                self.bootstrap(cluster_id, partitions, copies, FeatureLevel::REPLICA_READS, effects)
+            }
+            &MapCommand::BootstrapAtLevel6 { cluster_id, partitions, replication_factor } => {
                 self.bootstrap(cluster_id, partitions, replication_factor, FeatureLevel::STORES, effects)
             }
             &MapCommand::BootstrapAtLevel5 { cluster_id, partitions, replication_factor } => {
@@ -58,13 +61,9 @@ impl ClusterMap {
             &MapCommand::BootstrapAtLevel3 { cluster_id, partitions, replication_factor: copies } => {
                 self.bootstrap(cluster_id, partitions, copies, FeatureLevel::FLOW_CONTROL, effects)
             }
-            &MapCommand::BootstrapAtLevel2 { cluster_id, partitions, replication_factor } => self.bootstrap(
-                cluster_id,
-                partitions,
-                replication_factor,
-                FeatureLevel::TRANSACTIONS,
-                effects,
-            ),
+            &MapCommand::BootstrapAtLevel2 { cluster_id, partitions, replication_factor: copies } => {
+                self.bootstrap(cluster_id, partitions, copies, FeatureLevel::TRANSACTIONS, effects)
+            }
             &MapCommand::BootstrapBase { cluster_id, partitions, replication_factor } => {
                 self.bootstrap(cluster_id, partitions, replication_factor, FeatureLevel::BASE, effects)
             }

@@ -29,8 +29,10 @@ impl FeatureLevel {
     pub const REDIS_8: FeatureLevel = FeatureLevel(5);
     /// Stores, tags, prefix deletion and cache leases.
     pub const STORES: FeatureLevel = FeatureLevel(6);
+    /// In-sync replicas answer reads.
+    pub const REPLICA_READS: FeatureLevel = FeatureLevel(7);
     /// The highest level that this build supports.
-    pub const LATEST: FeatureLevel = FeatureLevel::STORES;
+    pub const LATEST: FeatureLevel = FeatureLevel::REPLICA_READS;
 
     /// Its number.
     pub const fn number(self) -> u32 {

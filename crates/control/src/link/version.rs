@@ -13,6 +13,7 @@
 //! | 10 | feature level 4: cluster-wide settings, backups, correlation ids |
 //! | 11 | feature level 5: the commands of Redis 8, JSON, more databases, `CLIENT` over all nodes |
 //! | 12 | feature level 6: stores, tags, prefix deletion, cache leases |
+//! | 13 | feature level 7: reads at replicas |
 
 use cluster::FeatureLevel;
 use std::fmt;
@@ -39,12 +40,16 @@ impl Version {
     pub(in super::super) const REDIS_8: Version = Version(11);
     /// The first whose nodes support [`FeatureLevel::STORES`].
     pub(in super::super) const STORES: Version = Version(12);
+    /// The first whose nodes support [`FeatureLevel::REPLICA_READS`].
+    pub(in super::super) const REPLICA_READS: Version = Version(13);
     /// The newest that this build speaks.
-    pub(in super::super) const LATEST: Version = Version::STORES;
+    pub(in super::super) const LATEST: Version = Version::REPLICA_READS;
 
     /// The highest feature level that both ends of such a link support.
     pub(in super::super) fn feature_level(self) -> FeatureLevel {
-        if self >= Version::STORES {
+        if self >= Version::REPLICA_READS {
+            FeatureLevel::REPLICA_READS
+        } else if self >= Version::STORES {
             FeatureLevel::STORES
         } else if self >= Version::REDIS_8 {
             FeatureLevel::REDIS_8
