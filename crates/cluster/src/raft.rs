@@ -267,6 +267,26 @@ impl RaftHandle {
         }
     }
 
+    /// Whether the group has the nodes and voters that the map calls for, and that is committed. Until then
+    /// it may survive fewer failures than its size suggests.
+    pub fn has_settled_voters(&self, map: &ClusterMap) -> bool {
+        let metrics = self.metrics();
+        let membership = metrics.membership_config.membership();
+        let voters: BTreeSet<u64> = membership.voter_ids().collect();
+        let chosen = voters::choose(&voters::Situation {
+            map,
+            leader: metrics.current_leader.unwrap_or(metrics.id),
+            voters: &voters,
+            caught_up: &map.members.keys().map(|node| node.0).collect(),
+            down_for: |_| None,
+            replace_after: self.config.voter_replace_after,
+        });
+        chosen == voters
+            && membership.get_joint_config().len() == 1
+            && membership.learner_ids().all(|id| map.member(NodeId(id)).is_some())
+            && *metrics.membership_config.log_id() <= metrics.last_applied
+    }
+
     /// Resolves with the reason once the group has stopped on this node, be it a failed disk or a shutdown.
     pub async fn stopped(&self) -> String {
         loop {

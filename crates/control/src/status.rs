@@ -28,7 +28,8 @@ pub struct Status {
     pub copies: usize,
     /// Number of partitions.
     pub partitions: u16,
-    /// Whether every partition is where it should be, with as many copies as there can be.
+    /// Whether every partition is where it should be, with as many copies as there can be, and the members
+    /// that should vote do.
     pub settled: bool,
     /// Partitions that are still to be moved, or whose copies are not whole.
     pub misplaced: usize,
@@ -95,7 +96,8 @@ pub struct RingEntry {
 
 impl Core {
     pub(super) fn status(&self) -> Status {
-        let (map, raft) = (self.raft.map(), self.raft.status());
+        let map = self.raft.map();
+        let (has_voters, raft) = (self.raft.has_settled_voters(&map), self.raft.status());
         let (misplaced, under_replicated) = (misplaced(&map), under_replicated(&map));
         let members = map.members.values().map(|member| {
             let counts = map.counts_of(member.node);
@@ -126,7 +128,7 @@ impl Core {
             replication_factor: map.replication_factor,
             copies: copies_possible(&map),
             partitions: map.partitions,
-            settled: map.is_bootstrapped() && misplaced == 0 && under_replicated == 0,
+            settled: map.is_bootstrapped() && misplaced == 0 && under_replicated == 0 && has_voters,
             misplaced,
             leader: raft.leader.map(|node| self.name_of(&map, node)),
             node: self.me.name.clone(),

@@ -2,6 +2,8 @@
 //!
 //! Each node has its own runtime and is killed by dropping it: its sockets close without notice.
 
+mod settling;
+
 use super::*;
 use cluster::planner::{hand_overs_at_stop, wanted_hand_overs};
 use cluster::{Applied, ClusterMap, PartitionChange, PartitionOp};
@@ -142,17 +144,22 @@ struct Home {
     join: Option<SocketAddr>,
     at: Option<Addresses>,
     secret: &'static str,
+    partitions: &'static str,
 }
 
 fn home(join: Option<SocketAddr>) -> Home {
-    Home { dir: tempfile::tempdir().expect("a directory"), join, at: None, secret: "hush" }
+    Home { dir: tempfile::tempdir().expect("a directory"), join, at: None, secret: "hush", partitions: "64" }
 }
 
 fn config(name: &str, home: &Home) -> Config {
     let dir = home.dir.path().to_str().expect("a plain path");
     let join = home.join.map(|seed| seed.to_string());
-    let mut flags =
-        vec![("node-id", name), ("dir", dir), ("cluster-secret", home.secret), ("partitions", "64")];
+    let mut flags = vec![
+        ("node-id", name),
+        ("dir", dir),
+        ("cluster-secret", home.secret),
+        ("partitions", home.partitions),
+    ];
     flags.extend(join.as_deref().map(|seed| ("join", seed)));
     Config::with(&flags).expect("a good configuration")
 }
@@ -271,16 +278,6 @@ fn cluster_of_three() -> (Vec<Home>, Vec<Node>) {
     }
     let took = wait_for("three members, balanced", 10_000, || nodes.iter().all(|node| is_formed(node, 3)));
     eprintln!("formed in {took} ms");
-    // Voters are counted as soon as they are proposed; the event is raised once they are agreed upon.
-    wait_for("three voters", 10_000, || {
-        let agreed = |node: &Node| {
-            let events = node.control.recent_events();
-            events
-                .iter()
-                .any(|event| event.text.starts_with("voters are") && event.text.matches(", ").count() == 2)
-        };
-        nodes.iter().any(agreed)
-    });
     (homes, nodes)
 }
 

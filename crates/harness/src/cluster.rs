@@ -128,8 +128,6 @@ pub struct Member {
     pub state: String,
     /// Partitions that it is the primary of.
     pub primaries: u64,
-    /// Whether it votes in the Raft group.
-    pub voter: bool,
 }
 
 impl Cluster {
@@ -159,11 +157,6 @@ impl Cluster {
     pub fn formed(binary: &Path, options: &Options) -> Result<Cluster> {
         let cluster = Cluster::start(binary, options)?;
         cluster.wait_settled(options.nodes, FORM_TIMEOUT)?;
-        // Few partitions can settle before the others get their votes; until then the founder may not fail.
-        cluster.wait_for("voting", FORM_TIMEOUT, |node| {
-            let voters = node.status()?.members.iter().filter(|member| member.voter).count();
-            if options.nodes < 3 || voters >= 3 { Ok(()) } else { Err(format!("{voters} voters").into()) }
-        })?;
         Ok(cluster)
     }
 

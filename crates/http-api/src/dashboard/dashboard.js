@@ -178,7 +178,7 @@
     const text = [members().length + ' members', 'leader ' + words(it.leader), 'map epoch ' + words(it.epoch),
       words(it.partitions) + ' partitions \u00d7 ' + words(it.replication_factor)];
     if (it.under_replicated) text.push(it.under_replicated + ' under-replicated');
-    text.push(it.settled ? 'settled' : it.misplaced ? 'moving ' + it.misplaced + ' partitions' : 'moving partitions');
+    text.push(it.settled ? 'settled' : it.misplaced ? 'moving ' + it.misplaced + ' partitions' : 'settling');
     $('summary').textContent = text.join(' \u00b7 ');
     document.title = 'HyperCache \u00b7 ' + words(it.node);
   }

@@ -27,7 +27,7 @@ pub(super) fn look(client: &AdminClient, as_json: bool) -> Result<String> {
 fn render(status: &Value) -> String {
     let settled = match (&status["settled"], status["misplaced"].as_u64()) {
         (Value::Bool(true), _) => "settled".to_owned(),
-        (_, None | Some(0)) => "moving partitions".to_owned(),
+        (_, None | Some(0)) => "settling".to_owned(),
         (_, Some(misplaced)) => format!("{misplaced} partitions to move"),
     };
     let copies = match (status["copies"].as_u64(), status["replication_factor"].as_u64()) {
