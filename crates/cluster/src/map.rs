@@ -351,8 +351,20 @@ impl ClusterMap {
     }
 
     /// The ring's ordered owners of every partition, over the members that are up; cached per membership.
+    /// The first call takes seconds in a large cluster, so a node makes it in the background only.
     pub fn desired(&self) -> Arc<Vec<Vec<NodeId>>> {
-        Arc::clone(self.desired.0.get_or_init(|| crate::planner::desired_owners(self)))
+        Arc::clone(self.desired.owners.get_or_init(|| crate::planner::desired_owners(self)))
+    }
+
+    /// [`ClusterMap::desired`] if it has been computed. Never waits.
+    pub fn known_desired(&self) -> Option<&[Vec<NodeId>]> {
+        self.desired.owners.get().map(|owners| owners.as_slice())
+    }
+
+    /// Like [`ClusterMap::known_desired`], for reports: homes that were just recorded stand in for it, so
+    /// that recording them does not make a cluster look unsettled.
+    pub(crate) fn expected_owners(&self) -> Option<&[Vec<NodeId>]> {
+        self.known_desired().or(self.desired.are_homes_current.then_some(&self.homes))
     }
 
     /// Checks the invariants of the map; the error names the first one that is broken.
@@ -409,7 +421,11 @@ impl ClusterMap {
 /// A cached derivation: never compared, never encoded, replaced whenever the members change. Clones of the
 /// map share it, so that it is computed once however many versions of the map have the same members.
 #[derive(Clone, Default)]
-struct DesiredCache(Arc<OnceLock<Arc<Vec<Vec<NodeId>>>>>);
+struct DesiredCache {
+    owners: Arc<OnceLock<Arc<Vec<Vec<NodeId>>>>>,
+    /// The members have not changed since the homes were recorded.
+    are_homes_current: bool,
+}
 
 impl PartialEq for DesiredCache {
     fn eq(&self, _: &DesiredCache) -> bool {
@@ -421,6 +437,6 @@ impl Eq for DesiredCache {}
 
 impl fmt::Debug for DesiredCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.get().is_some() { "computed" } else { "not computed" })
+        f.write_str(if self.owners.get().is_some() { "computed" } else { "not computed" })
     }
 }

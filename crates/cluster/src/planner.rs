@@ -196,9 +196,10 @@ pub fn wanted_hand_overs(map: &ClusterMap, me: NodeId) -> Vec<(PartitionId, Epoc
 
 /// Like [`wanted_hand_overs`], for a member about to stop: every partition that has a replica goes to the
 /// next owner in ring order. If two of three nodes stop at once, their partitions thus end up on the third.
+/// While the ring is not computed, any replica will do.
 pub fn hand_overs_at_stop(map: &ClusterMap, me: NodeId) -> Vec<(PartitionId, Epoch, NodeId)> {
     map.iter()
-        .zip(map.desired().iter())
+        .zip(map.known_desired().unwrap_or_default().iter().chain(std::iter::repeat(&Vec::new())))
         .filter(|((_, assignment), _)| assignment.primary == Some(me))
         .filter_map(|((partition, assignment), wanted)| {
             let can_take =
@@ -218,6 +219,20 @@ pub fn is_settled(map: &ClusterMap) -> bool {
 
 /// How many partitions are not, or not yet, exactly where the ring wants them.
 pub fn misplaced(map: &ClusterMap) -> usize {
+    count_misplaced(map, &map.desired())
+}
+
+/// Like [`misplaced`], but `None` instead of computing the ring.
+pub fn known_misplaced(map: &ClusterMap) -> Option<usize> {
+    map.expected_owners().map(|owners| count_misplaced(map, owners))
+}
+
+/// Like [`is_settled`], but false instead of computing the ring.
+pub fn is_known_settled(map: &ClusterMap) -> bool {
+    map.is_bootstrapped() && known_misplaced(map) == Some(0)
+}
+
+fn count_misplaced(map: &ClusterMap, desired: &[Vec<NodeId>]) -> usize {
     let is_in_place = |assignment: &Assignment, wanted: &[NodeId]| {
         assignment.primary.is_some()
             && assignment.primary == wanted.first().copied()
@@ -226,7 +241,6 @@ pub fn misplaced(map: &ClusterMap) -> usize {
             && assignment.in_sync.len() == wanted.len()
             && wanted.iter().all(|node| assignment.in_sync.contains(node))
     };
-    let desired = map.desired();
     map.iter()
         .zip(desired.iter())
         .filter(|((_, assignment), wanted)| !is_in_place(assignment, wanted))

@@ -1,7 +1,7 @@
 //! Sends this primary's proposals to the leader: promotions, hand-overs, replicas to drop.
 
 use cluster::MapCommand;
-use cluster::planner::is_settled;
+use cluster::planner::is_known_settled;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -28,8 +28,8 @@ pub(super) async fn run(core: Arc<Core>) {
         let changes = core.off_thread(move |plane| plane.next_changes(now)).await;
         if changes.is_empty() {
             let map = core.raft.map();
-            if map.version != settled.0 {
-                settled = (map.version, is_settled(&map));
+            if map.version != settled.0 && map.known_desired().is_some() {
+                settled = (map.version, is_known_settled(&map));
             }
             let pause = match settled.1 {
                 true if map.is_sole_member(core.me.node) => ALONE_PERIOD,

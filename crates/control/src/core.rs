@@ -112,6 +112,11 @@ pub(super) struct Core {
     pub(super) renew_now: Notify,
     /// Version of the map that the data plane serves by.
     pub(super) in_force: watch::Sender<MapVersion>,
+    /// Signals that the ring of another map is known.
+    pub(super) placed: watch::Sender<()>,
+    /// Held to block the ring's computation.
+    #[cfg(test)]
+    pub(super) placement_gate: Arc<Mutex<()>>,
     /// A graceful leave was accepted.
     pub(super) leaving: AtomicBool,
     /// The lease is given up and never extended again. A lock, so that no grant in flight can revive it.
@@ -148,6 +153,9 @@ impl Core {
             leader_term: Mutex::new(None),
             renew_now: Notify::new(),
             in_force: watch::Sender::default(),
+            placed: watch::Sender::default(),
+            #[cfg(test)]
+            placement_gate: Arc::default(),
             leaving: false.into(),
             retired: false.into(),
             failure: std::sync::OnceLock::new(),
@@ -171,7 +179,7 @@ impl Core {
         map.member(node).map_or_else(|| super::hex::node(node), |member| member.name.clone())
     }
 
-    /// Runs code that may block on partitions, which a script can lock for seconds, so lease renewal goes on.
+    /// Runs code that may take long, or block on partitions that a script holds, so lease renewal goes on.
     pub(super) async fn off_thread<T: Send + 'static>(
         &self,
         run: impl FnOnce(&dyn Plane) -> T + Send + 'static,

@@ -74,7 +74,9 @@ pub(super) async fn run(core: Arc<Core>) {
         }
         let now = core.clock.mono();
         let has_waited = now.since(*lost_since.get_or_insert(now)) > ABSENT_MAX;
-        if let Err(obstacle) = core.adopt_older_copies(&map, has_waited).await {
+        if map.known_desired().is_some()
+            && let Err(obstacle) = core.adopt_older_copies(&map, has_waited).await
+        {
             tracing::debug!(%obstacle, "older copies are not known yet");
         }
     }

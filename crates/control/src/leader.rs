@@ -20,7 +20,7 @@ use super::rpc::{Answer, Asker, Request};
 use leader_term::Action;
 pub(super) use leader_term::LeaderTerm;
 
-/// Time between steps, unless the map changes first.
+/// Time between steps, unless there is a new map to plan for first.
 const STEP_PERIOD: Duration = Duration::from_millis(25);
 /// Time between steps in a single-node cluster.
 const ALONE_PERIOD: Duration = Duration::from_millis(250);
@@ -34,11 +34,13 @@ const REPEAT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Acts as leader whenever this node leads.
 pub(super) async fn run(core: Arc<Core>) {
-    let mut maps = core.raft.watch();
+    let (maps, mut placed) = (core.raft.watch(), core.placed.subscribe());
     loop {
-        let is_alone = maps.borrow().is_sole_member(core.me.node);
+        let is_alone = core.raft.map().is_sole_member(core.me.node);
         let period = if is_alone { ALONE_PERIOD } else { STEP_PERIOD };
-        if let Ok(Err(_)) = timeout(period, maps.changed()).await {
+        // An error is only the timeout.
+        let _ = timeout(period, placed.changed()).await;
+        if maps.has_changed().is_err() {
             return;
         }
         step(&core);

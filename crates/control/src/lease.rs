@@ -36,11 +36,12 @@ pub(super) async fn run(core: Arc<Core>) {
 }
 
 async fn follow_map(core: &Arc<Core>, held: &Mutex<Held>) {
-    let mut maps = core.raft.watch();
+    let (mut maps, mut placed) = (core.raft.watch(), core.placed.subscribe());
     let mut follower = map_changes::Follower::default();
     let mut is_admitted = false;
     loop {
         let map: Arc<ClusterMap> = Arc::clone(&maps.borrow_and_update());
+        let was_placed = map.known_desired().is_some();
         core.links.set_cluster(map.cluster_id);
         core.links.set_feature_level(map.feature_level());
         // Until this process is registered, the map is an old one being replayed from the log: it describes
@@ -59,8 +60,11 @@ async fn follow_map(core: &Arc<Core>, held: &Mutex<Held>) {
             core.in_force.send_replace(map.version);
             follower.changed(core, &map);
         }
-        if maps.changed().await.is_err() {
-            return;
+        tokio::select! {
+            biased;
+            changed = maps.changed() => if changed.is_err() { return },
+            // The same map is applied again once its ring is known.
+            _ = placed.wait_for(|()| map.known_desired().is_some()), if !was_placed => {}
         }
     }
 }

@@ -34,6 +34,7 @@ mod leave;
 mod link;
 mod map_changes;
 mod metadata;
+mod placement;
 mod plane;
 mod recover;
 mod relay;
@@ -437,6 +438,7 @@ fn spawn_tasks(core: &Arc<Core>, knows_others: bool, link_requests: UnboundedRec
         }
         lease::run(member).await;
     });
+    core.tasks.spawn(placement::run(Arc::clone(core)));
     core.tasks.spawn(leader::run(Arc::clone(core)));
     core.tasks.spawn(coordinate::run(Arc::clone(core)));
     core.tasks.spawn(last_copy::run(Arc::clone(core)));

@@ -1,6 +1,6 @@
 //! Side effects of a new map version besides ownership: reports events and closes unneeded links.
 
-use cluster::planner::is_settled;
+use cluster::planner::is_known_settled;
 use cluster::{ClusterMap, Member, MemberState};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ impl Follower {
         if !map.is_bootstrapped() {
             return;
         }
-        let settled = is_settled(map);
+        let settled = is_known_settled(map);
         match self.before.replace(Arc::clone(map)) {
             None => core.events.info(format!(
                 "cluster {} has {} members and {} partitions (map version {})",
@@ -57,7 +57,9 @@ impl Follower {
                 }
             }
         }
-        self.was_settled = settled;
+        if settled || map.known_desired().is_some() {
+            self.was_settled = settled;
+        }
         let discarded = core.plane.older_copies_discarded();
         if let more @ 1.. = discarded.saturating_sub(std::mem::replace(&mut self.discarded, discarded)) {
             core.events.error(format!(

@@ -18,7 +18,8 @@ pub(super) const TURN_MAX: Duration = Duration::from_secs(10);
 pub trait Plane: Send + Sync + 'static {
     /// The clock that leases are measured by.
     fn clock(&self) -> Clock;
-    /// Takes a newer map; when this returns, nothing is served by an older one.
+    /// Takes a newer map; when this returns, nothing is served by an older one. A map comes a second time
+    /// if its ring was not known at first.
     fn apply_map(&self, map: Arc<ClusterMap>);
     /// The lease holds until `until`.
     fn extend_lease(&self, until: Mono);

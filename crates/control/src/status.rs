@@ -1,7 +1,7 @@
 //! What people and tools see of the cluster: computed from the map when asked.
 
 use cluster::gossip::MemberState as Seen;
-use cluster::planner::misplaced;
+use cluster::planner::known_misplaced;
 use cluster::{Assignment, ClusterMap, Member, MemberState};
 use commands::host::NodeHealth;
 use serde::Serialize;
@@ -98,7 +98,7 @@ impl Core {
     pub(super) fn status(&self) -> Status {
         let map = self.raft.map();
         let (has_voters, raft) = (self.raft.has_settled_voters(&map), self.raft.status());
-        let (misplaced, under_replicated) = (misplaced(&map), under_replicated(&map));
+        let (misplaced, under_replicated) = (known_misplaced(&map), under_replicated(&map));
         let members = map.members.values().map(|member| {
             let counts = map.counts_of(member.node);
             MemberStatus {
@@ -128,8 +128,9 @@ impl Core {
             replication_factor: map.replication_factor,
             copies: copies_possible(&map),
             partitions: map.partitions,
-            settled: map.is_bootstrapped() && misplaced == 0 && under_replicated == 0 && has_voters,
-            misplaced,
+            settled: map.is_bootstrapped() && misplaced == Some(0) && under_replicated == 0 && has_voters,
+            // Until the ring is known, these are the ones that certainly have to move.
+            misplaced: misplaced.unwrap_or(under_replicated),
             leader: raft.leader.map(|node| self.name_of(&map, node)),
             node: self.me.name.clone(),
             id: hex::node(self.me.node),
@@ -167,10 +168,11 @@ impl Core {
     /// than a member that is down. Required only once, so that a later failover makes no node unready.
     fn is_complete(&self, map: &ClusterMap) -> bool {
         let me = self.me.node;
-        let desired = map.desired();
-        let wanted = map.iter().zip(desired.iter()).filter(|(_, owners)| owners.contains(&me));
+        let desired = map.known_desired();
+        let wanted = map.iter().zip(desired.unwrap_or_default()).filter(|(_, owners)| owners.contains(&me));
         let is_complete = map.is_sole_member(me)
-            || (wanted.into_iter().all(|((_, held), _)| held.in_sync.contains(&me))
+            || (desired.is_some()
+                && wanted.into_iter().all(|((_, held), _)| held.in_sync.contains(&me))
                 && !self.has_predecessor(map)
                 && (under_replicated(map) == 0 || !map.members.values().all(Member::is_alive)));
         self.was_complete.fetch_or(is_complete, Ordering::Relaxed);

@@ -88,7 +88,8 @@ impl Plane for Idle {
             }
         }
         let wanted = if state.is_stopping { hand_overs_at_stop } else { wanted_hand_overs };
-        for (partition, expected, to) in wanted(&state.map, self.me) {
+        let is_known = state.is_stopping || state.map.known_desired().is_some();
+        for (partition, expected, to) in if is_known { wanted(&state.map, self.me) } else { Vec::new() } {
             if !changes.iter().any(|change| change.partition == partition) {
                 changes.push(PartitionChange { partition, expected, op: PartitionOp::HandOver { to } });
             }

@@ -4,6 +4,7 @@
 #[allow(dead_code)]
 mod single;
 
+use cluster::PartitionOp::{AddLearner, DropInSync, HandOver, Promote};
 use cluster::map::MapCommand;
 use node::{Journal, NoCopy, Shared, SlabId, Worker};
 use parking_lot::Mutex;
@@ -431,4 +432,32 @@ fn transaction_records_are_restored_and_go_into_the_next_snapshot() {
     ));
     shared.restored(partition, Epoch(1), Seq::default());
     assert_eq!(shared.copy_partition(partition), Ok(vec![encoded(&[(1, b"second")])]));
+}
+
+#[test]
+fn a_copy_without_a_role_is_kept_until_the_ring_is_known() {
+    let (platform, clock) = (Arc::new(single::platform::TestPlatform::default()), Clock::system());
+    let shared = Shared::new(single::config(1), clock.clone(), platform, 7);
+    let mut map = single::map();
+    shared.apply_map(Arc::new(map.clone()));
+    let mut worker = Worker::new(0, Arc::clone(&shared));
+    let client = worker.accept(String::new(), String::new(), 0).expect("room");
+    let mut node = Node { shared: Arc::clone(&shared), worker, client };
+    node.send(client, &["SET key value"]);
+
+    let (me, other, partition) = (shared.me(), stdx::NodeId(2), PartitionId::of_key(b"key", 256));
+    let member = cluster::Member { node: other, name: "other".into(), ..single::member(1, Vec::new()) };
+    map.apply(&MapCommand::Register { member });
+    map.apply(&MapCommand::Drain { node: me, undo: false });
+    for op in [AddLearner(other), Promote(other), HandOver { to: other }, DropInSync(me)] {
+        let expected = map.assignment(partition).expect("exists").epoch;
+        map.apply(&MapCommand::Changes(vec![cluster::PartitionChange { partition, expected, op }]));
+    }
+    let map = Arc::new(map);
+    shared.apply_map(Arc::clone(&map));
+    assert_eq!(node::Coordinator::new(Arc::clone(&shared)).next(clock.mono() + Duration::from_secs(1)), []);
+    assert_eq!((map.known_desired(), shared.keys_held()), (None, 1));
+    map.desired();
+    shared.apply_map(map);
+    assert_eq!(shared.keys_held(), 0);
 }

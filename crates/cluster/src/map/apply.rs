@@ -104,7 +104,7 @@ impl ClusterMap {
             MapCommand::Settle { expected } if *expected != self.version => Err(Refusal::StaleMap),
             MapCommand::Settle { .. } => {
                 self.homes = self.assignments.iter().map(Assignment::owners).collect();
-                self.desired = DesiredCache::default();
+                self.desired = DesiredCache { are_homes_current: true, ..DesiredCache::default() };
                 effects.changed = true;
                 Ok(())
             }

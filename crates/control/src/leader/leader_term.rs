@@ -157,7 +157,7 @@ impl LeaderTerm {
         self.judge(map, me, now, &mut actions);
         self.condemn_given_up(map, now, &mut actions);
         self.fail_over(map, me, now, &mut actions);
-        if !self.planning && self.planned != Some(map.version) {
+        if !self.planning && self.planned != Some(map.version) && map.known_desired().is_some() {
             let mut changes = plan(map, PlanLimits::default());
             let is_done = changes.is_empty();
             changes.retain(|change| self.leaves_a_copy(map, change, now));

@@ -14,3 +14,26 @@ fn the_founder_may_die_as_soon_as_the_cluster_is_settled() {
     founder.kill();
     wait_for("failover", 10_000, || others.iter().all(|node| node.state_of("n1") == Some("down")));
 }
+
+#[test]
+fn leases_and_failover_do_not_wait_for_the_ring() {
+    let (_homes, mut nodes) = cluster_of_three();
+    let victim = nodes.remove(roles(&nodes).1);
+    let blocked: Vec<_> = nodes.iter().map(|node| node.control.core.placement_gate.lock()).collect();
+    // Two changes of the members: the computation for the first is out of date before it ends.
+    let mut home = home(Some(nodes[0].addresses.gossip));
+    let newcomer = start("n4", &mut home);
+    wait_for("a join", 10_000, || nodes.iter().all(|node| node.state_of("n4").is_some()));
+    let dead = victim.kill().me;
+    for node in &nodes {
+        wait_for("failover", 10_000, || !node.plane.state.lock().map.is_alive(dead));
+        let beyond = node.plane.clock.mono() + node.control.core.settings.lease;
+        wait_for("a new lease", 10_000, || node.plane.may_serve(beyond) && node.control.is_ready());
+        assert!(!node.control.status().settled);
+        assert!(node.control.core.raft.map().known_desired().is_none(), "another task computed it");
+    }
+    drop(blocked);
+    wait_for("balance", 10_000, || nodes.iter().all(|node| is_formed(node, 4)));
+    let map = nodes[0].control.core.raft.map();
+    assert!((21..=22).contains(&map.counts_of(newcomer.plane.me).primary));
+}

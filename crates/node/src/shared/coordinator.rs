@@ -238,6 +238,7 @@ impl Coordinator {
         let (cells, me) = (self.shared.cells(), self.shared.me());
         let (wanted, taken_max) = match is_stopping {
             true => (planner::hand_overs_at_stop(map, me), usize::MAX),
+            false if map.known_desired().is_none() => return,
             false => (planner::wanted_hand_overs(map, me), HAND_OVERS_PER_BATCH),
         };
         let mut taken = 0;

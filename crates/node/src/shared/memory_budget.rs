@@ -28,7 +28,7 @@ impl Shared {
         let mut needed = self.memory_at_reserve(limits)?.min(self.memory_kept());
         // Data kept from before a restart does not shrink, whatever a primary evicts.
         let cells = self.cells();
-        for id in &self.routing().awaited {
+        for id in self.routing().awaited() {
             needed =
                 needed.saturating_sub(cells.get(*id)?.state.try_lock_for(LOCK_TIMEOUT)?.store.memory_bytes());
         }

@@ -3,7 +3,7 @@
 use crate::wire::Route;
 use cluster::{Assignment, ClusterMap, MemberState, Role};
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use stdx::{Epoch, Layout, MapVersion, NodeId, PartitionId};
 
 /// Where a set of keys has to go.
@@ -26,8 +26,8 @@ pub(crate) struct Routing {
     pub(crate) me: NodeId,
     /// Partitions in which this node has a role.
     pub(crate) held: Vec<PartitionId>,
-    /// Those in which it has none yet, although the ring wants it there.
-    pub(crate) awaited: Vec<PartitionId>,
+    unheld: Vec<PartitionId>,
+    awaited: OnceLock<Vec<PartitionId>>,
     /// Replicas and learners of the partitions that this node is primary of.
     pub(crate) followers: BTreeSet<NodeId>,
     /// Some member is down.
@@ -45,10 +45,9 @@ impl Routing {
             |node: &NodeId| map.members.get(node).is_some_and(|member| member.state != MemberState::Down);
         let own = |a: &Assignment| (a.primary.filter(alive) == Some(me)).then_some(a.reign);
         let led = map.assignments.iter().filter(|a| a.primary == Some(me));
-        let desired = map.desired();
-        let wanted = map.iter().zip(desired.iter()).filter(|(_, owners)| owners.contains(&me));
         Routing {
-            awaited: wanted.filter_map(|((id, a), _)| (a.role_of(me) == Role::None).then_some(id)).collect(),
+            unheld: map.iter().filter(|(_, a)| a.role_of(me) == Role::None).map(|(id, _)| id).collect(),
+            awaited: OnceLock::new(),
             held: map.partitions_of(me).map(|(id, _)| id).collect(),
             followers: led.flat_map(|a| a.replicas().chain(a.learners.iter().copied())).collect(),
             has_absent: map.members.values().any(|member| !member.is_alive()),
@@ -59,6 +58,13 @@ impl Routing {
             map,
             me,
         }
+    }
+
+    /// Partitions in which this node has no role yet, although the ring may want it there.
+    pub(crate) fn awaited(&self) -> &[PartitionId] {
+        let Some(desired) = self.map.known_desired() else { return &self.unheld };
+        let is_wanted = |id: &PartitionId| desired[usize::from(id.0)].contains(&self.me);
+        self.awaited.get_or_init(|| self.unheld.iter().copied().filter(is_wanted).collect())
     }
 
     pub(crate) fn version(&self) -> MapVersion {

@@ -5,7 +5,7 @@ use crate::partition::{Kept, PartitionLocks, RoleChange};
 use crate::shared::{Mail, NodeConfig, Routing, Shared};
 use cluster::{Assignment, ClusterMap, FeatureLevel, MemberState};
 use commands::{Args, Command};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use stdx::{Epoch, NodeId, PartitionId, Seq};
@@ -20,6 +20,8 @@ pub(crate) struct Topology {
     cells_of: AtomicU64,
     routing: RwLock<Arc<Routing>>,
     routing_version: AtomicU64,
+    /// By partition: whether it was last told to keep its data if it has no role.
+    keeps: Mutex<Vec<bool>>,
     /// The number of the feature level; 0 until this node knows its cluster.
     feature_level: AtomicU32,
     /// See [`Shared::expect_older_nodes`].
@@ -33,6 +35,7 @@ impl Topology {
             cells_of: AtomicU64::new(0),
             routing: RwLock::new(Arc::new(Routing::new(Arc::default(), config.node))),
             routing_version: AtomicU64::new(0),
+            keeps: Mutex::default(),
             feature_level: AtomicU32::new(0),
             expects_older_nodes: AtomicBool::new(false),
         }
@@ -41,9 +44,10 @@ impl Topology {
 
 impl Shared {
     /// Applies a newer map: every partition whose epoch changed takes its new role, then routing follows.
+    /// This does not compute the ring. Apply the map again when that is known, to drop unwanted data.
     pub fn apply_map(&self, map: Arc<ClusterMap>) {
         if map.version.0 <= self.topology.routing_version.load(Ordering::Acquire) {
-            return;
+            return self.drop_unwanted(&self.map());
         }
         self.follow_settings(&map);
         match self.topology.routing_version.load(Ordering::Acquire) {
@@ -66,6 +70,7 @@ impl Shared {
         self.with_store_limits(&map, || {
             self.apply_store_rules(&map);
             self.take_roles(&before, &map, is_sole, &mut mail);
+            self.drop_unwanted(&map);
         });
         *self.topology.routing.write() = Arc::new(Routing::new(Arc::clone(&map), self.me()));
         self.serving.is_sole_member.store(is_sole, Ordering::SeqCst);
@@ -99,23 +104,20 @@ impl Shared {
     fn take_roles(&self, before: &ClusterMap, map: &ClusterMap, is_alone: bool, mail: &mut Deliveries) {
         let (cells, now, replicas_min) =
             (self.cells(), self.clock.mono(), self.platform.limits().replicas_min);
+        let mut keeps = self.topology.keeps.lock();
+        keeps.resize(map.assignments.len(), true);
         for (cell, assignment) in cells.iter().zip(&map.assignments) {
-            let keep = may_be_wanted(map, self.me(), cell.id);
             let is_same = |was: &Assignment| was.epoch == assignment.epoch;
-            if before.assignment(cell.id).is_some_and(is_same)
-                && keep == may_be_wanted(before, self.me(), cell.id)
-            {
+            if before.assignment(cell.id).is_some_and(is_same) {
                 // Skip the lock: a script may hold it for long, and the lease needs the newest map.
                 continue;
             }
             let mut state = cell.state.lock();
             if state.epoch == assignment.epoch {
-                let garbage = if keep { None } else { state.drop_unowned() };
-                state.count_data();
-                drop(state);
-                garbage.into_iter().for_each(|garbage| self.free(garbage));
                 continue;
             }
+            let keep = may_be_wanted(map, self.me(), cell.id);
+            keeps[usize::from(cell.id.0)] = keep;
             // They would be acknowledged with fewer replicas than they were accepted for.
             let is_short = assignment.replicas().count() < replicas_min;
             let given_up: Vec<_> = if is_short { state.give_up_replies().collect() } else { Vec::new() };
@@ -141,6 +143,23 @@ impl Shared {
             self.settle(change, mail);
             if to_replicate {
                 self.post(self.owner_of(cell.id), Mail::Replicate(cell.id));
+            }
+        }
+    }
+
+    /// Drops the data that was kept without a role, where `map` gives no more reason to.
+    fn drop_unwanted(&self, map: &ClusterMap) {
+        for (cell, keeps) in self.cells().iter().zip(self.topology.keeps.lock().iter_mut()) {
+            if *keeps
+                && map.role_of(self.me(), cell.id) == cluster::Role::None
+                && !may_be_wanted(map, self.me(), cell.id)
+            {
+                *keeps = false;
+                let mut state = cell.state.lock();
+                let garbage = state.drop_unowned();
+                state.count_data();
+                drop(state);
+                garbage.into_iter().for_each(|garbage| self.free(garbage));
             }
         }
     }
@@ -252,13 +271,13 @@ impl Shared {
 }
 
 /// Whether this node is likely to regain a role in a partition, so that its data is worth keeping: the ring
-/// wants it there, it is marked down and will register again, or the partition is lost.
+/// wants it there or is not known yet, it is marked down and will register again, or the partition is lost.
 fn may_be_wanted(map: &ClusterMap, me: NodeId, partition: PartitionId) -> bool {
     match map.member(me).map(|member| member.state) {
         None | Some(MemberState::Down) => true,
         Some(MemberState::Up | MemberState::Leaving) => {
             map.assignment(partition).is_some_and(|assignment| assignment.is_lost)
-                || map.desired().get(usize::from(partition.0)).is_some_and(|owners| owners.contains(&me))
+                || map.known_desired().is_none_or(|owners| owners[usize::from(partition.0)].contains(&me))
         }
     }
 }

@@ -119,6 +119,8 @@ impl Cluster {
     pub(super) fn send_map(&mut self, node: usize) {
         let lag = self.random.below(self.control.map_lag_max.as_nanos() as u64 + 1);
         let arrives = self.now() + Duration::from_nanos(lag);
+        // As a control plane does in the background.
+        self.control.map.desired();
         self.nodes[node].maps.push(arrives, Arc::new(self.control.map.clone()));
     }
 

@@ -55,6 +55,7 @@ fn run(
     answers: bool,
 ) -> Vec<(u64, Action)> {
     let mut seen = Vec::new();
+    map.desired();
     for ms in (from..=to).step_by(25) {
         if renews {
             let member = map.member(OTHER).expect("registered");
