@@ -82,6 +82,8 @@ impl Waker {
     }
 }
 
+/// On cache lines of its own: its thread locks it at every wake-up.
+#[repr(align(128))]
 struct Inbox {
     arrivals: Mutex<Vec<Arrival>>,
     waker: Waker,

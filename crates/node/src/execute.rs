@@ -52,6 +52,7 @@ pub(crate) struct Executor<'a> {
     pub(crate) shared: &'a Shared,
     pub(crate) cells: &'a PartitionLocks,
     pub(crate) layout: &'a Layout,
+    pub(crate) routing: &'a crate::shared::Routing,
     pub(crate) db: u8,
     pub(crate) touch: bool,
     pub(crate) stores: &'a stdx::stores::Stores,

@@ -67,6 +67,7 @@ use crate::shared::telemetry::Telemetry;
 use crate::shared::topology::Topology;
 use commands::acl::Users;
 use commands::dialect::Dialect;
+use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -94,9 +95,10 @@ pub struct NodeConfig {
 /// Wakes a worker that waits for events.
 pub type Waker = Box<dyn Fn() + Send + Sync>;
 
+/// Its padded field also keeps it off the cache lines of its neighbours.
 struct Mailbox {
     /// When the worker began its last turn, in nanoseconds.
-    turn_at: AtomicU64,
+    turn_at: CachePadded<AtomicU64>,
     mail: Mutex<Vec<Mail>>,
     waker: RwLock<Option<Waker>>,
     awake: AtomicBool,
@@ -129,8 +131,8 @@ pub struct Shared {
     /// When a part of a long record was sent last, in monotonic nanoseconds.
     pub(crate) part_sent_at: AtomicU64,
     pub(crate) memory: Memory,
-    /// The partitions that may have branches or outcome records, as bits.
-    transacting: Box<[AtomicU64]>,
+    /// The partitions that may have branches or outcome records, by the worker that replicates them.
+    transacting: Box<[transactions::PartitionBits]>,
     /// The settings of the map, and newer ones that were made here.
     settings: Mutex<cluster::ClusterSettings>,
     hash_key: AtomicU64,
@@ -173,7 +175,7 @@ impl Shared {
     /// SCAN goes in hash order, and its cursor must stay valid when a partition moves to another node.
     pub fn new(config: NodeConfig, clock: Clock, platform: Arc<dyn Platform>, hash_key: u64) -> Arc<Shared> {
         let mailbox = || Mailbox {
-            turn_at: AtomicU64::new(0),
+            turn_at: CachePadded::default(),
             mail: Mutex::new(Vec::new()),
             waker: RwLock::new(None),
             awake: AtomicBool::new(false),
@@ -203,7 +205,7 @@ impl Shared {
             script_turn: ScriptTurn::default(),
             part_sent_at: AtomicU64::new(0),
             memory: Memory::new(config.workers),
-            transacting: transactions::no_partitions(),
+            transacting: (0..config.workers).map(|_| transactions::no_partitions()).collect(),
             eviction: Eviction::new(),
             store_rules: store_rules::AppliedRules::default(),
             store_limits: store_limits::StoreLimits::new(),

@@ -13,8 +13,9 @@ use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::sync::atomic::{AtomicIsize, AtomicUsize, Ordering::Relaxed};
 
-/// Threads that count alone; later ones share the last place.
-const PLACES: usize = 64;
+/// Threads that count alone; later ones share the last place. Enough for 64 workers, and as many threads
+/// each for HTTP and for loading.
+const PLACES: usize = 256;
 
 /// The last place: all threads that found no place of their own count there.
 pub const SHARED_PLACE: usize = PLACES - 1;

@@ -5,6 +5,7 @@
 
 use commands::acl::Reason;
 use commands::info::CommandStats;
+use crossbeam_utils::CachePadded;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -245,7 +246,7 @@ const ERROR_PREFIXES_MAX: usize = 128;
 /// The sets of all workers, and the baseline of the last reset.
 #[derive(Debug, Default)]
 pub struct AllStats {
-    sets: Vec<Stats>,
+    sets: Vec<CachePadded<Stats>>,
     baseline: Mutex<Option<Baseline>>,
     database_baselines: Mutex<BTreeMap<u8, [u64; BY_DATABASE.len()]>>,
 }
@@ -269,7 +270,7 @@ struct CommandTotals {
 impl AllStats {
     /// One set per worker and one for the control plane.
     pub fn new(workers: usize) -> AllStats {
-        AllStats { sets: (0..=workers).map(|_| Stats::default()).collect(), ..AllStats::default() }
+        AllStats { sets: (0..=workers).map(|_| CachePadded::default()).collect(), ..AllStats::default() }
     }
 
     /// The set of one worker; the number after the last worker's is the control plane's.

@@ -9,14 +9,17 @@
 
 use crate::partition::State;
 use crate::wire::Route;
+use crossbeam_utils::CachePadded;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use smallvec::SmallVec;
 use std::time::Duration;
 use stdx::PartitionId;
 
+type GroupLock = Mutex<Box<[State]>>;
+
 /// All partitions, in order.
 pub(crate) struct PartitionLocks {
-    groups: Box<[Mutex<Box<[State]>>]>,
+    groups: Box<[CachePadded<GroupLock>]>,
     /// Partitions of a group, as a power of two.
     group_bits: u32,
     len: u16,
@@ -32,7 +35,7 @@ pub(crate) struct Cell<'a> {
 /// The lock of a partition's state.
 #[derive(Clone, Copy)]
 pub(crate) struct StateLock<'a> {
-    group: &'a Mutex<Box<[State]>>,
+    group: &'a GroupLock,
     index: usize,
 }
 
@@ -67,7 +70,7 @@ impl PartitionLocks {
             state
         });
         let groups = (0..usize::from(len) / group_len)
-            .map(|_| Mutex::new(states.by_ref().take(group_len).collect()))
+            .map(|_| CachePadded::new(Mutex::new(states.by_ref().take(group_len).collect())))
             .collect();
         PartitionLocks { groups, group_bits: group_len.trailing_zeros(), len }
     }

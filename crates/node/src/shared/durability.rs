@@ -6,13 +6,15 @@ use crate::shared::{Mail, Shared};
 use parking_lot::{Mutex, RwLock};
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use stdx::{Epoch, PartitionId, Seq, Wall, planted};
 
 /// The journal, and what waits for it.
 #[derive(Default)]
 pub(crate) struct Durability {
     pub(crate) journal: RwLock<Option<Arc<dyn Journal>>>,
+    /// Whether there is one; reading this takes no lock.
+    pub(super) has_journal: AtomicBool,
     /// Answers to primaries that wait for the disk, in the order of their positions.
     held_answers: Mutex<VecDeque<HeldAnswer>>,
     pub(super) awaiting: Arc<Awaiting>,
@@ -34,6 +36,7 @@ impl Shared {
                 Some(Kept::new(&journal, &self.durability.awaiting, cell.id, cells.len()));
         }
         *self.durability.journal.write() = Some(journal);
+        self.durability.has_journal.store(true, Ordering::Release);
     }
 
     /// The journal is durable up to `position` (or an earlier, higher one): releases what waited for it.

@@ -7,6 +7,7 @@ use crate::shared::hot_key_tracking::Tracking;
 use crate::shared::hot_keys::HotKeys;
 use commands::host::{CommandLog, LatencyEvent, SlowlogEntry};
 use commands::{Args, Command};
+use crossbeam_utils::CachePadded;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -32,8 +33,8 @@ pub(crate) struct Telemetry {
     pub(crate) logs: [Mutex<Log>; 3],
     pub(crate) latency_events: Mutex<BTreeMap<String, LatencyEvent>>,
     /// By worker; the last entry is for reads outside the workers, which `reads_outside` counts.
-    pub(crate) hot_keys: Vec<Mutex<HotKeys>>,
-    pub(super) reads_outside: AtomicU64,
+    pub(crate) hot_keys: Vec<CachePadded<Mutex<HotKeys>>>,
+    pub(super) reads_outside: CachePadded<AtomicU64>,
     pub(super) tracking: Mutex<Option<Tracking>>,
     /// Whether `tracking` is active.
     pub(super) is_tracking: AtomicBool,
@@ -42,7 +43,10 @@ pub(crate) struct Telemetry {
 
 impl Telemetry {
     pub(super) fn new(workers: usize) -> Telemetry {
-        Telemetry { hot_keys: (0..=workers).map(|_| Mutex::default()).collect(), ..Telemetry::default() }
+        Telemetry {
+            hot_keys: (0..=workers).map(|_| CachePadded::default()).collect(),
+            ..Telemetry::default()
+        }
     }
 }
 

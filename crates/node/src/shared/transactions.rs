@@ -1,6 +1,7 @@
 //! Shared transaction state: whether the cluster supports them, and which partitions have some.
 
 use crate::shared::Shared;
+use crossbeam_utils::CachePadded;
 use std::sync::atomic::{AtomicU64, Ordering};
 use stdx::PartitionId;
 
@@ -8,8 +9,11 @@ const BITS: u16 = u64::BITS as u16;
 /// A partition has at least one slot.
 const PARTITIONS_MAX: u16 = 16_384;
 
-pub(super) fn no_partitions() -> Box<[AtomicU64]> {
-    (0..PARTITIONS_MAX / BITS).map(|_| AtomicU64::new(0)).collect()
+/// A set of partitions.
+pub(super) type PartitionBits = CachePadded<[AtomicU64; (PARTITIONS_MAX / BITS) as usize]>;
+
+pub(super) fn no_partitions() -> PartitionBits {
+    CachePadded::new([const { AtomicU64::new(0) }; _])
 }
 
 impl Shared {
@@ -17,7 +21,7 @@ impl Shared {
     pub(crate) fn needs_prepare(&self) -> bool {
         self.has_transactions()
             && (!self.serving.is_sole_member.load(Ordering::Acquire)
-                || self.durability.journal.read().is_some())
+                || self.durability.has_journal.load(Ordering::Acquire))
     }
 
     /// A partition has a branch or an outcome record. Its mutex must be held.
@@ -34,15 +38,19 @@ impl Shared {
         word.fetch_and(!bit, Ordering::Relaxed);
     }
 
-    /// The partitions that may have branches or outcome records, ascending.
-    pub(crate) fn partitions_with_transactions(&self) -> impl Iterator<Item = PartitionId> {
-        let words = (0..).zip(&self.transacting).map(|(at, word)| (at, word.load(Ordering::Relaxed)));
+    /// The partitions of a worker that may have branches or outcome records, ascending.
+    pub(crate) fn partitions_with_transactions(&self, worker: usize) -> impl Iterator<Item = PartitionId> {
+        let words =
+            (0..).zip(self.transacting[worker].iter()).map(|(at, word)| (at, word.load(Ordering::Relaxed)));
         words.filter(|(_, bits)| *bits != 0).flat_map(|(at, bits)| {
             (0..BITS).filter(move |bit| bits >> bit & 1 == 1).map(move |bit| PartitionId(at * BITS + bit))
         })
     }
 
     fn bit_of(&self, partition: PartitionId) -> (&AtomicU64, u64) {
-        (&self.transacting[usize::from(partition.0 / BITS)], 1 << (partition.0 % BITS))
+        (
+            &self.transacting[self.owner_of(partition)][usize::from(partition.0 / BITS)],
+            1 << (partition.0 % BITS),
+        )
     }
 }

@@ -6,14 +6,12 @@
 use super::Ran;
 use crate::base::transaction_id::Mode;
 use crate::execute::{Executor, INLINE_MAX, LockSet, NodeHost, Rules};
-use crate::shared::Routing;
 use commands::acl::check_command;
 use commands::{Args, Command, Flags};
 use protocol::Reply;
 use scripting::{Host, Level, Refusal, Tick};
 use smallvec::SmallVec;
 use std::cell::RefCell;
-use std::sync::Arc;
 use std::time::Duration;
 use stdx::{DatabaseSet, Mono, PartitionId};
 
@@ -32,8 +30,6 @@ pub(super) struct ScriptHost<'h, 'a> {
     /// What TIME answers, once it was asked.
     time_us: Option<u64>,
     pub(super) ran: Ran,
-    /// Fetched when the script first needs another partition.
-    routing: Option<Arc<Routing>>,
 }
 
 impl Host for ScriptHost<'_, '_> {
@@ -88,16 +84,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
     ) -> ScriptHost<'h, 'a> {
         let (ran, now) =
             (Ran { is_given_up: false, databases: DatabaseSet::from_iter([executor.db]) }, executor.now);
-        ScriptHost {
-            executor,
-            reached,
-            rules,
-            started: now,
-            ticked_at: now,
-            time_us: None,
-            ran,
-            routing: None,
-        }
+        ScriptHost { executor, reached, rules, started: now, ticked_at: now, time_us: None, ran }
     }
 
     /// Runs a command of the script; the error is the whole reply.
@@ -134,7 +121,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         command.add_partitions(args, (layout, db), &mut ids);
         if ids.is_empty() {
             // Any will do for a command without keys.
-            let routing = self.routing();
+            let routing = self.executor.routing;
             ids.push((0..count).map(PartitionId).find(|id| routing.own_primary_epoch(*id).is_some())?);
         }
         ids.iter().try_for_each(|id| self.reach(*id))?;
@@ -149,17 +136,12 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         Some(())
     }
 
-    fn routing(&mut self) -> &Routing {
-        let shared = self.executor.shared;
-        self.routing.get_or_insert_with(|| shared.routing())
-    }
-
     /// Locks a partition unless the script already holds it.
     fn reach(&mut self, id: PartitionId) -> Option<()> {
         if self.reached.has(id) {
             return Some(());
         }
-        let routing = self.routing();
+        let routing = self.executor.routing;
         let route = routing.own_primary_epoch(id).map(|_| routing.route(id))?;
         self.executor.reach(self.reached, route).ok()
     }

@@ -421,13 +421,13 @@ impl PeerLinks {
             return;
         }
         let mut dirty = std::mem::take(&mut queues.to_replicate);
-        let cells = Arc::clone(&env.cells);
+        let cells = &*env.cells;
         let mut lock = CachedGuard::default();
         for partition in dirty.drain(..) {
             let owner = env.shared.owner_of(partition);
             if owner == env.index {
-                self.replicate_partition(env, queues, notify, (&cells, &mut lock), partition, attach);
-            } else if notify.has_more_to_tell(env, (&cells, &mut lock), partition) {
+                self.replicate_partition(env, queues, notify, (cells, &mut lock), partition, attach);
+            } else if notify.has_more_to_tell(env, (cells, &mut lock), partition) {
                 lock = CachedGuard::default();
                 env.shared.post(owner, Mail::Replicate(partition));
             }

@@ -184,7 +184,9 @@ impl Transactions {
     pub(crate) fn lose_coordinators(&mut self, env: &Env, queues: &mut Queues, link: SlabId) {
         let place = Some((env.worker(), link));
         self.refuse_steps(queues, |waiting| waiting.step.link == place);
-        for cell in env.shared.partitions_with_transactions().filter_map(|id| env.cells.get(id)) {
+        let workers = 0..env.shared.config.workers;
+        let ids = workers.flat_map(|worker| env.shared.partitions_with_transactions(worker));
+        for cell in ids.filter_map(|id| env.cells.get(id)) {
             let mut state = cell.state.lock();
             state
                 .branches

@@ -53,7 +53,7 @@ impl TransactionRunner<'_> {
     pub(super) fn sweep_branches(&mut self) {
         let (shared, cells, mut found) =
             (Arc::clone(&self.env.shared), Arc::clone(&self.env.cells), Found::default());
-        for id in shared.partitions_with_transactions().filter(|id| shared.owner_of(*id) == self.env.index) {
+        for id in shared.partitions_with_transactions(self.env.index) {
             let Some(mut state) = cells.get(id).and_then(|cell| cell.state.try_lock()) else { continue };
             self.transactions.sweep(self.env, &mut state, id, &mut found);
             if state.branches.open.is_empty() && state.branches.outcomes.is_empty() {

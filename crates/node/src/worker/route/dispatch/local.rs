@@ -26,6 +26,7 @@ impl LocalRunner<'_> {
             shared: &self.env.shared,
             cells: &self.env.cells,
             layout: self.env.routing.layout(),
+            routing: &self.env.routing,
             db: meta.db,
             touch: meta.touch,
             stores: self.env.routing.map.stores(),
