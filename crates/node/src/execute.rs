@@ -245,8 +245,7 @@ impl<'a> Executor<'a> {
         Ok(self.finish(locked, executed))
     }
 
-    /// Runs the commands of a MULTI atomically. `body` runs each with [`Executor::run`], or as a script if
-    /// the caller holds the node's script turn.
+    /// Runs the commands of a MULTI atomically. `body` runs each with [`Executor::run`], or as a script.
     pub(crate) fn together(
         &mut self,
         routes: &[Route],

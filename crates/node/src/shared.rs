@@ -50,8 +50,8 @@ use self::eviction::Eviction;
 use self::libraries::LibraryState;
 use self::listeners::Listeners;
 use self::memory::Memory;
-use self::running_scripts::ScriptTurn;
-use self::script_cache::Scripts;
+use self::running_scripts::RunningScripts;
+use self::script_cache::ScriptCache;
 use self::users::UserState;
 use crate::base::lease::Lease;
 use crate::base::platform::Platform;
@@ -125,8 +125,8 @@ pub struct Shared {
     /// Receivers of key changes, for client-side caching.
     pub(crate) listeners: Listeners,
     /// The script cache, and the running scripts.
-    pub(crate) scripts: Mutex<Scripts>,
-    pub(crate) script_turn: ScriptTurn,
+    pub(crate) scripts: ScriptCache,
+    pub(crate) running_scripts: RunningScripts,
     pub(crate) started: Mono,
     /// When a part of a long record was sent last, in monotonic nanoseconds.
     pub(crate) part_sent_at: AtomicU64,
@@ -197,12 +197,12 @@ impl Shared {
             remote_subscriptions: RwLock::default(),
             key_counts: Mutex::default(),
             users: UserState::new(platform.first_users()),
-            libraries: LibraryState::default(),
+            libraries: LibraryState::new(config.workers),
             store_progress: stores::StoreProgress::new(config.workers, !platform.stores().is_empty()),
             limits_version: AtomicU64::new(0),
             listeners: Listeners::new(config.workers),
-            scripts: Mutex::default(),
-            script_turn: ScriptTurn::default(),
+            scripts: ScriptCache::new(config.workers),
+            running_scripts: RunningScripts::default(),
             part_sent_at: AtomicU64::new(0),
             memory: Memory::new(config.workers),
             transacting: (0..config.workers).map(|_| transactions::no_partitions()).collect(),

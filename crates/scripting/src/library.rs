@@ -172,6 +172,16 @@ impl Libraries {
         Libraries::default()
     }
 
+    /// A copy whose libraries have reference counts of their own. Their texts are not copied.
+    #[must_use]
+    pub fn unshared(&self) -> Libraries {
+        let mut copy = Libraries::new();
+        for library in self.by_name.values() {
+            copy.insert(Arc::new(Library::clone(library)));
+        }
+        copy
+    }
+
     /// FUNCTION LOAD: runs the code of a library in `engine` and adds it. With `replaces` it may take the
     /// place of one of the same name. The answer is the library, whose name is the reply.
     /// The error is what FUNCTION LOAD answers; nothing has changed then.

@@ -40,6 +40,12 @@ impl Script {
         Ok(Script { sha: sha1_hex(&body), body, flags, code_at })
     }
 
+    /// A copy whose clones do not touch this one's reference count.
+    #[must_use]
+    pub fn unshared(&self) -> Script {
+        Script { body: self.body().into(), ..self.clone() }
+    }
+
     /// The text as it was given.
     pub fn body(&self) -> &[u8] {
         &self.body

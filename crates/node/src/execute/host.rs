@@ -91,11 +91,9 @@ impl<'a> NodeHost<'a> {
 
 impl NodeHost<'_> {
     /// Visits the state of a partition, locking it unless the calling script already has.
-    fn with_state(&self, id: PartitionId, look: impl FnOnce(&mut State)) {
-        if let Some(held) = &self.held
-            && let Some(state) = held.borrow_mut().held(id)
-        {
-            return look(state);
+    fn with_state(&self, id: PartitionId, mut look: impl FnMut(&mut State)) {
+        if let Some(held) = &self.held {
+            return held.borrow_mut().visit(id, &mut look);
         }
         if let Some(cell) = self.shared.cells().get(id) {
             look(&mut cell.state.lock());
@@ -376,7 +374,7 @@ impl Host for NodeHost<'_> {
     fn script_load(&mut self, body: &[u8]) -> Result<String, String> {
         let script = Script::new(body).map_err(text_of)?;
         Engine::new(Settings::default()).check(&script).map_err(text_of)?;
-        let script = self.shared.scripts.lock().load(body).map_err(text_of)?;
+        let script = self.shared.scripts.load(body).map_err(text_of)?;
         Ok(String::from_utf8_lossy(script.sha()).into_owned())
     }
 
@@ -389,11 +387,11 @@ impl Host for NodeHost<'_> {
     }
 
     fn script_flush(&mut self) {
-        self.shared.scripts.lock().flush();
+        self.shared.scripts.flush();
     }
 
     fn running_script(&self) -> Option<RunningScript> {
-        self.shared.script_turn.running(self.shared.clock.mono())
+        self.shared.running_scripts.running(self.shared.clock.mono())
     }
 
     fn libraries(&self) -> Vec<LibraryInfo> {
@@ -413,7 +411,7 @@ impl Host for NodeHost<'_> {
     }
 
     fn script_kill(&mut self, is_function: bool) -> Result<(), String> {
-        self.shared.script_turn.kill(is_function).map_err(|refusal| refusal.text().to_owned())
+        self.shared.running_scripts.kill(is_function).map_err(|refusal| refusal.text().to_owned())
     }
 
     fn command_log(&self, log: CommandLog, count: usize) -> Vec<SlowlogEntry> {

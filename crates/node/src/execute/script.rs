@@ -1,8 +1,8 @@
 //! Scripts and functions on this node.
 //!
 //! A script is first tried as one step, whose effects are one record. It starts with the partitions of its
-//! declared keys and locks other local ones on demand, which is safe because a node runs one such script at a
-//! time. If it needs a key of another node, meets a lock, writes to several partitions that have replicas or
+//! declared keys and locks other local ones on demand.
+//! If it needs a key of another node, meets a lock, writes to several partitions that have replicas or
 //! a log, or runs longer than [`INLINE_MAX`], it is undone and restarts as a transaction ([`Suspended`]).
 //! Either way its commands raise the usual keyspace events.
 
@@ -26,7 +26,6 @@ use crate::wire::Route;
 use ::scripting::{Engine, Flags, Host, Libraries, Library, Refusal as Refused, Script, Settings};
 use commands::table::Scripted;
 use commands::{Args, Command, Run, scripting};
-use parking_lot::MutexGuard;
 use protocol::Reply;
 use std::sync::Arc;
 
@@ -162,7 +161,6 @@ impl<'a> Executor<'a> {
         routes: &[Route],
         reply: &mut Reply<'_>,
     ) -> Result<Executed, Refusal> {
-        let _turn = self.wait_for_turn();
         let mut reached = self.hold(routes, true)?;
         let before = reply.len();
         let ran = self.run_script(call, &mut reached, reply);
@@ -174,18 +172,7 @@ impl<'a> Executor<'a> {
         Ok(self.finish(reached.locked, executed))
     }
 
-    /// Waits until no other script runs on this node. The caller must hold no partition lock.
-    pub(crate) fn wait_for_turn(&mut self) -> MutexGuard<'a, ()> {
-        let shared: &'a Shared = self.shared;
-        shared.script_turn.try_begin().unwrap_or_else(|| {
-            let turn = shared.script_turn.wait();
-            // The wait may have been long.
-            (self.now, self.wall) = (shared.clock.mono(), shared.clock.wall());
-            turn
-        })
-    }
-
-    /// Runs a script as one step and writes its reply. The caller must hold the node's script turn.
+    /// Runs a script as one step and writes its reply.
     pub(crate) fn run_script(
         &mut self,
         call: &ScriptCall<'_>,
@@ -194,14 +181,16 @@ impl<'a> Executor<'a> {
     ) -> Ran {
         let Run::Script(scripted) = call.command.run else { return Ran::default() };
         let (db, shared) = (self.db, self.shared);
-        let libraries = shared.libraries.current();
-        let prepared = match prepare(shared, &libraries, scripted, Args::new(call.argv), call.is_full) {
-            Ok(prepared) => prepared,
-            Err(text) => {
-                reply.error(&text);
-                return Ran::default();
-            }
-        };
+        let worker = usize::from(self.reply_to.worker);
+        let libraries = shared.libraries.of(worker);
+        let prepared =
+            match prepare((shared, worker), &libraries, scripted, Args::new(call.argv), call.is_full) {
+                Ok(prepared) => prepared,
+                Err(text) => {
+                    reply.error(&text);
+                    return Ran::default();
+                }
+            };
         let mut runner = self.engine.take().unwrap_or_else(|| Box::new(Runner::new()));
         let mut host =
             ScriptHost::new(self, reached, Rules::new(&prepared, call.caller.cloned(), call.is_full));
@@ -215,7 +204,7 @@ impl<'a> Executor<'a> {
 
 /// Looks up the code, keys and arguments of a call, or returns why it may not run now.
 pub(crate) fn prepare<'w>(
-    shared: &Shared,
+    (shared, worker): (&Shared, usize),
     libraries: &Libraries,
     scripted: Scripted,
     args: Args<'w>,
@@ -230,7 +219,7 @@ pub(crate) fn prepare<'w>(
         scripting::keys_and_arguments(scripted, args).map_err(|error| error.to_string())?;
     let code = match function {
         Some(function) => function,
-        None => Code::Script(script_of(shared, scripted, args.at(1))?),
+        None => Code::Script(script_of(shared, worker, scripted, args.at(1))?),
     };
     let flags = code.flags();
     if let Some(refused) = flags.and_then(|flags| refusal(shared, scripted, flags, is_full)) {
@@ -248,13 +237,13 @@ fn function_of(libraries: &Libraries, name: &[u8]) -> Result<Code, String> {
     found.ok_or_else(|| Refused::NoFunction.text().to_owned())
 }
 
-fn script_of(shared: &Shared, scripted: Scripted, arg: &[u8]) -> Result<Script, String> {
+fn script_of(shared: &Shared, worker: usize, scripted: Scripted, arg: &[u8]) -> Result<Script, String> {
     if scripted.is_by_digest() {
-        let found = shared.scripts.lock().get(arg).cloned();
+        let found = shared.scripts.get(worker, arg);
         return found.ok_or_else(|| Refused::NoScript.text().to_owned());
     }
-    if let Some(script) = shared.scripts.lock().find(arg) {
-        return Ok(script.clone());
+    if let Some(script) = shared.scripts.find(worker, arg) {
+        return Ok(script);
     }
     Script::new(arg).map_err(|error| String::from_utf8_lossy(error.text()).into_owned())
 }

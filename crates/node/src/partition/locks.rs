@@ -4,8 +4,8 @@
 //! rarely contend. With one worker all partitions are one group: other threads need the lock only briefly,
 //! and the worker keeps it for a whole batch instead of paying for an atomic exchange per command and stage.
 //!
-//! No thread waits for a lock while holding another, except the one script that holds the node's script turn,
-//! which locks partitions on demand ([`PartitionLocks::lock_more`]). So there is no deadlock.
+//! Only scripts lock partitions on demand ([`PartitionLocks::lock_more`]), and only one thread at a time may
+//! wait for a lock while it holds another; a second one is refused. So there is no deadlock.
 
 use crate::partition::State;
 use crate::wire::Route;
@@ -23,6 +23,8 @@ pub(crate) struct PartitionLocks {
     /// Partitions of a group, as a power of two.
     group_bits: u32,
     len: u16,
+    /// Held by the thread that waits for a lock while it holds others.
+    waiter: CachePadded<Mutex<()>>,
 }
 
 /// One partition.
@@ -72,7 +74,7 @@ impl PartitionLocks {
         let groups = (0..usize::from(len) / group_len)
             .map(|_| CachePadded::new(Mutex::new(states.by_ref().take(group_len).collect())))
             .collect();
-        PartitionLocks { groups, group_bits: group_len.trailing_zeros(), len }
+        PartitionLocks { groups, group_bits: group_len.trailing_zeros(), len, waiter: CachePadded::default() }
     }
 
     pub(crate) fn len(&self) -> u16 {
@@ -124,7 +126,11 @@ impl PartitionLocks {
         if let [route] = routes {
             let group = self.place(route.partition).0;
             let guard = self.groups.get(group)?.lock();
-            return Some(Locked { groups: SmallVec::from_iter([(group, guard)]), cells: self });
+            return Some(Locked {
+                groups: SmallVec::from_iter([(group, guard)]),
+                cells: self,
+                has_skipped: false,
+            });
         }
         let mut wanted: SmallVec<[usize; 2]> =
             routes.iter().map(|route| self.place(route.partition).0).collect();
@@ -136,7 +142,7 @@ impl PartitionLocks {
         let mut awaited = 0;
         loop {
             let mut first = wanted.get(awaited).map(|group| self.groups[*group].lock());
-            let mut locked = Locked { groups: SmallVec::new(), cells: self };
+            let mut locked = Locked { groups: SmallVec::new(), cells: self, has_skipped: false };
             for (at, group) in wanted.iter().enumerate() {
                 let guard = if at == awaited { first.take() } else { self.groups[*group].try_lock() };
                 match guard {
@@ -153,14 +159,23 @@ impl PartitionLocks {
         }
     }
 
-    /// Locks one more partition out of order; only for the script that holds the node's script turn.
-    pub(crate) fn lock_more<'a>(&'a self, locked: &mut Locked<'a>, route: Route) {
+    /// Locks one more partition out of order. If this fails, the caller must release those that it holds.
+    #[must_use]
+    pub(crate) fn lock_more<'a>(&'a self, locked: &mut Locked<'a>, route: Route) -> bool {
         let group = self.place(route.partition).0;
-        if let Err(at) = locked.groups.binary_search_by_key(&group, |(held, _)| *held)
-            && let Some(lock) = self.groups.get(group)
-        {
-            locked.groups.insert(at, (group, lock.lock()));
+        if let Err(at) = locked.groups.binary_search_by_key(&group, |(held, _)| *held) {
+            let Some(guard) = self.lock_out_of_order(group) else { return false };
+            locked.groups.insert(at, (group, guard));
         }
+        true
+    }
+
+    fn lock_out_of_order(&self, group: usize) -> Option<Group<'_>> {
+        let lock = self.groups.get(group)?;
+        lock.try_lock().or_else(|| {
+            let _waiter = self.waiter.try_lock()?;
+            Some(lock.lock())
+        })
     }
 }
 
@@ -171,6 +186,8 @@ pub(crate) type Group<'a> = MutexGuard<'a, Box<[State]>>;
 pub(crate) struct Locked<'a> {
     groups: SmallVec<[(usize, Group<'a>); 1]>,
     cells: &'a PartitionLocks,
+    /// [`LockedStates::visit`] has left a partition out, since waiting for it might have deadlocked.
+    pub(crate) has_skipped: bool,
 }
 
 /// The locks of partitions that were named one by one.
@@ -223,13 +240,20 @@ impl Locked<'_> {
 
 /// Partitions that the caller has already locked, for code that visits all partitions meanwhile.
 pub(crate) trait LockedStates {
-    /// The state of a partition, if it is among them.
-    fn held(&mut self, id: PartitionId) -> Option<&mut State>;
+    /// Visits a partition, which is locked meanwhile if it is not among these.
+    fn visit(&mut self, id: PartitionId, look: &mut dyn FnMut(&mut State));
 }
 
 impl LockedStates for Locked<'_> {
-    fn held(&mut self, id: PartitionId) -> Option<&mut State> {
-        self.state(id)
+    fn visit(&mut self, id: PartitionId, look: &mut dyn FnMut(&mut State)) {
+        let (group, index) = self.cells.place(id);
+        if let Some(state) = self.state(id) {
+            look(state);
+        } else if let Some(mut states) = self.cells.lock_out_of_order(group) {
+            look(&mut states[index]);
+        } else {
+            self.has_skipped = true;
+        }
     }
 }
 
@@ -297,7 +321,7 @@ mod tests {
             assert!(cells.lock(&routes(&[3, 16])).is_none());
             let mut locked = cells.lock(&routes(&[5])).expect("there");
             for id in [9, 2, 5, 16] {
-                cells.lock_more(&mut locked, routes(&[id])[0]);
+                assert_eq!(cells.lock_more(&mut locked, routes(&[id])[0]), id < cells.len());
             }
             let found: Vec<u16> =
                 locked.states(&routes(&[2, 5, 9])).iter().map(|(_, state)| state.epoch.0 as u16).collect();
@@ -326,19 +350,18 @@ mod tests {
     #[test]
     fn nobody_waits_for_whoever_waits() {
         let cells = PartitionLocks::new(8, 7, 2);
-        let turn = Mutex::new(());
         std::thread::scope(|scope| {
             for thread in 0..4 {
-                let (cells, turn) = (&cells, &turn);
+                let cells = &cells;
                 scope.spawn(move || {
                     for round in 0..2_000 {
                         let (a, b) = (round % 8, (round * 3 + thread) % 8);
                         if thread % 2 == 0 {
                             // As a script: one, and then others in any order.
-                            let _turn = turn.lock();
                             let mut locked = cells.lock(&routes(&[a])).expect("there");
-                            cells.lock_more(&mut locked, routes(&[b])[0]);
-                            cells.lock_more(&mut locked, routes(&[7 - b])[0]);
+                            if cells.lock_more(&mut locked, routes(&[b])[0]) {
+                                locked.visit(PartitionId(7 - b), &mut |_| ());
+                            }
                         } else {
                             let mut ids = [a, b];
                             ids.sort_unstable();
@@ -348,6 +371,20 @@ mod tests {
                     }
                 });
             }
+        });
+    }
+
+    #[test]
+    fn of_two_that_want_each_others_partition_one_is_refused() {
+        let (cells, both_hold) = (PartitionLocks::new(2, 7, 2), std::sync::Barrier::new(2));
+        let cross = |own: u16| {
+            let mut locked = cells.lock(&routes(&[own])).expect("there");
+            both_hold.wait();
+            cells.lock_more(&mut locked, routes(&[1 - own])[0])
+        };
+        std::thread::scope(|scope| {
+            let other = scope.spawn(|| cross(1));
+            assert_ne!(cross(0), other.join().expect("no panic"));
         });
     }
 

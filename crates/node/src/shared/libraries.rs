@@ -6,6 +6,7 @@
 use crate::base::difference;
 use cluster::AgreedTable;
 use commands::host::{FunctionInfo, LibraryInfo, Restore};
+use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, RwLock};
 use protocol::Reply;
 use scripting::{Engine, Host, Level, Libraries, Library, ScriptError, Settings, Tick};
@@ -20,11 +21,22 @@ const LOAD_MAX: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub(crate) struct LibraryState {
     libraries: RwLock<Arc<Libraries>>,
+    /// By worker, made on demand.
+    copies: Vec<CachePadded<Mutex<Option<Arc<Libraries>>>>>,
     /// The version of the map's table that `libraries` reflects.
     agreed: Mutex<AgreedTable>,
 }
 
 impl LibraryState {
+    pub(crate) fn new(workers: usize) -> LibraryState {
+        LibraryState { copies: (0..workers).map(|_| CachePadded::default()).collect(), ..Self::default() }
+    }
+
+    /// Like `current`, but touches no lock or reference count that other workers use.
+    pub(crate) fn of(&self, worker: usize) -> Arc<Libraries> {
+        Arc::clone(self.copies[worker].lock().get_or_insert_with(|| Arc::new(self.current().unshared())))
+    }
+
     pub(crate) fn current(&self) -> Arc<Libraries> {
         Arc::clone(&self.libraries.read())
     }
@@ -43,6 +55,9 @@ impl LibraryState {
         let (is_whole, changes) = difference(&agreed, table);
         let libraries = changed(&self.current(), is_whole, changes);
         *agreed = table.clone();
+        // All at once: no worker may run an old function after another has run the new one.
+        let mut copies: Vec<_> = self.copies.iter().map(|copy| copy.lock()).collect();
+        copies.iter_mut().for_each(|copy| **copy = None);
         *self.libraries.write() = Arc::new(libraries);
     }
 }

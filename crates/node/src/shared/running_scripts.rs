@@ -1,10 +1,9 @@
 //! The running scripts, for clients that list or kill them.
 //!
-//! Only one script at a time runs as one step: it holds the node's *script turn*. Scripts in transactions run
-//! beside it, and register here only after a while: most end before a client could ask.
+//! Only scripts in transactions register here, and only after a while: most end before a client could ask.
 
 use commands::host::RunningScript;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use scripting::Refusal;
 use std::sync::atomic::{AtomicU64, Ordering};
 use stdx::Mono;
@@ -19,26 +18,15 @@ struct Running {
     is_killed: bool,
 }
 
-/// The node's script turn, and the registered scripts.
+/// The registered scripts.
 #[derive(Default)]
-pub(crate) struct ScriptTurn {
-    turn: Mutex<()>,
+pub(crate) struct RunningScripts {
     /// In order of registration.
     running: Mutex<Vec<Running>>,
     last_id: AtomicU64,
 }
 
-impl ScriptTurn {
-    /// Takes the turn if it is free.
-    pub(crate) fn try_begin(&self) -> Option<MutexGuard<'_, ()>> {
-        self.turn.try_lock()
-    }
-
-    /// Waits until no other script runs. No partition must be held.
-    pub(crate) fn wait(&self) -> MutexGuard<'_, ()> {
-        self.turn.lock()
-    }
-
+impl RunningScripts {
     /// Registers a script unless `shown` already has its id; returns whether it was killed.
     pub(crate) fn show(
         &self,
@@ -95,38 +83,38 @@ mod tests {
     use super::*;
 
     /// Registers a new script.
-    fn show(turn: &ScriptTurn, name: &[u8], is_function: bool) -> Option<u64> {
+    fn show(scripts: &RunningScripts, name: &[u8], is_function: bool) -> Option<u64> {
         let mut shown = None;
-        assert!(!turn.show(&mut shown, (name, is_function), &[b"FCALL"], Mono(5)));
+        assert!(!scripts.show(&mut shown, (name, is_function), &[b"FCALL"], Mono(5)));
         shown
     }
 
     /// Whether it was killed.
-    fn is_killed(turn: &ScriptTurn, mut shown: Option<u64>) -> bool {
-        turn.show(&mut shown, (b"", false), &[], Mono(5))
+    fn is_killed(scripts: &RunningScripts, mut shown: Option<u64>) -> bool {
+        scripts.show(&mut shown, (b"", false), &[], Mono(5))
     }
 
     #[test]
     fn who_may_be_killed_by_what() {
-        let turn = ScriptTurn::default();
-        assert_eq!(turn.kill(false), Err(Refusal::NotBusy));
-        let function = show(&turn, b"f", true);
-        assert_eq!(turn.kill(false), Err(Refusal::BusyFunction));
-        assert!(!is_killed(&turn, function));
-        assert_eq!(turn.kill(true), Ok(()));
-        assert!(is_killed(&turn, function));
-        turn.end(function);
-        let script = show(&turn, b"sha", false);
-        assert_eq!(turn.kill(true), Err(Refusal::BusyScript));
-        assert!(!is_killed(&turn, script));
-        let running = turn.running(Mono(5)).expect("there");
+        let scripts = RunningScripts::default();
+        assert_eq!(scripts.kill(false), Err(Refusal::NotBusy));
+        let function = show(&scripts, b"f", true);
+        assert_eq!(scripts.kill(false), Err(Refusal::BusyFunction));
+        assert!(!is_killed(&scripts, function));
+        assert_eq!(scripts.kill(true), Ok(()));
+        assert!(is_killed(&scripts, function));
+        scripts.end(function);
+        let script = show(&scripts, b"sha", false);
+        assert_eq!(scripts.kill(true), Err(Refusal::BusyScript));
+        assert!(!is_killed(&scripts, script));
+        let running = scripts.running(Mono(5)).expect("there");
         assert_eq!((running.name, running.words), (b"sha".to_vec(), vec![b"FCALL".to_vec()]));
         // The oldest goes first.
-        let other = show(&turn, b"other", false);
-        assert_eq!(turn.kill(false), Ok(()));
-        assert_eq!([script, other].map(|shown| is_killed(&turn, shown)), [true, false]);
-        turn.end(script);
-        turn.end(other);
-        assert!(turn.running(Mono(5)).is_none());
+        let other = show(&scripts, b"other", false);
+        assert_eq!(scripts.kill(false), Ok(()));
+        assert_eq!([script, other].map(|shown| is_killed(&scripts, shown)), [true, false]);
+        scripts.end(script);
+        scripts.end(other);
+        assert!(scripts.running(Mono(5)).is_none());
     }
 }

@@ -1,8 +1,10 @@
 //! A node's script cache, and the log output of scripts.
 
 use ::scripting::{Level, Script, ScriptError, Sha};
-use std::collections::{HashMap, HashSet};
-use stdx::hash::hash64;
+use crossbeam_utils::CachePadded;
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::HashSet;
+use stdx::hash::{BytesMap, hash64};
 
 /// Characters of a SHA1 digest in hexadecimal.
 pub(crate) const DIGEST_CHARS: usize = 40;
@@ -10,15 +12,98 @@ pub(crate) const DIGEST_CHARS: usize = 40;
 /// Most cached scripts; above it the cache is flushed, and clients send them again.
 const SCRIPTS_MAX: usize = 10_000;
 
-/// The script cache.
+/// A worker's copies are dropped when their texts have more bytes than this.
+const COPIED_BYTES_MAX: u64 = 1024 * 1024;
+
+/// The node's scripts. Each of several workers has copies of those that it runs, so that finding one touches
+/// no lock or reference count of another's.
+pub(crate) struct ScriptCache {
+    /// Locked before any of `copies`.
+    all: CachePadded<Mutex<Scripts>>,
+    copies: Box<[CachePadded<Mutex<Scripts>>]>,
+}
+
+impl ScriptCache {
+    pub(crate) fn new(workers: usize) -> ScriptCache {
+        let copies = (0..workers).filter(|_| workers > 1).map(|_| CachePadded::default()).collect();
+        ScriptCache { all: CachePadded::default(), copies }
+    }
+
+    /// All scripts; not for the path of a request.
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Scripts> {
+        self.all.lock()
+    }
+
+    /// What a worker has learnt about scripts.
+    pub(crate) fn of(&self, worker: usize) -> MutexGuard<'_, Scripts> {
+        self.copies.get(worker).unwrap_or(&self.all).lock()
+    }
+
+    /// The script of this digest, in whatever case.
+    pub(crate) fn get(&self, worker: usize, digest: &[u8]) -> Option<Script> {
+        self.look_up(worker, |scripts| scripts.get(digest))
+    }
+
+    /// The script with this text.
+    pub(crate) fn find(&self, worker: usize, body: &[u8]) -> Option<Script> {
+        self.look_up(worker, |scripts| scripts.find(body))
+    }
+
+    fn look_up(&self, worker: usize, look: impl Fn(&Scripts) -> Option<&Script>) -> Option<Script> {
+        if let Some(script) = look(&self.of(worker)) {
+            return Some(script.clone());
+        }
+        let (all, mut own) = (self.all.lock(), self.copies.get(worker)?.lock());
+        let script = look(&all)?.unshared();
+        if own.bytes > COPIED_BYTES_MAX {
+            *own = Scripts::default();
+        }
+        own.insert(&script);
+        Some(script)
+    }
+
+    /// Caches a script. Fails when its shebang line is invalid.
+    pub(crate) fn add(&self, body: &[u8]) -> Result<(), ScriptError> {
+        let script = Script::new(body)?;
+        self.with_room().insert(&script);
+        Ok(())
+    }
+
+    /// Caches a script that every node has.
+    pub(crate) fn load(&self, body: &[u8]) -> Result<Script, ScriptError> {
+        let (script, mut all) = (Script::new(body)?, self.with_room());
+        all.insert(&script);
+        all.loaded.insert(*script.sha());
+        Ok(script)
+    }
+
+    pub(crate) fn flush(&self) {
+        self.clear(&mut self.all.lock());
+    }
+
+    fn with_room(&self) -> MutexGuard<'_, Scripts> {
+        let mut all = self.all.lock();
+        if all.len() >= SCRIPTS_MAX {
+            self.clear(&mut all);
+        }
+        all
+    }
+
+    fn clear(&self, all: &mut Scripts) {
+        *all = Scripts::default();
+        self.copies.iter().for_each(|own| *own.lock() = Scripts::default());
+    }
+}
+
+/// A set of scripts.
 #[derive(Debug, Default)]
 pub(crate) struct Scripts {
-    by_digest: HashMap<Sha, Script>,
+    by_digest: BytesMap<Sha, Script>,
     /// Index by the address of the text, which never moves: a script that was found by its digest is found
     /// again by its text without reading that.
-    by_address: HashMap<usize, Script>,
+    by_address: BytesMap<u64, Script>,
     /// Digests by a fast hash of the text.
-    by_text: HashMap<u64, Sha>,
+    by_text: BytesMap<u64, Sha>,
     /// Digests of those that `SCRIPT LOAD` brought, which are on every node.
     loaded: HashSet<Sha>,
     /// Fast hashes of the scripts and function names whose last run needed a transaction.
@@ -31,26 +116,14 @@ pub(crate) struct Scripts {
 const TEXT_SEED: u64 = 0x7363_7269_7074_7321;
 
 impl Scripts {
-    /// Caches a script.
-    /// Fails when its shebang line is invalid.
-    pub(crate) fn add(&mut self, body: &[u8]) -> Result<Script, ScriptError> {
-        let script = Script::new(body)?;
-        if self.by_digest.len() >= SCRIPTS_MAX {
-            self.flush();
-        }
-        if self.by_digest.insert(*script.sha(), script.clone()).is_none() {
+    fn insert(&mut self, script: &Script) {
+        let body = script.body();
+        self.by_digest.entry(*script.sha()).or_insert_with(|| {
             self.bytes += body.len() as u64;
-            self.by_address.insert(script.body().as_ptr().addr(), script.clone());
-        }
+            self.by_address.insert(body.as_ptr().addr() as u64, script.clone());
+            script.clone()
+        });
         self.by_text.insert(hash64(TEXT_SEED, body), *script.sha());
-        Ok(script)
-    }
-
-    /// Caches a script that every node has.
-    pub(crate) fn load(&mut self, body: &[u8]) -> Result<Script, ScriptError> {
-        let script = self.add(body)?;
-        self.loaded.insert(*script.sha());
-        Ok(script)
     }
 
     /// Those that every node has.
@@ -61,14 +134,18 @@ impl Scripts {
     /// The script of this digest, in whatever case.
     pub(crate) fn get(&self, digest: &[u8]) -> Option<&Script> {
         let mut digest: Sha = digest.try_into().ok()?;
-        digest.make_ascii_lowercase();
-        self.by_digest.get(&digest)
+        self.by_digest.get(&digest).or_else(|| {
+            digest.make_ascii_lowercase();
+            self.by_digest.get(&digest)
+        })
     }
 
     /// The script with this text.
     pub(crate) fn find(&self, body: &[u8]) -> Option<&Script> {
-        let same =
-            self.by_address.get(&body.as_ptr().addr()).filter(|script| script.body().len() == body.len());
+        let same = self
+            .by_address
+            .get(&(body.as_ptr().addr() as u64))
+            .filter(|script| script.body().len() == body.len());
         if same.is_some() {
             return same;
         }
@@ -95,10 +172,6 @@ impl Scripts {
     pub(crate) fn len(&self) -> usize {
         self.by_digest.len()
     }
-
-    pub(crate) fn flush(&mut self) {
-        *self = Scripts::default();
-    }
 }
 
 /// Writes a script's message to the node's log.
@@ -121,4 +194,20 @@ fn one_line(text: &[u8]) -> String {
         }
     }
     line
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn workers_have_copies_of_their_own_until_a_flush() {
+        let cache = ScriptCache::new(2);
+        let digest = *cache.load(b"return 1").expect("valid").sha();
+        let address = |worker| cache.get(worker, &digest).map(|script| script.body().as_ptr());
+        assert_ne!(address(0), address(1));
+        assert_eq!(address(1), cache.find(1, b"return 1").map(|script| script.body().as_ptr()));
+        cache.flush();
+        assert_eq!([address(0), address(1)], [None; 2]);
+    }
 }

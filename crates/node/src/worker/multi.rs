@@ -206,7 +206,7 @@ impl Worker {
                 |queued: &&Queued| matches!(queued.command.run, Run::Script(it) if it.is_by_digest());
             let digests = transaction.queue.iter().filter(by_digest).filter_map(|it| it.argv.iter().nth(1));
             let missing: Vec<_> =
-                digests.filter(|it| self.env.shared.scripts.lock().get(it).is_none()).collect();
+                digests.filter(|it| self.env.shared.scripts.get(self.env.index, it).is_none()).collect();
             if !missing.is_empty() && self.env.routing.can_query() {
                 let query = Question::Scripts(&missing).into();
                 self.queues.polls.push(Poll::of_question(&self.env, query, Then::Exec(conn_id)));

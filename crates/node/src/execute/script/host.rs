@@ -94,9 +94,13 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         }
         let command = self.rules.find(self.executor.shared, self.executor.db, args, self.executor.refused)?;
         let (started, before) = (self.executor.shared.clock.mono(), reply.len());
-        if !command.run.is_keyed() {
+        let has_run = if command.run.is_keyed() {
+            self.run_on_keys(command, args, reply).is_some()
+        } else {
             self.ask_node(command, args, reply);
-        } else if self.run_on_keys(command, args, reply).is_none() {
+            !self.reached.locked.has_skipped
+        };
+        if !has_run {
             self.ran.is_given_up = true;
             return Err(GIVEN_UP.to_owned());
         }

@@ -104,9 +104,11 @@ impl<'a> Executor<'a> {
         Err(Refusal::NeedsTransaction)
     }
 
-    /// Locks one more partition; only for the script that holds the node's script turn.
+    /// Locks one more partition for a script.
     pub(crate) fn reach(&self, reached: &mut LockSet<'a>, route: Route) -> Result<(), Refusal> {
-        self.cells.lock_more(&mut reached.locked, route);
+        if !self.cells.lock_more(&mut reached.locked, route) {
+            return Err(Refusal::NeedsTransaction);
+        }
         self.admit(&[route], &reached.locked.states(&[route]))?;
         if let Err(at) = reached.routes.binary_search_by_key(&route.partition, |held| held.partition) {
             reached.routes.insert(at, route);

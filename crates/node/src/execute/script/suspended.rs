@@ -3,7 +3,7 @@
 use super::fiber::{Fiber, Stack, Step};
 use crate::base::Argv;
 use crate::execute::{Prepared, Rules, Runner};
-use crate::shared::running_scripts::ScriptTurn;
+use crate::shared::running_scripts::RunningScripts;
 use crate::transaction::plan::Next;
 use commands::acl::{User, check_command};
 use commands::dialect::Dialect;
@@ -52,7 +52,11 @@ pub(crate) struct Interpreters {
     /// The fewest that were idle since the last ones were dropped.
     idle_min: usize,
     calls: u32,
+    dialect: Option<Arc<OwnDialect>>,
 }
+
+/// A worker's reference to the dialect, which its scripts share: the node's count is not touched for each.
+struct OwnDialect(Arc<Dialect>);
 
 impl Interpreters {
     /// Whether another script may begin.
@@ -107,7 +111,7 @@ impl Suspended {
         libraries: Arc<Libraries>,
         rules: Rules,
         (db, version, began_at): (u8, Version, Mono),
-        (clock, dialect): (Clock, Arc<Dialect>),
+        (clock, dialect): (Clock, &Arc<Dialect>),
         interpreters: &mut Interpreters,
     ) -> io::Result<Suspended> {
         let Prepared { code, keys, arguments, is_read_only } = prepared;
@@ -115,6 +119,8 @@ impl Suspended {
         let (mut argv, keys) = (Argv::copy_of(keys), keys.len());
         arguments.iter().for_each(|argument| argv.push(argument));
         let user = rules.caller.as_ref().map(|caller| Arc::clone(&caller.user));
+        let dialect =
+            Arc::clone(interpreters.dialect.get_or_insert_with(|| Arc::new(OwnDialect(Arc::clone(dialect)))));
         let (stack, mut runner) = interpreters.take()?;
         let fiber = Fiber::new(stack, move |ask| {
             let argv: SmallVec<[&[u8]; 16]> = argv.iter().collect();
@@ -160,15 +166,15 @@ impl Suspended {
     }
 
     /// Exposes it to SCRIPT KILL, which works even after writes (they are undone). True if killed.
-    pub(crate) fn show(&mut self, turn: &ScriptTurn, argv: &[&[u8]]) -> bool {
-        turn.show(&mut self.shown, (&self.name.0, self.name.1), argv, self.began_at)
+    pub(crate) fn show(&mut self, scripts: &RunningScripts, argv: &[&[u8]]) -> bool {
+        scripts.show(&mut self.shown, (&self.name.0, self.name.1), argv, self.began_at)
     }
 
     /// Makes it return, and releases its stack and interpreter.
-    pub(crate) fn end(mut self, turn: &ScriptTurn, interpreters: &mut Interpreters) {
+    pub(crate) fn end(mut self, scripts: &RunningScripts, interpreters: &mut Interpreters) {
         self.answer = None;
         while let Step::Asks(_) = self.resume(interpreters) {}
-        turn.end(self.shown);
+        scripts.end(self.shown);
     }
 }
 
@@ -179,7 +185,7 @@ struct Asking<'a> {
     user: Option<Arc<User>>,
     db: u8,
     clock: Clock,
-    dialect: Arc<Dialect>,
+    dialect: Arc<OwnDialect>,
     is_given_up: bool,
 }
 
@@ -193,7 +199,7 @@ impl Asking<'_> {
 
 impl Host for Asking<'_> {
     fn call(&mut self, argv: &[&[u8]], reply: &mut Reply<'_>) {
-        let Some(argv) = self.dialect.translate(argv) else {
+        let Some(argv) = self.dialect.0.translate(argv) else {
             return reply.error(scripting::Refusal::UnknownCommand.text());
         };
         match self.ask(Question::Call(Called { argv: Argv::copy_of(&argv), version: reply.version() })) {
@@ -206,7 +212,7 @@ impl Host for Asking<'_> {
     }
 
     fn acl_check(&mut self, argv: &[&[u8]]) -> Option<bool> {
-        let argv = self.dialect.translate(argv)?;
+        let argv = self.dialect.0.translate(argv)?;
         let args = Args::new(&argv);
         let command = commands::find(args).ok()?;
         Some(self.user.as_ref().is_none_or(|user| check_command(user, self.db, command, args).is_ok()))

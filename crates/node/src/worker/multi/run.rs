@@ -60,7 +60,6 @@ impl LocalRunner<'_> {
         let is_full = has_scripts && self.cron.is_out_of_memory(self.env, self.queues);
         let is_atomic = routes.len() == 1 || !plan.writes() || !self.env.shared.needs_prepare();
         self.executor(meta, reply_to, |executor| {
-            let _turn = has_scripts.then(|| executor.wait_for_turn());
             executor.together(routes, has_scripts, &mut |executor, reached| {
                 (is_atomic && is_unlocked(executor, reached, &plan)).then_some(())?;
                 let mut reply = Reply::new(out, meta.version);

@@ -62,7 +62,7 @@ impl Worker {
 
     fn retry_script(&mut self, request: Request, reply_to: ReplyTo, deadline: Mono) {
         let argv: Vec<&[u8]> = request.argv.iter().take(2).collect();
-        if self.env.shared.scripts.lock().get(argv[1]).is_some() {
+        if self.env.shared.scripts.get(self.env.index, argv[1]).is_some() {
             // Later commands of its connection may have been deferred before it.
             self.deferred.take_back(Deferred { request, reply_to, deadline, blocker: None }, true);
             self.queues.should_retry = true;
@@ -102,9 +102,9 @@ fn answers_of(env: &Env, targets: Vec<Target>) -> Answers {
 
 fn cache_scripts(env: &Env, answer: &Value) {
     let Value::Array(bodies) = answer else { return };
-    let mut scripts = env.shared.scripts.lock();
+    let scripts = &env.shared.scripts;
     for body in bodies.iter().filter_map(Value::as_bytes) {
-        if scripts.find(body).is_none()
+        if scripts.find(env.index, body).is_none()
             && let Err(error) = scripts.add(body)
         {
             tracing::warn!(error = %error.text().escape_ascii(), "a script of another node is refused");

@@ -57,7 +57,7 @@ impl LocalRunner<'_> {
         let (argv, behind) = script_caller::split(args.as_slice(), is_limited);
         let caller = is_limited.then(|| self.scripts.read_caller(self.env, behind));
         let writes_several = routes.len() > 1 && may_write(command) && self.env.shared.needs_prepare();
-        if writes_several || self.env.shared.scripts.lock().is_transactional(args.at(1)) {
+        if writes_several || self.env.shared.scripts.of(self.env.index).is_transactional(args.at(1)) {
             self.executor(meta, reply_to, |executor| executor.check(routes))?;
             return Err(Refusal::NeedsTransaction);
         }
@@ -124,9 +124,9 @@ impl Env {
     fn declared_flags(&self, command: &Command, args: Args<'_>) -> Option<Flags> {
         let (Run::Script(scripted), Some(arg)) = (command.run, args.get(1)) else { return None };
         if scripted.is_function() {
-            self.shared.libraries.current().function(arg).map(|(_, function)| function.flags)
+            self.shared.libraries.of(self.index).function(arg).map(|(_, function)| function.flags)
         } else if scripted.is_by_digest() {
-            self.shared.scripts.lock().get(arg).and_then(Script::flags)
+            self.shared.scripts.get(self.index, arg)?.flags()
         } else {
             Script::new(arg).ok().and_then(|script| script.flags())
         }
@@ -137,15 +137,15 @@ impl Env {
         if scripted.is_by_digest() && args.at(1).len() != DIGEST_CHARS {
             return Err(Refused::NoScript.text().to_owned());
         }
-        if scripted.is_function() && self.shared.libraries.current().function(args.at(1)).is_none() {
+        if scripted.is_function() && self.shared.libraries.of(self.index).function(args.at(1)).is_none() {
             return Err(Refused::NoFunction.text().to_owned());
         }
         scripting::keys_and_arguments(scripted, args).map_err(|error| error.to_string())?;
         if scripted.is_function() || scripted.is_by_digest() {
             return Ok(());
         }
-        let mut scripts = self.shared.scripts.lock();
-        if scripts.find(args.at(1)).is_none() {
+        let scripts = &self.shared.scripts;
+        if scripts.find(self.index, args.at(1)).is_none() {
             scripts.add(args.at(1)).map_err(|error| String::from_utf8_lossy(error.text()).into_owned())?;
         }
         Ok(())
@@ -167,7 +167,7 @@ impl Env {
             Err(text) => Err(text),
             Ok(()) if !scripted.is_by_digest() => Ok(None),
             Ok(()) => {
-                let script = self.shared.scripts.lock().get(args.at(1)).cloned();
+                let script = self.shared.scripts.get(self.index, args.at(1));
                 // Before its first map, this node does not know whom to ask.
                 if script.is_none() && self.routing.partitions() == 0 {
                     return None;
@@ -218,7 +218,7 @@ impl ScriptRuns {
             let mut argv: Vec<&[u8]> = queued.argv.iter().collect();
             // Any error is reported by the node that runs the script.
             let is_sound = env.check_script(scripted, Args::new(&argv)).is_ok();
-            let known = || env.shared.scripts.lock().get(argv[1]).cloned().filter(|_| !is_flushed);
+            let known = || env.shared.scripts.get(env.index, argv[1]).filter(|_| !is_flushed);
             let queued_before =
                 || loaded.iter().find(|script| script.sha().eq_ignore_ascii_case(argv[1])).cloned();
             let script =

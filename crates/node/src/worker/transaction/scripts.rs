@@ -39,8 +39,15 @@ impl TransactionRunner<'_> {
         let Run::Script(scripted) = statement.command.run else { unreachable!("it was looked at") };
         let argv: SmallVec<[&[u8]; 16]> = statement.argv.iter().collect();
         let (own, behind) = script_caller::split(&argv, statement.has_caller);
-        let libraries = statement.libraries.clone().unwrap_or_else(|| self.env.shared.libraries.current());
-        let prepared = prepare(&self.env.shared, &libraries, scripted, Args::new(own), context.is_full)?;
+        let libraries =
+            statement.libraries.clone().unwrap_or_else(|| self.env.shared.libraries.of(self.env.index));
+        let prepared = prepare(
+            (&self.env.shared, self.env.index),
+            &libraries,
+            scripted,
+            Args::new(own),
+            context.is_full,
+        )?;
         attempt.rounds.needs_room |= prepared.code.declares_writes() && !prepared.code.allows_full();
         let rules = Rules::new(
             &prepared,
@@ -48,7 +55,7 @@ impl TransactionRunner<'_> {
             context.is_full,
         );
         let at = (statement.db, context.operation.version, self.env.now);
-        let clock = (self.env.shared.clock.clone(), std::sync::Arc::clone(&self.env.shared.dialect));
+        let clock = (self.env.shared.clock.clone(), &self.env.shared.dialect);
         let begun =
             Suspended::new(prepared, libraries, rules, at, clock, &mut self.transactions.interpreters);
         begun.map_err(|error| format!("ERR no memory for the script's stack: {error}"))
@@ -111,7 +118,7 @@ impl TransactionRunner<'_> {
             if script.verdict == Verdict::Continue
                 && (is_tick || self.env.now.since(script.began_at) > INLINE_MAX)
             {
-                if script.show(&self.env.shared.script_turn, &statement.arguments())
+                if script.show(&self.env.shared.running_scripts, &statement.arguments())
                     || self.is_killed(context.reply_to)
                 {
                     script.verdict = Verdict::Kill;
@@ -236,7 +243,7 @@ impl Env {
         {
             let is_remote = attempt.rounds.participants.iter().any(|it| it.node != self.routing.me);
             let was_needed = was_prepared || is_remote || attempt.script_time > INLINE_MAX;
-            self.shared.scripts.lock().note_transactional(arg, was_needed);
+            self.shared.scripts.of(self.index).note_transactional(arg, was_needed);
         }
     }
 }
@@ -244,7 +251,7 @@ impl Env {
 impl Transactions {
     /// Ends a script, however far it has come.
     pub(super) fn abandon_script(&mut self, env: &Env, script: Suspended) {
-        script.end(&env.shared.script_turn, &mut self.interpreters);
+        script.end(&env.shared.running_scripts, &mut self.interpreters);
     }
 
     /// The transaction whose script gets the next time slice.

@@ -136,7 +136,7 @@ impl Env {
         {
             // The script's body is sent to the node that runs it.
             transaction.bytes +=
-                self.shared.scripts.lock().get(args.at(1)).map_or(0, |script| script.body().len());
+                self.shared.scripts.get(self.index, args.at(1)).map_or(0, |script| script.body().len());
         }
         // Like Redis, count queued commands against the query buffer limit.
         let bytes = transaction.bytes;
