@@ -156,6 +156,16 @@ impl Stats {
         cell.store(cell.load(Relaxed).wrapping_add(by), Relaxed);
     }
 
+    /// Bytes exchanged with clients and other nodes since the start.
+    #[inline]
+    pub(crate) fn traffic_bytes(&self) -> u64 {
+        let of = |counter: Counter| self.counters[counter as usize].load(Relaxed);
+        of(Counter::InputBytes)
+            + of(Counter::OutputBytes)
+            + of(Counter::LinkInputBytes)
+            + of(Counter::LinkOutputBytes)
+    }
+
     /// Adds to a counter that is kept by database: hits, misses, expired or evicted keys.
     #[inline]
     pub(crate) fn add_in(&self, db: u8, counter: Counter, by: u64) {

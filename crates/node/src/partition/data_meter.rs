@@ -1,6 +1,7 @@
 //! Counts the bytes of all partitions as they change, and those of each store with an eviction policy.
 
 use crate::partition::{Role, State};
+use crossbeam_utils::CachePadded;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -60,9 +61,11 @@ pub(crate) struct Pooled {
 
 /// The bytes of all partitions.
 pub(crate) struct DataMeter {
-    /// Whether every change is counted at once: only a node with a limit or with pools pays for that.
+    /// Whether changes are counted as they happen: only a node with a limit or with pools pays for that.
     pub(crate) is_on: AtomicBool,
-    pub(crate) bytes: AtomicU64,
+    /// A partition reports once its size has changed by this much, so that workers rarely write here.
+    pub(crate) step_bytes: AtomicU64,
+    pub(crate) bytes: CachePadded<AtomicU64>,
     /// Used and evictable bytes in the partitions that this node is primary of.
     pools: Box<[[AtomicU64; 2]]>,
 }
@@ -75,7 +78,12 @@ impl DataMeter {
 
     /// For a partition that belongs to no node yet.
     pub(crate) fn unused() -> DataMeter {
-        DataMeter { is_on: AtomicBool::new(false), bytes: AtomicU64::new(0), pools: Box::default() }
+        DataMeter {
+            is_on: AtomicBool::new(false),
+            step_bytes: AtomicU64::new(0),
+            bytes: CachePadded::default(),
+            pools: Box::default(),
+        }
     }
 
     fn counters(&self, pool: Pool) -> &[AtomicU64; 2] {
@@ -105,24 +113,29 @@ impl State {
     #[inline]
     pub(crate) fn count_data(&mut self) {
         if self.meter.is_on.load(Relaxed) {
-            self.recount_data();
+            self.count_changes(self.meter.step_bytes.load(Relaxed));
         }
     }
 
-    #[inline(never)]
+    /// Reports the exact size.
     pub(crate) fn recount_data(&mut self) {
+        self.count_changes(0);
+    }
+
+    #[inline(never)]
+    fn count_changes(&mut self, step_bytes: u64) {
         let bytes = self.store.memory_bytes();
-        if bytes != self.counted_bytes {
+        if bytes.abs_diff(self.counted_bytes) > step_bytes {
             let before = std::mem::replace(&mut self.counted_bytes, bytes);
             self.meter.bytes.fetch_add(bytes.wrapping_sub(before), Relaxed);
         }
         if self.pooled.is_some() {
-            self.recount_pools();
+            self.recount_pools(step_bytes);
         }
     }
 
     #[inline(never)]
-    fn recount_pools(&mut self) {
+    fn recount_pools(&mut self, step_bytes: u64) {
         let Some(Pooled { policies, counted }) = self.pooled.as_deref_mut() else { return };
         let is_primary = matches!(self.role, Role::Primary(_));
         // A database stays among the used ones for ever.
@@ -132,7 +145,9 @@ impl State {
             }
             let (pool, policy) = policies[usize::from(db)];
             let usage = if is_primary { Usage::of(&self.store, db, policy) } else { Usage::default() };
-            self.meter.replace(pool, std::mem::replace(&mut counted[at].1, usage), usage);
+            if !is_primary || usage.used.abs_diff(counted[at].1.used) >= step_bytes {
+                self.meter.replace(pool, std::mem::replace(&mut counted[at].1, usage), usage);
+            }
         }
     }
 

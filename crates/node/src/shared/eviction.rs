@@ -11,6 +11,7 @@ use crate::partition::{PartitionLocks, Role, State};
 use crate::shared::Shared;
 use commands::context::Touched;
 use commands::events::Event;
+use crossbeam_utils::CachePadded;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -25,6 +26,10 @@ use store::eviction::{Evictor, Group, Partitions, Policy, Scope, Token};
 const EVICTIONS_MAX: usize = 256;
 /// Near the limit means at most `limit / EXCESS_SHARE` above it.
 const EXCESS_SHARE: u64 = 128;
+/// One of several workers evicts up to this many keys while it has the evictor, and goes up to
+/// `limit / AHEAD_SHARE` below the limit, so that the next writes need no evictor.
+const RUN_KEYS_MAX: usize = 64;
+const AHEAD_SHARE: u64 = 1_024;
 /// Keys registered with the evictor at a time, after a change of policy or role.
 const ENROLLED_KEYS_MAX: usize = 512;
 
@@ -59,7 +64,7 @@ impl Evictors {
 
 /// The node's evictors.
 pub(crate) struct Eviction {
-    evictors: Mutex<Evictors>,
+    evictors: CachePadded<Mutex<Evictors>>,
     has_store_policies: AtomicBool,
     /// Whether any policy evicts.
     is_on: AtomicBool,
@@ -88,8 +93,8 @@ pub(crate) enum Room {
 enum Attempt {
     /// There is enough memory without it, or will be.
     Needless(Room),
-    /// It was evicted from this database; with the partition if that has to be queued for replication.
-    Evicted(u8, Option<PartitionId>),
+    /// This many were evicted.
+    Evicted(usize),
     /// It cannot be evicted now, and has lost its place in the order; another key may be.
     GivenBack,
     /// None was found in the time that one choice may take.
@@ -105,7 +110,8 @@ impl Eviction {
                 node: Evictor::new(Policy::NoEviction, 0),
                 common: DatabaseSet::ALL,
                 stores: BTreeMap::new(),
-            }),
+            })
+            .into(),
             has_store_policies: AtomicBool::new(false),
             is_on: AtomicBool::new(false),
             enrolling: Mutex::default(),
@@ -300,6 +306,9 @@ impl Shared {
             && let Some(mut evictors) = self.eviction.evictors.try_lock()
         {
             evictors.all().for_each(Evictor::digest);
+            if self.config.workers > 1 {
+                evictors.all().for_each(|evictor| evictor.allow_for_threads());
+            }
             self.count_evictors(&mut evictors);
         }
     }
@@ -319,7 +328,7 @@ impl Shared {
     }
 
     /// Evicts keys until a store, or the whole node, uses about `limit` bytes at most, for not much longer
-    /// than `patience`. Calls `evicted` after each, with no lock held, with its database, and with the
+    /// than `patience`. Calls `evicted` after each, with no partition locked, with its database, and the
     /// partition if that has to be queued for replication.
     pub(crate) fn make_room(
         &self,
@@ -341,12 +350,12 @@ impl Shared {
             }
             let mut count = 0;
             for _ in 0..EVICTIONS_MAX {
-                match self.evict_one((pool, limit), now) {
+                if count >= EVICTIONS_MAX {
+                    break;
+                }
+                match self.evict_run((pool, limit), now, evicted) {
                     Attempt::Needless(room) => return room,
-                    Attempt::Evicted(db, to_replicate) => {
-                        count += 1;
-                        evicted(db, to_replicate);
-                    }
+                    Attempt::Evicted(keys) => count += keys,
                     // If a transaction has locked all keys, going on only makes the oldest keys the newest.
                     Attempt::GivenBack if is_near() => return Room::Enough,
                     Attempt::GivenBack | Attempt::NotThisOne => {}
@@ -403,34 +412,64 @@ impl Shared {
         pools.max_by_key(|pool| self.memory.data.usage(*pool).evictable).unwrap_or(Pool::Node)
     }
 
-    fn evict_one(&self, (pool, limit): (Pool, u64), now: Mono) -> Attempt {
+    /// Evicts a key, and with several workers a few more under the same lock.
+    fn evict_run(
+        &self,
+        (pool, limit): (Pool, u64),
+        now: Mono,
+        evicted: &mut dyn FnMut(u8, Option<PartitionId>),
+    ) -> Attempt {
         let mut evictors = self.eviction.evictors.lock();
         // Under the lock: another worker may just have evicted something large.
         if let room @ (Room::Enough | Room::Soon) = self.room_in(pool, limit) {
             return Attempt::Needless(room);
         }
-        let pool = if pool == Pool::Node { self.largest_pool(&evictors) } else { pool };
-        let Some((evictor, databases)) = evictors.of(pool) else { return Attempt::NothingLeft };
+        let from = if pool == Pool::Node { self.largest_pool(&evictors) } else { pool };
+        let Some((evictor, databases)) = evictors.of(from) else { return Attempt::NothingLeft };
         let (cells, wall) = (self.cells(), self.clock.wall());
-        let victim = evictor.victim(&mut Group::new(&mut Evictable(&cells), wall).within(databases));
+        evictor.digest();
+        let (keys_max, mut count) = (if self.config.workers > 1 { RUN_KEYS_MAX } else { 1 }, 0);
+        while count == 0
+            || (count < keys_max && self.room_in(pool, limit - limit / AHEAD_SHARE) == Room::None)
+        {
+            match self.evict_one((evictor, databases), &cells, (now, wall), evicted) {
+                Attempt::Evicted(keys) => count += keys,
+                failure if count == 0 => return failure,
+                _ => break,
+            }
+        }
+        Attempt::Evicted(count)
+    }
+
+    fn evict_one(
+        &self,
+        (evictor, databases): (&mut Evictor, DatabaseSet),
+        cells: &PartitionLocks,
+        (now, wall): (Mono, Wall),
+        evicted: &mut dyn FnMut(u8, Option<PartitionId>),
+    ) -> Attempt {
+        let victim = evictor.next_victim(&mut Group::new(&mut Evictable(cells), wall).within(databases));
         let Some((victim, cell)) = victim.and_then(|victim| Some((victim, cells.get(victim.partition())?)))
         else {
             // Policies that keep tokens may have to look at more of them than one call does.
             return if evictor.is_empty() { Attempt::NothingLeft } else { Attempt::NotThisOne };
         };
         let mut state = cell.state.lock();
-        let mut events = self.events.unpublished.lock();
-        let notes = self.events().is_on().then_some(&mut *events);
-        if !state.evict((evictor.policy(), victim), wall, now, notes) {
+        let mut events = self.events().is_on().then(|| self.events.unpublished.lock());
+        if !state.evict((evictor.policy(), victim), wall, now, events.as_deref_mut()) {
             drop((state, events));
             evictor.give_back(victim);
             return Attempt::GivenBack;
+        }
+        if self.config.workers > 1 {
+            state.recount_data();
         }
         let queue = state.has_peers() && !std::mem::replace(&mut state.is_replication_queued, true);
         let garbage = state.store.take_garbage();
         drop((state, events));
         // Before unlocking the evictor: the next eviction must count these bytes as freed.
         self.free(garbage);
-        Attempt::Evicted(victim.db(), queue.then_some(cell.id))
+        evicted(victim.db(), queue.then_some(cell.id));
+        Attempt::Evicted(1)
     }
 }

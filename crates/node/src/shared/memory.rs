@@ -6,6 +6,7 @@
 //! to be counted as it changes, and none can be missed. See `docs/design/0020-memory-in-a-cluster.md`.
 
 mod reservations;
+mod steps;
 
 pub use self::reservations::Reservation;
 use self::reservations::Reservations;
@@ -97,7 +98,9 @@ impl Memory {
 impl Shared {
     /// Applies the memory limits.
     pub(crate) fn set_memory_limits(&self, limits: &Limits) {
-        self.memory.limit.store(limits.memory_bytes_max, Relaxed);
+        if self.memory.limit.swap(limits.memory_bytes_max, Relaxed) != limits.memory_bytes_max {
+            self.count_exactly();
+        }
         self.memory.transit_limit.store(limits.transit_bytes_max, Relaxed);
         let is_on = limits.has_budget() || self.has_store_policies();
         if !self.memory.data.is_on.swap(is_on, Relaxed) && is_on {
@@ -205,6 +208,7 @@ impl Shared {
 
     /// Recounts all partitions, to catch unreported changes, and estimates the overhead. Runs at ~20 Hz.
     pub(crate) fn survey_memory(&self, now: Mono) {
+        self.choose_counting_step();
         let is_short = self.transit_bytes() > self.transit_budget();
         let workers = self.memory.buffered_bytes.iter().map(|bytes| bytes.load(Relaxed));
         let mut buffered = workers

@@ -216,6 +216,8 @@ impl Shared {
             drop(quotas);
             return apply();
         }
+        // A limit may be new, or lower.
+        self.count_exactly();
         quotas.view = None;
         let total = |(db, quota): (&u8, &Quota)| (*db, quota.others.plus(self.store_usage(*db)));
         let totals: BTreeMap<u8, Usage> = quotas.by_database.iter().map(total).collect();

@@ -27,6 +27,8 @@ pub(crate) struct Env {
     /// Whether transit memory was over budget at the last check; a connection's limit on unparsed input.
     pub(super) is_pressed: bool,
     pub(super) input_bytes_max: usize,
+    /// The traffic of this worker, in bytes, at which the next check is due.
+    pub(super) pressure_due_at: u64,
     /// Some partition may be short of `min-replicas-to-write`.
     pub(super) may_lack_replicas: bool,
     /// Commands on keys wait for the stores of this node's configuration.
@@ -50,6 +52,7 @@ impl Env {
             turn_began: now,
             is_pressed: false,
             input_bytes_max: CHOKE_BYTES,
+            pressure_due_at: 0,
             may_lack_replicas: false,
             is_configuring: shared.store_progress.is_configuring.load(Ordering::Acquire),
             shard_views: Vec::new(),

@@ -8,12 +8,17 @@
 use crate::access::{Counting, Moment};
 use crate::eviction::policy::{Policy, Rule, Scope};
 use crate::eviction::token::{TICKS, Token};
+use crossbeam_utils::CachePadded;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use stdx::PartitionId;
 
 /// How many times per tick the partitions' local use counts are added to the shared count.
 const SPILLS_PER_TICK: u32 = 256;
+/// Inboxes of a sharded clock. A partition always uses the same, so the notes on a key stay in order.
+const SHARDS: usize = 64;
+/// Uses that a partition counts at least before it reports them to a sharded clock.
+const SHARDED_SPILL_MIN: u32 = 64;
 /// No key is sampled.
 const SAMPLE_NONE: u64 = u64::MAX;
 
@@ -40,15 +45,18 @@ pub struct AccessClock {
     tick_max: AtomicU32,
     uses_per_tick: AtomicU32,
     sample_mask: AtomicU64,
-    told: Told,
+    spill: AtomicU32,
+    shards: OnceLock<Box<[CachePadded<Inbox>]>>,
+    told: CachePadded<Told>,
 }
+
+type Inbox = Mutex<Vec<Note>>;
 
 /// Frequently written state, on a separate cache line from the frequently read.
 #[derive(Debug, Default)]
-#[repr(align(64))]
 struct Told {
     uses: AtomicU32,
-    inbox: Mutex<Vec<Note>>,
+    inbox: Inbox,
 }
 
 impl AccessClock {
@@ -60,7 +68,9 @@ impl AccessClock {
             tick_max: AtomicU32::new(TICKS - 2),
             uses_per_tick: AtomicU32::new(1),
             sample_mask: AtomicU64::new(if samples { 0 } else { SAMPLE_NONE }),
-            told: Told::default(),
+            spill: AtomicU32::new(1),
+            shards: OnceLock::new(),
+            told: CachePadded::default(),
         }
     }
 
@@ -100,7 +110,10 @@ impl AccessClock {
 
     /// One in 2^`shift` keys is sampled from now on.
     pub(crate) fn sample(&self, shift: u32) {
-        self.sample_mask.store((1 << shift) - 1, Relaxed);
+        let mask = (1 << shift) - 1;
+        if self.sample_mask.load(Relaxed) != mask {
+            self.sample_mask.store(mask, Relaxed);
+        }
     }
 
     pub(crate) fn tick(&self) -> u32 {
@@ -112,18 +125,20 @@ impl AccessClock {
     }
 
     pub(crate) fn set_uses_per_tick(&self, uses: u32) {
-        self.uses_per_tick.store(uses.max(1), Relaxed);
+        let least = if self.shards.get().is_some() { SHARDED_SPILL_MIN } else { 1 };
+        update(&self.uses_per_tick, uses.max(1));
+        update(&self.spill, least.max(uses / SPILLS_PER_TICK + 1));
     }
 
     /// The clock stops at this tick until the evictor has caught up.
     pub(crate) fn set_tick_max(&self, tick: u32) {
-        self.tick_max.store(tick, Relaxed);
+        update(&self.tick_max, tick);
     }
 
     /// How many uses a partition counts locally before it reports them.
     #[inline]
     pub(crate) fn spill(&self) -> u32 {
-        self.uses_per_tick.load(Relaxed) / SPILLS_PER_TICK + 1
+        self.spill.load(Relaxed)
     }
 
     /// Counts uses. Two threads at once may tick once too often or too seldom, which does no harm.
@@ -138,25 +153,72 @@ impl AccessClock {
         }
     }
 
+    /// Spreads notes over several inboxes from now on, so that threads rarely write to the same one. The
+    /// notes of different partitions then reach the evictor in any order.
+    pub(crate) fn shard(&self) {
+        if self.shards.get().is_none() {
+            let _switching = lock(&self.told.inbox);
+            self.shards.get_or_init(|| (0..SHARDS).map(|_| CachePadded::default()).collect());
+            self.set_uses_per_tick(self.uses_per_tick());
+        }
+    }
+
     pub(crate) fn note(&self, note: Note) {
-        self.inbox().push(note);
+        let common = self.shards.get().is_none().then(|| lock(&self.told.inbox));
+        // Asked again under the lock: a note left there after the switch could be overtaken.
+        if let Some(shards) = self.shards.get() {
+            let (Note::Inserted(token, _)
+            | Note::Removed(token)
+            | Note::Written(token)
+            | Note::Read(token, _)
+            | Note::Flushed(token)) = note;
+            lock(&shards[usize::from(token.partition().0) % SHARDS]).push(note);
+        } else if let Some(mut inbox) = common {
+            inbox.push(note);
+        }
     }
 
-    /// Swaps the pending notes for an empty list.
+    /// Moves the pending notes to an empty list.
     pub(crate) fn take_notes(&self, empty: &mut Vec<Note>) {
+        /// Notes that an empty shard keeps room for.
+        const KEPT: usize = 32;
         debug_assert!(empty.is_empty());
-        std::mem::swap(&mut *self.inbox(), empty);
+        std::mem::swap(&mut *lock(&self.told.inbox), empty);
+        for shard in self.shards.get().into_iter().flatten() {
+            let mut notes = lock(shard);
+            empty.append(&mut notes);
+            notes.shrink_to(KEPT);
+        }
     }
+}
 
-    fn inbox(&self) -> MutexGuard<'_, Vec<Note>> {
-        // A push is never left half done, even if its thread panicked.
-        self.told.inbox.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(inbox: &Inbox) -> MutexGuard<'_, Vec<Note>> {
+    // A push is never left half done, even if its thread panicked.
+    inbox.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Writes only a new value: every request reads this cache line.
+fn update(cell: &AtomicU32, value: u32) {
+    if cell.load(Relaxed) != value {
+        cell.store(value, Relaxed);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sharding_keeps_the_order_within_a_partition() {
+        let (clock, mut notes) = (AccessClock::new(Policy::Evict(Scope::All, Rule::Lru)), Vec::new());
+        let note = |id, number| clock.note(Note::Inserted(Token::new(PartitionId(id), 0, 7), number));
+        note(9, 1);
+        clock.shard();
+        [(9, 2), (3, 3), (9, 4)].into_iter().for_each(|(id, number)| note(id, number));
+        clock.take_notes(&mut notes);
+        let numbers = notes.iter().map(|note| if let Note::Inserted(_, number) = note { *number } else { 0 });
+        assert_eq!(numbers.collect::<Vec<_>>(), [1, 3, 2, 4]);
+    }
 
     #[test]
     fn ticks_by_uses_up_to_the_limit() {

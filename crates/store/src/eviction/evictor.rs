@@ -100,11 +100,25 @@ impl Evictor {
         self.notes = notes;
     }
 
+    /// To be called regularly if several threads use the partitions. Once there are so many keys that the
+    /// exact order of the newest does not matter, the threads no longer report through one lock.
+    pub fn allow_for_threads(&self) {
+        const KEYS_MIN: u64 = 8_192;
+        if self.len() >= KEYS_MIN {
+            self.access_clock.shard();
+        }
+    }
+
     /// The next key to evict. Before any other call, the caller must remove it or call
     /// [`Evictor::give_back`]. `None` if there is no victim now: under `volatile-` there may be none at all;
     /// after many removals the next call may find one.
     pub fn victim(&mut self, entries: &mut impl Entries) -> Option<Token> {
         self.digest();
+        self.next_victim(entries)
+    }
+
+    /// Like [`Evictor::victim`] without a look at new notes: for the further victims of a batch.
+    pub fn next_victim(&mut self, entries: &mut impl Entries) -> Option<Token> {
         let (dead, random) = (&mut self.dead, &mut self.random);
         let victim = match &mut self.order {
             Order::None => None,

@@ -129,6 +129,7 @@ impl Cron {
             Room::None => {
                 // Before replying OOM, check whether CONFIG SET changed limit or policy since the last tick.
                 env.refresh_limits();
+                env.shared.count_exactly();
                 self.make_room(env, queues, EVICTING_MAX) == Room::None
             }
         }
@@ -138,7 +139,7 @@ impl Cron {
     #[inline]
     pub(crate) fn has_room(&mut self, env: &mut Env, queues: &mut Queues) -> bool {
         !env.limits.has_budget()
-            || (self.make_room(env, queues, EVICTING_MAX) == Room::Enough && !env.refresh_pressure())
+            || (self.make_room(env, queues, EVICTING_MAX) == Room::Enough && !env.is_pressed_lately())
     }
 
     /// Evicts for about `patience` if memory is over the limit. Any remaining excess is evicted in the next

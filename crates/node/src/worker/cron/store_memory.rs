@@ -23,6 +23,9 @@ impl Env {
         let Some(grown) = grown_database(command, args, db).or(is_script.then_some(db)) else {
             return Ok(None);
         };
+        if self.shared.is_store_tight(grown) {
+            self.shared.count_exactly();
+        }
         match self.shared.store_verdict(grown) {
             Verdict::Go if !self.shared.exceeds_store(grown, args.tail(1)) => return Ok(None),
             Verdict::Wait => return Err(Refusal::NotNow),

@@ -25,16 +25,30 @@ const INPUT_SHARE: u64 = 64;
 const BLAMED_SHARE: u64 = 16;
 /// Buffers that a message passes through on its way to a subscriber; these copies may exceed the ceiling.
 const MESSAGE_COPIES: u64 = 5;
+/// Between their checks, the workers together transfer at most this share of the free budget.
+const UNCHECKED_SHARE: u64 = 8;
 
 impl Env {
     /// Checks whether transit memory is over budget.
     pub(crate) fn refresh_pressure(&mut self) -> bool {
         let budget = self.shared.transit_budget();
-        self.is_pressed = budget != u64::MAX && self.shared.transit_bytes() > budget;
+        let transit = if budget == u64::MAX { 0 } else { self.shared.transit_bytes() };
+        self.is_pressed = transit > budget;
+        if let workers @ 2.. = self.shared.config.workers as u64 {
+            let share = budget.saturating_sub(transit) / (UNCHECKED_SHARE * workers);
+            self.pressure_due_at = self.shared.stats.of(self.index).traffic_bytes() + share;
+        }
         let share = usize::try_from(budget / INPUT_SHARE).unwrap_or(usize::MAX);
         self.input_bytes_max =
             if self.is_pressed { PRESSED_BYTES } else { share.clamp(PRESSED_BYTES, CHOKE_BYTES) };
         self.is_pressed
+    }
+
+    /// Like `refresh_pressure`, which reads the allocation counter of every thread. One of several workers
+    /// does that only when its traffic may have used up its share of the budget.
+    #[inline]
+    pub(crate) fn is_pressed_lately(&mut self) -> bool {
+        self.shared.stats.of(self.index).traffic_bytes() >= self.pressure_due_at && self.refresh_pressure()
     }
 
     /// Whether a connection must wait for its client to read, or for a memory reservation.
