@@ -12,6 +12,7 @@ mod bind;
 mod convert;
 mod dialect;
 mod document;
+mod io_threads;
 mod limits;
 mod live;
 mod origins;
@@ -50,9 +51,6 @@ use table::index_of;
 
 /// Number of databases that SELECT can choose unless the directive `databases` is set.
 pub const DATABASES: u16 = 16;
-
-/// Most threads that `io-threads auto` starts.
-const IO_THREADS_AUTO_MAX: usize = 4;
 
 /// What a witness is started with, whatever file and environment say for nodes with data.
 pub const WITNESS_FLAGS: &[(&str, &str)] = &[
@@ -462,7 +460,7 @@ fn appendfsync(settings: &Settings) -> Fsync {
 fn io_threads(settings: &Settings) -> usize {
     match settings.value(const { index_of("io-threads") }) {
         Value::Threads(Some(threads)) => usize::try_from(*threads).expect("the table's range is 1 to 64"),
-        _ => std::thread::available_parallelism().map_or(1, |cores| cores.get().min(IO_THREADS_AUTO_MAX)),
+        _ => io_threads::auto(settings.value(const { index_of("maxmemory") }).bits()),
     }
 }
 

@@ -237,7 +237,9 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Node, "dir", Kind::Path, "hypercache-data",
         "Directory for the files of this node: its identity, its Raft vote and log. No two nodes may share one.").redis(),
     Directive::new(Node, "io-threads", Kind::Threads { max: 64 }, "auto",
-        "Threads that serve RESP connections and run commands. `auto` is the number of cores, at most 4.").redis(),
+        "Threads that serve RESP connections and run commands. `auto` is one for each core that the \
+         affinity mask and the CPU quota allow; beyond 4, at most one per 128 MB of memory or \
+         maxmemory.").redis(),
     Directive::new(Node, "io-backend", Kind::Enum(&["auto", "uring", "epoll", "mio"]), "auto",
         "How those threads wait for the network: `uring` is io_uring (Linux 6.0 and later, unless a container forbids \
          it), `epoll` works on every Linux, `mio` on macOS too, `auto` takes the first that works."),

@@ -65,7 +65,8 @@ fn fixed_names_and_defaults() {
     assert_eq!((config.port, config.http_port, config.gossip_port), (6379, 8080, 7946));
     assert_eq!((config.partitions, config.replication_factor, config.acks), (256, 2, Acks::Insync));
     assert!(config.bind.is_loopback() && config.join.is_empty() && config.cluster_secret.is_empty());
-    assert!((1..=4).contains(&config.io_threads));
+    let cores = std::thread::available_parallelism().expect("known").get();
+    assert!((cores.min(4)..=cores.min(64)).contains(&config.io_threads));
     assert!(config.node_id.ends_with("-6379"), "{}", config.node_id);
     assert_eq!(config.http_max_body, 64 << 20);
     assert_eq!(config.lease.as_millis(), 1000);

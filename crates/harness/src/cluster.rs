@@ -165,6 +165,12 @@ impl Cluster {
         self.add_node_of(&self.binary.clone())
     }
 
+    /// Like [`Cluster::add_node`], with these flags in place of the cluster's, as for all later nodes.
+    pub fn add_node_with(&mut self, flags: Vec<String>) -> Result<usize> {
+        self.options.flags = flags;
+        self.add_node()
+    }
+
     /// Like [`Cluster::add_node`], with another server binary.
     pub fn add_node_of(&mut self, binary: &Path) -> Result<usize> {
         self.define_node()?;

@@ -5,6 +5,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Files that are no clients' connections: links between nodes, the log, snapshots.
 const OTHERS: u64 = 128;
+/// With many workers, this many for each instead: its event loop, and two links for each of 14 other nodes.
+const OTHERS_PER_WORKER: u64 = 32;
 /// HTTP connections get at most this share of all files: they need no authentication.
 const HTTP_PART: u64 = 4;
 /// What macOS grants when it reports no maximum but refuses an unlimited number.
@@ -25,7 +27,8 @@ pub(crate) fn prepare(config: &Config) -> u32 {
     }
     let Some(files) = getrlimit(Resource::Nofile).current else { return http_api::CONNECTIONS_MAX };
     let http = u32::try_from(files / HTTP_PART).unwrap_or(u32::MAX).clamp(1, http_api::CONNECTIONS_MAX);
-    let possible = files.saturating_sub(OTHERS + u64::from(http)).max(1);
+    let others = (config.io_threads as u64 * OTHERS_PER_WORKER).min(files / 2).max(OTHERS);
+    let possible = files.saturating_sub(others + u64::from(http)).max(1);
     let wanted = directives.maxclients();
     if wanted <= possible {
         return http;

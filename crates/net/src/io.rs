@@ -344,7 +344,7 @@ fn rings(threads: usize) -> io::Result<(Selectors, Vec<Inbox>)> {
     // temporary thread, which has ended by then.
     let maker = std::thread::Builder::new().name("io-rings".into()).spawn(move || {
         uring::probe()?;
-        (0..threads).map(|_| uring::Ring::new()).collect::<io::Result<Vec<_>>>()
+        (0..threads).map(|_| uring::Ring::new(threads)).collect::<io::Result<Vec<_>>>()
     })?;
     let rings = maker.join().map_err(|_| io::Error::other("trying io_uring panicked"))??;
     let mut inboxes = Vec::new();

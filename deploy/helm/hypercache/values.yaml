@@ -32,6 +32,7 @@ config:
   maxmemory-policy: noeviction
   log-format: json
 
+# `io-threads` follows limits.cpu, not the request. Without one it follows the host's cores, up to one thread per 128 MB of maxmemory.
 resources:
   requests:
     cpu: 500m

@@ -23,6 +23,7 @@ mod kill;
 mod latency;
 mod lua;
 mod malformed;
+mod many_workers;
 mod memory;
 mod messages;
 mod migration;
@@ -69,6 +70,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         name: "transactions",
         what: "commands over several primaries behave as on one Redis",
         run: transactions::run,
+    },
+    Scenario {
+        name: "many-workers",
+        what: "nodes with 64, 16 and 3 workers, alone and together",
+        run: many_workers::run,
     },
     Scenario { name: "stampede", what: "1,000 clients miss one key, and one loads it", run: stampede::run },
     Scenario { name: "kill", what: "kill -9 of a random node under write load", run: kill::run },

@@ -17,7 +17,7 @@ const TOKEN: Token = Token { index: 1, generation: 1 };
 pub fn probe() -> io::Result<()> {
     let refused =
         |what: &'static str| move |error: io::Error| io::Error::new(error.kind(), format!("{what}: {error}"));
-    let mut ring = Ring::new().map_err(refused("setting up a ring"))?;
+    let mut ring = Ring::new(1).map_err(refused("setting up a ring"))?;
     ring.enable().map_err(refused("enabling a ring"))?;
     let (near, far) = UnixStream::pair()?;
     ring.receive(&near, TOKEN)?;

@@ -34,8 +34,11 @@ use std::time::Duration;
 
 /// Size of the submission queue; more operations cost a system call in the middle of a turn.
 const SUBMISSIONS_MAX: u32 = 1024;
+/// The same for all rings together, which then take 2 MB. The kernel charges them to the user's limit of
+/// locked memory, usually 8 MB.
+const ALL_SUBMISSIONS_MAX: usize = 16 * 1024;
 /// Completions that fit before the kernel has to keep them aside.
-const COMPLETIONS_MAX: u32 = 4096;
+const COMPLETIONS_PER_SUBMISSION: u32 = 4;
 /// The buffers' group; there is only one.
 const GROUP: u16 = 0;
 /// Most bytes per send; the next sends the rest. This shows a slow client's progress on a long reply.
@@ -140,8 +143,10 @@ pub struct Ring {
 
 impl Ring {
     /// Sets up a ring and its buffers, not enabled yet: it then belongs to the thread that enables it.
-    pub fn new() -> io::Result<Ring> {
-        let uring = build(true).or_else(|_| build(false))?;
+    /// It is sized to be one of `rings`.
+    pub fn new(rings: usize) -> io::Result<Ring> {
+        let submissions = SUBMISSIONS_MAX.min((ALL_SUBMISSIONS_MAX / rings.next_power_of_two()) as u32);
+        let uring = build(true, submissions).or_else(|_| build(false, submissions))?;
         let buffers = Buffers::new()?;
         // SAFETY: the entries are page-aligned and live until `Drop` has seen the last operation end; if it
         // has not, they are leaked.
@@ -435,15 +440,16 @@ fn unpack(data: u64) -> Token {
 
 /// With `deferred`, completions are prepared only when we ask for them (Linux 6.1); otherwise whenever we
 /// enter the kernel for any reason, but without interrupting us.
-fn build(deferred: bool) -> io::Result<IoUring> {
+fn build(deferred: bool, submissions: u32) -> io::Result<IoUring> {
     let mut builder = IoUring::builder();
-    builder.setup_r_disabled().setup_submit_all().setup_single_issuer().setup_cqsize(COMPLETIONS_MAX);
+    builder.setup_r_disabled().setup_submit_all().setup_single_issuer();
+    builder.setup_cqsize(submissions * COMPLETIONS_PER_SUBMISSION);
     if deferred {
         builder.setup_defer_taskrun();
     } else {
         builder.setup_coop_taskrun();
     }
-    let uring = builder.build(SUBMISSIONS_MAX)?;
+    let uring = builder.build(submissions)?;
     if !uring.params().is_feature_ext_arg() || !uring.params().is_feature_nodrop() {
         return Err(io::Error::from(io::ErrorKind::Unsupported));
     }

@@ -40,7 +40,7 @@ impl RingWire {
     /// Fails when the kernel, as this process may use it, lacks something.
     pub(in crate::load) fn ring() -> io::Result<Ring> {
         probe_ring()?;
-        let mut ring = Ring::new()?;
+        let mut ring = Ring::new(1)?;
         ring.enable()?;
         Ok(ring)
     }
