@@ -264,6 +264,8 @@ impl Worker {
     }
 
     /// Timers: retries, timeouts, expiry, attaching of replicas.
+    // The scenario `shared-lines` finds this function by its symbol.
+    #[inline(never)]
     pub fn tick(&mut self) {
         self.begin_turn();
         if self.env.now >= self.timers.retry_at {

@@ -35,6 +35,7 @@ mod redis_benchmark;
 mod redis_tests;
 mod restart;
 mod severed;
+mod shared_lines;
 mod slow;
 mod stampede;
 mod store_limits;
@@ -75,6 +76,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         name: "many-workers",
         what: "nodes with 64, 16 and 3 workers, alone and together",
         run: many_workers::run,
+    },
+    Scenario {
+        name: "shared-lines",
+        what: "requests write to no cache line that all workers share",
+        run: shared_lines::run,
     },
     Scenario { name: "stampede", what: "1,000 clients miss one key, and one loads it", run: stampede::run },
     Scenario { name: "kill", what: "kill -9 of a random node under write load", run: kill::run },

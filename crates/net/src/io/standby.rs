@@ -43,6 +43,8 @@ impl Standby {
     }
 
     /// Accepts pending clients if all threads before this one are in long turns.
+    // The scenario `shared-lines` finds this function by its symbol.
+    #[inline(never)]
     pub(super) fn stand_in(&self, handle: &Handle) -> io::Result<()> {
         if !(0..self.worker).all(|worker| handle.is_busy(worker)) {
             return Ok(());
