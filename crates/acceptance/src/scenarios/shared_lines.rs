@@ -54,7 +54,8 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     if !tool::is_available() {
         return Ok(Report::skipped("needs valgrind and pkg-config"));
     }
-    let dir = tempfile::tempdir_in(context.binary.canonicalize()?.with_file_name(""))?;
+    // At the level of the server's own directory, so that the clusters get their usual place.
+    let dir = tempfile::tempdir_in(context.binary.canonicalize()?.with_file_name(".."))?;
     let program = tool::build(dir.path(), &context.binary)?;
     let mut report = alone(context, &program)?;
     report.append(in_cluster(context, &program)?);
