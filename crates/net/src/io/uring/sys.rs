@@ -34,7 +34,7 @@ use std::time::Duration;
 
 /// Size of the submission queue; more operations cost a system call in the middle of a turn.
 const SUBMISSIONS_MAX: u32 = 1024;
-/// The same for all rings together, which then take 2 MB. The kernel charges them to the user's limit of
+/// The same for all rings together, which then take 2 MB. A kernel may charge them to the user's limit of
 /// locked memory, usually 8 MB.
 const ALL_SUBMISSIONS_MAX: usize = 16 * 1024;
 /// Completions that fit before the kernel has to keep them aside.
