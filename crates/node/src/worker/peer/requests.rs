@@ -267,7 +267,9 @@ impl Worker {
         let place = |request: &SingleKeyRequest<'_>| {
             let (slot, hash) = stdx::key::slot_and_hash(seed, request.key);
             let partition = layout.slot_map(request.db).partition_of(slot);
-            KeyLocation { db: request.db, partition, locator: hash.into(), here: true }
+            // Otherwise it is no key, but the text of a script, say.
+            let here = partition == request.route.partition;
+            KeyLocation { db: request.db, partition, locator: hash.into(), here }
         };
         let mut locations: SmallVec<[KeyLocation; FRAMES_MAX]> = requests.iter().map(place).collect();
         if locations.len() > 1 {
