@@ -95,6 +95,9 @@ pub struct NodeConfig {
 /// Wakes a worker that waits for events.
 pub type Waker = Box<dyn Fn() + Send + Sync>;
 
+/// Messages that an empty mailbox keeps room for.
+const MAIL_KEPT_MAX: usize = 256;
+
 /// Its padded field also keeps it off the cache lines of its neighbours.
 struct Mailbox {
     /// When the worker began its last turn, in nanoseconds.
@@ -399,7 +402,11 @@ impl Shared {
     pub(crate) fn take_mail(&self, worker: usize) -> Vec<Mail> {
         let mailbox = &self.mailboxes[worker];
         mailbox.awake.store(false, Ordering::Release);
-        std::mem::take(&mut *mailbox.mail.lock())
+        // The buffer stays: freeing what another thread allocated writes to that thread's heap.
+        let (mut waiting, mut mail) = (mailbox.mail.lock(), Vec::new());
+        mail.append(&mut waiting);
+        waiting.shrink_to(MAIL_KEPT_MAX);
+        mail
     }
 
     pub(crate) fn fold_primaries<T>(
