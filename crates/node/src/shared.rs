@@ -127,9 +127,10 @@ pub struct Shared {
     pub(crate) limits_version: AtomicU64,
     /// Receivers of key changes, for client-side caching.
     pub(crate) listeners: Listeners,
-    /// The script cache, and the running scripts.
+    /// The script cache.
     pub(crate) scripts: ScriptCache,
-    pub(crate) running_scripts: RunningScripts,
+    /// By worker.
+    pub(crate) running_scripts: Box<[CachePadded<RunningScripts>]>,
     pub(crate) started: Mono,
     /// When a part of a long record was sent last, in monotonic nanoseconds.
     pub(crate) part_sent_at: AtomicU64,
@@ -205,7 +206,7 @@ impl Shared {
             limits_version: AtomicU64::new(0),
             listeners: Listeners::new(config.workers),
             scripts: ScriptCache::new(config.workers),
-            running_scripts: RunningScripts::default(),
+            running_scripts: (0..config.workers).map(|_| CachePadded::default()).collect(),
             part_sent_at: AtomicU64::new(0),
             memory: Memory::new(config.workers),
             transacting: (0..config.workers).map(|_| transactions::no_partitions()).collect(),

@@ -391,7 +391,8 @@ impl Host for NodeHost<'_> {
     }
 
     fn running_script(&self) -> Option<RunningScript> {
-        self.shared.running_scripts.running(self.shared.clock.mono())
+        let now = self.shared.clock.mono();
+        self.shared.running_scripts.iter().filter_map(|it| it.running(now)).max_by_key(|it| it.duration)
     }
 
     fn libraries(&self) -> Vec<LibraryInfo> {
@@ -411,7 +412,10 @@ impl Host for NodeHost<'_> {
     }
 
     fn script_kill(&mut self, is_function: bool) -> Result<(), String> {
-        self.shared.running_scripts.kill(is_function).map_err(|refusal| refusal.text().to_owned())
+        let ranked =
+            self.shared.running_scripts.iter().filter_map(|it| Some((it.kill_rank(is_function)?, it)));
+        let first = ranked.min_by_key(|(rank, _)| *rank).ok_or(::scripting::Refusal::NotBusy);
+        first.and_then(|(_, scripts)| scripts.kill(is_function)).map_err(|refusal| refusal.text().to_owned())
     }
 
     fn command_log(&self, log: CommandLog, count: usize) -> Vec<SlowlogEntry> {

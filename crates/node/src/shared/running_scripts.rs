@@ -18,7 +18,7 @@ struct Running {
     is_killed: bool,
 }
 
-/// The registered scripts.
+/// The registered scripts of one worker.
 #[derive(Default)]
 pub(crate) struct RunningScripts {
     /// In order of registration.
@@ -60,6 +60,11 @@ impl RunningScripts {
             words: running.argv.clone(),
             duration: now.since(running.since),
         })
+    }
+
+    /// Orders workers for a kill: first the one with the oldest script that can be ended.
+    pub(crate) fn kill_rank(&self, is_function: bool) -> Option<(bool, Mono)> {
+        self.running.lock().iter().map(|running| (running.is_function != is_function, running.since)).min()
     }
 
     /// `scriptKill` of Redis, for the first that can be ended.

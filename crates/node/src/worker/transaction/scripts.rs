@@ -118,7 +118,7 @@ impl TransactionRunner<'_> {
             if script.verdict == Verdict::Continue
                 && (is_tick || self.env.now.since(script.began_at) > INLINE_MAX)
             {
-                if script.show(&self.env.shared.running_scripts, &statement.arguments())
+                if script.show(&self.env.shared.running_scripts[self.env.index], &statement.arguments())
                     || self.is_killed(context.reply_to)
                 {
                     script.verdict = Verdict::Kill;
@@ -251,7 +251,7 @@ impl Env {
 impl Transactions {
     /// Ends a script, however far it has come.
     pub(super) fn abandon_script(&mut self, env: &Env, script: Suspended) {
-        script.end(&env.shared.running_scripts, &mut self.interpreters);
+        script.end(&env.shared.running_scripts[env.index], &mut self.interpreters);
     }
 
     /// The transaction whose script gets the next time slice.
