@@ -1,6 +1,6 @@
 //! Counts writes to cache lines that workers share, in the real server under a Valgrind tool.
 //!
-//! Four workers take turns, one request each, on partitions of their own. A line that every request writes
+//! Six workers take turns, one request each, on partitions of their own. A line that every request writes
 //! then changes hands once per request, on any number of cores. The figure of a workload is that of its
 //! busiest line, since that one bounds the throughput.
 
@@ -16,11 +16,12 @@ use std::path::Path;
 use std::time::Duration;
 use stdx::PartitionId;
 
-const WORKERS: usize = 4;
+/// More than the four that use two replicated partitions, whose small buffers may be neighbours.
+const WORKERS: usize = 6;
 const PARTITIONS: u16 = 64;
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// Writes per 100 requests that batched counters and timers may cause. A line that only two workers write
-/// with every request has 50.
+/// with every request has 33.
 const WRITES_MAX: f64 = 10.0;
 /// Enough that a worker's first pages from the allocator do not matter.
 const ROUNDS: u64 = 250;
@@ -107,7 +108,7 @@ fn in_cluster(context: &Context, program: &Path) -> Result<Report> {
     cluster.add_node_of(program)?;
     cluster.wait_settled(2, TIMEOUT)?;
     let (other, measured) = (&cluster.nodes[0], &cluster.nodes[1]);
-    let placed = keys_by_primary(&other.address, &measured.address.name, 48)?;
+    let placed = keys_by_primary(&other.address, &measured.address.name, 128)?;
     // A partition is replicated by one worker. Take one of each worker's.
     let choose = |keys: &[String]| {
         let of = |worker| keys.iter().find(|key| partition_of(key) % WORKERS == worker).cloned();
