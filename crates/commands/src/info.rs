@@ -297,6 +297,14 @@ pub struct StatsInfo {
     pub net_repl_input_bytes: u64,
     /// Bytes sent to other nodes.
     pub net_repl_output_bytes: u64,
+    /// Writes to the sockets of links to other nodes.
+    pub link_writes: u64,
+    /// Frames received from other nodes.
+    pub link_frames_received: u64,
+    /// Turns of the event loops.
+    pub eventloop_cycles: u64,
+    /// Times that an event loop was given work by another thread.
+    pub eventloop_wakeups: u64,
     /// Bytes read from clients per second, lately.
     pub input_bytes_per_sec: f64,
     /// Bytes written to clients per second, lately.

@@ -192,6 +192,15 @@ fn write_routing(text: &mut Text, figures: &Figures) {
         "Reads answered from copies while the quorum was lost.",
         own.stale_reads,
     );
+    let stats = &figures.info.stats;
+    for (name, help, value) in [
+        ("hypercache_link_writes_total", "Socket writes to other nodes.", stats.link_writes),
+        ("hypercache_link_frames_received_total", "Messages from other nodes.", stats.link_frames_received),
+        ("hypercache_eventloop_cycles_total", "Turns of the event loops.", stats.eventloop_cycles),
+        ("hypercache_eventloop_wakeups_total", "Wake-ups by other threads.", stats.eventloop_wakeups),
+    ] {
+        text.one(name, counter, help, value);
+    }
 }
 
 /// Requests that could not run as one step at one primary.

@@ -193,6 +193,11 @@ impl Worker {
         }
     }
 
+    /// Counts one iteration of the driver's event loop.
+    pub fn count_turn(&self) {
+        self.env.stat(Counter::Turns, 1);
+    }
+
     /// Ends a turn: handles pending deliveries and sends effects to replicas.
     pub fn end_turn(&mut self) {
         for place in std::mem::take(&mut self.queues.overdue) {
@@ -327,7 +332,9 @@ impl Worker {
     /// Handles messages from other threads.
     pub fn receive_mail(&mut self) {
         self.begin_turn();
-        for mail in self.env.shared.take_mail(self.env.index) {
+        let all = self.env.shared.take_mail(self.env.index);
+        self.env.stat(Counter::WakeUps, u64::from(!all.is_empty()));
+        for mail in all {
             match mail {
                 Mail::Deliver(deliveries) => self.queues.deliveries.extend(deliveries),
                 Mail::Unlocked(partition) => self.queues.unlocked.push(partition),

@@ -332,7 +332,11 @@ fn stats(out: &mut Text, data: &InfoData) {
     out.field("total_reads_processed", stats.reads_processed);
     out.field("total_writes_processed", stats.writes_processed);
     out.zeros(&["io_threaded_reads_processed", "io_threaded_writes_processed"]);
-    out.zeros(&["reply_buffer_shrinks", "reply_buffer_expands", "eventloop_cycles"]);
+    out.zeros(&["reply_buffer_shrinks", "reply_buffer_expands"]);
+    out.field("eventloop_cycles", stats.eventloop_cycles);
+    out.field("eventloop_wakeups", stats.eventloop_wakeups);
+    out.field("total_link_writes", stats.link_writes);
+    out.field("total_link_frames_received", stats.link_frames_received);
     out.field("client_query_buffer_limit_disconnections", 0);
     out.field("client_output_buffer_limit_disconnections", stats.output_buffer_limit_disconnections);
     out.field("acl_access_denied_auth", stats.acl_access_denied_auth);

@@ -199,6 +199,7 @@ impl Loop {
     }
 
     fn turn(&mut self, events: &Events) {
+        self.core.worker.count_turn();
         self.core.worker.begin_turn();
         for index in std::mem::take(&mut self.again) {
             // Its end of stream may have been signalled while it was not read.

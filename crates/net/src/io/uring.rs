@@ -199,6 +199,7 @@ impl Loop {
     }
 
     fn turn(&mut self, happened: &mut Vec<Completion>) -> io::Result<()> {
+        self.core.worker.count_turn();
         self.core.worker.begin_turn();
         for completion in happened.drain(..) {
             self.complete(completion)?;

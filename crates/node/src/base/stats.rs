@@ -34,6 +34,14 @@ pub enum Counter {
     LinkInputBytes,
     /// Bytes written to other nodes.
     LinkOutputBytes,
+    /// Writes to the sockets of links.
+    LinkWrites,
+    /// Frames received from other nodes.
+    LinkFrames,
+    /// Turns of the event loops.
+    Turns,
+    /// Times that a worker has found mail from other threads.
+    WakeUps,
     /// Reads that found their key.
     Hits,
     /// Reads that did not.

@@ -82,6 +82,10 @@ impl Shared {
         stats.net_output_bytes = total(Counter::OutputBytes);
         stats.net_repl_input_bytes = total(Counter::LinkInputBytes);
         stats.net_repl_output_bytes = total(Counter::LinkOutputBytes);
+        stats.link_writes = total(Counter::LinkWrites);
+        stats.link_frames_received = total(Counter::LinkFrames);
+        stats.eventloop_cycles = total(Counter::Turns);
+        stats.eventloop_wakeups = total(Counter::WakeUps);
         stats.keyspace_hits = total(Counter::Hits);
         stats.keyspace_misses = total(Counter::Misses);
         stats.expired_keys = total(Counter::Expired);

@@ -163,6 +163,7 @@ impl Worker {
     pub fn count_link_io(&mut self, received: u64, sent: u64) {
         self.env.stat(Counter::LinkInputBytes, received);
         self.env.stat(Counter::LinkOutputBytes, sent);
+        self.env.stat(Counter::LinkWrites, u64::from(sent > 0));
     }
 
     /// Call after each write to a link: frees large empty buffers, and resumes what waited for space.
@@ -185,6 +186,7 @@ impl Worker {
         let mut released = std::mem::take(&mut self.queues.released);
         let (mut run, mut at, began) = (FrameRun::default(), 0, self.env.shared.clock.mono());
         self.env.now = began;
+        let mut frames = 0;
         while let Some(bytes) = input.get(at..) {
             if let Some((request, len)) = frame::decode_single_key(bytes) {
                 if !run.takes_request(&request) {
@@ -195,13 +197,13 @@ impl Worker {
                     }
                     run.takes_request(&request);
                 }
-                at += len;
+                (at, frames) = (at + len, frames + 1);
                 continue;
             }
             match frame::decode(bytes) {
                 Ok(Some((frame, len))) => {
                     self.handle_frame(link_id, peer, frame, &mut run, &mut released);
-                    at += len;
+                    (at, frames) = (at + len, frames + 1);
                     if at < input.len() && self.env.shared.clock.mono().since(began) > TURN_TIME {
                         self.queues.go_on_next_turn(Flush::Link(link_id));
                         break;
@@ -215,6 +217,7 @@ impl Worker {
             }
         }
         self.handle_run(link_id, peer, &mut run, &mut released);
+        self.env.stat(Counter::LinkFrames, frames);
         self.release_all(&mut released);
         self.queues.released = released;
         if let Some(link) = self.peers.links.get_mut(link_id) {
