@@ -23,6 +23,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use stdx::{NodeId, PartitionId};
 
+/// Bytes of responses and replication messages that are handled between two readings of the clock.
+const UNTIMED_BYTES_MAX: usize = 2 * 1024;
+
 /// A batch of deliveries for another worker.
 type Deliveries = Vec<(ReplyTo, Delivery)>;
 
@@ -186,7 +189,7 @@ impl Worker {
         let mut released = std::mem::take(&mut self.queues.released);
         let (mut run, mut at, began) = (FrameRun::default(), 0, self.env.shared.clock.mono());
         self.env.now = began;
-        let mut frames = 0;
+        let (mut frames, mut timed_to) = (0, 0);
         while let Some(bytes) = input.get(at..) {
             if let Some((request, len)) = frame::decode_single_key(bytes) {
                 if !run.takes_request(&request) {
@@ -202,8 +205,13 @@ impl Worker {
             }
             match frame::decode(bytes) {
                 Ok(Some((frame, len))) => {
+                    let is_quick = matches!(frame, Frame::Response { .. } | Frame::Replication { .. });
                     self.handle_frame(link_id, peer, frame, &mut run, &mut released);
                     (at, frames) = (at + len, frames + 1);
+                    if is_quick && at - timed_to < UNTIMED_BYTES_MAX {
+                        continue;
+                    }
+                    timed_to = at;
                     if at < input.len() && self.env.shared.clock.mono().since(began) > TURN_TIME {
                         self.queues.go_on_next_turn(Flush::Link(link_id));
                         break;
