@@ -100,6 +100,8 @@ pub(crate) struct State {
     watches: Watches,
     /// Already in its worker's replication queue.
     pub(crate) is_replication_queued: bool,
+    /// The worker whose links carry its records, if one has taken that over from its owner.
+    pub(crate) sender: Option<u16>,
     /// Its keys are reported to the evictor.
     pub(crate) watched: bool,
     /// Its journal, if the node has persistence.
@@ -170,6 +172,7 @@ impl State {
             is_handing_over: false,
             branches: Box::default(),
             is_replication_queued: false,
+            sender: None,
             watched: false,
             kept: None,
             awaited: VecDeque::new(),

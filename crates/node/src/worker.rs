@@ -339,6 +339,9 @@ impl Worker {
                 Mail::Deliver(deliveries) => self.queues.deliveries.extend(deliveries),
                 Mail::Unlocked(partition) => self.queues.unlocked.push(partition),
                 Mail::Replicate(partition) => self.queues.to_replicate.push(partition),
+                Mail::Attach(partition) => {
+                    self.peers.attach_partition(&self.env, &mut self.queues, &mut self.notify, partition);
+                }
                 Mail::Changed => {
                     self.refresh_routing();
                     self.advance_stores();

@@ -241,6 +241,12 @@ impl Primary {
         !self.peers.is_empty()
     }
 
+    /// Whether every peer streams and has acknowledged all that it was sent. The next records may then take
+    /// another connection, since there is nothing for them to overtake.
+    pub fn has_nothing_in_flight(&self) -> bool {
+        self.peers.iter().all(|it| it.stage == Stage::Streaming && it.acked == it.sent && it.part_sent == 0)
+    }
+
     /// Gives up the role. Returns the log, without its committed records, for the next role to start from.
     pub fn into_log(mut self) -> Log {
         if planted("truncate-by-watermark") {

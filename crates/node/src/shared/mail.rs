@@ -11,6 +11,8 @@ pub(crate) enum Mail {
     Deliver(Vec<(ReplyTo, Delivery)>),
     /// The partition has something to send to its peers.
     Replicate(stdx::PartitionId),
+    /// Like `Replicate`, and it is time to retry the peers that were lost.
+    Attach(stdx::PartitionId),
     /// Locks that requests of this worker wait for were released in the partition.
     Unlocked(stdx::PartitionId),
     /// The map, the lease or a pause changed: retry deferred commands.

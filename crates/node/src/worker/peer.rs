@@ -9,6 +9,7 @@ mod inbox;
 pub(crate) mod links;
 pub(crate) mod missed_messages;
 pub(crate) mod outbox;
+mod record_sender;
 pub(crate) mod relay;
 pub(crate) mod requests;
 pub(crate) mod rows;

@@ -4,11 +4,10 @@ use super::tracking::{Part, Tracker};
 use super::tracking_table::Table;
 use crate::base::invalidation::Change;
 use crate::base::{Invalidation, Owner, ReplyTo, SlabId};
-use crate::partition::{CachedGuard, PartitionLocks};
 use crate::shared::{Mail, Routing};
 use crate::wire::changes;
 use crate::worker::poll::Poll;
-use crate::worker::{Clients, Env, Notifications, Notifier, Queues};
+use crate::worker::{Clients, Env, Notifier, Queues};
 use commands::client::tracking::{self as messages, Mode};
 use protocol::{Reply, Version};
 use std::collections::{BTreeMap, HashMap};
@@ -284,25 +283,5 @@ impl Clients {
         if messages::invalidation(&mut reply, invalidated.as_deref(), is_subscriber) {
             self.push(env, queues, conn_id, &bytes);
         }
-    }
-}
-
-impl Notifications {
-    /// If any client is tracking, takes the changes of another worker's partition, so that the writer gets
-    /// its invalidations before it can reread the key. Returns whether replicas may still need the changes.
-    pub(crate) fn has_more_to_tell<'c>(
-        &mut self,
-        env: &Env,
-        (cells, lock): (&'c PartitionLocks, &mut CachedGuard<'c>),
-        partition: PartitionId,
-    ) -> bool {
-        if !env.shared.listeners.has_any() {
-            return true;
-        }
-        let Some(state) = lock.go(cells, partition) else { return true };
-        self.take_changes(state);
-        let has_replicas = state.primary().is_some_and(|primary| primary.has_peers());
-        state.is_replication_queued = has_replicas;
-        has_replicas
     }
 }

@@ -19,7 +19,6 @@ use replication::{Message, Stage};
 use smallvec::SmallVec;
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use stdx::{NodeId, PartitionId};
 
@@ -278,9 +277,11 @@ impl Worker {
             self.peers.outbound.remove(&link.peer.node);
             self.peers.miss_link(&self.env, link.peer.node);
             self.notifier().invalidate_node(link.peer.node);
-            let (me, workers) = (self.env.index, self.env.shared.config.workers);
-            for cell in self.env.cells.iter().skip(me).step_by(workers) {
-                if let Some(primary) = cell.state.lock().primary() {
+            for cell in self.env.cells.iter() {
+                let mut state = cell.state.lock();
+                if self.env.sender_of(cell.id, &state) == self.env.index
+                    && let Some(primary) = state.primary()
+                {
                     primary.detach(link.peer.node, self.env.now);
                 }
             }
@@ -435,13 +436,7 @@ impl PeerLinks {
         let cells = &*env.cells;
         let mut lock = CachedGuard::default();
         for partition in dirty.drain(..) {
-            let owner = env.shared.owner_of(partition);
-            if owner == env.index {
-                self.replicate_partition(env, queues, notify, (cells, &mut lock), partition, attach);
-            } else if notify.has_more_to_tell(env, (cells, &mut lock), partition) {
-                lock = CachedGuard::default();
-                env.shared.post(owner, Mail::Replicate(partition));
-            }
+            self.replicate_partition(env, queues, notify, (cells, &mut lock), partition, attach);
         }
         queues.to_replicate = dirty;
     }
@@ -464,7 +459,7 @@ impl PeerLinks {
     pub(crate) fn attach_peers(&mut self, env: &Env, queues: &mut Queues, notify: &mut Notifications) {
         self.forget_abandoned_syncs(env);
         let (me, workers) = (env.index, env.shared.config.workers);
-        let cells = Arc::clone(&env.cells);
+        let cells = &env.cells;
         for cell in cells.iter().skip(me).step_by(workers) {
             let wants = |peer: &replication::Peer, last, committed| match peer.stage {
                 // Its link was full, or it keeps records until it gets a commit notice.
@@ -478,14 +473,7 @@ impl PeerLinks {
                 })
             });
             if is_lagging {
-                self.replicate_partition(
-                    env,
-                    queues,
-                    notify,
-                    (&cells, &mut CachedGuard::default()),
-                    cell.id,
-                    true,
-                );
+                self.attach_partition(env, queues, notify, cell.id);
             }
         }
     }
@@ -506,7 +494,15 @@ impl PeerLinks {
         state
             .change_times
             .stamp(|| if env.shared.config.workers == 1 { env.now } else { env.shared.clock.mono() });
+        // Whichever worker sends the records, the writer gets its invalidations before it can read again.
         notify.take_changes(state);
+        let sender = self.choose_sender(env, partition, state);
+        if sender != env.index {
+            state.is_replication_queued = true;
+            *lock = CachedGuard::default();
+            let mail = if attach { Mail::Attach(partition) } else { Mail::Replicate(partition) };
+            return env.shared.post(sender, mail);
+        }
         let (links, peers, flush) = (&mut self.links, &self.outbound, &mut queues.flush);
         let (piece_bytes, mut has_sent_parts) = (env.limits.piece_bytes, false);
         if let Some(primary) = state.primary().filter(|_| env.shared.has_flow_control()) {
