@@ -4,8 +4,11 @@ use commands::Merge;
 use commands::generic::scan;
 use commands::top_keys::tracking;
 use protocol::{Reply, Value};
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use stdx::PartitionId;
+
+const NO_REPLY: &str = "ERR a node answered with something that is not a reply";
 
 /// One SCAN step that spans several primaries.
 pub(crate) struct ScanPlan {
@@ -57,6 +60,9 @@ pub(crate) fn merge_parts(
     lenient: bool,
     reply: &mut Reply<'_>,
 ) {
+    if merge == Merge::PerKey {
+        return per_key(parts, places, reply);
+    }
     let mut values = Vec::with_capacity(parts.len());
     let failed = |part: &Vec<u8>| part.first() == Some(&b'-');
     let lenient = lenient && !parts.iter().all(failed);
@@ -71,7 +77,7 @@ pub(crate) fn merge_parts(
         match protocol::decode(part) {
             Ok(Some((value, _))) => values.push(value),
             Ok(None) | Err(_) => {
-                reply.error("ERR a node answered with something that is not a reply");
+                reply.error(NO_REPLY);
                 return;
             }
         }
@@ -79,7 +85,7 @@ pub(crate) fn merge_parts(
     match merge {
         Merge::Sum => reply.integer(values.iter().filter_map(Value::as_integer).sum()),
         Merge::Ok => reply.ok(),
-        Merge::PerKey => per_key(values, places).encode(reply),
+        Merge::PerKey => unreachable!("these parts are not decoded"),
         Merge::Concat => Value::Array(values.into_iter().flat_map(elements).collect()).encode(reply),
         Merge::Union => {
             let mut all: Vec<Value> = values.into_iter().flat_map(elements).collect();
@@ -124,17 +130,34 @@ fn elements(value: Value) -> Vec<Value> {
     }
 }
 
-fn per_key(values: Vec<Value>, places: &[Vec<usize>]) -> Value {
-    let total = places.iter().map(Vec::len).sum();
-    let mut all: Vec<Value> = (0..total).map(|_| Value::Null).collect();
-    for (value, places) in values.into_iter().zip(places) {
-        for (item, place) in elements(value).into_iter().zip(places) {
-            if let Some(slot) = all.get_mut(*place) {
-                *slot = item;
-            }
-        }
+/// Merges arrays whose elements belong at `places`.
+fn per_key(parts: &[Vec<u8>], places: &[Vec<usize>], reply: &mut Reply<'_>) {
+    if let Some(error) = parts.iter().find(|part| part.starts_with(b"-")) {
+        return reply.raw(error);
     }
-    Value::Array(all)
+    let mut sources = vec![0; places.iter().map(Vec::len).sum()];
+    for (part, places) in places.iter().enumerate() {
+        places.iter().for_each(|place| sources[*place] = part);
+    }
+    interleave(parts.iter().map(Vec::as_slice), sources.into_iter(), reply);
+}
+
+/// Writes one array that takes each next element from the encoded array which `sources` names.
+pub(crate) fn interleave<'a>(
+    arrays: impl Iterator<Item = &'a [u8]>,
+    sources: impl Iterator<Item = usize>,
+    reply: &mut Reply<'_>,
+) {
+    let body = |array: &'a [u8]| array.splitn(2, |byte| *byte == b'\n').nth(1).unwrap_or_default();
+    let mut rests: SmallVec<[&[u8]; 8]> = arrays.map(body).collect();
+    let mut elements: SmallVec<[&[u8]; 16]> = SmallVec::new();
+    for source in sources {
+        let next = |rest: &mut &'a [u8]| rest.split_off(..protocol::frame_len(rest).ok()??);
+        let Some(element) = rests.get_mut(source).and_then(next) else { return reply.error(NO_REPLY) };
+        elements.push(element);
+    }
+    reply.array(elements.len());
+    elements.iter().for_each(|element| reply.raw(element));
 }
 
 /// Sums the numbers by name and returns the `most` largest pairs.

@@ -53,6 +53,8 @@ impl Telemetry {
 /// The arguments as a log shows them: shortened, and without secrets.
 pub(crate) fn logged_arguments(command: &Command, args: Args<'_>) -> Argv {
     let mut logged = Argv::default();
+    let kept = args.iter().take(LOGGED_ARGUMENTS_MAX).map(|arg| arg.len().min(LOGGED_ARGUMENT_BYTES_MAX));
+    logged.bytes.reserve(kept.map(|len| len + size_of::<u32>()).sum());
     for (index, arg) in args.iter().enumerate().take(LOGGED_ARGUMENTS_MAX) {
         if index + 1 == LOGGED_ARGUMENTS_MAX && args.len() > LOGGED_ARGUMENTS_MAX {
             logged.push(format!("... ({} more arguments)", args.len() - index).as_bytes());
