@@ -293,7 +293,12 @@ pub(crate) enum Response<'a> {
 impl Response<'_> {
     /// The reply to a step, to which its results are added as to [`Argv`].
     pub(crate) fn begin() -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(64);
+        Response::with_room(0)
+    }
+
+    /// Like [`Response::begin`], for results that are expected to take `more` bytes than a short one.
+    pub(crate) fn with_room(more: usize) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(64 + more);
         bytes.extend_from_slice(&[b'D'; DONE_BYTES]);
         bytes
     }

@@ -8,12 +8,14 @@ mod participant;
 mod recovery;
 mod scheduling;
 mod scripts;
+mod split_read;
 
 pub(super) use self::recovery::Recovery;
 pub(super) use self::scheduling::Hints;
 
 use self::group::Group;
 use self::participant::WaitingStep;
+use self::split_read::SplitRead;
 use crate::base::{IdHasher, Slab, SlabId, TransactionId};
 use crate::execute::script::Interpreters;
 use crate::shared::Shared;
@@ -32,6 +34,8 @@ pub(crate) struct Transactions {
     last_id: TransactionId,
     /// Those that it coordinates; `None` while one is being run.
     groups: Slab<Option<Box<Group>>>,
+    /// MGETs in their first attempt, which needs no group.
+    split_reads: Slab<SplitRead>,
     /// Those that start at the end of this turn.
     ready: VecDeque<SlabId>,
     /// Those whose scripts wait for a time slice.
@@ -90,6 +94,7 @@ impl Transactions {
         Transactions {
             last_id: TransactionId { coordinator, sequence: 0 },
             groups: Slab::new(),
+            split_reads: Slab::new(),
             ready: VecDeque::new(),
             yielded: VecDeque::new(),
             by_key: HashMap::default(),

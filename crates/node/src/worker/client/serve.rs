@@ -141,7 +141,7 @@ impl Worker {
             let command = step.command.or_else(|| commands::find(args).ok());
             let (unsent, awaited) = (connection.unsent_bytes(), connection.in_flight + connection.deferred);
             let slot_map = self.env.slot_map_of(connection);
-            match self.handle(conn_id, connection, args, command, &locations) {
+            match self.handle(conn_id, connection, args, command, &locations, step.span.end == input.len()) {
                 Next::Continue => {
                     if let Some(command) = command {
                         self.env.note_request(connection, command, args, step.span.len());
@@ -171,7 +171,7 @@ impl Worker {
         true
     }
 
-    /// Runs one command of a connection, or queues it in its transaction.
+    /// Runs one command of a connection, or queues it in its transaction. `is_last`: no input follows it.
     fn handle(
         &mut self,
         conn_id: SlabId,
@@ -179,6 +179,7 @@ impl Worker {
         args: Args<'_>,
         command: Option<&'static Command>,
         locations: &[KeyLocation],
+        is_last: bool,
     ) -> Next {
         let mode = connection.session.reply_mode;
         self.blocking.refresh_user(&self.env, conn_id, connection);
@@ -233,7 +234,7 @@ impl Worker {
         let ran = match command.run {
             Run::Session(run) => Some(self.run_session(conn_id, connection, command, run, args, mode)),
             Run::Connection(op) => self.run_connection(conn_id, connection, op, args, mode),
-            _ => self.run_routed(conn_id, connection, command, (args, locations), mode),
+            _ => self.run_routed(conn_id, connection, command, (args, locations), mode, is_last),
         };
         let Some(failed) = ran else { return Next::Wait };
         self.blocking.await_reads(conn_id, connection, (command, args), reads);
@@ -306,6 +307,7 @@ impl Worker {
         command: &'static Command,
         (args, locations): (Args<'_>, &[KeyLocation]),
         mode: ReplyMode,
+        is_last: bool,
     ) -> Option<bool> {
         let (mut out, mark, direct) = Self::room_for_reply(connection);
         let reply_to = self.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
@@ -334,8 +336,14 @@ impl Worker {
             deadline: self.env.deadline(),
         };
         let call = Invocation { command, args, meta: &meta, reply_to };
+        // The MGETs of a pipeline share one transaction instead.
+        let is_alone =
+            is_last && locations.len() > 1 && connection.deferred == 0 && session.tracking.is_none();
         let outcome = match self.local().answer_in_place(&call, conn_id, connection, &mut out) {
             true => Outcome::Ready,
+            false if is_alone && self.transaction_runner().begin_split_read(&call).is_some() => {
+                Outcome::Deferred
+            }
             false => self.submit(&call, &mut out),
         };
         if outcome == Outcome::Elsewhere {

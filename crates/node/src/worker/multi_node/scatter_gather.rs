@@ -37,6 +37,8 @@ pub(crate) enum Kind {
     Watch { connection: SlabId, keys: Vec<(u8, Vec<u8>)> },
     /// The steps of one round of a transaction. It ends with the first that fails.
     Round(SlabId),
+    /// The same for an MGET on the fast path.
+    SplitRead(SlabId),
     /// The participants of a transaction, in these partitions, commit it.
     Commit(TransactionId, Vec<PartitionId>),
     /// The participants are asked for the outcome of a transaction.
@@ -230,7 +232,7 @@ impl Worker {
             }
             (Delivery::Released, Part::Waiting) => return,
         };
-        let is_round = matches!(op.kind, Kind::Round(_));
+        let is_round = matches!(op.kind, Kind::Round(_) | Kind::SplitRead(_));
         let has_failed = is_round && !matches!(Response::decode(&done), Response::Done { .. });
         *place = Part::Done(done);
         op.open -= 1;
@@ -268,6 +270,7 @@ impl Worker {
                 self.clients.finish_watch(connection, keys, &parts, &mut reply);
             }
             Kind::Round(transaction) => return self.transaction_runner().round_ended(transaction, parts),
+            Kind::SplitRead(read) => return self.transaction_runner().split_read_ended(read, &parts),
             Kind::Commit(id, partitions) => return self.transactions.commit_ended(id, &partitions, &parts),
             Kind::Recovery(recovery) => return self.transaction_runner().recovery_ended(&recovery, &parts),
             Kind::Backup { connection, from } => {

@@ -69,6 +69,12 @@ impl TransactionRunner<'_> {
         self.drive(key, group, turn, self.env.now + SLICE);
     }
 
+    /// Takes over a request whose first attempt, which held no locks, has failed on the fast path.
+    pub(super) fn start_again(&mut self, group: Group, refused: Refused) {
+        let key = self.transactions.groups.insert(None);
+        self.drive(key, Box::new(group), Turn::Retry(refused), self.env.now + SLICE);
+    }
+
     /// Continues a transaction after its round has finished, or one participant has refused it.
     pub(crate) fn round_ended(&mut self, key: SlabId, responses: Vec<Vec<u8>>) {
         let Some(group) = self.transactions.take_group(key) else { return };
@@ -160,11 +166,7 @@ impl TransactionRunner<'_> {
             holds_locks: rounds.sent > 0 || addressed.len() > 1,
             has_all_locks: !rounds.takes_locks || end == End::Decide,
             elapsed: self.env.now.since(group.attempt.began_at),
-            patience: if client.is_some() {
-                self.env.shared.config.forward_timeout * 3 / 4
-            } else {
-                SHARED_TIMEOUT
-            },
+            patience: if client.is_some() { self.env.step_patience() } else { SHARED_TIMEOUT },
             ..Header::of(Kind::Step(end), group.attempt.id)
         };
         let op = self.multi_node_ops.begin(
@@ -222,12 +224,7 @@ impl TransactionRunner<'_> {
                 self.answer_all(group, IN_DOUBT)
             }
             _ if is_unknown => Turn::Retry(Refused::Unavailable),
-            End::Unlocked
-                if unchanged <= round_trip + round_trip / DRIFT_SHARE
-                    && !planted("trust-an-unlocked-read") =>
-            {
-                Turn::Retry(Refused::NeedsLocks)
-            }
+            End::Unlocked if !outlasts(unchanged, round_trip) => Turn::Retry(Refused::NeedsLocks),
             End::Continue | End::Unlocked => Turn::Plan,
             End::Validate => self.succeed(group, false),
             End::Prepare | End::Decide => self.succeed(group, !is_committed),
@@ -376,6 +373,11 @@ impl TransactionRunner<'_> {
 }
 
 impl Env {
+    /// How long the step of one client may wait at a participant.
+    pub(super) fn step_patience(&self) -> Duration {
+        self.shared.config.forward_timeout * 3 / 4
+    }
+
     /// Whether a database of this attempt is closed, or has been: its locks may be in the wrong partitions.
     fn has_lost_database(&self, attempt: &Attempt) -> bool {
         let (layout, stores) = (self.routing.layout(), self.routing.map.stores());
@@ -426,8 +428,13 @@ impl Transactions {
     }
 }
 
+/// Whether values that were `unchanged` for this long when read were all current when the round trip began.
+pub(super) fn outlasts(unchanged: Duration, round_trip: Duration) -> bool {
+    unchanged > round_trip + round_trip / DRIFT_SHARE || planted("trust-an-unlocked-read")
+}
+
 /// Decodes a participant's response, or the link's error in its place. Only a step that never ran, or did not
 /// write, gets TRYAGAIN.
-fn response_of(bytes: &[u8]) -> Response<'_> {
+pub(super) fn response_of(bytes: &[u8]) -> Response<'_> {
     if bytes == TRY_AGAIN { Response::Refused(Refused::Unavailable) } else { Response::decode(bytes) }
 }

@@ -1,12 +1,13 @@
 //! A client's request as part of a transaction: one command, or those of a MULTI with its watched keys.
 
 use crate::base::transaction_id::Mode;
-use crate::base::{Argv, ReplyTo, script_caller};
+use crate::base::{Argv, Owner, ReplyTo, script_caller};
 use crate::execute::Suspended;
 use crate::transaction::plan::{Answer, Plan};
 use crate::transaction::round::Slot;
 use crate::transaction::{Rounds, Watched, decode_transaction};
 use crate::wire::Scope;
+use crate::worker::{Env, Invocation};
 use commands::{Args, Command, ConnectionOp, Flags, Merge, Properties, Run};
 use protocol::{Reply, Version};
 use scripting::Libraries;
@@ -70,7 +71,7 @@ impl Statement {
 }
 
 /// The watched keys and the commands of a request of this scope; `None` if it is malformed.
-pub(crate) fn statements_of(
+fn statements_of(
     command: &'static Command,
     args: Args<'_>,
     (scope, db): (Scope, u8),
@@ -96,6 +97,25 @@ pub(crate) fn statements_of(
 }
 
 impl Member {
+    /// A request that arrives now; `None` if it is malformed.
+    pub(crate) fn new(env: &Env, call: &Invocation<'_>) -> Option<Member> {
+        let Invocation { command, args, meta, reply_to } = *call;
+        let (watches, statements) = statements_of(command, args, (meta.scope, meta.db))?;
+        Some(Member {
+            reply_to,
+            arrived_at: env.now,
+            // A peer's request carries no deadline.
+            deadline: if matches!(reply_to.owner, Owner::Link(_)) { env.deadline() } else { meta.deadline },
+            scope: meta.scope,
+            version: meta.version,
+            touch: meta.touch,
+            watches,
+            statements,
+            is_full: false,
+            progress: Progress::default(),
+        })
+    }
+
     /// Whether it may write.
     pub(crate) fn writes(&self) -> bool {
         self.statements.iter().any(|it| Mode::of(it.command) == Mode::Exclusive)

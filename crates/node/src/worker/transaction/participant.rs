@@ -26,7 +26,10 @@ type Taken = (Vec<u8>, u32);
 impl TransactionRunner<'_> {
     /// A message that has come over a link.
     pub(crate) fn take_remote_message(&mut self, argv: &[u8], routes: Routes, reply_to: ReplyTo) {
-        let taken = self.take_transaction_message(argv, routes, SmallVec::new(), reply_to);
+        let taken = match self.env.serve_split_read(argv, &routes) {
+            Some(response) => Some((response, 0)),
+            None => self.take_transaction_message(argv, routes, SmallVec::new(), reply_to),
+        };
         if let (Some(response), Owner::Link(link)) = (self.gate_response(taken, reply_to), reply_to.owner) {
             self.peers.respond(
                 self.env,

@@ -1,7 +1,7 @@
 //! Which transaction a request joins, and when that starts: see [`crate::worker::transaction::group`].
 
 use super::group::{Group, Phase};
-use super::member::{Member, Progress, statements_of};
+use super::member::Member;
 use crate::base::{Counter, Owner, SlabId};
 use crate::partition::Refusal;
 use crate::worker::client::connection::Connection;
@@ -37,31 +37,18 @@ impl TransactionRunner<'_> {
         hints: Hints,
         out: &mut Vec<u8>,
     ) -> Outcome {
-        let Invocation { command, args, meta, reply_to } = *call;
-        let Some((watches, mut statements)) = statements_of(command, args, (meta.scope, meta.db)) else {
+        let meta = call.meta;
+        let Some(mut member) = Member::new(self.env, call) else {
             return refuse("ERR malformed transaction", meta, out);
         };
         if self.transactions.groups.len() >= GROUPS_MAX {
             return refuse(TOO_MANY, meta, out);
         }
-        statements.iter_mut().zip(hints.libraries).for_each(|(it, libraries)| it.libraries = libraries);
-        let mut member = Member {
-            reply_to,
-            arrived_at: self.env.now,
-            // A peer's request carries no deadline.
-            deadline: if matches!(reply_to.owner, Owner::Link(_)) {
-                self.env.deadline()
-            } else {
-                meta.deadline
-            },
-            scope: meta.scope,
-            version: meta.version,
-            touch: meta.touch,
-            watches,
-            statements,
-            is_full: false,
-            progress: Progress::default(),
-        };
+        member
+            .statements
+            .iter_mut()
+            .zip(hints.libraries)
+            .for_each(|(it, libraries)| it.libraries = libraries);
         member.is_full = member.has_scripts() && self.cron.is_out_of_memory(self.env, self.queues);
         self.env.stat(Counter::Transactions, 1);
         self.transactions.enqueue(self.env, member, hints.refusal.is_some());
@@ -111,7 +98,11 @@ impl Transactions {
     /// Whether any has a command for this database.
     pub(crate) fn use_database(&self, db: u8) -> bool {
         let groups = self.groups.keys().into_iter().filter_map(|key| self.group(key));
-        groups.flat_map(|group| &group.members).any(|member| member.uses_database(db))
+        let reads = self.split_reads.keys().into_iter().filter_map(|key| self.split_reads.get(key));
+        groups
+            .flat_map(|group| &group.members)
+            .chain(reads.map(|read| &read.member))
+            .any(|member| member.uses_database(db))
     }
 
     fn open_group_of(&self, connection: SlabId) -> Option<SlabId> {

@@ -1,0 +1,241 @@
+//! The fast path of an MGET whose keys have several primaries.
+//!
+//! It is the first attempt of a transaction that only reads, with the same messages and the same rule: each
+//! primary reads without locks and says for how long its keys have not changed. But there is no group, plan or
+//! executor. The coordinator turns anything unusual into an ordinary transaction, and a participant into an
+//! ordinary step; neither knows which path the other takes.
+
+use super::coordinator::{outlasts, response_of};
+use super::group::Group;
+use super::member::Member;
+use crate::base::merge::interleave;
+use crate::base::transaction_id::Mode;
+use crate::base::{ArgvIter, Counter, Delivery, KeyLocation, Owner, SlabId};
+use crate::partition::CachedGuard;
+use crate::transaction::Operation;
+use crate::transaction::message::{Action, End, Header, Kind, Refused, Response};
+use crate::wire::{Request, Route, Scope};
+use crate::worker::multi_node::scatter_gather;
+use crate::worker::{Env, Invocation, Meta, Routes, TransactionRunner};
+use commands::FastOp;
+use commands::fast_op::{self, Client};
+use protocol::Reply;
+use smallvec::SmallVec;
+use std::time::Duration;
+use stdx::{Epoch, NodeId, PartitionId};
+
+/// Most keys: all are prefetched at once, and a byte numbers their primaries.
+const KEYS_MAX: usize = 128;
+/// Keys whose lists need no allocation.
+const FEW_KEYS: usize = 16;
+/// Space reserved in a response for each value.
+const VALUE_BYTES: usize = 128;
+const MGET: &[u8] = b"MGET";
+
+/// An MGET whose primaries have been asked.
+pub(super) struct SplitRead {
+    pub(super) member: Member,
+    /// For each key, the part that has its value: 0 is `own`, and the other nodes follow.
+    sources: SmallVec<[u8; FEW_KEYS]>,
+    /// The response of this node.
+    own: Vec<u8>,
+    stores_version: u64,
+}
+
+impl TransactionRunner<'_> {
+    /// Starts a client's command if it is such an MGET. Its reply is then delivered as a transaction's is.
+    pub(crate) fn begin_split_read(&mut self, call: &Invocation<'_>) -> Option<()> {
+        let Invocation { command, args, meta, reply_to } = *call;
+        // A transaction of this worker that has one of the keys would make it fail, but can take it along.
+        let is_contended = |key: &KeyLocation| self.transactions.by_key.contains_key(&key.locator.hash());
+        if command.fast_op(args.len()) != FastOp::GetMany
+            || meta.locations.len() != args.len() - 1
+            || meta.locations.len() > KEYS_MAX
+            || !self.env.shared.has_transactions()
+            || self.env.shared.is_cut_off()
+            || self.env.is_configuring
+            || meta.locations.iter().any(is_contended)
+        {
+            return None;
+        }
+        let (mut others, mut sources) =
+            (SmallVec::<[(NodeId, SlabId); 4]>::new(), SmallVec::<[u8; FEW_KEYS]>::new());
+        for location in meta.locations {
+            let node = self.env.routing.primary(location.partition)?;
+            let source = match others.iter().position(|(other, _)| *other == node) {
+                _ if node == self.env.routing.me => 0,
+                Some(at) => at + 1,
+                None => {
+                    others.push((node, self.peers.link_to(node)?));
+                    others.len()
+                }
+            };
+            sources.push(u8::try_from(source).ok()?);
+        }
+        if sources.iter().all(|source| *source == sources[0]) {
+            return None;
+        }
+        let share = |part: u8| {
+            let keys = args.tail(1).iter().copied().zip(meta.locations);
+            keys.zip(&sources).filter(move |(_, source)| **source == part).map(|(key, _)| key)
+        };
+        let (member, operation) = (Member::new(self.env, call)?, operation_of(meta));
+        let own = self.env.read_share(operation, share(0), |id| self.env.routing.own_primary_epoch(id))?;
+        let kind = scatter_gather::Kind::SplitRead(self.transactions.split_reads.next_key());
+        let op = self.multi_node_ops.begin(reply_to, meta.version, kind, others.len());
+        self.transactions.last_id.sequence += 1;
+        for (part, (_, link)) in (0..).zip(others) {
+            let (routes, request) = self.step_for(operation, share(part + 1));
+            let reply_to = self.env.reply_to(Owner::MultiNodeOp(op), u64::from(part));
+            self.sender().forward(link, routes, request, reply_to, meta.deadline);
+        }
+        let stores_version = self.env.routing.map.stores().version();
+        self.transactions.split_reads.insert(SplitRead { member, sources, own, stores_version });
+        self.env.stat(Counter::Transactions, 1);
+        self.env.stat(Counter::TransactionRounds, 1);
+        Some(())
+    }
+
+    /// The step that reads one primary's keys.
+    fn step_for<'a>(
+        &self,
+        operation: Operation,
+        keys: impl Iterator<Item = (&'a [u8], &'a KeyLocation)>,
+    ) -> (Routes, Request) {
+        let mut arguments: SmallVec<[&[u8]; FEW_KEYS]> = SmallVec::from_slice(&[MGET]);
+        let mut partitions: SmallVec<[PartitionId; FEW_KEYS]> = SmallVec::new();
+        for (key, location) in keys {
+            arguments.push(key);
+            partitions.push(location.partition);
+        }
+        partitions.sort_unstable();
+        partitions.dedup();
+        let header = Header::of(Kind::Step(End::Unlocked), self.transactions.last_id);
+        let mut argv = Header { patience: self.env.step_patience(), ..header }.message();
+        // Only a step that prepares names the participants.
+        argv.push(&[]);
+        operation.encode(&arguments, &mut argv);
+        let routes = partitions.iter().map(|id| self.env.routing.route(*id)).collect();
+        (routes, Request::internal(Scope::Transact, argv))
+    }
+
+    /// Answers an MGET whose primaries have responded, or starts it again as a transaction.
+    pub(crate) fn split_read_ended(&mut self, key: SlabId, responses: &[Vec<u8>]) {
+        let Some(read) = self.transactions.split_reads.remove(key) else { return };
+        self.env.now = self.env.shared.clock.mono();
+        match read.reply(self.env, responses) {
+            Ok(reply) => self.queues.deliveries.push_back((read.member.reply_to, Delivery::Bytes(reply))),
+            Err(refused) => {
+                self.start_again(Group::new(read.member, self.env.shared.clock.wall_us()), refused)
+            }
+        }
+    }
+}
+
+impl SplitRead {
+    fn reply(&self, env: &Env, responses: &[Vec<u8>]) -> Result<Vec<u8>, Refused> {
+        let (mut arrays, mut unchanged) = (SmallVec::<[&[u8]; 8]>::new(), Duration::MAX);
+        for bytes in std::iter::once(&self.own).chain(responses) {
+            match response_of(bytes) {
+                Response::Done { unchanged_for, results, .. } => {
+                    arrays.extend(ArgvIter { bytes: results }.next());
+                    unchanged = unchanged.min(unchanged_for);
+                }
+                Response::Refused(refused) => return Err(refused),
+                Response::Unknown | Response::Votes(_) => {}
+            }
+        }
+        if arrays.len() <= responses.len() || env.routing.map.stores().version() != self.stores_version {
+            return Err(Refused::Unavailable);
+        }
+        if !outlasts(unchanged, env.now.since(self.member.arrived_at)) {
+            return Err(Refused::NeedsLocks);
+        }
+        let mut bytes = Vec::with_capacity(arrays.iter().map(|array| array.len()).sum());
+        let sources = self.sources.iter().map(|source| usize::from(*source));
+        interleave(arrays.into_iter(), sources, &mut Reply::new(&mut bytes, self.member.version));
+        Ok(bytes)
+    }
+}
+
+impl Env {
+    /// The response to a coordinator's message, if that is one MGET without locks which can be read at once.
+    pub(super) fn serve_split_read(&self, message: &[u8], routes: &[Route]) -> Option<Vec<u8>> {
+        let mut argv = ArgvIter { bytes: message };
+        Header::decode(argv.next()?).filter(|header| header.kind == Kind::Step(End::Unlocked))?;
+        let _participants = argv.next()?;
+        let (operation, arguments) = Operation::decode(&mut argv)?;
+        let [MGET, keys @ ..] = &arguments[..] else { return None };
+        let is_plain = operation.action == Action::Run && !operation.is_uncounted && argv.bytes.is_empty();
+        if !is_plain || keys.len() > KEYS_MAX || self.cells.len() == 0 {
+            return None;
+        }
+        let (seed, slots) = (self.shared.hash_seed(), self.routing.layout().slot_map(operation.db));
+        let locate = |key: &&[u8]| {
+            let (slot, hash) = stdx::key::slot_and_hash(seed, key);
+            KeyLocation {
+                db: operation.db,
+                partition: slots.partition_of(slot),
+                locator: hash.into(),
+                here: true,
+            }
+        };
+        let mut locations: SmallVec<[KeyLocation; FEW_KEYS]> = keys.iter().map(locate).collect();
+        self.prefetch_key(&mut locations);
+        self.read_share(operation, keys.iter().copied().zip(&locations), |id| {
+            Some(routes[routes.binary_search_by_key(&id, |route| route.partition).ok()?].primary_epoch)
+        })
+    }
+
+    /// Reads keys by the serving rule, into the response to a step. `None` if that would have to wait.
+    ///
+    /// One partition is locked at a time: every key counts as unchanged only up to its own read.
+    fn read_share<'a>(
+        &self,
+        Operation { db, touch, version, .. }: Operation,
+        keys: impl Iterator<Item = (&'a [u8], &'a KeyLocation)> + Clone,
+        primary_epoch_of: impl Fn(PartitionId) -> Option<Epoch>,
+    ) -> Option<Vec<u8>> {
+        if !self.shared.may_serve(self.now)
+            || self.routing.layout().closed().is_some()
+            || self.wanted_events().tells_misses()
+            || self.shared.is_tracking_hot_keys()
+        {
+            return None;
+        }
+        let count = keys.clone().count();
+        let mut out = Response::with_room(count * VALUE_BYTES);
+        out.extend_from_slice(&[0; 4]);
+        let (start, client) = (out.len(), Client { db, touch, now: self.wall });
+        Reply::new(&mut out, version).array(count);
+        let (mut lock, mut hits, mut unchanged) = (CachedGuard::default(), 0, Duration::MAX);
+        for (key, location) in keys {
+            let (state, hash) = (lock.go(&self.cells, location.partition)?, location.locator.hash());
+            if !state.serves(primary_epoch_of(location.partition)?) || state.dirty_counter(db, hash) > 0 {
+                return None;
+            }
+            // Another worker may have written since this one read the clock.
+            state.change_times.stamp(|| self.shared.clock.mono());
+            unchanged = unchanged.min(state.change_times.unchanged_for(hash, self.now));
+            let (at, mut reply) = (out.len(), Reply::new(&mut out, version));
+            hits += u64::from(fast_op::get(&state.store, client, key, location.locator, &mut reply));
+            if out.get(at) == Some(&b'-') {
+                // GET and MGET differ about values that are no strings.
+                return None;
+            }
+        }
+        drop(lock);
+        if !self.shared.may_still_serve(self.shared.clock.mono()) {
+            return None;
+        }
+        let len = u32::try_from(out.len() - start).ok()?;
+        out[start - 4..start].copy_from_slice(&len.to_le_bytes());
+        Response::complete(&mut out, false, unchanged);
+        self.shared.stats.of(self.index).looked_up(db, (hits, count as u64 - hits));
+        Some(out)
+    }
+}
+
+fn operation_of(&Meta { db, version, touch, .. }: &Meta<'_>) -> Operation {
+    Operation { action: Action::Run, db, mode: Mode::Shared, version, touch, is_uncounted: false, member: 0 }
+}
