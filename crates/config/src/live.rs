@@ -161,6 +161,8 @@ impl Directives {
         timeout: "timeout",
         /// Seconds between keep-alive probes; 0 is none.
         tcp_keepalive: "tcp-keepalive",
+        /// Microseconds for which frames to other nodes may collect.
+        link_batch_delay_us: "link-batch-delay-us",
         /// Most entries of the slow log.
         slowlog_max_len: "slowlog-max-len",
         /// Bytes from which a request is logged; `u64::MAX` is never.

@@ -382,6 +382,9 @@ pub const DIRECTIVES: &[Directive] = &[
         "Which commands of a pipeline wait until the earlier ones have taken effect on other nodes. `relaxed`: those with several keys, \
          scripts, and those that can wake or notify another client. `strict`: all, at the price of a round trip wherever the next key is on \
          another node.").live(),
+    Directive::new(Cluster, "link-batch-delay-us", Kind::Number { min: 0, max: 10_000 }, "1000",
+        "Most microseconds for which requests and records for other nodes collect, to save CPU time. They do so only while a thread has many \
+         active clients and load delays the answers of those nodes. 0 always sends them at once.").live(),
     Directive::new(Cluster, "zone", Kind::Name, "",
         "Failure domain of this node. Copies of a partition are kept in different zones where there are several."),
     Directive::new(Cluster, "weight", Kind::Number { min: 1, max: 1_000 }, "100",

@@ -345,6 +345,7 @@ impl Platform for ServerPlatform {
                 policy => policy,
             },
             copy_delay: Duration::from_secs(directives.maxmemory_copy_delay()),
+            batch_delay: Duration::from_micros(directives.link_batch_delay_us()),
             idle_seconds_max: directives.timeout(),
             acl_log_len_max: size(directives.acllog_max_len()),
             events: directives.notify_keyspace_events(),

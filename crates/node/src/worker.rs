@@ -98,6 +98,8 @@ pub(crate) struct Forward {
     part_of: Option<SlabId>,
     /// The destination node, if the peer of the link only relays the request.
     relay: Option<NodeId>,
+    /// The number of its batch, if it is sent in one.
+    batch: Option<u32>,
 }
 
 /// A caller outside the workers.
@@ -223,6 +225,7 @@ impl Worker {
         self.sender().tell_subscription_changes();
         self.clients.uncork(&mut self.env, &mut self.queues);
         self.close_departed();
+        self.peers.send_batch_if_due(&self.env, &mut self.queues, self.transactions.is_busy());
     }
 
     /// Replaces the contents of `into` with the buffers that may have output and the connections that may
@@ -235,11 +238,7 @@ impl Worker {
                         connection.flush_queued = false;
                     }
                 }
-                Flush::Link(key) => {
-                    if let Some(link) = self.peers.link_mut(*key) {
-                        link.flush_queued = false;
-                    }
-                }
+                Flush::Link(key) => self.peers.note_flush(*key),
             }
         }
         into.clear();
@@ -260,6 +259,7 @@ impl Worker {
         } else {
             timeout_at.min(attach_at)
         };
+        let next = self.peers.next_tick(next);
         self.clients.next_tick(self.blocking.next_tick(next.min(self.cron.next_tick(&self.env))))
     }
 

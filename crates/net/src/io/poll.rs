@@ -18,6 +18,7 @@ use crate::tls::Session;
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token};
 use node::Flush;
+use rustix::event::{PollFd, PollFlags, Timespec};
 use slab::Slab;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
@@ -179,7 +180,7 @@ impl Loop {
         // Anything posted before the waker was installed caused no wake-up.
         self.receive();
         while !self.core.is_stopping() {
-            if let Err(error) = self.poll.poll(&mut events, Some(self.patience()))
+            if let Err(error) = self.wait(&mut events)
                 && error.kind() != ErrorKind::Interrupted
             {
                 tracing::error!(%error, "waiting for events");
@@ -193,9 +194,16 @@ impl Loop {
         self.stop(&mut events);
     }
 
-    /// How long to wait for events.
-    fn patience(&self) -> Duration {
-        if self.again.is_empty() { self.core.patience() } else { Duration::ZERO }
+    /// Waits for events, or until the worker has something to do.
+    fn wait(&mut self, events: &mut Events) -> io::Result<()> {
+        let mut patience = if self.again.is_empty() { self.core.patience() } else { Duration::ZERO };
+        // epoll's timeout is in whole milliseconds; ppoll's and kqueue's are not.
+        if cfg!(target_os = "linux") && !patience.is_zero() && self.core.worker.has_waiting_batch() {
+            let time = Timespec::try_from(std::mem::take(&mut patience)).map_err(io::Error::other)?;
+            events.clear();
+            rustix::event::poll(&mut [PollFd::new(self.poll.registry(), PollFlags::IN)], Some(&time))?;
+        }
+        self.poll.poll(events, Some(patience))
     }
 
     fn turn(&mut self, events: &Events) {

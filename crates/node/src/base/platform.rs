@@ -209,6 +209,8 @@ pub struct Limits {
     pub on_last_copy_lost: LastCopyPolicy,
     /// How long a node near its memory limit waits for a down member before replacing its replicas.
     pub copy_delay: Duration,
+    /// Longest that frames for other nodes wait for the answers to the batch before them.
+    pub batch_delay: Duration,
     /// Idle clients are closed after this many seconds; 0: never.
     pub idle_seconds_max: u64,
     /// Entries of the ACL log.
@@ -263,6 +265,7 @@ impl Default for Limits {
             replica_lag_max: Duration::from_secs(10),
             on_last_copy_lost: LastCopyPolicy::Empty,
             copy_delay: Duration::from_secs(60),
+            batch_delay: Duration::from_millis(1),
             idle_seconds_max: 0,
             acl_log_len_max: 128,
             events: Events::NONE,

@@ -1,5 +1,6 @@
 //! Links to other nodes, and the requests and replies on them.
 
+mod batching;
 mod calls;
 mod cancel;
 mod correlation;
@@ -16,6 +17,7 @@ pub(crate) mod rows;
 mod subscriptions;
 mod waiting_clients;
 
+use self::batching::Batching;
 use self::links::Link;
 use self::missed_messages::Missed;
 use self::relay::Relay;
@@ -33,6 +35,7 @@ pub(crate) struct PeerLinks {
     relays: HashMap<NodeId, Relay>,
     hop_changes: u64,
     forwards: Slab<Forward>,
+    batching: Batching,
     /// Per connection, the number of in-flight parts of split commands and long-running scripts.
     parts_sent: HashMap<SlabId, u32>,
     /// Channels whose messages may not have reached other nodes.
@@ -66,8 +69,12 @@ impl PeerLinks {
     pub(super) fn survey(&mut self, env: &Env, queues: &mut Queues) -> usize {
         let forwards = self.forwards.keys().into_iter().filter_map(|key| self.forwards.get(key));
         let mut bytes = forwards.map(|forward| forward.request.argv.len_bytes()).sum();
+        self.batching.age();
         for key in self.links.keys() {
-            bytes += self.links.get(key).map_or(0, Link::buffered_bytes);
+            if let Some(link) = self.links.get_mut(key) {
+                bytes += link.buffered_bytes();
+                link.batching.age();
+            }
             self.link_has_sent(env, queues, key);
             self.release_stalled_request(env, key);
         }

@@ -59,6 +59,8 @@ pub(crate) struct Setup {
     pub(crate) transit_bytes_max: u64,
     /// `min-replicas-to-write`.
     pub(crate) replicas_min: usize,
+    /// `link-batch-delay-us`.
+    pub(crate) batch_delay: Duration,
 }
 
 impl Default for Setup {
@@ -83,6 +85,7 @@ impl Default for Setup {
             output_bytes_max: 0,
             transit_bytes_max: 0,
             replicas_min: 0,
+            batch_delay: Limits::default().batch_delay,
         }
     }
 }
@@ -352,6 +355,7 @@ fn new_node(setup: &Setup, clock: &Clock, index: usize, book: Option<Arc<book::B
         output_bytes_max_normal: setup.output_bytes_max,
         transit_bytes_max: setup.transit_bytes_max,
         replicas_min: setup.replicas_min,
+        batch_delay: setup.batch_delay,
         idempotence: setup.idempotence,
         replica_lag_max: REPLICA_LAG_MAX,
         ..Limits::default()

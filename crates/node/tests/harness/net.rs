@@ -168,6 +168,7 @@ impl Net {
         let Some(link) = self.links.iter_mut().find(|link| link.ends.iter().any(is_end)) else { return };
         let side = usize::from(!is_end(&link.ends[0]));
         let bytes = worker.link_output(key).map(std::mem::take).unwrap_or_default();
+        worker.count_link_io(0, bytes.len() as u64);
         worker.trim_link(key);
         self.bytes_sent += bytes.len();
         if !bytes.is_empty() && !link.cut {

@@ -21,6 +21,7 @@ mod groups;
 mod json;
 mod leases;
 mod limits;
+mod link_costs;
 mod memory;
 mod messages;
 mod monitor;

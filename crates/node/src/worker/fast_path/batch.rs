@@ -137,7 +137,7 @@ impl FastPath<'_> {
         let reply_to = self.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
         let knows_cluster = self.env.knows_cluster(conn_id, connection);
         let (mut pending, is_strict) = (connection.pending(), self.env.limits.has_strict_pipelines);
-        let mut forwarder = self.peers.forwarder(self.env, &mut self.queues.flush, reply_to.owner);
+        let mut forwarder = self.peers.forwarder(self.env, reply_to.owner);
         let Session { db, no_touch, version, .. } = connection.session;
         let (client, replies_to) = ((db, !no_touch, version), (reply_to, connection.replies_to_come()));
         let mut runner = BatchRunner::new(self.env, &mut self.queues.to_replicate, client, replies_to);

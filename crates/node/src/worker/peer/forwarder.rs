@@ -5,8 +5,9 @@
 use crate::base::{IdHasher, Owner, ReplyTo, Slab, SlabId};
 use crate::shared::Routing;
 use crate::wire::frame;
+use crate::worker::peer::batching::Batching;
 use crate::worker::peer::links::Link;
-use crate::worker::{Env, Flush, Forward, PeerLinks};
+use crate::worker::{Env, Forward, PeerLinks};
 use protocol::Version;
 use smallvec::{SmallVec, smallvec};
 use std::collections::HashMap;
@@ -22,7 +23,7 @@ pub(crate) struct Forwarder<'w> {
     peers: &'w Peers,
     links: &'w mut Slab<Link>,
     forwards: &'w mut Slab<Forward>,
-    flush: &'w mut Vec<Flush>,
+    batching: &'w mut Batching,
     deadline: Mono,
     /// What is added to the era of each request: see [`frame::tag_of`].
     tag: u64,
@@ -35,19 +36,14 @@ pub(crate) struct Forwarder<'w> {
 impl PeerLinks {
     /// A forwarder for one batch of `client`.
     #[inline(always)]
-    pub(crate) fn forwarder<'w>(
-        &'w mut self,
-        env: &'w Env,
-        flush: &'w mut Vec<Flush>,
-        client: Owner,
-    ) -> Forwarder<'w> {
+    pub(crate) fn forwarder<'w>(&'w mut self, env: &'w Env, client: Owner) -> Forwarder<'w> {
         Forwarder {
             tag: if self.outbound.is_empty() { 0 } else { env.tag_of(client) },
             routing: &env.routing,
             peers: &self.outbound,
             links: &mut self.links,
             forwards: &mut self.forwards,
-            flush,
+            batching: &mut self.batching,
             deadline: env.deadline(),
             known: SmallVec::new(),
             sent: 0,
@@ -75,9 +71,7 @@ impl Forwarder<'_> {
         let (era, deadline) = (link.era | self.tag, self.deadline);
         let request =
             frame::encode_single_key(&mut link.output, (id, era), route, (db, version, touch), argv);
-        if !std::mem::replace(&mut link.flush_queued, true) {
-            self.flush.push(Flush::Link(link_key));
-        }
+        let batch = Some(self.batching.add_request(link_key, link, reply_to.owner));
         let routes = smallvec![route];
         self.forwards.insert(Forward {
             request,
@@ -87,6 +81,7 @@ impl Forwarder<'_> {
             deadline,
             part_of: None,
             relay: None,
+            batch,
         });
         self.sent += 1;
         Some(())

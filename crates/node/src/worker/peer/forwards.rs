@@ -241,8 +241,16 @@ impl Sender<'_> {
         if let Some(connection) = part_of {
             *self.peers.parts_sent.entry(connection).or_insert(0) += 1;
         }
-        let key =
-            self.peers.forwards.insert(Forward { request, routes, reply_to, link, deadline, part_of, relay });
+        let key = self.peers.forwards.insert(Forward {
+            request,
+            routes,
+            reply_to,
+            link,
+            deadline,
+            part_of,
+            relay,
+            batch: None,
+        });
         let id = key.to_bits();
         self.notify.note_part(self.multi_node_ops, tracking::Part::Request(id), reply_to);
         let tag = self.env.tag_of(self.multi_node_ops.root(self.blocking.client_of(root)).owner);
@@ -253,6 +261,30 @@ impl Sender<'_> {
 }
 
 impl PeerLinks {
+    /// Sends a step that takes no locks with the next batch; its response will be delivered to `reply_to`.
+    pub(crate) fn forward_in_batch(
+        &mut self,
+        env: &Env,
+        link: SlabId,
+        (routes, request): (Routes, Request),
+        (client, reply_to): (Owner, ReplyTo),
+    ) {
+        let batch = self.links.get_mut(link).map(|it| self.batching.add_request(link, it, client));
+        let (deadline, part_of, relay) = (env.deadline(), None, None);
+        let key = self.forwards.insert(Forward {
+            request,
+            routes,
+            reply_to,
+            link,
+            deadline,
+            part_of,
+            relay,
+            batch,
+        });
+        env.stat(Counter::Forwarded, 1);
+        self.send_request(env, key, env.tag_of(client));
+    }
+
     /// Extends a request's deadline: the receiver is still working on it, or has reserved memory for it.
     fn extend_forward(&mut self, env: &Env, queues: &mut Queues, key: SlabId, has_room: bool) {
         let deadline = env.deadline();
@@ -273,6 +305,9 @@ impl PeerLinks {
     /// Removes a forwarded command from those in flight.
     pub(crate) fn take_forward(&mut self, key: SlabId) -> Option<Forward> {
         let forward = self.forwards.remove(key)?;
+        if let Some(batch) = forward.batch {
+            self.batching.end_request(batch);
+        }
         if let Some(connection) = forward.part_of
             && let Some(count) = self.parts_sent.get_mut(&connection)
         {

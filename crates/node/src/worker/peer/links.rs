@@ -3,6 +3,7 @@
 //! A worker opens one link to every other member and accepts the links that others open to it. On an outbound
 //! link it sends requests and, as primary, replication messages; on an inbound link it answers them.
 
+use super::batching::LinkBatching;
 use super::inbox::Inbox;
 use super::outbox::Outbox;
 use super::requests::GatedReplies;
@@ -81,6 +82,7 @@ pub(crate) struct Link {
     pub(crate) is_monitored: bool,
     /// Whether this worker's subscriptions have been sent on it, so that their changes must follow.
     pub(crate) has_subscriptions: bool,
+    pub(super) batching: LinkBatching,
     pub(crate) closing: bool,
     pub(crate) flush_queued: bool,
 }
@@ -115,6 +117,7 @@ impl Worker {
             allowed_bytes: u64::MAX,
             is_monitored: false,
             has_subscriptions: false,
+            batching: LinkBatching::default(),
             closing: false,
             flush_queued: false,
         });
@@ -183,7 +186,7 @@ impl Worker {
     /// Handles the frames that have arrived on a link.
     pub fn process_link(&mut self, link_id: SlabId) {
         let Some(link) = self.peers.links.get_mut(link_id) else { return };
-        let peer = link.peer;
+        let (peer, unsent) = (link.peer, link.output.len());
         let input = std::mem::take(&mut link.input);
         let mut released = std::mem::take(&mut self.queues.released);
         let (mut run, mut at, began) = (FrameRun::default(), 0, self.env.shared.clock.mono());
@@ -232,7 +235,10 @@ impl Worker {
             link.input.drain(..at);
         }
         self.peers.refill_link(&self.env, &mut self.queues, link_id);
-        self.peers.queue_link_flush(&mut self.queues, link_id);
+        let may_wait = |link: &Link| link.batching.is_waiting && link.output.len() == unsent && !link.closing;
+        if !self.peers.links.get(link_id).is_some_and(may_wait) {
+            self.peers.queue_link_flush(&mut self.queues, link_id);
+        }
     }
 
     /// Whether the driver should stop reading from this link for now: more has arrived than can be run.
@@ -352,7 +358,12 @@ impl Worker {
     /// Handles the response to a forwarded command: nearly always a reply for a client of this worker.
     fn response(&mut self, id: u64, status: Status, reply: &[u8]) {
         let forward = SlabId::from_bits(id);
-        match self.peers.forwards.get(forward).map(|forward| forward.reply_to.owner) {
+        let PeerLinks { forwards, links, batching, .. } = &mut self.peers;
+        let found = forwards.get(forward);
+        if let Some((batch, link)) = found.and_then(|it| it.batch.zip(links.get_mut(it.link))) {
+            batching.time_answer(batch, &mut link.batching, self.env.now);
+        }
+        match found.map(|forward| forward.reply_to.owner) {
             Some(Owner::Connection(connection)) if status == Status::Done => {
                 if let Some(forward) = self.peers.take_forward(forward) {
                     self.clients.show_reply(&self.env, &mut self.queues, connection, &forward, reply);
@@ -503,7 +514,7 @@ impl PeerLinks {
             let mail = if attach { Mail::Attach(partition) } else { Mail::Replicate(partition) };
             return env.shared.post(sender, mail);
         }
-        let (links, peers, flush) = (&mut self.links, &self.outbound, &mut queues.flush);
+        let (links, peers, batching) = (&mut self.links, &self.outbound, &mut self.batching);
         let (piece_bytes, mut has_sent_parts) = (env.limits.piece_bytes, false);
         if let Some(primary) = state.primary().filter(|_| env.shared.has_flow_control()) {
             primary.send_in_parts(piece_bytes);
@@ -518,8 +529,10 @@ impl PeerLinks {
                     }
                     has_sent_parts |= matches!(message, Message::RecordPart { .. });
                     frame::encode_replication(&mut link.output, partition, &message);
-                    if !std::mem::replace(&mut link.flush_queued, true) {
-                        flush.push(Flush::Link(key));
+                    if matches!(message, Message::Records { .. }) {
+                        batching.add(key, link);
+                    } else if !std::mem::replace(&mut link.flush_queued, true) {
+                        queues.flush.push(Flush::Link(key));
                     }
                 }
                 None => unreachable.push(node),

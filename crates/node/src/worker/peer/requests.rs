@@ -55,6 +55,7 @@ impl Worker {
         request: RequestRef<'_>,
     ) {
         let reply_to = self.env.reply_to(Owner::Link(link_id), id);
+        self.peers.batching.hurry();
         match request.scope {
             Scope::Relay => return self.sender().relay_request(link_id, id, routes, request),
             Scope::Transact => {
@@ -249,6 +250,7 @@ impl Worker {
         released: &mut Vec<ReplyTo>,
     ) {
         if !run.requests.is_empty() {
+            self.peers.batching.hurry();
             self.serve_requests(key, &run.requests);
             run.requests.clear();
         }

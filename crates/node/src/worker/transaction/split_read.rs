@@ -85,9 +85,9 @@ impl TransactionRunner<'_> {
         let op = self.multi_node_ops.begin(reply_to, meta.version, kind, others.len());
         self.transactions.last_id.sequence += 1;
         for (part, (_, link)) in (0..).zip(others) {
-            let (routes, request) = self.step_for(operation, share(part + 1));
-            let reply_to = self.env.reply_to(Owner::MultiNodeOp(op), u64::from(part));
-            self.sender().forward(link, routes, request, reply_to, meta.deadline);
+            let step = self.step_for(operation, share(part + 1));
+            let part = self.env.reply_to(Owner::MultiNodeOp(op), u64::from(part));
+            self.peers.forward_in_batch(self.env, link, step, (reply_to.owner, part));
         }
         let stores_version = self.env.routing.map.stores().version();
         self.transactions.split_reads.insert(SplitRead { member, sources, own, stores_version });
@@ -126,7 +126,7 @@ impl TransactionRunner<'_> {
         match read.reply(self.env, responses) {
             Ok(reply) => self.queues.deliveries.push_back((read.member.reply_to, Delivery::Bytes(reply))),
             Err(refused) => {
-                self.start_again(Group::new(read.member, self.env.shared.clock.wall_us()), refused)
+                self.start_again(Group::new(read.member, self.env.shared.clock.wall_us()), refused);
             }
         }
     }
