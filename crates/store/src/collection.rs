@@ -19,6 +19,9 @@ use effect::{Effect, Elements, ElementsBuilder, JsonSplice, Kind, StreamChange};
 use stdx::Wall;
 pub(crate) use undo::CollectionUndo;
 
+/// Room for a usual element in the working copy of a packed collection.
+const SPARE_BYTES: usize = 128;
+
 /// A value of any type.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -163,12 +166,15 @@ pub(crate) fn change(
     if let Some(collection) = record.collection_mut() {
         return collection.change(change, remains);
     }
-    if let (Kind::Hash, Change::Put(fields)) = (kind, change)
-        && hash::overwrite_packed(record.stored_mut(), fields)
+    if let Change::Put(elements) = change
+        && overwrite_packed(kind, record.stored_mut(), elements)
     {
         return;
     }
-    let mut packed = record.stored().to_vec();
+    // A large record keeps the vector itself, spare capacity included.
+    let (stored, spare) = (record.stored(), if record.is_large() { 0 } else { SPARE_BYTES });
+    let mut packed = Vec::with_capacity(stored.len() + spare);
+    packed.extend_from_slice(stored);
     if change_packed(kind, &mut packed, change) {
         return record.set_packed(packed);
     }
@@ -182,6 +188,17 @@ pub(crate) fn change(
     };
     collection.change(change, remains);
     record.set_collection(collection);
+}
+
+/// Puts elements in place; false at the first that would change the collection's size.
+fn overwrite_packed(kind: Kind, packed: &mut [u8], elements: Elements<'_>) -> bool {
+    match kind {
+        Kind::Hash => hash::overwrite_packed(packed, elements),
+        Kind::SortedSet => {
+            scored(elements).all(|(score, member)| sorted_set::rescore_packed(packed, score, member))
+        }
+        _ => false,
+    }
 }
 
 /// Changes a packed collection; false if not all of it fits.

@@ -215,7 +215,7 @@ pub(crate) fn overwrite_packed(packed: &mut [u8], fields: Elements<'_>) -> bool 
 pub(crate) fn drop_packed(packed: &mut Vec<u8>, field: &[u8]) {
     if let Some((field, value)) = find(packed, field) {
         let (from, to) = (field.at, value.end);
-        packed::remove(packed, from, to, 2);
+        packed::remove(packed, 0, (from, to), 2);
     }
 }
 
@@ -227,11 +227,13 @@ pub(crate) fn unpacked(packed: &[u8], hash_seed: u64) -> Members {
     members
 }
 
+#[inline]
 fn pairs(packed: &[u8]) -> impl Iterator<Item = (Entry<'_>, Entry<'_>)> {
     let mut entries = packed::entries(packed);
     std::iter::from_fn(move || Some((entries.next()?, entries.next()?)))
 }
 
+#[inline]
 fn find<'a>(packed: &'a [u8], field: &[u8]) -> Option<(Entry<'a>, Entry<'a>)> {
-    pairs(packed).find(|(entry, _)| entry.bytes == field)
+    pairs(packed).find(|(entry, _)| packed::same(entry.bytes, field))
 }

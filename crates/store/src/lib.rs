@@ -52,6 +52,7 @@ mod moved;
 mod packed;
 mod partition;
 mod parts;
+mod prefetch;
 mod raw;
 mod segment;
 mod set;

@@ -34,6 +34,12 @@ impl Locator {
         (self.segment as usize, self.slot as usize)
     }
 
+    /// The slot of the guess, if there is one.
+    #[inline]
+    pub(crate) fn slot(self) -> Option<usize> {
+        (self.segment != NOWHERE).then_some(self.slot as usize)
+    }
+
     /// The same key in another slot of the segment.
     #[inline]
     pub(crate) fn moved_to(self, slot: usize) -> Locator {

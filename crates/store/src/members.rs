@@ -60,6 +60,16 @@ impl Members {
         self.table.find(self.locator(member), member).map(KeyRecord::stored)
     }
 
+    /// Prefetches the slot of the member with this hash, or after `depth` 0 its record; true if more follows.
+    #[inline]
+    pub(crate) fn prefetch(&self, hash: u64, depth: usize) -> bool {
+        let home = self.table.prefetch_home(hash);
+        if depth > 0 {
+            self.table.prefetch_record(home);
+        }
+        depth == 0
+    }
+
     /// Adds a member, or replaces its bytes. A large replaced record goes to `remains`.
     pub(crate) fn put(&mut self, member: &[u8], bytes: &[u8], remains: &mut Vec<Remains>) {
         let at = self.locator(member);
@@ -178,6 +188,7 @@ impl Members {
     }
 
     fn locator(&self, member: &[u8]) -> Locator {
-        hash64(self.hash_seed, member).into()
+        // Comparing a window of tags at once avoids the mispredicted branches of a probe.
+        self.table.prefetch_record(self.table.prefetch_home(hash64(self.hash_seed, member)))
     }
 }

@@ -18,6 +18,22 @@ pub(crate) fn fits(entry: &[u8]) -> bool {
     entry.len() <= ENTRY_BYTES_MAX
 }
 
+/// Equality for scans. Names often share a prefix, so the last byte spares most calls of `memcmp`.
+#[inline(always)]
+pub(crate) fn same(entry: &[u8], wanted: &[u8]) -> bool {
+    entry.len() == wanted.len() && entry.last() == wanted.last() && entry == wanted
+}
+
+/// Replaces `range` by `len` bytes, which the caller has to fill.
+#[inline]
+pub(crate) fn resize_range(bytes: &mut Vec<u8>, range: std::ops::Range<usize>, len: usize) -> &mut [u8] {
+    let (old, new) = (bytes.len(), bytes.len() - range.len() + len);
+    bytes.resize(old.max(new), 0);
+    bytes.copy_within(range.end..old, range.start + len);
+    bytes.truncate(new);
+    &mut bytes[range.start..][..len]
+}
+
 /// How many entries there are.
 #[inline]
 pub(crate) fn count(run: &[u8]) -> usize {
@@ -58,17 +74,18 @@ pub(crate) fn push_all<'a>(bytes: &mut Vec<u8>, start: usize, entries: impl Iter
 /// Replaces the bytes `from..to` by one entry. Both offsets are an [`Entry::at`] or [`Entry::end`].
 pub(crate) fn replace(run: &mut Vec<u8>, from: usize, to: usize, entry: &[u8]) {
     debug_assert!(fits(entry));
-    run.splice(from..to, std::iter::once(entry.len() as u8).chain(entry.iter().copied()));
+    run[from] = entry.len() as u8;
+    resize_range(run, from + 1..to, entry.len()).copy_from_slice(entry);
 }
 
-/// Removes the bytes `from..to`, which hold `entries` entries.
-pub(crate) fn remove(run: &mut Vec<u8>, from: usize, to: usize, entries: usize) {
-    let left = count(run) - entries;
-    run.drain(from..to);
+/// Removes the bytes `from..to`, which hold `entries` entries, of the run that begins at `start`.
+pub(crate) fn remove(bytes: &mut Vec<u8>, start: usize, (from, to): (usize, usize), entries: usize) {
+    let left = count(&bytes[start..]) - entries;
+    bytes.drain(start + from..start + to);
     if left == 0 {
-        run.clear();
+        bytes.truncate(start);
     } else {
-        set_count(run, left);
+        set_count(&mut bytes[start..], left);
     }
 }
 
@@ -126,10 +143,10 @@ mod tests {
         assert_eq!(texts(&run)[1], b"second");
         let first = entries(&run).next().expect("there are three");
         let (at, end) = (first.at, first.end);
-        remove(&mut run, at, end, 1);
+        remove(&mut run, 0, (at, end), 1);
         assert_eq!((count(&run), texts(&run)[0]), (2, &b"second"[..]));
         let all = run.len();
-        remove(&mut run, HEAD_BYTES, all, 2);
+        remove(&mut run, 0, (HEAD_BYTES, all), 2);
         assert!(run.is_empty());
     }
 }

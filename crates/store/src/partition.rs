@@ -267,9 +267,8 @@ impl Partition {
         change: (Kind, Change<'_>),
         moment: Moment,
     ) {
-        let mut remains = std::mem::take(&mut self.garbage.remains);
-        self.database_mut(db).change_collection(at, key, change, moment, &mut remains);
-        self.garbage.remains = remains;
+        let database = self.databases.get_or_create(db, self.hash_seed);
+        database.change_collection(at, key, change, moment, &mut self.garbage.remains);
     }
 
     fn set_collection(

@@ -25,7 +25,7 @@ use std::cmp::Ordering;
 
 pub use entries::{SortedSetEntries, SortedSetRef};
 use order::Order;
-pub(crate) use packed::{drop_packed, put_packed, put_whole_packed};
+pub(crate) use packed::{drop_packed, put_packed, put_whole_packed, rescore_packed};
 
 /// The large form.
 #[derive(Debug)]
@@ -78,6 +78,11 @@ impl SortedSet {
         let Some(score) = self.score(member) else { return };
         self.order.remove(score, member);
         self.members.drop(member, remains);
+    }
+
+    #[inline]
+    pub(crate) fn members(&self) -> &Members {
+        &self.members
     }
 
     /// Heap bytes.

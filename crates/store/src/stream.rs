@@ -23,6 +23,7 @@ mod undo;
 mod whole;
 
 use crate::garbage::Remains;
+use crate::prefetch::prefetch_lines;
 use block::Block;
 use effect::{Elements, StreamChange, StreamId};
 pub use entry::StreamEntry;
@@ -177,6 +178,23 @@ impl Stream {
             + self.group_bytes
             + self.pending * PENDING_BYTES
             + self.producers.as_deref().map_or(0, Producers::memory_bytes)
+    }
+
+    /// Prefetches what an append needs, `depth` pointers from here; true if more follows.
+    #[inline]
+    pub(crate) fn prefetch_end(&self, depth: usize) -> bool {
+        if depth == 0 {
+            prefetch_lines(self);
+            return true;
+        }
+        let Some((first, block)) = self.blocks.last_key_value() else { return false };
+        if depth == 1 {
+            prefetch_lines(first);
+            prefetch_lines(block);
+        } else {
+            block.prefetch_ends();
+        }
+        depth == 1
     }
 
     /// Applies a change. Large garbage goes to `remains`.

@@ -36,10 +36,13 @@ pub(crate) fn read_varint<'a>(bytes: impl IntoIterator<Item = &'a u8>) -> Option
 }
 
 /// Appends the varint `value`.
-pub(crate) fn push_varint(out: &mut Vec<u8>, value: usize) {
-    let start = out.len();
-    out.resize(start + varint_len(value), 0);
-    write_varint(&mut out[start..], value);
+#[inline]
+pub(crate) fn push_varint(out: &mut Vec<u8>, mut value: usize) {
+    while value >= 0x80 {
+        out.push(value as u8 | 0x80);
+        value >>= 7;
+    }
+    out.push(value as u8);
 }
 
 /// Appends the length of `bytes` and the bytes.
@@ -51,6 +54,9 @@ pub(crate) fn push_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 /// The bytes behind their length, and what follows.
 #[inline]
 pub(crate) fn split_bytes(run: &[u8]) -> Option<(&[u8], &[u8])> {
+    if let [length @ ..0x80, rest @ ..] = run {
+        return rest.split_at_checked(usize::from(*length));
+    }
     let (length, length_len) = read_varint(run)?;
     run.get(length_len..)?.split_at_checked(length)
 }

@@ -11,6 +11,7 @@
 //! short.
 
 use super::copies::PART;
+use crate::packed::resize_range;
 use crate::varint::{push_bytes, split_bytes, varint_len, write_varint};
 use effect::Elements;
 
@@ -32,17 +33,17 @@ pub(crate) fn splice_packed(
     let entries = entries(packed);
     let (start, skipped) = skip(entries, index);
     let (cut, cut_count) = skip(&entries[start..], removed);
-    let (_, kept) = skip(&entries[start + cut..], usize::MAX);
+    let has_too_many =
+        || skipped + elements.len() + skip(&entries[start + cut..], usize::MAX).1 > PACKED_ENTRIES_MAX;
     let added: usize = elements.iter().map(|element| varint_len(element.len()) + element.len()).sum();
     let len = old - cut + added;
-    if len > PACKED_BYTES_MAX || skipped + kept + elements.len() > PACKED_ENTRIES_MAX {
+    if len > PACKED_BYTES_MAX || elements.len() > cut_count && has_too_many() {
         return false;
     }
     debug_assert!(cut_count <= removed);
     let start = REVISION_BYTES + start;
-    packed.resize(old.max(len), 0);
-    packed.copy_within(start + cut..old, start + added);
-    packed.truncate(len);
+    packed.resize(old, 0);
+    resize_range(packed, start..start + cut, added);
     packed[..REVISION_BYTES].copy_from_slice(&(revision + 1).to_le_bytes());
     let mut at = start;
     for element in elements.iter() {
@@ -80,6 +81,16 @@ pub(crate) fn packed_revision(packed: &[u8]) -> u64 {
 #[inline]
 pub(super) fn entries(packed: &[u8]) -> &[u8] {
     packed.get(REVISION_BYTES..).unwrap_or_default()
+}
+
+/// The last element of these entries.
+#[inline]
+pub(super) fn last(mut entries: &[u8]) -> Option<&[u8]> {
+    let mut last = None;
+    while let Some((element, behind)) = split_bytes(entries) {
+        (last, entries) = (Some(element), behind);
+    }
+    last
 }
 
 /// Passes over `count` entries or all that there are: how many bytes and how many entries.

@@ -55,7 +55,7 @@ impl<'a> ListRef<'a> {
     #[inline]
     pub fn last(&self) -> Option<&'a [u8]> {
         match self.0 {
-            Form::Packed(_) => self.iter_back_from(usize::MAX).next(),
+            Form::Packed(packed) => packed::last(packed::entries(packed)),
             Form::Large(list) => list.outermost(End::Back),
         }
     }

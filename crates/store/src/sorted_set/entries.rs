@@ -4,6 +4,7 @@ use super::order::Order;
 use super::packed::{self, Places};
 use super::{SortedSet, compare_scores};
 use crate::members::Members;
+use crate::packed::same;
 use crate::raw::Alias;
 use std::ops::{Bound, Range};
 use stdx::Random;
@@ -61,7 +62,7 @@ impl<'a> SortedSetRef<'a> {
     pub fn score(&self, member: &[u8]) -> Option<f64> {
         match self.0 {
             Form::Packed(packed) => {
-                packed::walk(packed).find(|(_, here)| *here == member).map(|(score, _)| score)
+                packed::walk(packed).find(|(_, here)| same(here, member)).map(|(score, _)| score)
             }
             Form::Large(set) => set.score(member),
         }
@@ -72,7 +73,7 @@ impl<'a> SortedSetRef<'a> {
         match self.0 {
             Form::Packed(packed) => {
                 let mut ranked = packed::walk(packed).enumerate();
-                ranked.find(|(_, (_, here))| *here == member).map(|(rank, (score, _))| (rank, score))
+                ranked.find(|(_, (_, here))| same(here, member)).map(|(rank, (score, _))| (rank, score))
             }
             Form::Large(set) => {
                 let score = set.score(member)?;

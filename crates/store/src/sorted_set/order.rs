@@ -161,7 +161,10 @@ impl Branch {
                 let upper = child.branch.insert(alias, bytes);
                 child.len += 1;
                 if upper.is_none() {
-                    child.set_first();
+                    // Any other child was chosen because it begins before the element.
+                    if place == 0 {
+                        child.set_first();
+                    }
                     return None;
                 }
                 child.recount();
@@ -174,9 +177,10 @@ impl Branch {
     fn remove(&mut self, score: f64, member: &[u8], bytes: &mut Bytes) -> Alias {
         match self {
             Branch::Leaf(leaf) => {
-                let place = leaf.binary_search_by(|here| compare_alias(here, score, member));
-                let alias =
-                    leaf.remove(place.expect("every element of the table has its place in the order"));
+                let place = search(leaf, |here| compare_alias(here, score, member).is_lt());
+                let is_it = leaf.get(place).is_some_and(|here| here.record().has_key(member));
+                assert!(is_it, "every element of the table has its place in the order");
+                let alias = leaf.remove(place);
                 shrink(leaf, bytes);
                 alias
             }
@@ -187,7 +191,7 @@ impl Branch {
                 child.len -= 1;
                 if child.branch.is_sparse() {
                     relieve(children, place, bytes);
-                } else {
+                } else if compare_scores(child.score, score).is_eq() {
                     child.set_first();
                 }
                 alias

@@ -11,7 +11,8 @@
 //! `zset-max-listpack-entries` and `zset-max-listpack-value`, so that both call the same sets a listpack.
 //! Everything is found by walking, of a few kilobytes at most.
 
-use super::{Entry, compare, unsigned_zero};
+use super::{Entry, compare, compare_scores, unsigned_zero};
+use crate::packed::{resize_range, same};
 use std::ops::Range;
 
 /// Most elements of a packed set.
@@ -43,28 +44,44 @@ pub(crate) fn put_packed(packed: &mut Vec<u8>, score: f64, member: &[u8]) -> boo
     if member.len() > MEMBER_BYTES_MAX {
         return false;
     }
-    let score = unsigned_zero(score);
-    if let Some((former, range)) = find(packed, member) {
-        if former.to_bits() == score.to_bits() {
-            return true;
-        }
-        packed.drain(range);
-    } else if walk(packed).count() >= ENTRIES_MAX {
+    if rescore_packed(packed, score, member) {
+        return true;
+    }
+    if walk(packed).count() >= ENTRIES_MAX {
         return false;
     }
-    let mut place = 0;
-    for entry in walk(packed) {
-        if compare(entry, (score, member)).is_gt() {
-            break;
-        }
-        place += entry_bytes(entry.1);
-    }
-    let mut entry = [0; ENTRY_BYTES_MAX];
-    entry[0] = member.len() as u8;
-    entry[1..=member.len()].copy_from_slice(member);
-    entry[1 + member.len()..entry_bytes(member)].copy_from_slice(&score.to_le_bytes());
-    packed.splice(place..place, entry[..entry_bytes(member)].iter().copied());
+    let place = bytes_before(packed, (score, member));
+    write(resize_range(packed, place..place, entry_bytes(member)), (score, member));
     true
+}
+
+/// Changes a member's score in place; `false`, and nothing is changed, if it is no member.
+pub(crate) fn rescore_packed(packed: &mut [u8], score: f64, member: &[u8]) -> bool {
+    let Some((former, Range { start, end })) = find(packed, member) else { return false };
+    let place = if compare_scores(score, former).is_lt() {
+        let place = bytes_before(&packed[..start], (score, member));
+        packed.copy_within(place..start, place + (end - start));
+        place
+    } else {
+        let passed = bytes_before(&packed[end..], (score, member));
+        packed.copy_within(end..end + passed, start);
+        start + passed
+    };
+    write(&mut packed[place..], (score, member));
+    true
+}
+
+/// Bytes of the elements that sort before `entry`.
+fn bytes_before(packed: &[u8], entry: Entry<'_>) -> usize {
+    let is_before = |here: &Entry<'_>| here.0 < entry.0 || compare(*here, entry).is_lt();
+    walk(packed).take_while(is_before).map(|(_, member)| entry_bytes(member)).sum()
+}
+
+/// Writes an element at the start of `out`.
+fn write(out: &mut [u8], (score, member): Entry<'_>) {
+    out[0] = member.len() as u8;
+    out[1..=member.len()].copy_from_slice(member);
+    out[1 + member.len()..][..SCORE_BYTES].copy_from_slice(&unsigned_zero(score).to_le_bytes());
 }
 
 /// Takes a member out; nothing happens if it is not here.
@@ -75,6 +92,7 @@ pub(crate) fn drop_packed(packed: &mut Vec<u8>, member: &[u8]) {
 }
 
 /// The elements in order.
+#[inline]
 pub(super) fn walk(packed: &[u8]) -> impl Iterator<Item = Entry<'_>> {
     let mut rest = packed;
     std::iter::from_fn(move || {
@@ -115,7 +133,7 @@ fn find(packed: &[u8], member: &[u8]) -> Option<(f64, Range<usize>)> {
     let mut start = 0;
     for (score, here) in walk(packed) {
         let end = start + entry_bytes(here);
-        if here == member {
+        if same(here, member) {
             return Some((score, start..end));
         }
         start = end;
@@ -124,6 +142,7 @@ fn find(packed: &[u8], member: &[u8]) -> Option<(f64, Range<usize>)> {
 }
 
 /// The first element, and the bytes behind it.
+#[inline]
 fn first(packed: &[u8]) -> Option<(Entry<'_>, &[u8])> {
     let (&len, rest) = packed.split_first()?;
     let (member, rest) = rest.split_at_checked(usize::from(len))?;
@@ -131,6 +150,7 @@ fn first(packed: &[u8]) -> Option<(Entry<'_>, &[u8])> {
     Some(((f64::from_le_bytes(*score), member), rest))
 }
 
+#[inline]
 fn entry_bytes(member: &[u8]) -> usize {
     1 + member.len() + SCORE_BYTES
 }

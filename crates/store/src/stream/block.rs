@@ -21,6 +21,7 @@ use crate::memory::{allocation_bytes, slice_bytes};
 use crate::varint::{push_bytes, push_varint, split_bytes, split_varint, varint_len};
 use effect::{Elements, StreamId};
 use std::ops::{Range, RangeInclusive};
+use stdx::prefetch::prefetch_address;
 
 /// Most entries of a block, those that were removed included (`stream-node-max-entries`).
 const ENTRIES_MAX: u32 = 100;
@@ -72,6 +73,14 @@ impl Block {
         let mut block = Block { bytes, head_len, count: 0, added: 0, listpack_bytes, last: id };
         block.push(id, id, fields);
         block
+    }
+
+    /// Prefetches its fields, and the place of the next entry.
+    #[inline]
+    pub(super) fn prefetch_ends(&self) {
+        const USUAL_ENTRY_BYTES: usize = 48;
+        let Range { start, end } = self.bytes.as_ptr_range();
+        [start, end, end.wrapping_add(USUAL_ENTRY_BYTES)].into_iter().for_each(prefetch_address);
     }
 
     /// Whether another entry of these fields may join it.
@@ -248,22 +257,23 @@ impl<'a> Encoded<'a> {
         let ms = id.ms - first.ms;
         let seq = if ms == 0 { id.seq - first.seq } else { id.seq };
         let numbers = [ms as usize, seq as usize, if is_alike { 0 } else { fields.len() / 2 }];
-        let mut encoded = Encoded { numbers, fields, is_alike, len: 0 };
-        encoded.len = numbers.into_iter().map(varint_len).sum::<usize>()
-            + encoded.strings().map(|string| varint_len(string.len()) + string.len()).sum::<usize>();
-        encoded
-    }
-
-    /// The fields with their values, or the values alone.
-    fn strings(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-        let skipped = usize::from(self.is_alike);
-        self.fields.iter().take(self.fields.len() / 2 * 2).skip(skipped).step_by(1 + skipped)
+        let framed = |string: &[u8]| varint_len(string.len()) + string.len();
+        let mut len = numbers.into_iter().map(varint_len).sum();
+        for (field, value) in fields.pairs() {
+            len += framed(value) + if is_alike { 0 } else { framed(field) };
+        }
+        Encoded { numbers, fields, is_alike, len }
     }
 
     fn push_to(&self, out: &mut Vec<u8>) {
         push_varint(out, self.len);
         self.numbers.into_iter().for_each(|number| push_varint(out, number));
-        self.strings().for_each(|string| push_bytes(out, string));
+        for (field, value) in self.fields.pairs() {
+            if !self.is_alike {
+                push_bytes(out, field);
+            }
+            push_bytes(out, value);
+        }
     }
 }
 
