@@ -197,6 +197,9 @@ impl Keys {
 
 /// Parses a key count as Redis's key lookup does: skips blanks and a plus, and stops at the first non-digit.
 fn leading_number(arg: &[u8]) -> Option<usize> {
+    if let [digit @ b'0'..=b'9'] = arg {
+        return Some(usize::from(digit - b'0'));
+    }
     let arg = arg.trim_ascii_start();
     let arg = arg.strip_prefix(b"+").unwrap_or(arg);
     let end = arg.iter().position(|byte| !byte.is_ascii_digit()).unwrap_or(arg.len());

@@ -92,7 +92,8 @@ fn is_complete(command: &Command, argc: usize) -> bool {
 /// Finds a command by the name that a client sent; `container|subcommand` is not accepted.
 #[inline]
 pub(crate) fn lookup_top_level(name: &[u8]) -> Option<&'static Command> {
-    lookup(name).filter(|command| !command.name.as_bytes().contains(&b'|'))
+    let is_same = |(own, given): (&u8, &u8)| *own == given.to_ascii_lowercase() && *own != b'|';
+    probe(hash_name(HASH_START, name), |own| own.len() == name.len() && own.iter().zip(name).all(is_same))
 }
 
 /// Finds a command by name, whatever its case; `container|subcommand` finds a subcommand.
@@ -206,11 +207,11 @@ static INDEX: [u16; INDEX_SIZE] = {
 
 const HASH_START: u32 = 0x811c_9dc5;
 
-/// Incremental FNV-1a over the lower-cased bytes: the hash of `a|b` continues from that of `a|`.
+/// Incremental FNV-1a that ignores the case bit: the hash of `a|b` continues from that of `a|`.
 const fn hash_name(start: u32, name: &[u8]) -> u32 {
     let (mut hash, mut i) = (start, 0);
     while i < name.len() {
-        hash = (hash ^ name[i].to_ascii_lowercase() as u32).wrapping_mul(0x0100_0193);
+        hash = (hash ^ (name[i] | 0x20) as u32).wrapping_mul(0x0100_0193);
         i += 1;
     }
     hash

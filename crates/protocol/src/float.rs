@@ -37,6 +37,10 @@ const _: () = assert!(EXACT_UNITS_MAX < (i128::MAX as u128) / 2);
 /// `None` for anything else, `nan` included, and, as with Redis's use of `strtod`, for a number too large or
 /// too small to be told from infinity or zero.
 pub fn parse_f64(text: &[u8]) -> Option<f64> {
+    // Most scores are integers. The conversion rounds to the nearest, as parsing does.
+    if let Some(integer) = crate::parse_i64(text) {
+        return Some(integer as f64);
+    }
     if text.len() > FLOAT_BYTES_MAX {
         return None;
     }
@@ -212,7 +216,7 @@ impl DoubleText {
             self.write_str(if value < 0.0 { "-inf" } else { "inf" })
         } else if value == 0.0 {
             self.write_str(if value.is_sign_negative() { "-0" } else { "0" })
-        } else if value.abs() <= WHOLE_MAX && value.trunc() == value {
+        } else if value.abs() <= WHOLE_MAX && (value as i64) as f64 == value {
             self.write_str(itoa::Buffer::new().format(value as i64))
         } else {
             self.write_shortest(value)

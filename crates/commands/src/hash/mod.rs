@@ -18,6 +18,7 @@ pub(crate) const ROW: Command =
     Command { categories: Categories::HASH, group: Group::Hash, ..Command::BLANK };
 
 /// The hash that an entry holds, or WRONGTYPE; `None` for no entry.
+#[inline(always)]
 pub(crate) fn hash_of<'e>(entry: Option<EntryRef<'e>>) -> Outcome<Option<HashRef<'e>>> {
     match entry.map(|entry| entry.value()) {
         None => Ok(None),

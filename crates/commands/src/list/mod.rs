@@ -20,6 +20,7 @@ pub(crate) const ROW: Command =
     Command { categories: Categories::LIST, group: Group::List, event: EventRule::TAKES, ..Command::BLANK };
 
 /// The list that an entry holds, or WRONGTYPE; `None` for no entry.
+#[inline(always)]
 pub(crate) fn list_of<'e>(entry: Option<EntryRef<'e>>) -> Outcome<Option<ListRef<'e>>> {
     match entry.map(|entry| entry.value()) {
         None => Ok(None),

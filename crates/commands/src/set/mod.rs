@@ -14,6 +14,7 @@ use store::{EntryRef, SetRef, ValueRef};
 pub(crate) const ROW: Command = Command { categories: Categories::SET, group: Group::Set, ..Command::BLANK };
 
 /// The set that an entry holds, or WRONGTYPE; `None` for no entry.
+#[inline(always)]
 pub(crate) fn set_of<'e>(entry: Option<EntryRef<'e>>) -> Outcome<Option<SetRef<'e>>> {
     match entry.map(|entry| entry.value()) {
         None => Ok(None),

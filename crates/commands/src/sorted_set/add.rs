@@ -99,7 +99,7 @@ impl<'a> Request<'a> {
         };
         let mut argv = args.tail(2);
         while let Some((arg, rest)) = argv.split_first() {
-            if !request.take_option(arg) {
+            if arg.first().is_some_and(u8::is_ascii_digit) || !request.take_option(arg) {
                 break;
             }
             argv = rest;
@@ -191,10 +191,10 @@ pub(crate) fn add(
     let mut added = Added::default();
     let mut changes: SmallVec<[Scored<'_>; 1]> = SmallVec::with_capacity(elements.len());
     // Where a member stands among the changes; one element needs no looking up.
-    let mut places: HashMap<&[u8], usize> =
-        HashMap::with_capacity(if elements.len() > 1 { elements.len() } else { 0 });
+    let mut places: Option<HashMap<&[u8], usize>> =
+        (elements.len() > 1).then(|| HashMap::with_capacity(elements.len()));
     for &(score, member) in elements {
-        let place = (elements.len() > 1).then(|| places.entry(member));
+        let place = places.as_mut().map(|places| places.entry(member));
         let changed = match &place {
             Some(Entry::Occupied(place)) => Some(*place.get()),
             _ => None,

@@ -24,6 +24,7 @@ pub(crate) const ROW: Command =
 pub(crate) type Scored<'a> = (f64, &'a [u8]);
 
 /// The sorted set that an entry holds, or WRONGTYPE; `None` for no entry.
+#[inline(always)]
 pub(crate) fn sorted_set_of<'e>(entry: Option<EntryRef<'e>>) -> Outcome<Option<SortedSetRef<'e>>> {
     match entry.map(|entry| entry.value()) {
         None => Ok(None),

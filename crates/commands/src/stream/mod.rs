@@ -30,6 +30,7 @@ pub(crate) const ROW: Command =
 pub(crate) const REDIS_8: u32 = 5;
 
 /// The stream that an entry holds, or WRONGTYPE; `None` for no entry.
+#[inline(always)]
 pub(crate) fn stream_of<'e>(entry: Option<EntryRef<'e>>) -> Outcome<Option<&'e Stream>> {
     match entry.map(|entry| entry.value()) {
         None => Ok(None),
@@ -57,7 +58,15 @@ fn change(ctx: &mut WriteCtx<'_>, key: &[u8], change: StreamChange<'_>) {
 
 /// Writes an id.
 fn reply_id(reply: &mut Reply<'_>, id: StreamId) {
-    reply.bulk(id.to_string().as_bytes());
+    const DIGITS_MAX: usize = 20;
+    let (mut text, mut end) = ([b'-'; 2 * DIGITS_MAX + 1], 0);
+    for number in [id.ms, id.seq] {
+        let mut digits = itoa::Buffer::new();
+        let digits = digits.format(number).as_bytes();
+        text[end..end + digits.len()].copy_from_slice(digits);
+        end += digits.len() + 1;
+    }
+    reply.bulk(&text[..end - 1]);
 }
 
 /// Writes an entry: its id, and its fields with their values.
