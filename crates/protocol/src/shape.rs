@@ -10,24 +10,39 @@ use crate::limits::COMMAND_BYTES_MAX;
 use crate::number::short_length;
 use crate::{Args, Limits};
 
-/// Longest head: a name of eight letters. The line end is excluded, as the parser does not check it either.
-const HEAD_BYTES_MAX: usize = 16;
+/// Bytes of a head that one comparison covers: enough for a name of eight letters.
+const FRONT_BYTES: usize = 16;
+/// Bytes at the end of a longer head that a second comparison covers.
+const BACK_BYTES: usize = 8;
+/// Longest head. The line end is excluded, as the parser does not check it either.
+const HEAD_BYTES_MAX: usize = FRONT_BYTES + BACK_BYTES;
 /// Most arguments of a command with a shape, the name included.
-pub const SHAPE_WORDS_MAX: usize = 4;
+pub const SHAPE_WORDS_MAX: usize = 16;
 /// Length of the `\r\n` after an argument.
 const TERMINATOR_BYTES: usize = 2;
 
 /// The beginning of a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Shape {
-    /// The head as a number; bytes behind it are zero.
+    /// The front of the head as a number; bytes behind the head are zero.
     head: u128,
     mask: u128,
+    back: [u8; BACK_BYTES],
+    rest: Rest,
     /// Offset of the second argument's length line.
     second: usize,
     /// Where the name begins, and its length.
     name: (u8, u8),
     words: u8,
+}
+
+/// What is left to check after the front of the head and the second argument.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Rest {
+    Nothing,
+    Third,
+    /// The back of the head, and any number of arguments.
+    Any,
 }
 
 /// The arguments of a command with a shape: ranges into the buffer, counted from the command's first byte.
@@ -38,7 +53,7 @@ pub struct ShapedArgs {
     name: (u8, u8),
     len: u8,
     second: Span,
-    /// Empty if there are only two arguments. A fourth follows it and is located on demand.
+    /// Empty if there are only two arguments. Later ones are located on demand.
     third: Span,
 }
 
@@ -54,14 +69,20 @@ impl Shape {
         {
             return None;
         }
-        let mut head = [0; HEAD_BYTES_MAX];
-        head.get_mut(..head_len)?.copy_from_slice(buf.get(..head_len)?);
-        let mask = u128::MAX >> (8 * (HEAD_BYTES_MAX - head_len));
+        let (mut head, front_len) = ([0; FRONT_BYTES], head_len.min(FRONT_BYTES));
+        head.get_mut(..front_len)?.copy_from_slice(buf.get(..front_len)?);
+        let mask = u128::MAX >> (8 * (FRONT_BYTES - front_len));
+        let back = *buf.get(..head_len)?.last_chunk()?;
+        let rest = match (head_len, words) {
+            (..=FRONT_BYTES, 2) => Rest::Nothing,
+            (..=FRONT_BYTES, 3) => Rest::Third,
+            _ => Rest::Any,
+        };
         let start = name.end() - name.len();
         let name = (u8::try_from(start).ok()?, u8::try_from(name.len()).ok()?);
         let words = u8::try_from(words).ok()?;
         let second = head_len + TERMINATOR_BYTES;
-        Some(Shape { head: u128::from_le_bytes(head), mask, second, name, words })
+        Some(Shape { head: u128::from_le_bytes(head), mask, back, rest, second, name, words })
     }
 
     /// How many arguments its commands have, the name included.
@@ -79,13 +100,25 @@ impl Shape {
         }
         let (second, mut end) = bulk(buf, self.second, limits)?;
         let mut third = Span::default();
-        if self.words > 2 {
-            (third, end) = bulk(buf, end, limits)?;
-            if self.words > 3 {
-                (_, end) = bulk(buf, end, limits)?;
+        if self.rest != Rest::Nothing {
+            if self.words > 2 {
+                (third, end) = bulk(buf, end, limits)?;
+            }
+            if self.rest == Rest::Any {
+                end = self.find_rest(buf, end, limits)?;
             }
         }
         Some((ShapedArgs { name: self.name, second, third, len: self.words }, end))
+    }
+
+    /// Checks the back of the head and the arguments after the third, which ends at `end`; returns their end.
+    #[inline(never)]
+    fn find_rest(&self, buf: &[u8], end: usize, limits: &Limits) -> Option<usize> {
+        let back = buf.get(..self.second - TERMINATOR_BYTES)?.last_chunk()?;
+        if *back != self.back || self.words() > limits.arguments_max {
+            return None;
+        }
+        (3..self.words).try_fold(end, |end, _| Some(bulk(buf, end, limits)?.1))
     }
 }
 
@@ -99,20 +132,36 @@ fn bulk(buf: &[u8], position: usize, limits: &Limits) -> Option<(Span, usize)> {
     fits.then(|| (Span::within_command(start, len), next))
 }
 
+/// The argument after `span`, in a command that has been checked.
+#[inline(always)]
+fn after(span: Span, buf: &[u8]) -> Option<Span> {
+    let position = span.end() + TERMINATOR_BYTES;
+    let (len, offset) = short_length(buf.get(position..)?, b'$')?;
+    Some(Span::within_command(position + offset, len))
+}
+
 impl ShapedArgs {
-    /// The arguments of the command at the start of `buf`, padded with empty slices, and their count.
-    #[inline]
-    pub fn fill<'a>(&self, buf: &'a [u8]) -> Option<([&'a [u8]; SHAPE_WORDS_MAX], usize)> {
+    /// The arguments of the command at the start of `buf`, as the first elements of `room`.
+    #[inline(always)]
+    pub fn fill<'r, 'a>(
+        &self,
+        buf: &'a [u8],
+        room: &'r mut [&'a [u8]; SHAPE_WORDS_MAX],
+    ) -> Option<&'r [&'a [u8]]> {
         let (start, len) = (usize::from(self.name.0), usize::from(self.name.1));
-        let name = buf.get(start..start + len)?;
-        let fourth = if usize::from(self.len) == SHAPE_WORDS_MAX { self.fourth(buf)? } else { &[] };
-        Some(([name, self.second.of(buf)?, self.third.of(buf)?, fourth], usize::from(self.len)))
+        *room.first_chunk_mut()? = [buf.get(start..start + len)?, self.second.of(buf)?, self.third.of(buf)?];
+        let (argv, mut span) = (room.get_mut(..usize::from(self.len))?, self.third);
+        for arg in argv.get_mut(3..).unwrap_or_default() {
+            span = after(span, buf)?;
+            *arg = span.of(buf)?;
+        }
+        Some(argv)
     }
 
-    fn fourth<'a>(&self, buf: &'a [u8]) -> Option<&'a [u8]> {
-        let position = self.third.end() + TERMINATOR_BYTES;
-        let (len, offset) = short_length(buf.get(position..)?, b'$')?;
-        buf.get(position + offset..position + offset + len)
+    /// The last argument of the command at the start of `buf`; empty if there are only two.
+    #[inline]
+    pub fn last<'a>(&self, buf: &'a [u8]) -> Option<&'a [u8]> {
+        (3..self.len).try_fold(self.third, |span, _| after(span, buf))?.of(buf)
     }
 
     /// The second argument of the command at the start of `buf`.
@@ -153,9 +202,9 @@ mod tests {
         let Some((words, consumed)) = found else { return };
         let (args, expected) = parsed(buf);
         assert_eq!((consumed, usize::from(words.len)), (expected, args.len()));
-        let (all, len) = words.fill(buf).expect("it was found here");
-        (0..len).for_each(|index| assert_eq!(Some(all[index]), args.get(buf, index)));
-        assert!(all[len..].iter().all(|word| word.is_empty()));
+        let (room, len) = (&mut [&[][..]; SHAPE_WORDS_MAX], args.len());
+        assert_eq!(words.fill(buf, room).expect("it was found here"), args.from(buf, 0).collect::<Vec<_>>());
+        assert_eq!(words.last(buf).filter(|_| len > 2), args.from(buf, 2).last());
         assert_eq!(words.second(buf), args.get(buf, 1));
         assert_eq!(words.third(buf).filter(|_| len > 2), args.get(buf, 2));
     }
@@ -182,11 +231,35 @@ mod tests {
         check(&zpopmin, b"*2\r\n$7\r\nZPOPMAX\r\n$3\r\nkey\r\n", false);
     }
 
+    fn command(name: &str, words: usize) -> Vec<u8> {
+        let words: Vec<String> =
+            std::iter::once(name.to_owned()).chain((1..words).map(|at| "x".repeat(at * 7))).collect();
+        let mut bytes = Vec::new();
+        crate::encode_command(&mut bytes, &words);
+        bytes
+    }
+
+    #[test]
+    fn every_letter_of_a_name_and_every_argument_counts() {
+        for (letters, words) in (1..=14).flat_map(|n| [2, 3, 4, 9, SHAPE_WORDS_MAX].map(|words| (n, words))) {
+            let whole = command(&"A".repeat(letters), words);
+            let known = shape(&whole).expect("it is short enough");
+            check(&known, &whole, true);
+            check(&known, &whole[..whole.len() - 1], false);
+            for at in 0..letters {
+                let other = format!("{}B{}", "A".repeat(at), "A".repeat(letters - at - 1));
+                check(&known, &command(&other, words), false);
+            }
+            let limits = Limits::unauthenticated();
+            assert_eq!(known.find(&whole, &limits).is_some(), words <= limits.arguments_max);
+        }
+    }
+
     #[test]
     fn only_short_heads_and_few_words_have_a_shape() {
         assert_eq!(shape(b"*1\r\n$4\r\nPING\r\n"), None);
-        assert_eq!(shape(b"*2\r\n$9\r\nPEXPIREAT\r\n$1\r\nk\r\n"), None);
-        assert_eq!(shape(b"*5\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n$2\r\nEX\r\n$1\r\n1\r\n"), None);
+        assert_eq!(shape(&command("ZREMRANGEBYSCORE", 2)), None);
+        assert_eq!(shape(&command("HSET", SHAPE_WORDS_MAX + 1)), None);
         assert_eq!(shape(b"GET k\r\n"), None);
         assert_eq!(shape(b"GET \"k\"\r\n"), None);
     }

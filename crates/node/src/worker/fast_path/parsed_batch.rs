@@ -3,9 +3,10 @@
 //! A lookup in a large table is two cache misses in a row. Run one by one, commands pay them serially;
 //! prefetched together, the misses overlap. So the commands of a pipeline, and of all connections with input
 //! in a turn, are parsed into one list of *steps*. Then the table positions of all keys are prefetched, then
-//! their entries; then each connection runs its steps. Only speed depends on this: a prefetched key may be
-//! gone, or its partition moved, when its command runs.
+//! their entries, then their collections; then each connection runs its steps. Only speed depends on this: a
+//! prefetched key may be gone, or its partition moved, when its command runs.
 
+use super::collections::{Element, WantedCollections};
 use crate::base::{KeyLocation, SlabId};
 use crate::partition::CachedGuard;
 use crate::shared::Routing;
@@ -26,14 +27,14 @@ pub(crate) const COMMANDS_MAX: usize = 64;
 /// Most keys of several commands prefetched at once: a few cache lines each must fit the L1 cache.
 const KEYS_MAX: usize = 64;
 /// Most keys prefetched for one command; those of a larger one are looked up when it runs.
-const KEYS_OF_ONE_MAX: usize = 4_096;
+pub(crate) const KEYS_OF_ONE_MAX: usize = 4_096;
 /// An MGET with at least this many keys is a batch by itself.
 const BATCH_KEYS_MIN: usize = 8;
 /// Most command prefixes cached: an application repeats only a handful.
 const SHAPES_MAX: usize = 4;
 
 /// Most commands have no more arguments than this.
-pub(crate) const FEW_ARGS: usize = 6;
+pub(crate) const FEW_ARGS: usize = protocol::SHAPE_WORDS_MAX;
 
 /// Buffer for the arguments of one command.
 pub(crate) type Argv<'a> = SmallVec<[&'a [u8]; 16]>;
@@ -43,6 +44,7 @@ pub(crate) type Argv<'a> = SmallVec<[&'a [u8]; 16]>;
 pub(crate) struct ParsedBatch {
     steps: Vec<Step>,
     locations: Vec<KeyLocation>,
+    collections: WantedCollections,
     /// Arguments of the commands that have no known shape, and how many of these vectors are in use.
     parsed: Vec<ParsedArgs>,
     parsed_len: usize,
@@ -89,6 +91,8 @@ struct Known {
     shape: Shape,
     command: &'static Command,
     fast_op: FastOp,
+    /// `None` unless the key holds a collection.
+    element: Option<Element>,
 }
 
 /// The commands of one connection.
@@ -139,7 +143,8 @@ impl Shapes {
         if self.known.iter().any(|known| known.shape == shape) {
             return;
         }
-        let known = Known { shape, command, fast_op: command.fast_op(shape.words()) };
+        let known =
+            Known { shape, command, fast_op: command.fast_op(shape.words()), element: Element::of(command) };
         if self.known.len() < SHAPES_MAX {
             self.known.push(known);
         } else if let Some(place) = self.known.get_mut(self.next) {
@@ -185,6 +190,7 @@ impl ParsedBatch {
     fn clear(&mut self) {
         self.steps.clear();
         self.locations.clear();
+        self.collections.clear();
         self.parsed_len = 0;
         self.client_ranges.clear();
     }
@@ -239,11 +245,7 @@ impl ParsedBatch {
     ) -> Option<&'w [&'a [u8]]> {
         let source = input.get(step.span.start..)?;
         match &step.argv {
-            StepArgs::Shaped(shaped) => {
-                let (argv, len) = shaped.fill(source)?;
-                *room.first_chunk_mut()? = argv;
-                room.get(..len)
-            }
+            StepArgs::Shaped(shaped) => shaped.fill(source, room),
             StepArgs::Parsed(index) => {
                 let parsed = self.parsed.get(*index)?;
                 let argv = room.get_mut(..parsed.len())?;
@@ -269,7 +271,7 @@ impl ParsedBatch {
         let source = input.get(step.span.start..).unwrap_or_default();
         match step.argv {
             StepArgs::Shaped(shaped) => {
-                argv.extend(shaped.fill(source).iter().flat_map(|(argv, len)| argv[..*len].iter().copied()));
+                argv.extend_from_slice(shaped.fill(source, &mut [&[]; FEW_ARGS]).unwrap_or_default());
             }
             StepArgs::Parsed(index) => {
                 if let Some(parsed) = self.parsed.get(index) {
@@ -298,6 +300,9 @@ impl ParsedBatch {
                 let start = count(&self.locations);
                 if let Some(location) = argv.second(rest).map(|key| placing.place(key)) {
                     self.locations.push(location);
+                    if let Some(element) = known.element {
+                        self.collections.add(&self.locations, element.hash(placing.seed, argv, rest));
+                    }
                 }
                 self.steps.push(Step {
                     command: Some(known.command),
@@ -360,7 +365,7 @@ impl ParsedBatch {
         let (parsed, start, from) = (&parsed[index], locations.len(), count(locations));
         let (arg, argc) = (|index| parsed.get(source, index), parsed.len());
         let command = arg(0).and_then(|name| placing.dialect.find_untranslated(name, arg(1), argc));
-        let mut is_single_key_fast = command.is_some_and(Command::is_single_key_fast);
+        let mut is_single_key_fast = argc <= FEW_ARGS && command.is_some_and(Command::is_single_key_fast);
         let mut fast_op = FastOp::No;
         if let Some(command) = command {
             if is_single_key_fast && let Some(shape) = Shape::of(parsed, source) {
@@ -370,7 +375,10 @@ impl ParsedBatch {
             let found = command.fast_op(argc);
             if found == FastOp::GetMany {
                 locations.extend(parsed.from(source, 1).take(room + 1).map(|key| placing.place(key)));
-            } else if matches!(command.run, Run::Read(_) | Run::Write(_) | Run::Fanout { .. }) {
+            } else if matches!(
+                command.run,
+                Run::Read(_) | Run::Write(_) | Run::Fanout { .. } | Run::Script(_)
+            ) {
                 let keys = command.key_positions_among(argc, arg).filter_map(arg);
                 locations.extend(keys.take(room + 1).map(|key| placing.place(key)));
             }
@@ -470,13 +478,19 @@ impl Env {
     }
 
     /// Prefetches the keys of all steps but those that [do so themselves](Step::is_a_batch).
-    fn prefetch_batch(&self, ParsedBatch { steps, locations, .. }: &mut ParsedBatch) {
+    fn prefetch_batch(
+        &self,
+        ParsedBatch { steps, locations, collections, parsed_len, .. }: &mut ParsedBatch,
+    ) {
         let mut from = 0;
+        // An MGET has no shape.
+        let steps = if *parsed_len == 0 { &[] } else { &steps[..] };
         for step in steps.iter().filter(|step| step.is_a_batch()) {
             self.prefetch_key(&mut locations[from..step.locations.start as usize]);
             from = step.locations.end as usize;
         }
         self.prefetch_key(&mut locations[from..]);
+        collections.prefetch(&self.cells, locations);
     }
 
     /// The prefetched key locations of a step that did not take the fast path.

@@ -35,7 +35,8 @@ impl FastPath<'_> {
 
     /// Whether this connection may use the fast path: it is in no special state, and nothing needs to observe
     /// each command individually.
-    fn is_fast_path_open(&mut self, connection: &Connection) -> bool {
+    #[inline(always)]
+    pub(crate) fn is_fast_path_open(&mut self, connection: &Connection) -> bool {
         let session = &connection.session;
         let slow_us = self.env.limits.slowlog_slower_than_us;
         session.authenticated
