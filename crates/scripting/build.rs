@@ -36,6 +36,17 @@ const PATCHES: &[Patch] = &[
   h = cast(unsigned int, wide);",
     },
     Patch { file: "lstring.c", old: "for (l1=l; l1>=step;", new: "for (l1=rest; l1>=step;" },
+    // Whether the top of the stack is like a table from `lua_createtable(L, n, 0)`, apart from its values.
+    Patch {
+        file: "ltable.c",
+        old: "void luaH_free (",
+        new: "LUA_API int lua_isplainarray (lua_State *L, int n) {
+  const Table *t = ttistable(L->top - 1) ? hvalue(L->top - 1) : NULL;
+  return t != NULL && t->metatable == NULL && t->node == dummynode && t->sizearray == n;
+}
+
+void luaH_free (",
+    },
     // CVE-2025-49844: the collector could free a chunk's name during parsing. Keep it on the stack.
     Patch {
         file: "lparser.c",
@@ -64,7 +75,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let out = PathBuf::from(env::var_os("OUT_DIR").ok_or("cargo sets OUT_DIR")?);
     let (original, patched) = (find_sources(&out.join("original"))?, out.join("patched"));
     fs::create_dir_all(&patched)?;
-    let mut sources = Vec::new();
+    let (mut core, mut sources) = (Vec::new(), Vec::new());
     for entry in fs::read_dir(&original)? {
         let name = entry?.file_name();
         let mut text = fs::read_to_string(original.join(&name))?;
@@ -74,12 +85,22 @@ fn main() -> Result<(), Box<dyn Error>> {
             }
             text = text.replace(patch.old, patch.new);
         }
-        let path = patched.join(name);
-        fs::write(&path, text)?;
-        sources.extend(path.extension().is_some_and(|extension| extension == "c").then_some(path));
+        let path = patched.join(&name);
+        fs::write(&path, &text)?;
+        if path.extension().is_some_and(|extension| extension == "c") {
+            match text.contains("#define LUA_CORE") {
+                true => core.push(format!("#include \"{}\"\n", name.display())),
+                false => sources.push(path),
+            }
+        }
     }
     sources.sort();
+    // The core is one translation unit, so that its many small functions can be inlined.
+    core.sort();
+    // `stdio.h` declares `getline`, which Lua later defines as a macro.
+    fs::write(patched.join("core.c"), format!("#include <stdio.h>\n{}", core.concat()))?;
     cc::Build::new()
+        .file(patched.join("core.c"))
         .files(sources)
         .define("LUA_USE_LINUX", None)
         // CVE-2025-46817: `unpack` and table look-ups have overflow checks that need wrapping integers.

@@ -421,6 +421,18 @@ unsafe fn text_at<'a>(state: *mut lua_State, index: c_int) -> &'a [u8] {
     }
 }
 
+/// Pushes a copy of `text`.
+///
+/// # Safety
+/// As for [`push`].
+#[inline]
+unsafe fn push_text(state: *mut lua_State, text: &[u8]) {
+    // The address of an empty slice is not valid in C.
+    let bytes = if text.is_empty() { c"".as_ptr() } else { text.as_ptr().cast() };
+    // SAFETY: as for this function.
+    unsafe { ffi::lua_pushlstring_(state, bytes, text.len()) };
+}
+
 /// Pushes the value at the start of `rest` as a Lua value, and advances `rest`. Returns false if it is not a
 /// plain value; something may have been pushed by then.
 ///
@@ -431,9 +443,7 @@ unsafe fn push(state: *mut lua_State, rest: &mut &[u8], depth: usize) -> bool {
     *rest = rest.get(len..).unwrap_or_default();
     // SAFETY: as for this function; each level has two free stack slots. Lua copies the texts.
     unsafe {
-        let text = |text: &[u8]| {
-            ffi::lua_pushlstring(state, text.as_ptr().cast(), text.len());
-        };
+        let text = |text| push_text(state, text);
         match item {
             Item::Bulk { kind: b'$', bytes } => text(bytes),
             Item::Line { kind: b':', text } => match protocol::parse_i64(text) {

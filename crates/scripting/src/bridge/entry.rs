@@ -2,12 +2,20 @@
 #![allow(unsafe_code)]
 
 use super::native::{Call, DEPTH_MAX, DEPTH_USUAL, Fault};
-use super::{Line, line};
+use super::{Line, line, push_text, text_at};
 use crate::memory;
 use mlua::ffi::{self, lua_State};
 use mlua::{Function, Lua, Result, Table};
 use std::ffi::c_int;
 use std::rc::Rc;
+
+unsafe extern "C" {
+    /// Added to Lua by `build.rs`.
+    fn lua_isplainarray(state: *mut lua_State, len: c_int) -> c_int;
+}
+
+/// The longest path: a library and a function.
+const PATH_NAMES_MAX: usize = 2;
 
 /// Registry references to the Lua values that a run needs, so that it can find them without mlua.
 pub(crate) struct Entry {
@@ -18,6 +26,10 @@ pub(crate) struct Entry {
     names: c_int,
     functions: c_int,
     globals: Option<c_int>,
+    /// The strings `KEYS` and `ARGV`.
+    global_names: [c_int; 2],
+    /// The names of the last path, as strings: comparing one costs less than hashing it again.
+    last_path: [c_int; PATH_NAMES_MAX],
 }
 
 /// The functions that can be run.
@@ -35,18 +47,27 @@ pub(crate) struct Functions<'a> {
 impl Entry {
     pub(crate) fn new(lua: &Lua, given: Functions<'_>) -> Result<Entry> {
         let line = Rc::clone(&line(lua));
-        let (mut places, mut own) = ([0; 4], std::ptr::null_mut());
-        let values = (given.handler, given.names, given.functions, given.globals);
-        // SAFETY: four values are on the stack, and go from there into the registry.
+        let (mut places, mut own) = ([0; 8], std::ptr::null_mut());
+        let values = (given.handler, given.names, given.functions, given.globals, "KEYS", "ARGV", "", "");
+        // SAFETY: eight values are on the stack, and go from there into the registry.
         unsafe {
             lua.exec_raw::<()>(values, |state| {
                 places = places.map(|_| ffi::luaL_ref(state, ffi::LUA_REGISTRYINDEX));
                 own = state;
             })?;
         }
-        let [globals, functions, names, handler] = places;
+        let [first, second, argv, keys, globals, functions, names, handler] = places;
         let globals = given.globals.map(|_| globals);
-        Ok(Entry { line, state: own, handler, names, functions, globals })
+        Ok(Entry {
+            line,
+            state: own,
+            handler,
+            names,
+            functions,
+            globals,
+            global_names: [keys, argv],
+            last_path: [first, second],
+        })
     }
 
     /// Runs the function at this path of names under the memory limit. `lua` is the state this was made from.
@@ -60,6 +81,7 @@ impl Entry {
         (keys, arguments): (&[&[u8]], &[&[u8]]),
         read: impl Fn(&mut Call<'_>) -> std::result::Result<R, Fault>,
     ) -> Result<Option<std::result::Result<R, Vec<u8>>>> {
+        assert!(path.len() <= PATH_NAMES_MAX);
         let state = self.state;
         // SAFETY: the interpreter is alive and idle. Without a memory limit nothing here longjmps, and the
         // function is called in protected mode, so its errors do not either.
@@ -69,23 +91,40 @@ impl Entry {
             let push = |place| ffi::lua_rawgeti_(state, ffi::LUA_REGISTRYINDEX, place);
             push(self.handler);
             push(self.functions);
-            for name in path.iter().filter(|_| ffi::lua_type(state, 2) == ffi::LUA_TTABLE) {
-                ffi::lua_pushlstring(state, name.as_ptr().cast(), name.len());
-                ffi::lua_rawget(state, 2);
+            let is_table = || ffi::lua_type(state, 2) == ffi::LUA_TTABLE;
+            for (name, last) in path.iter().zip(self.last_path).filter(|_| is_table()) {
+                push(last);
+                if text_at(state, 3) != *name {
+                    ffi::lua_settop(state, 2);
+                    push_text(state, name);
+                    ffi::lua_pushvalue(state, 3);
+                    ffi::lua_rawseti_(state, ffi::LUA_REGISTRYINDEX, last);
+                }
+                ffi::lua_rawget_(state, 2);
                 ffi::lua_replace(state, 2);
             }
             if ffi::lua_type(state, 2) != ffi::LUA_TFUNCTION {
                 ffi::lua_settop(state, 0);
                 return Ok(None);
             }
-            push_words(state, keys);
-            push_words(state, arguments);
             if let Some(globals) = self.globals {
                 push(globals);
-                ffi::lua_insert(state, 3);
-                ffi::lua_setfield(state, 3, c"ARGV".as_ptr());
-                ffi::lua_setfield(state, 3, c"KEYS".as_ptr());
+                for (name, words) in self.global_names.into_iter().zip([keys, arguments]).rev() {
+                    // Nothing of a script outlives its run, so no one can tell a refilled table from a new one.
+                    push(name);
+                    ffi::lua_rawget_(state, 3);
+                    if lua_isplainarray(state, words.len() as c_int) != 0 {
+                        fill(state, words);
+                    } else {
+                        push(name);
+                        push_words(state, words);
+                        ffi::lua_rawset(state, 3);
+                    }
+                }
                 ffi::lua_settop(state, 2);
+            } else {
+                push_words(state, keys);
+                push_words(state, arguments);
             }
             let given = ffi::lua_gettop(state) - 2;
             let bytes_max = self.line.memory_bytes_max;
@@ -138,11 +177,22 @@ unsafe fn read_value<R>(
 /// # Safety
 /// `state` runs a function; there is no limit on memory.
 unsafe fn push_words(state: *mut lua_State, words: &[&[u8]]) {
-    // SAFETY: as for this function. Lua copies the texts.
+    // SAFETY: as for this function.
     unsafe {
         ffi::lua_createtable(state, words.len() as c_int, 0);
+        fill(state, words);
+    }
+}
+
+/// Sets the elements of the table on top of the stack.
+///
+/// # Safety
+/// As for [`push_words`].
+unsafe fn fill(state: *mut lua_State, words: &[&[u8]]) {
+    // SAFETY: as for this function. Lua copies the texts.
+    unsafe {
         for (index, word) in words.iter().enumerate() {
-            ffi::lua_pushlstring(state, word.as_ptr().cast(), word.len());
+            push_text(state, word);
             ffi::lua_rawseti_(state, -2, index as c_int + 1);
         }
     }
