@@ -483,43 +483,59 @@ impl<'a> Executor<'a> {
         seen: impl Fn(PartitionId, &State) -> u64,
     ) -> Executed {
         let mut executed = Executed::default();
-        let mut counters: SmallVec<[u64; 2]> = SmallVec::from_elem(0, states.len());
-        // A command on all partitions leaves most of them as they were, with nothing to wait for.
-        let is_concerned = |at: &usize| !states[*at].1.touched.is_empty() || !states[*at].1.is_settled();
-        let mut order: SmallVec<[usize; 2]> = (0..states.len()).filter(is_concerned).collect();
-        // Log a move at its destination first: a crash in between duplicates the data instead of losing it.
-        if order.len() > 1 {
-            order.sort_by_cached_key(|at| states[*at].1.only_loses());
-        }
-        for at in order.iter().copied() {
-            let (id, state) = &mut states[at];
-            let wrote = state.conclude(self.now);
-            if wrote.is_some() {
-                executed.wrote = true;
-                if let Some(invalidations) = &mut state.invalidations {
-                    invalidations.made_by(self.reply_to);
-                }
-                self.queue_replication(*id, state);
-                let garbage = state.store.take_garbage();
-                if !garbage.is_empty() {
-                    executed.garbage.push(garbage);
-                }
-                if !state.blocked.is_empty() {
-                    state.blocked.wake(&state.store, self.wall, self.woken);
-                }
+        if let [(id, state)] = states {
+            let counter = self.log_writes(*id, state, &seen, &mut executed);
+            self.await_commit(state, counter, &mut executed);
+        } else {
+            // A command on all partitions leaves most of them as they were, with nothing to wait for.
+            let concerned =
+                states.iter_mut().filter(|(_, state)| !state.touched.is_empty() || !state.is_settled());
+            let mut order: SmallVec<[_; 2]> = concerned.map(|locked| (locked, 0)).collect();
+            // Log a move at its destination first: a crash in between duplicates data instead of losing it.
+            order.sort_by_cached_key(|((_, state), _)| state.only_loses());
+            for ((id, state), counter) in &mut order {
+                *counter = self.log_writes(*id, state, &seen, &mut executed);
             }
-            // A new record is later than everything that the command read.
-            counters[at] = wrote.unwrap_or_else(|| if state.is_settled() { 0 } else { seen(*id, state) });
-        }
-        if self.waits_for_replicas {
-            for at in order {
-                let (counter, state) = (counters[at], &mut *states[at].1);
-                let waits = counter > 0 && state.wait_for(counter, self.reply_to, executed.wrote);
-                executed.gates += u32::from(waits);
+            for ((_, state), counter) in order {
+                self.await_commit(state, counter, &mut executed);
             }
         }
         self.shared.note_events(self.events);
         executed
+    }
+
+    /// Logs the writes in one partition; returns the counter that the reply depends on there, or 0.
+    #[inline]
+    fn log_writes(
+        &mut self,
+        id: PartitionId,
+        state: &mut State,
+        seen: &impl Fn(PartitionId, &State) -> u64,
+        executed: &mut Executed,
+    ) -> u64 {
+        let Some(counter) = state.conclude(self.now) else {
+            return if state.is_settled() { 0 } else { seen(id, state) };
+        };
+        executed.wrote = true;
+        if let Some(invalidations) = &mut state.invalidations {
+            invalidations.made_by(self.reply_to);
+        }
+        self.queue_replication(id, state);
+        if state.store.has_garbage() {
+            executed.garbage.push(state.store.take_garbage());
+        }
+        if !state.blocked.is_empty() {
+            state.blocked.wake(&state.store, self.wall, self.woken);
+        }
+        // A new record is later than everything that the command read.
+        counter
+    }
+
+    #[inline]
+    fn await_commit(&self, state: &mut State, counter: u64, executed: &mut Executed) {
+        if self.waits_for_replicas && counter > 0 {
+            executed.gates += u32::from(state.wait_for(counter, self.reply_to, executed.wrote));
+        }
     }
 
     /// A partition has logged something: its replicas get it at the end of the turn.
@@ -533,7 +549,9 @@ impl<'a> Executor<'a> {
     /// Unlocks and checks the lease again.
     pub(crate) fn finish(&mut self, locked: Locked<'_>, mut executed: Executed) -> Executed {
         drop(locked);
-        executed.garbage.drain(..).for_each(|garbage| self.shared.free(garbage));
+        while let Some(garbage) = executed.garbage.pop() {
+            self.shared.free(garbage);
+        }
         let after = self.shared.clock.mono();
         executed.lease_lost = !self.shared.may_still_serve(after);
         self.now = after;

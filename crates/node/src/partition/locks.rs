@@ -127,7 +127,7 @@ impl PartitionLocks {
             let group = self.place(route.partition).0;
             let guard = self.groups.get(group)?.lock();
             return Some(Locked {
-                groups: SmallVec::from_iter([(group, guard)]),
+                groups: SmallVec::from_buf([(group, guard)]),
                 cells: self,
                 has_skipped: false,
             });
@@ -212,12 +212,19 @@ impl Locked<'_> {
     /// The state of one partition among those that were locked.
     pub(crate) fn state(&mut self, id: PartitionId) -> Option<&mut State> {
         let (group, index) = self.cells.place(id);
-        let at = self.groups.binary_search_by_key(&group, |(held, _)| *held).ok()?;
-        self.groups[at].1.get_mut(index)
+        let groups = self.groups.as_mut_slice();
+        let at = groups.binary_search_by_key(&group, |(held, _)| *held).ok()?;
+        groups[at].1.get_mut(index)
     }
 
     /// The states of the partitions that were locked, given by the same `routes`.
+    #[inline(always)]
     pub(crate) fn states<'s>(&'s mut self, routes: &[Route]) -> SmallVec<[LockedState<'s>; 1]> {
+        let [Route { partition, .. }] = *routes else { return self.several_states(routes) };
+        self.state(partition).map_or_else(SmallVec::new, |state| SmallVec::from_buf([(partition, state)]))
+    }
+
+    fn several_states<'s>(&'s mut self, routes: &[Route]) -> SmallVec<[LockedState<'s>; 1]> {
         let mut states = SmallVec::with_capacity(routes.len());
         let mut routes = routes.iter().peekable();
         for (group, guard) in &mut self.groups {

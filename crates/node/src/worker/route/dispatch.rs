@@ -185,7 +185,10 @@ impl Worker {
             (_, Destination::There(_) | Destination::Nowhere) if derives_keys => Destination::Split,
             (_, destination) => destination,
         };
-        let routes = |env: &Env| partitions.iter().map(|id| env.routing.route(*id)).collect::<Routes>();
+        let routes = |env: &Env| match partitions[..] {
+            [id] => Routes::from_buf([env.routing.route(id)]),
+            _ => partitions.iter().map(|id| env.routing.route(*id)).collect(),
+        };
         match (destination, command.run) {
             (Destination::Here, _) => self.run_here(call, &routes(&self.env), out).ok(),
             (Destination::There(node), _) => {
@@ -286,7 +289,7 @@ impl Worker {
         let mut argv;
         let args = match &script {
             Some(script) => {
-                argv = args.as_slice().to_vec();
+                argv = SmallVec::<[&[u8]; 8]>::from_slice(args.as_slice());
                 (argv[0], argv[1]) = (super::scripts::whole(scripted), script.body());
                 command = lookup(argv[0]).expect("EVAL is in the table");
                 Args::new(&argv)
@@ -346,9 +349,9 @@ impl Env {
             return Some(SmallVec::from_slice(meta.partitions));
         }
         if let (Scope::Keys, [location]) = (meta.scope, meta.locations)
-            && command.is_single_key_fast()
+            && (command.is_single_key_fast() || matches!(command.run, Run::Script(_)))
         {
-            return Some(SmallVec::from_iter([location.partition]));
+            return Some(SmallVec::from_slice(&[location.partition]));
         }
         if let Some(home) = self.routing.layout().home(meta.db) {
             return Some(SmallVec::from_iter([home]));

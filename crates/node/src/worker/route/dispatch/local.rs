@@ -60,8 +60,10 @@ impl LocalRunner<'_> {
         if !unlocked.is_empty() {
             self.queues.wake_workers(self.env, unlocked);
         }
-        self.queues.has_woken |= !woken.is_empty();
-        self.queues.deliveries.extend(woken.into_iter().map(wakes));
+        if !woken.is_empty() {
+            self.queues.has_woken = true;
+            self.queues.deliveries.extend(woken.into_iter().map(wakes));
+        }
         refused.into_iter().for_each(|refused| self.queues.note_denial(self.env, reply_to, refused));
         result
     }
