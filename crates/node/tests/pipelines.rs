@@ -15,6 +15,18 @@ use stdx::{Clock, NodeId, Random, Wall};
 
 const COMMANDS: usize = 4_000;
 
+/// With a declared key, with one that may not be, in another database, and failing after a write.
+const SCRIPTS: [&str; 4] = [
+    "return redis.call('GET', KEYS[1])",
+    "return {redis.pcall('INCR', KEYS[2] or '{tag}1'), redis.call('TYPE', KEYS[1])}",
+    "redis.call('SELECT', 1) return redis.call('INCR', KEYS[1])",
+    "redis.call('SET', KEYS[1], 'text') return redis.call('LPOP', KEYS[1])",
+];
+
+fn spaced(name: &str, key: String, rest: &str) -> Vec<String> {
+    [name.to_owned(), key].into_iter().chain(rest.split(' ').map(String::from)).collect()
+}
+
 fn client(workers: usize) -> (Worker, SlabId) {
     let mut worker = single::single_node(Clock::manual(Wall(1_700_000_000_000)), workers);
     let key = worker.accept(String::new(), String::new(), 0).expect("there is room");
@@ -82,7 +94,7 @@ fn program(random: &mut Random) -> Vec<Vec<u8>> {
     };
     (0..COMMANDS)
         .map(|_| {
-            let (name, key, value) = (random.below(32), key(random), value(random));
+            let (name, key, value) = (random.below(40), key(random), value(random));
             let words: Vec<String> = match name {
                 0..4 => vec!["GET".into(), key],
                 4..7 => vec!["SET".into(), key, value],
@@ -112,6 +124,14 @@ fn program(random: &mut Random) -> Vec<Vec<u8>> {
                 28 => vec!["ZINCRBY".into(), key, "1".into(), value],
                 29 => vec!["ZPOPMIN".into(), key],
                 30 => vec!["LRANGE".into(), key, "0".into(), "-1".into()],
+                31 => vec!["SISMEMBER".into(), key, "member".into()],
+                32 => spaced("XADD", key, "MAXLEN ~ 2 1-* field value"),
+                33 => spaced("HSET", key, &format!("f v{}", " g 1".repeat(random.below(9) as usize))),
+                34 => spaced("ZADD", key, &format!("CH {} a {} b", random.below(3), random.below(3))),
+                35..39 => {
+                    let (script, other) = (SCRIPTS[name as usize - 35], format!("key:{}", random.below(200)));
+                    vec!["EVAL".into(), script.into(), (1 + random.below(2)).to_string(), key, other]
+                }
                 _ => vec!["TTL".into(), key],
             };
             let mut command = Vec::new();
@@ -286,4 +306,45 @@ fn protected_mode_keeps_clients_of_other_machines_out_of_an_open_node() {
     };
     let shared = node::Shared::new(single::config(1), Clock::manual(Wall(0)), std::sync::Arc::new(setup), 7);
     assert!(Worker::new(0, shared).accept("192.0.2.1:5000".into(), String::new(), 0).is_ok());
+}
+
+/// The replies to commands that arrive together.
+fn replies_to(commands: &[&[&str]]) -> String {
+    let mut input = Vec::new();
+    commands.iter().for_each(|words| protocol::encode_command(&mut input, words));
+    String::from_utf8(replies(1, &input, || usize::MAX)).expect("the replies are text")
+}
+
+#[test]
+fn a_script_sees_nothing_of_the_keys_and_arguments_before_it() {
+    let show = "local all = '' for _, t in ipairs{KEYS, ARGV} do assert(not getmetatable(t)) \
+        for k, v in pairs(t) do all = all .. k .. v end end return {ok = all}";
+    for change in ["", "t[1] = nil", "t[1] = t", "t[2] = 1", "t.x = 1", "t[0] = 1", "setmetatable(t, {})"] {
+        let change = format!("for _, t in ipairs{{KEYS, ARGV}} do {change} end return 1");
+        let replies = replies_to(&[
+            &["EVAL", &change, "1", "a", "b"],
+            &["EVAL", show, "1", "c", "d"],
+            &["EVAL", show, "1", "e"],
+            &["EVAL", show, "0", "f", "g"],
+        ]);
+        assert_eq!(replies, ":1\r\n+1c1d\r\n+1e\r\n+1f2g\r\n", "{change}");
+    }
+}
+
+#[test]
+fn a_repeated_script_is_checked_again_after_any_other_command() {
+    let script = "return redis.call('INCR', KEYS[1])";
+    let digest = String::from_utf8(scripting::sha1_hex(script.as_bytes()).to_vec()).expect("it is text");
+    let call: &[&str] = &["EVALSHA", &digest, "1", "k"];
+    let cases: [(&[&str], &str); 5] = [
+        (&["MULTI"], "+OK\r\n+QUEUED"),
+        (&["SCRIPT", "FLUSH"], "+OK\r\n-NOSCRIPT"),
+        (&["SELECT", "1"], "+OK\r\n:1"),
+        (&["EVALSHA_RO", &digest, "1", "k"], "-ERR Write commands"),
+        (&["EVALSHA", &digest, "1x", "k"], "-ERR value is not an integer"),
+    ];
+    for (between, expected) in cases {
+        let replies = replies_to(&[&["EVAL", script, "1", "k"], call, call, between, call]);
+        assert!(replies.starts_with(&format!(":1\r\n:2\r\n:3\r\n{expected}")), "{between:?}: {replies}");
+    }
 }

@@ -38,6 +38,11 @@ pub(crate) struct Published {
 }
 
 impl Published {
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.channels.bytes.is_empty() && self.shards.bytes.is_empty()
+    }
+
     pub(crate) fn append(&mut self, other: &Published) {
         self.channels.append(&other.channels);
         self.shards.append(&other.shards);

@@ -18,6 +18,7 @@ pub(crate) use self::rules::Rules;
 pub(crate) use self::suspended::{Called, Interpreters, Question, Suspended, Verdict};
 
 use self::host::ScriptHost;
+use crate::base::KeyLocation;
 use crate::base::script_caller::Caller;
 use crate::execute::{Executed, Executor};
 use crate::partition::{Refusal, State};
@@ -83,6 +84,8 @@ pub(crate) struct ScriptCall<'w> {
     pub(crate) command: &'static Command,
     /// Its own arguments, without the appended caller.
     pub(crate) argv: &'w [&'w [u8]],
+    /// Where its declared keys are, in their order, as far as that is known.
+    pub(crate) locations: &'w [KeyLocation],
     /// The user that it runs as; `None` if unrestricted.
     pub(crate) caller: Option<&'w Caller>,
     /// The node is at `maxmemory`.
@@ -194,6 +197,7 @@ impl<'a> Executor<'a> {
         let mut runner = self.engine.take().unwrap_or_else(|| Box::new(Runner::new()));
         let mut host =
             ScriptHost::new(self, reached, Rules::new(&prepared, call.caller.cloned(), call.is_full));
+        host.declared = (db, prepared.keys, call.locations);
         runner.run(&prepared, libraries, &mut host, reply);
         let ran = host.ran;
         *self.engine = Some(runner);

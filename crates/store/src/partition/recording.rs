@@ -20,9 +20,18 @@ impl Partition {
     /// # Panics
     /// If the partition is recording already.
     pub fn begin_undo(&mut self, undo: Undo) {
-        assert!(!self.is_recording, "one log records at a time");
-        (self.is_recording, self.has_slow_writes, self.undo) = (true, true, undo);
+        self.begin_new_undo();
+        self.undo = undo;
         self.cache_leases.begin_undo(self.undo.cache_leases.take());
+    }
+
+    /// [`Partition::begin_undo`] with an empty log.
+    #[inline]
+    pub fn begin_new_undo(&mut self) {
+        assert!(!self.is_recording, "one log records at a time");
+        debug_assert!(self.undo.is_empty());
+        (self.is_recording, self.has_slow_writes) = (true, true);
+        self.cache_leases.begin_undo(None);
     }
 
     /// Stops recording and returns the log.
@@ -31,6 +40,18 @@ impl Partition {
         self.refresh_write_path();
         self.undo.cache_leases = self.cache_leases.end_undo();
         std::mem::take(&mut self.undo)
+    }
+
+    /// Stops recording and discards the log, as [`Partition::discard_undo`] does.
+    pub fn keep_changes(&mut self) {
+        self.is_recording = false;
+        self.refresh_write_path();
+        if let Some(leases) = self.cache_leases.end_undo() {
+            self.cache_leases.keep(&leases);
+        }
+        if !self.undo.is_empty() {
+            std::mem::take(&mut self.undo).discard(&mut self.garbage);
+        }
     }
 
     /// Applies the inverses, newest first. `now` only sets access clocks.

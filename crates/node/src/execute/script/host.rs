@@ -4,10 +4,11 @@
 //! more time. The worker then undoes it and restarts it as a transaction.
 
 use super::Ran;
+use crate::base::KeyLocation;
 use crate::base::transaction_id::Mode;
 use crate::execute::{Executor, INLINE_MAX, LockSet, NodeHost, Rules};
 use commands::acl::check_command;
-use commands::{Args, Command, Flags};
+use commands::{Args, Command, Flags, Placed};
 use protocol::Reply;
 use scripting::{Host, Level, Refusal, Tick};
 use smallvec::SmallVec;
@@ -17,6 +18,8 @@ use stdx::{DatabaseSet, Mono, PartitionId};
 
 /// Target interval between two clock readings.
 const TICK_TIME: Duration = Duration::from_millis(1);
+/// Most declared keys that are searched for the key of a call; hashing it again is cheaper than more.
+const SEARCHED_KEYS_MAX: usize = 4;
 /// The error of every call once the script is abandoned; no client sees the result.
 const GIVEN_UP: &str = "ERR the script starts again as a transaction";
 
@@ -25,6 +28,8 @@ pub(super) struct ScriptHost<'h, 'a> {
     executor: &'h mut Executor<'a>,
     reached: &'h mut LockSet<'a>,
     rules: Rules,
+    /// The database that it began in, its declared keys, and their locations there if known.
+    pub(super) declared: (u8, &'h [&'h [u8]], &'h [KeyLocation]),
     started: Mono,
     ticked_at: Mono,
     /// What TIME answers, once it was asked.
@@ -35,9 +40,13 @@ pub(super) struct ScriptHost<'h, 'a> {
 impl Host for ScriptHost<'_, '_> {
     fn call(&mut self, argv: &[&[u8]], reply: &mut Reply<'_>) {
         let before = reply.len();
-        let ran = match self.executor.shared.dialect.translate(argv) {
-            Some(argv) => self.run(Args::new(&argv), reply),
-            None => Err(Refusal::UnknownCommand.text().to_owned()),
+        let (dialect, args) = (&self.executor.shared.dialect, Args::new(argv));
+        let ran = if let Some(command) = dialect.find_untranslated(args.name(), args.get(1), args.len()) {
+            self.run(Some(command), args, reply)
+        } else if let Some(argv) = dialect.translate(argv) {
+            self.run(None, Args::new(&argv), reply)
+        } else {
+            Err(Refusal::UnknownCommand.text().to_owned())
         };
         if let Err(refused) = ran {
             reply.truncate(before);
@@ -84,15 +93,33 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
     ) -> ScriptHost<'h, 'a> {
         let (ran, now) =
             (Ran { is_given_up: false, databases: DatabaseSet::from_iter([executor.db]) }, executor.now);
-        ScriptHost { executor, reached, rules, started: now, ticked_at: now, time_us: None, ran }
+        ScriptHost {
+            executor,
+            reached,
+            rules,
+            declared: (0, &[], &[]),
+            started: now,
+            ticked_at: now,
+            time_us: None,
+            ran,
+        }
     }
 
     /// Runs a command of the script; the error is the whole reply.
-    fn run(&mut self, args: Args<'_>, reply: &mut Reply<'_>) -> Result<(), String> {
+    fn run(
+        &mut self,
+        found: Option<&'static Command>,
+        args: Args<'_>,
+        reply: &mut Reply<'_>,
+    ) -> Result<(), String> {
         if self.ran.is_given_up {
             return Err(GIVEN_UP.to_owned());
         }
-        let command = self.rules.find(self.executor.shared, self.executor.db, args, self.executor.refused)?;
+        let Executor { shared, db, refused, .. } = &mut *self.executor;
+        let command = match found {
+            Some(command) => self.rules.check(shared, *db, (command, args), refused)?,
+            None => self.rules.find(shared, *db, args, refused)?,
+        };
         let (started, before) = (self.executor.shared.clock.mono(), reply.len());
         let has_run = if command.run.is_keyed() {
             self.run_on_keys(command, args, reply).is_some()
@@ -116,28 +143,51 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         args: Args<'_>,
         reply: &mut Reply<'_>,
     ) -> Option<()> {
-        let count = self.executor.cells.len();
         let (layout, db) = (self.executor.layout, self.executor.db);
         if layout.closed() == Some(db) {
             return None;
         }
-        let mut ids: SmallVec<[PartitionId; 2]> = SmallVec::new();
-        command.add_partitions(args, (layout, db), &mut ids);
-        if ids.is_empty() {
-            // Any will do for a command without keys.
-            let routing = self.executor.routing;
-            ids.push((0..count).map(PartitionId).find(|id| routing.own_primary_epoch(*id).is_some())?);
-        }
-        ids.iter().try_for_each(|id| self.reach(*id))?;
-        let mut states = self.reached.some(&ids);
+        let (mut states, placed) = if let Some(location) = self.location_of(command, args) {
+            let state = (location.partition, self.reached.one(location.partition)?);
+            (
+                SmallVec::from_buf([state]),
+                Some(Placed { key: args.at(1), locator: location.locator, access: 0 }),
+            )
+        } else {
+            let ids = self.reach_keys(command, args)?;
+            (self.reached.some(&ids), None)
+        };
         if self.executor.refuses_write(&states, command) {
             reply.error(crate::partition::min_replicas::NO_REPLICAS);
             return Some(());
         }
         self.executor.check_locks(&mut states, (command, args), Mode::of(command)).ok()?;
         self.rules.has_written |= command.flags.has(Flags::WRITE);
-        self.executor.run_on((command, &command.run), &mut states, &[], args, reply);
+        self.executor.run_on((command, &command.run), &mut states, placed.as_slice(), args, reply);
         Some(())
+    }
+
+    /// The location of a command's only key, if the script has declared it: its partition is locked then.
+    fn location_of(&self, command: &Command, args: Args<'_>) -> Option<&'h KeyLocation> {
+        let (db, keys, locations) = self.declared;
+        if db != self.executor.db || !command.is_single_key_fast() {
+            return None;
+        }
+        locations.get(keys.iter().take(SEARCHED_KEYS_MAX).position(|key| *key == args.at(1))?)
+    }
+
+    /// Locks the partitions that a command needs, and returns them.
+    fn reach_keys(&mut self, command: &Command, args: Args<'_>) -> Option<SmallVec<[PartitionId; 2]>> {
+        let mut ids = SmallVec::new();
+        command.add_partitions(args, (self.executor.layout, self.executor.db), &mut ids);
+        if ids.is_empty() {
+            // Any will do for a command without keys.
+            let count = self.executor.cells.len();
+            let routing = self.executor.routing;
+            ids.push((0..count).map(PartitionId).find(|id| routing.own_primary_epoch(*id).is_some())?);
+        }
+        ids.iter().try_for_each(|id| self.reach(*id))?;
+        Some(ids)
     }
 
     /// Locks a partition unless the script already holds it.

@@ -6,7 +6,6 @@ use crate::partition::{Locked, LockedState, Refusal, State};
 use crate::wire::Route;
 use smallvec::SmallVec;
 use stdx::PartitionId;
-use store::Undo;
 
 /// Locked partitions on which commands may run.
 pub(crate) struct LockSet<'a> {
@@ -22,7 +21,7 @@ struct Untold {
     events: usize,
     outgoing: usize,
     refused: usize,
-    published: Published,
+    published: Option<Box<Published>>,
 }
 
 impl LockSet<'_> {
@@ -59,16 +58,17 @@ impl LockSet<'_> {
 impl<'a> Executor<'a> {
     /// Locks partitions for a group of commands. If `is_undoable`, end with [`Executor::keep_or_undo`].
     pub(crate) fn hold(&mut self, routes: &[Route], is_undoable: bool) -> Result<LockSet<'a>, Refusal> {
-        let mut reached =
-            LockSet { locked: self.lock(routes)?, routes: SmallVec::from_slice(routes), before: None };
-        self.admit(routes, &reached.all())?;
-        if is_undoable {
-            reached.all().into_iter().for_each(|(_, state)| state.store.begin_undo(Undo::default()));
+        let mut locked = self.lock(routes)?;
+        let mut states = locked.states(routes);
+        self.admit(routes, &states)?;
+        let before = is_undoable.then(|| {
+            states.iter_mut().for_each(|(_, state)| state.store.begin_new_undo());
             let (events, outgoing, refused) = (self.events.len(), self.outgoing.len(), self.refused.len());
-            reached.before =
-                Some(Untold { events, outgoing, refused, published: std::mem::take(self.published) });
-        }
-        Ok(reached)
+            let published = (!self.published.is_empty()).then(|| Box::new(std::mem::take(self.published)));
+            Untold { events, outgoing, refused, published }
+        });
+        drop(states);
+        Ok(LockSet { locked, routes: SmallVec::from_slice(routes), before })
     }
 
     /// Keeps the commands' changes if they `have_ended` and fit in one step; otherwise undoes them.
@@ -83,19 +83,24 @@ impl<'a> Executor<'a> {
         let mut states = reached.all();
         let writes_several = states.iter().filter(|(_, state)| !state.touched.is_empty()).count() > 1;
         let is_kept = have_ended && !(writes_several && self.shared.needs_prepare());
-        let published = std::mem::replace(self.published, before.published);
+        if !is_kept {
+            *self.published = Published::default();
+        }
+        if let Some(mut earlier) = before.published {
+            earlier.append(self.published);
+            *self.published = *earlier;
+        }
         for (_, state) in &mut states {
-            let undo = state.store.end_undo();
             if is_kept {
-                state.store.discard_undo(undo);
+                state.store.keep_changes();
             } else {
+                let undo = state.store.end_undo();
                 state.store.roll_back(undo, self.wall);
                 state.record.clear();
                 state.touched.clear();
             }
         }
         if is_kept {
-            self.published.append(&published);
             return Ok(());
         }
         self.events.truncate(before.events);
@@ -112,10 +117,7 @@ impl<'a> Executor<'a> {
         self.admit(&[route], &reached.locked.states(&[route]))?;
         if let Err(at) = reached.routes.binary_search_by_key(&route.partition, |held| held.partition) {
             reached.routes.insert(at, route);
-            reached
-                .one(route.partition)
-                .into_iter()
-                .for_each(|state| state.store.begin_undo(Undo::default()));
+            reached.one(route.partition).into_iter().for_each(|state| state.store.begin_new_undo());
         }
         Ok(())
     }

@@ -43,6 +43,17 @@ impl Rules {
             FindError::Arity(_) | FindError::Uneven(_) => Refusal::WrongArity.text(),
             _ => Refusal::UnknownCommand.text(),
         })?;
+        self.check(shared, db, (command, args), refused)
+    }
+
+    /// Like [`Rules::find`], for a command that has been looked up.
+    pub(crate) fn check(
+        &self,
+        shared: &Shared,
+        db: u8,
+        (command, args): (&'static Command, Args<'_>),
+        refused: &mut Vec<Refused>,
+    ) -> Result<&'static Command, String> {
         if command.flags.has(Flags::NOSCRIPT) {
             Err(Refusal::NotFromScript.text().to_owned())
         } else if let Some(Caller { user, client }) = &self.caller

@@ -2,6 +2,7 @@
 
 mod admission;
 mod calls;
+mod scripts;
 
 use super::connection::Connection;
 use super::connections::limit_output;
@@ -109,7 +110,7 @@ impl Worker {
         steps: Range<usize>,
         at: &mut usize,
     ) -> bool {
-        let mut next = steps.start;
+        let (mut next, mut admitted) = (steps.start, None);
         while let Some(step) = batch.step(next).filter(|_| next < steps.end && !connection.closing) {
             if next > steps.start
                 && self.peers.must_wait(&mut self.env, &self.transactions, conn_id, connection)
@@ -119,7 +120,7 @@ impl Worker {
             }
             let ran = self.fast_path().run_fast_path(conn_id, connection, batch, input, next..steps.end);
             if ran > 0 {
-                next += ran;
+                (next, admitted) = (next + ran, None);
                 connection.session.traffic.commands += ran as u64;
                 *at = batch.step(next - 1).map_or(*at, |step| step.span.end);
                 if next < steps.end
@@ -140,32 +141,30 @@ impl Worker {
             let args = Args::new(&argv);
             let command = step.command.or_else(|| commands::find(args).ok());
             let (unsent, awaited) = (connection.unsent_bytes(), connection.in_flight + connection.deferred);
-            let slot_map = self.env.slot_map_of(connection);
-            match self.handle(conn_id, connection, args, command, &locations, step.span.end == input.len()) {
-                Next::Continue => {
-                    if let Some(command) = command {
-                        self.env.note_request(connection, command, args, step.span.len());
-                        if connection.in_flight + connection.deferred > awaited {
-                            self.env.expect_reply(connection, command, args);
-                        } else {
-                            let bytes = connection.unsent_bytes().saturating_sub(unsent);
-                            self.env.note_reply(connection, command, args, bytes);
-                        }
-                    }
-                    (*at, next) = (step.span.end, next + 1);
-                    connection.session.traffic.commands += 1;
-                    if self.env.slot_map_of(connection) != slot_map {
-                        return false;
-                    }
-                    let is_over = || self.queues.is_woken_before(batch, next) || self.env.is_turn_over();
-                    if next < steps.end && is_over() && self.queues.yields(&self.env, conn_id, connection) {
-                        return false;
-                    }
+            let (slot_map, started) = (self.env.slot_map_of(connection), self.env.now);
+            if !self.run_local_script((conn_id, connection), (command, &argv, &locations), &mut admitted)
+                && let Next::Wait = self.handle(conn_id, connection, args, command, &locations, step.span.end == input.len())
+            {
+                connection.stalled = true;
+                return false;
+            }
+            if let Some(command) = command {
+                self.env.note_request(connection, command, args, step.span.len());
+                if connection.in_flight + connection.deferred > awaited {
+                    self.env.expect_reply(connection, command, args);
+                } else {
+                    let bytes = connection.unsent_bytes().saturating_sub(unsent);
+                    self.env.note_reply(connection, command, args, bytes);
                 }
-                Next::Wait => {
-                    connection.stalled = true;
-                    return false;
-                }
+            }
+            (*at, next) = (step.span.end, next + 1);
+            connection.session.traffic.commands += 1;
+            if self.env.slot_map_of(connection) != slot_map {
+                return false;
+            }
+            let is_over = || self.queues.is_woken_before(batch, next) || self.env.ended_turn(started);
+            if next < steps.end && is_over() && self.queues.yields(&self.env, conn_id, connection) {
+                return false;
             }
         }
         true

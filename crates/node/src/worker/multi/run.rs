@@ -138,7 +138,7 @@ fn run_queued<'a>(
     let before = reply.len();
     if matches!(command.run, Run::Script(_)) {
         let caller = caller.filter(|_| queued.has_caller);
-        let call = ScriptCall { command, argv, caller, is_full };
+        let call = ScriptCall { command, argv, locations: &[], caller, is_full };
         let ran = executor.run_script(&call, reached, reply);
         if ran.is_given_up {
             return None;

@@ -64,11 +64,12 @@ impl LocalRunner<'_> {
         let call = ScriptCall {
             command,
             argv,
+            locations: meta.locations,
             caller: caller.as_ref(),
             is_full: self.cron.is_out_of_memory(self.env, self.queues),
         };
         // Without keys it was sent to any partition, which it may not need.
-        let has_keys = command.key_positions(Args::new(argv)).next().is_some();
+        let has_keys = !meta.locations.is_empty() || command.key_positions(Args::new(argv)).next().is_some();
         let routes = if has_keys { routes } else { &[] };
         let mut reply = Reply::new(out, meta.version);
         self.executor(meta, reply_to, |executor| executor.script(&call, routes, &mut reply))
@@ -152,7 +153,7 @@ impl Env {
     }
 
     /// Validates a script, and finds it if it is given by digest. `None` if that cannot be decided now.
-    pub(super) fn script_of(
+    pub(crate) fn script_of(
         &self,
         scripted: Scripted,
         args: Args<'_>,
@@ -246,7 +247,7 @@ impl ScriptRuns {
 }
 
 /// The command that takes the script itself instead of its digest.
-pub(super) fn whole(scripted: Scripted) -> &'static [u8] {
+pub(crate) fn whole(scripted: Scripted) -> &'static [u8] {
     if scripted.is_read_only() { b"EVAL_RO" } else { b"EVAL" }
 }
 
