@@ -136,7 +136,12 @@ fn bulk(buf: &[u8], position: usize, limits: &Limits) -> Option<(Span, usize)> {
 #[inline(always)]
 fn after(span: Span, buf: &[u8]) -> Option<Span> {
     let position = span.end() + TERMINATOR_BYTES;
-    let (len, offset) = short_length(buf.get(position..)?, b'$')?;
+    let (line, digit) = (buf.get(position..)?, |byte: u8| usize::from(byte & 0xf));
+    let (len, offset) = match *line.first_chunk::<4>()? {
+        [_, ones, b'\r', _] => (digit(ones), 4),
+        [_, tens, ones, b'\r'] => (digit(tens) * 10 + digit(ones), 5),
+        _ => short_length(line, b'$')?,
+    };
     Some(Span::within_command(position + offset, len))
 }
 

@@ -107,7 +107,7 @@ impl<'a> HashRef<'a> {
     /// The value of a field.
     pub fn get(&self, field: &[u8]) -> Option<&'a [u8]> {
         match self.0 {
-            Repr::Packed(packed) => find(packed, field).map(|(_, value)| value.bytes),
+            Repr::Packed(packed) => packed::find_pair(packed, field).map(|(_, value)| value.bytes),
             Repr::Large(members) => members.get(field),
             Repr::Expiring(hash, now) => {
                 hash.fields().get(field).filter(|_| !is_expired(hash.deadline(field), now))
@@ -188,7 +188,7 @@ pub(crate) fn put_packed(packed: &mut Vec<u8>, field: &[u8], value: &[u8]) -> bo
     if !packed::fits(field) || !packed::fits(value) {
         return false;
     }
-    if let Some((_, Entry { at, end, .. })) = find(packed, field) {
+    if let Some((_, Entry { at, end, .. })) = packed::find_pair(packed, field) {
         packed::replace(packed, at, end, value);
         return true;
     }
@@ -204,7 +204,8 @@ pub(crate) fn put_packed(packed: &mut Vec<u8>, field: &[u8], value: &[u8]) -> bo
 /// in length; the fields before it are already set.
 pub(crate) fn overwrite_packed(packed: &mut [u8], fields: Elements<'_>) -> bool {
     fields.pairs().all(|(field, value)| {
-        let place = find(packed, field).map(|(_, Entry { end, bytes, .. })| end - bytes.len()..end);
+        let place =
+            packed::find_pair(packed, field).map(|(_, Entry { end, bytes, .. })| end - bytes.len()..end);
         let Some(place) = place.filter(|place| place.len() == value.len()) else { return false };
         packed[place].copy_from_slice(value);
         true
@@ -213,7 +214,7 @@ pub(crate) fn overwrite_packed(packed: &mut [u8], fields: Elements<'_>) -> bool 
 
 /// Removes a field of a packed hash, if it has it.
 pub(crate) fn drop_packed(packed: &mut Vec<u8>, field: &[u8]) {
-    if let Some((field, value)) = find(packed, field) {
+    if let Some((field, value)) = packed::find_pair(packed, field) {
         let (from, to) = (field.at, value.end);
         packed::remove(packed, 0, (from, to), 2);
     }
@@ -227,13 +228,7 @@ pub(crate) fn unpacked(packed: &[u8], hash_seed: u64) -> Members {
     members
 }
 
-#[inline]
 fn pairs(packed: &[u8]) -> impl Iterator<Item = (Entry<'_>, Entry<'_>)> {
     let mut entries = packed::entries(packed);
     std::iter::from_fn(move || Some((entries.next()?, entries.next()?)))
-}
-
-#[inline]
-fn find<'a>(packed: &'a [u8], field: &[u8]) -> Option<(Entry<'a>, Entry<'a>)> {
-    pairs(packed).find(|(entry, _)| packed::same(entry.bytes, field))
 }

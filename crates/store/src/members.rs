@@ -188,7 +188,6 @@ impl Members {
     }
 
     fn locator(&self, member: &[u8]) -> Locator {
-        // Comparing a window of tags at once avoids the mispredicted branches of a probe.
-        self.table.prefetch_record(self.table.prefetch_home(hash64(self.hash_seed, member)))
+        hash64(self.hash_seed, member).into()
     }
 }

@@ -18,10 +18,39 @@ pub(crate) fn fits(entry: &[u8]) -> bool {
     entry.len() <= ENTRY_BYTES_MAX
 }
 
-/// Equality for scans. Names often share a prefix, so the last byte spares most calls of `memcmp`.
+/// The first entry from offset `at` on that equals `wanted`. `next` gives the offset of the next candidate
+/// from the end of one.
 #[inline(always)]
-pub(crate) fn same(entry: &[u8], wanted: &[u8]) -> bool {
-    entry.len() == wanted.len() && entry.last() == wanted.last() && entry == wanted
+pub(crate) fn scan<'a>(
+    bytes: &'a [u8],
+    mut at: usize,
+    wanted: &[u8],
+    next: impl Fn(usize) -> Option<usize>,
+) -> Option<Entry<'a>> {
+    // Names often share a prefix, so the last byte spares most calls of `memcmp`. An empty entry ends with
+    // its length.
+    let last = wanted.last().copied().unwrap_or(0);
+    loop {
+        let len = usize::from(*bytes.get(at)?);
+        let end = at + 1 + len;
+        if *bytes.get(at + len)? == last && bytes[at + 1..end] == *wanted {
+            return Some(Entry { bytes: &bytes[at + 1..end], at, end });
+        }
+        at = next(end)?;
+    }
+}
+
+/// The entry that equals `wanted`.
+#[inline]
+pub(crate) fn find<'a>(run: &'a [u8], wanted: &[u8]) -> Option<Entry<'a>> {
+    scan(run, HEAD_BYTES, wanted, Some)
+}
+
+/// In a run of pairs, the one whose first entry equals `wanted`.
+#[inline(always)]
+pub(crate) fn find_pair<'a>(run: &'a [u8], wanted: &[u8]) -> Option<(Entry<'a>, Entry<'a>)> {
+    let first = scan(run, HEAD_BYTES, wanted, |end| Some(end + 1 + usize::from(*run.get(end)?)))?;
+    Some((first, Entries { rest: run.get(first.end..)?, at: first.end }.next()?))
 }
 
 /// Replaces `range` by `len` bytes, which the caller has to fill.
@@ -126,6 +155,18 @@ mod tests {
 
     fn texts(run: &[u8]) -> Vec<&[u8]> {
         entries(run).map(|entry| entry.bytes).collect()
+    }
+
+    #[test]
+    fn only_whole_entries_are_found_and_values_are_passed_over() {
+        let (mut run, all) = (Vec::new(), [&b"a\0"[..], b"", b"\0", b"ba", b"", b"a\0", b"aa", b"a"]);
+        push_all(&mut run, 0, all.into_iter());
+        for wanted in all.into_iter().chain([&b"ca"[..], b"\x01"]) {
+            let first = entries(&run).find(|entry| entry.bytes == wanted);
+            assert_eq!(find(&run, wanted).map(|entry| entry.at), first.map(|entry| entry.at));
+            let value = all.chunks(2).find(|pair| pair[0] == wanted).map(|pair| pair[1]);
+            assert_eq!(find_pair(&run, wanted).map(|(_, value)| value.bytes), value);
+        }
     }
 
     #[test]

@@ -65,7 +65,7 @@ impl<'a> SetRef<'a> {
             Repr::Integers(integers) => {
                 parse_integer(member).is_some_and(|number| integers.search(number).is_ok())
             }
-            Repr::Packed(run) => packed::entries(run).any(|entry| packed::same(entry.bytes, member)),
+            Repr::Packed(run) => packed::find(run, member).is_some(),
             Repr::Large(members) => members.get(member).is_some(),
         }
     }
@@ -195,7 +195,7 @@ pub(crate) fn put_packed(packed: &mut Vec<u8>, member: &[u8]) -> bool {
 
 fn put_mixed(packed: &mut Vec<u8>, member: &[u8]) -> bool {
     let run = &packed[1..];
-    if packed::entries(run).any(|entry| packed::same(entry.bytes, member)) {
+    if packed::find(run, member).is_some() {
         return true;
     }
     if packed::count(run) >= PACKED_MEMBERS_MAX || !packed::fits(member) {
@@ -208,7 +208,7 @@ fn put_mixed(packed: &mut Vec<u8>, member: &[u8]) -> bool {
 /// Removes a member of a packed set, if it is one.
 pub(crate) fn drop_packed(packed: &mut Vec<u8>, member: &[u8]) {
     if packed.first() == Some(&MIXED) {
-        let found = packed::entries(&packed[1..]).find(|entry| packed::same(entry.bytes, member));
+        let found = packed::find(&packed[1..], member);
         if let Some(packed::Entry { at, end, .. }) = found {
             packed::remove(packed, 1, (at, end), 1);
         }

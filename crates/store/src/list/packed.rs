@@ -21,6 +21,8 @@ pub(super) const PACKED_BYTES_MAX: usize = 512;
 pub(super) const PACKED_ENTRIES_MAX: usize = 64;
 const REVISION_BYTES: usize = 8;
 
+const _: () = assert!(PACKED_BYTES_MAX < 1 << 14, "a varint of two bytes");
+
 /// Replaces `removed` elements from `index` on by these; false, and nothing is changed, if it does not fit
 /// the packed form then. What is not there is not removed.
 pub(crate) fn splice_packed(
@@ -85,23 +87,34 @@ pub(super) fn entries(packed: &[u8]) -> &[u8] {
 
 /// The last element of these entries.
 #[inline]
-pub(super) fn last(mut entries: &[u8]) -> Option<&[u8]> {
-    let mut last = None;
-    while let Some((element, behind)) = split_bytes(entries) {
-        (last, entries) = (Some(element), behind);
+pub(super) fn last(entries: &[u8]) -> Option<&[u8]> {
+    let (mut start, mut end) = (0, 0);
+    while let Some(next) = end_of(entries, end) {
+        (start, end) = (end, next);
     }
-    last
+    split_bytes(&entries[start..]).map(|(element, _)| element)
+}
+
+/// Where the entry at `start` ends, if there is a whole one.
+#[inline(always)]
+fn end_of(entries: &[u8], start: usize) -> Option<usize> {
+    // No length within `PACKED_BYTES_MAX` takes more than two bytes.
+    let end = match usize::from(*entries.get(start)?) {
+        len @ ..0x80 => start + 1 + len,
+        low => start + 2 + (low - 0x80) + usize::from(*entries.get(start + 1)?) * 0x80,
+    };
+    (end <= entries.len()).then_some(end)
 }
 
 /// Passes over `count` entries or all that there are: how many bytes and how many entries.
 #[inline]
 pub(super) fn skip(entries: &[u8], count: usize) -> (usize, usize) {
-    let (mut rest, mut passed) = (entries, 0);
+    let (mut end, mut passed) = (0, 0);
     while passed < count
-        && let Some((_, behind)) = split_bytes(rest)
+        && let Some(next) = end_of(entries, end)
     {
-        rest = behind;
+        end = next;
         passed += 1;
     }
-    (entries.len() - rest.len(), passed)
+    (end, passed)
 }

@@ -4,7 +4,6 @@ use super::order::Order;
 use super::packed::{self, Places};
 use super::{SortedSet, compare_scores};
 use crate::members::Members;
-use crate::packed::same;
 use crate::raw::Alias;
 use std::ops::{Bound, Range};
 use stdx::Random;
@@ -61,9 +60,7 @@ impl<'a> SortedSetRef<'a> {
     /// The score of a member.
     pub fn score(&self, member: &[u8]) -> Option<f64> {
         match self.0 {
-            Form::Packed(packed) => {
-                packed::walk(packed).find(|(_, here)| same(here, member)).map(|(score, _)| score)
-            }
+            Form::Packed(packed) => packed::find(packed, member).map(|(score, _)| score),
             Form::Large(set) => set.score(member),
         }
     }
@@ -73,7 +70,7 @@ impl<'a> SortedSetRef<'a> {
         match self.0 {
             Form::Packed(packed) => {
                 let mut ranked = packed::walk(packed).enumerate();
-                ranked.find(|(_, (_, here))| same(here, member)).map(|(rank, (score, _))| (rank, score))
+                ranked.find(|(_, (_, here))| *here == member).map(|(rank, (score, _))| (rank, score))
             }
             Form::Large(set) => {
                 let score = set.score(member)?;

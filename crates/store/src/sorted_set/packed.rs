@@ -12,7 +12,7 @@
 //! Everything is found by walking, of a few kilobytes at most.
 
 use super::{Entry, compare, compare_scores, unsigned_zero};
-use crate::packed::{resize_range, same};
+use crate::packed::{resize_range, scan};
 use std::ops::Range;
 
 /// Most elements of a packed set.
@@ -129,16 +129,11 @@ impl Places {
 }
 
 /// The score of a member and the bytes of the element.
-fn find(packed: &[u8], member: &[u8]) -> Option<(f64, Range<usize>)> {
-    let mut start = 0;
-    for (score, here) in walk(packed) {
-        let end = start + entry_bytes(here);
-        if same(here, member) {
-            return Some((score, start..end));
-        }
-        start = end;
-    }
-    None
+#[inline]
+pub(super) fn find(packed: &[u8], member: &[u8]) -> Option<(f64, Range<usize>)> {
+    let found = scan(packed, 0, member, |end| Some(end + SCORE_BYTES))?;
+    let score = f64::from_le_bytes(*packed.get(found.end..)?.first_chunk()?);
+    Some((score, found.at..found.end + SCORE_BYTES))
 }
 
 /// The first element, and the bytes behind it.
