@@ -18,7 +18,7 @@ const COMMANDS: usize = 4_000;
 /// With a declared key, with one that may not be, in another database, and failing after a write.
 const SCRIPTS: [&str; 4] = [
     "return redis.call('GET', KEYS[1])",
-    "return {redis.pcall('INCR', KEYS[2] or '{tag}1'), redis.call('TYPE', KEYS[1])}",
+    "return {redis.pcall('INCR', KEYS[2] or ARGV[1]), redis.call('TYPE', KEYS[1])}",
     "redis.call('SELECT', 1) return redis.call('INCR', KEYS[1])",
     "redis.call('SET', KEYS[1], 'text') return redis.call('LPOP', KEYS[1])",
 ];
@@ -129,7 +129,9 @@ fn program(random: &mut Random) -> Vec<Vec<u8>> {
                 33 => spaced("HSET", key, &format!("f v{}", " g 1".repeat(random.below(9) as usize))),
                 34 => spaced("ZADD", key, &format!("CH {} a {} b", random.below(3), random.below(3))),
                 35..39 => {
-                    let (script, other) = (SCRIPTS[name as usize - 35], format!("key:{}", random.below(200)));
+                    // In one slot: replicas hear of a transaction's end on a timer, which never fires here.
+                    let other = if key.starts_with('{') { format!("{key}0") } else { format!("{{{key}}}") };
+                    let script = SCRIPTS[name as usize - 35];
                     vec!["EVAL".into(), script.into(), (1 + random.below(2)).to_string(), key, other]
                 }
                 _ => vec!["TTL".into(), key],
