@@ -110,7 +110,7 @@ impl Entry {
             if let Some(globals) = self.globals {
                 push(globals);
                 for (name, words) in self.global_names.into_iter().zip([keys, arguments]).rev() {
-                    // Nothing of a script outlives its run, so no one can tell a refilled table from a new one.
+                    // Nothing of a script outlives its run, so a refilled table is as good as a new one.
                     push(name);
                     ffi::lua_rawget_(state, 3);
                     if lua_isplainarray(state, words.len() as c_int) != 0 {

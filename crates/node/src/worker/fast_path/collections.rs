@@ -1,4 +1,4 @@
-//! Prefetches the collections of a batch, after their keys: one pass for each pointer on the way to an element.
+//! Prefetches the collections of a batch, after their keys: one pass per pointer on the way to an element.
 
 use crate::base::KeyLocation;
 use crate::partition::{CachedGuard, PartitionLocks};

@@ -127,6 +127,24 @@ impl Step {
     }
 }
 
+impl Known {
+    /// Notes the key and the collection of the command at the start of `input`.
+    #[inline(always)]
+    fn locate(
+        &self,
+        (argv, input): (ShapedArgs, &[u8]),
+        placing: &Placing<'_>,
+        locations: &mut Vec<KeyLocation>,
+        collections: &mut WantedCollections,
+    ) {
+        let Some(key) = argv.second(input) else { return };
+        locations.push(placing.place(key));
+        if let Some(element) = self.element {
+            collections.add(locations, element.hash(placing.seed, argv, input));
+        }
+    }
+}
+
 impl Shapes {
     /// Matches the command at the start of `input`: its shape, arguments and length.
     #[inline(always)]
@@ -298,12 +316,7 @@ impl ParsedBatch {
             let rest = input.get(end..).unwrap_or_default();
             if !resumes && let Some((known, argv, consumed)) = self.shapes.find(rest, limits) {
                 let start = count(&self.locations);
-                if let Some(location) = argv.second(rest).map(|key| placing.place(key)) {
-                    self.locations.push(location);
-                    if let Some(element) = known.element {
-                        self.collections.add(&self.locations, element.hash(placing.seed, argv, rest));
-                    }
-                }
+                known.locate((argv, rest), placing, &mut self.locations, &mut self.collections);
                 self.steps.push(Step {
                     command: Some(known.command),
                     is_single_key_fast: true,

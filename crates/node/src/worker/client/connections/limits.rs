@@ -51,7 +51,7 @@ impl Env {
         self.shared.clock.mono().since(self.turn_began) > TURN_TIME
     }
 
-    /// [`Env::is_turn_over`] after a command that began at `started`, by its own clock reading if it made one.
+    /// [`Env::is_turn_over`] after a command that began at `started`, by its clock reading if it made one.
     #[inline]
     pub(crate) fn ended_turn(&self, started: stdx::Mono) -> bool {
         if self.now == started { self.is_turn_over() } else { self.now.since(self.turn_began) > TURN_TIME }
