@@ -3,6 +3,7 @@
 //! Pure functions of the map. The Raft leader proposes the result of [`plan`] whenever the map changes. The
 //! primary proposes promotions and hand-overs: only it knows whether a learner has caught up, and can pause
 //! its clients for the cut-over. Every step is a compare-and-set, so proposing a plan twice is harmless.
+//! From feature level 7 the primary also drops replicas: see [`is_left_to_primary`].
 //!
 //! A move is made of these steps: add a learner, promote it, hand the primary over if it moves, drop the
 //! member that is not wanted any more. A copy is given up only when every wanted one is in sync.
@@ -143,11 +144,19 @@ fn next_step(
             return Some(PartitionOp::AddLearner(*node));
         }
     }
-    if !wanted.iter().all(|node| assignment.in_sync.contains(node)) {
-        return None;
-    }
-    let surplus = assignment.replicas().find(|node| !wanted.contains(node))?;
-    Some(PartitionOp::DropInSync(surplus))
+    surplus_replica(assignment, wanted).map(PartitionOp::DropInSync)
+}
+
+/// A replica that is to be dropped, because all `wanted` owners are in sync and it is none of them.
+pub fn surplus_replica(assignment: &Assignment, wanted: &[NodeId]) -> Option<NodeId> {
+    let is_complete = !wanted.is_empty() && wanted.iter().all(|node| assignment.in_sync.contains(node));
+    assignment.replicas().find(|node| is_complete && assignment.slow.is_none() && !wanted.contains(node))
+}
+
+/// Whether the leader leaves a planned change to the primary, which alone knows when read leases have ended.
+pub fn is_left_to_primary(map: &ClusterMap, change: &PartitionChange) -> bool {
+    matches!(change.op, PartitionOp::DropInSync(_))
+        && map.feature_level() >= crate::FeatureLevel::REPLICA_READS
 }
 
 /// The member that is to take the place of a slow replica, unless there is a learner already.

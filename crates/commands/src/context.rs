@@ -151,6 +151,8 @@ pub struct Lookups {
     pub hits: u64,
     /// Those that did not.
     pub misses: u64,
+    /// Whether the command asked about a key without accessing it.
+    pub has_inspected: bool,
     /// The events of the misses; collected only if the caller has put a list here.
     pub events: Option<Vec<Event>>,
 }
@@ -307,11 +309,13 @@ impl ReadCtx<'_> {
     /// As `get`, but no access: for questions about a key rather than its value.
     #[inline]
     pub(crate) fn inspect(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
+        self.set.lookups.has_inspected = true;
         self.look_up(key, false, true)
     }
 
     /// As `inspect`, but a miss raises no event.
     pub(crate) fn inspect_quietly(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
+        self.set.lookups.has_inspected = true;
         self.set.lookups.count(self.peek(key).is_some());
         self.peek(key)
     }

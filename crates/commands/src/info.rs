@@ -468,6 +468,12 @@ pub struct HyperCacheInfo {
     pub quorum_lost: bool,
     /// Stale reads served from local data while the quorum was lost.
     pub stale_reads: u64,
+    /// Keys that it has read from its in-sync replicas.
+    pub replica_reads: u64,
+    /// Reads that it has forwarded although it has an in-sync replica of the key.
+    pub replica_reads_forwarded: u64,
+    /// Times that a request has waited for a confirmation because replicas answer reads.
+    pub replica_read_waits: u64,
     /// Name of the Raft leader, empty if unknown.
     pub raft_leader: String,
     /// Raft term.

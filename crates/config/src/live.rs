@@ -241,6 +241,11 @@ impl Directives {
         self.read().value(const { index_of("cluster-on-quorum-loss") }) == &Value::Word("stale-reads")
     }
 
+    /// Whether in-sync replicas answer reads.
+    pub fn replica_reads(&self) -> bool {
+        self.read().value(const { index_of("replica-reads") }) == &Value::Bool(true)
+    }
+
     /// Whether every command of a pipeline waits for the earlier ones.
     pub fn has_strict_pipelines(&self) -> bool {
         self.read().value(const { index_of("pipeline-order") }) == &Value::Word("strict")

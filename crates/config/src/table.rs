@@ -385,6 +385,9 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Cluster, "link-batch-delay-us", Kind::Number { min: 0, max: 10_000 }, "1000",
         "Most microseconds for which requests and records for other nodes collect, to save CPU time. They do so only while a thread has many \
          active clients and load delays the answers of those nodes. 0 always sends them at once.").live(),
+    Directive::new(Cluster, "replica-reads", Kind::Bool, "yes",
+        "Whether in-sync replicas answer reads, with the same guarantees as primaries. With `no`, this node forwards all reads of other \
+         primaries' keys, and its own replicas forward to it.").live(),
     Directive::new(Cluster, "zone", Kind::Name, "",
         "Failure domain of this node. Copies of a partition are kept in different zones where there are several."),
     Directive::new(Cluster, "weight", Kind::Number { min: 1, max: 1_000 }, "100",

@@ -85,6 +85,11 @@ impl Plane for Idle {
             if let Some(learner) = assignment.learners.first() {
                 let op = PartitionOp::Promote(*learner);
                 changes.push(PartitionChange { partition, expected: assignment.epoch, op });
+            } else if let Some(node) =
+                cluster::planner::surplus_replica(assignment, &state.map.desired()[usize::from(partition.0)])
+            {
+                let op = PartitionOp::DropInSync(node);
+                changes.push(PartitionChange { partition, expected: assignment.epoch, op });
             }
         }
         let wanted = if state.is_stopping { hand_overs_at_stop } else { wanted_hand_overs };

@@ -201,6 +201,12 @@ fn write_routing(text: &mut Text, figures: &Figures) {
     ] {
         text.one(name, counter, help, value);
     }
+    let help = "Keys read from this node's in-sync replicas.";
+    text.one("hypercache_replica_reads_total", counter, help, own.replica_reads);
+    let help = "Reads forwarded although this node has an in-sync replica of the key.";
+    text.one("hypercache_replica_reads_forwarded_total", counter, help, own.replica_reads_forwarded);
+    let help = "Waits of requests for a confirmation because replicas answer reads.";
+    text.one("hypercache_replica_read_waits_total", counter, help, own.replica_read_waits);
 }
 
 /// Requests that could not run as one step at one primary.

@@ -352,6 +352,7 @@ impl Platform for ServerPlatform {
             debug: directives.enable_debug_command(),
             tracked_keys_max: directives.tracking_table_max_keys(),
             stale_reads: directives.stale_reads(),
+            replica_reads: directives.replica_reads(),
             redirects: directives.redirects(),
             has_strict_pipelines: directives.has_strict_pipelines(),
         }

@@ -7,6 +7,7 @@ mod blocking;
 pub(crate) mod host;
 mod keyspace_events;
 pub(crate) mod participant;
+mod readers;
 pub(crate) mod script;
 
 pub(crate) use self::host::NodeHost;

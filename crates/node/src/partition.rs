@@ -16,6 +16,8 @@ pub(crate) mod key_locks;
 pub(crate) mod locks;
 pub(crate) mod min_replicas;
 pub(crate) mod pending_invalidations;
+pub(crate) mod read_lease;
+pub(crate) mod readers;
 mod replica_data;
 mod role;
 pub(crate) mod serving;
@@ -34,6 +36,8 @@ use self::branch::Branches;
 use self::change_times::ChangeTimes;
 use self::data_meter::{DataMeter, Pooled};
 use self::pending_invalidations::PendingInvalidations;
+use self::read_lease::ReadLease;
+use self::readers::Readers;
 use self::replica_data::{Chunks, Copy, apply_all};
 use self::unpersisted::Unpersisted;
 use self::watched_keys::Watches;
@@ -86,6 +90,10 @@ pub(crate) struct State {
     pub(crate) touched: Vec<Touched>,
     /// When keys have changed last.
     pub(crate) change_times: ChangeTimes,
+    /// At a primary: the read leases of its replicas.
+    pub(crate) readers: Readers,
+    /// At a replica: its own.
+    pub(crate) read_lease: ReadLease,
     /// Commands are deferred, and transactions drained.
     pub(crate) is_handing_over: bool,
     /// What transactions have done and locked here.
@@ -169,6 +177,8 @@ impl State {
             watches: Watches::default(),
             access_state: AccessState::Open,
             change_times: ChangeTimes::default(),
+            readers: Readers::default(),
+            read_lease: ReadLease::default(),
             is_handing_over: false,
             branches: Box::default(),
             is_replication_queued: false,

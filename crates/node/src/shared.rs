@@ -21,6 +21,7 @@ pub(crate) mod memory_budget;
 
 mod notifications;
 pub(crate) mod pipe;
+mod read_leases;
 pub(crate) mod remote_subscriptions;
 pub(crate) mod routing;
 pub(crate) mod running_scripts;
@@ -116,6 +117,7 @@ pub struct Shared {
     pub(crate) platform: Arc<dyn Platform>,
     pub(crate) dialect: Arc<Dialect>,
     pub(crate) lease: Lease,
+    read_leases: read_leases::ReadLeases,
     pub(crate) registry: Registry,
     pub(crate) remote_subscriptions: RwLock<remote_subscriptions::RemoteSubscriptions>,
     key_counts: Mutex<key_counts::KeyCounts>,
@@ -197,6 +199,7 @@ impl Shared {
             mailboxes: (0..config.workers).map(|_| mailbox()).collect(),
             dialect: Arc::new(platform.dialect()),
             lease: Lease::default(),
+            read_leases: read_leases::ReadLeases::default(),
             registry: Registry::default(),
             remote_subscriptions: RwLock::default(),
             key_counts: Mutex::default(),
@@ -281,7 +284,7 @@ impl Shared {
         if !state.serves(primary_epoch) || is_outdated || state.dirty_counter(db, hash) > 0 {
             return None;
         }
-        let value = state.store.get(db, key, hash, self.clock.wall()).map(|entry| {
+        let value = state.store.get(db, key, hash, self.wall_at(self.clock.mono())).map(|entry| {
             let mut scratch = [0; 20];
             match entry.value() {
                 store::ValueRef::String(string) => Some(string.as_bytes(&mut scratch).to_vec()),

@@ -6,6 +6,7 @@ pub(crate) mod changes;
 pub(crate) mod frame;
 pub(crate) mod memory_budget;
 pub(crate) mod query;
+pub(crate) mod replica_reads;
 
 pub(crate) use self::frame::{
     FRAME_BYTES_MAX, Frame, Malformed, Notice, RESPONSE_HEADER_BYTES, Request, RequestRef, Route, Scope,

@@ -183,11 +183,12 @@ impl Worker {
     pub fn begin_turn(&mut self) {
         self.env.now = self.env.shared.clock.mono();
         self.env.turn_began = self.env.now;
-        self.env.wall = self.env.shared.clock.wall();
+        self.env.wall = self.env.shared.wall_at(self.env.now);
         self.env.shared.turn_begun(self.env.index, self.env.now);
         self.queues.overdue.append(&mut self.queues.unfinished);
         if self.env.limits_version != self.env.shared.limits_version.load(Ordering::Acquire) {
             self.env.refresh_limits();
+            self.peers.tell_settings(&self.env, &mut self.queues);
         }
         self.refresh_routing();
         if self.env.is_pressed {
@@ -223,6 +224,10 @@ impl Worker {
         self.notifier().spread_changes();
         self.start_polls();
         self.sender().tell_subscription_changes();
+        self.env.reads_replicas = !self.queues.for_primaries.is_empty();
+        if self.env.reads_replicas {
+            self.peers.tell_primaries(&mut self.queues, false);
+        }
         self.clients.uncork(&mut self.env, &mut self.queues);
         self.close_departed();
         self.peers.send_batch_if_due(&self.env, &mut self.queues, self.transactions.is_busy());
@@ -285,6 +290,8 @@ impl Worker {
         if self.env.now >= self.timers.timeout_at {
             self.timers.timeout_at = self.env.now + TIMEOUT_PERIOD;
             self.env.refresh_limits();
+            self.peers.tell_settings(&self.env, &mut self.queues);
+            self.peers.tell_primaries(&mut self.queues, true);
             self.env.shared.digest_evictions();
             self.survey_buffers();
             if self.env.index == 0 {

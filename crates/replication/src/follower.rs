@@ -41,6 +41,8 @@ pub struct Follower {
     stage: Stage,
     log: Log,
     committed: u64,
+    /// What its present primary has reported as committed; `committed` may stem from an earlier one.
+    confirmed: u64,
     /// The parts of a long record received so far.
     parts: Vec<u8>,
 }
@@ -49,7 +51,16 @@ impl Follower {
     /// Follows the primary of `primary_epoch`, starting from data that ends with `log`.
     pub fn new(primary_epoch: Epoch, log: Log, stage: Stage) -> Follower {
         let committed = log.base_counter();
-        Follower { primary_epoch, stream: 0, broken: false, stage, log, committed, parts: Vec::new() }
+        Follower {
+            primary_epoch,
+            stream: 0,
+            broken: false,
+            stage,
+            log,
+            committed,
+            confirmed: 0,
+            parts: Vec::new(),
+        }
     }
 
     /// The primary epoch that this follower accepts.
@@ -65,6 +76,22 @@ impl Follower {
     /// Last record applied.
     pub fn last(&self) -> Seq {
         self.log.last()
+    }
+
+    /// Counter up to which its primary has reported the records as committed.
+    #[inline]
+    pub fn confirmed(&self) -> u64 {
+        self.confirmed
+    }
+
+    /// Its primary reports that the records up to `counter` are committed.
+    pub fn confirm(&mut self, counter: u64) {
+        self.confirmed = self.confirmed.max(counter);
+    }
+
+    /// The records after [`Follower::confirmed`]; `None` if it does not keep them all.
+    pub fn unconfirmed(&self) -> Option<Records<'_>> {
+        self.log.after(self.confirmed)
     }
 
     /// Gives up the role; the log and stage are what the next role starts from.
@@ -149,6 +176,7 @@ impl Follower {
             self.log.push(seq, effects);
         }
         self.committed = self.committed.max(committed);
+        self.confirm(committed);
         self.log.trim(self.committed);
         self.log.limit(u64::MAX);
         Some(self.ack(0))

@@ -269,4 +269,24 @@ pub const BUGS: &[Bug] = &[
         what: "an invalidation of tags or of a prefix is not replicated",
         seed: Some(2),
     },
+    Bug {
+        name: "read-without-a-read-lease",
+        what: "a replica answers reads although its read lease is over",
+        seed: None,
+    },
+    Bug {
+        name: "read-unconfirmed-at-a-replica",
+        what: "a replica shows what another copy may lack",
+        seed: None,
+    },
+    Bug {
+        name: "read-past-a-prepare",
+        what: "a replica answers for keys that a prepared transaction writes",
+        seed: None,
+    },
+    Bug {
+        name: "overtake-at-the-replica",
+        what: "a replica answers a read ahead of its connection's forwarded write",
+        seed: None,
+    },
 ];

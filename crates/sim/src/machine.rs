@@ -64,6 +64,8 @@ pub(crate) struct Machine {
     /// Processes started so far: the incarnation of the present one.
     starts: u64,
     pub(crate) process: Option<Process>,
+    /// Reads that the replicas of its earlier processes have answered.
+    earlier_replica_reads: u64,
     /// Why the workers of the process stand still, and since when by the simulation's time.
     standstill: Option<(Standstill, Mono)>,
     /// When a fault last concerned it.
@@ -124,6 +126,7 @@ impl Machine {
             disk_before: SimDisk::default(),
             disks_lost: 0,
             starts: 0,
+            earlier_replica_reads: 0,
             process: None,
             standstill: None,
             troubled_at: None,
@@ -196,6 +199,7 @@ impl Machine {
 
     /// The process ends, and perhaps the machine with it: then anything that was not durable may be lost.
     pub(crate) fn crash(&mut self, random: &mut Random) {
+        self.earlier_replica_reads = self.replica_reads();
         self.process = None;
         self.standstill = None;
         self.raft_log.reset();
@@ -203,6 +207,13 @@ impl Machine {
         let mut replay = Replay::from(&self.disk_before, &self.disk);
         while replay.step() {}
         self.disk = replay.image(image, random);
+    }
+
+    /// Reads that its replicas have answered.
+    pub(crate) fn replica_reads(&self) -> u64 {
+        let present =
+            self.process.as_ref().map(|it| it.shared.stats().total(node::stats::Counter::ReplicaReads));
+        self.earlier_replica_reads + present.unwrap_or(0)
     }
 
     /// The disk is gone as well, and with it the id.

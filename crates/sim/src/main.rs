@@ -119,6 +119,7 @@ struct Total {
     answered: usize,
     in_doubt: usize,
     crashes: usize,
+    replica_reads: u64,
     violated: Vec<u64>,
     multi_key: Figures,
     /// Seeds with each kind of violation of the multi-key workloads.
@@ -131,6 +132,7 @@ impl Total {
         self.answered += report.answered;
         self.in_doubt += report.in_doubt;
         self.crashes += report.crashes;
+        self.replica_reads += report.replica_reads;
         self.multi_key.add(&report.multi_key);
         report.anomalies.iter().for_each(|anomaly| *self.anomalies.entry(*anomaly).or_default() += 1);
         if report.violations.is_empty() {
@@ -172,7 +174,9 @@ fn campaign(arguments: &Arguments) -> ExitCode {
             scope.spawn(run_seeds);
         }
     });
-    let Total { simulated, answered, in_doubt, crashes, violated, multi_key, anomalies } = total.into_inner();
+    let Total { simulated, answered, in_doubt, crashes, replica_reads, violated, multi_key, anomalies } =
+        total.into_inner();
+    println!("{replica_reads} reads answered by replicas");
     if multi_key.acknowledged > 0 {
         let Figures { acknowledged, multi_key: several, refused, in_doubt, .. } = multi_key;
         println!(

@@ -68,6 +68,7 @@ fn simulate(setup: Setup) -> Report {
         in_doubt: world.clients.in_doubt,
         multi_key: world.multi_key.workloads.figures().clone(),
         anomalies: found.iter().map(|violation| violation.anomaly).collect(),
+        replica_reads: world.machines.iter().map(crate::machine::Machine::replica_reads).sum(),
         faults: world.faults,
         crashes: world.crashes,
         violations,

@@ -84,6 +84,8 @@ pub struct Report {
     pub answered: usize,
     /// Operations whose outcome is unknown.
     pub in_doubt: usize,
+    /// Reads that replicas answered.
+    pub replica_reads: u64,
     /// What the multi-key workloads did.
     pub multi_key: workload::Figures,
     /// The kinds of violations that their checkers found.

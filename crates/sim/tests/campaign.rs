@@ -13,15 +13,17 @@ const COVERAGE_SEEDS_MAX: u64 = 100;
 
 #[test]
 fn no_write_is_lost_and_no_read_is_stale() {
-    let (mut answered, mut crashes) = (0, 0);
+    let (mut answered, mut crashes, mut replica_reads) = (0, 0, 0);
     let mut figures = workload::Figures::default();
     for seed in 0..SEEDS {
         let report = run(Setup::of_seed(seed, NODES));
         assert!(report.violations.is_empty(), "seed {seed}:\n{}", report.violations.join("\n"));
         answered += report.answered;
         crashes += report.crashes;
+        replica_reads += report.replica_reads;
         figures.add(&report.multi_key);
     }
+    assert!(replica_reads > 10 * SEEDS, "{replica_reads} reads at replicas");
     assert!(figures.cache.named().iter().all(|(_, count)| *count > SEEDS), "{:?}", figures.cache);
     assert!(
         answered > 100 * SEEDS as usize && crashes > SEEDS as usize / 2,

@@ -10,6 +10,7 @@ mod databases;
 mod invalidation;
 mod probes;
 mod recording;
+mod replica_reads;
 #[cfg(test)]
 mod tests;
 mod transactions;

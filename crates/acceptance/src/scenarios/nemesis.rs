@@ -17,6 +17,7 @@ use harness::cluster::{Cluster, Options};
 use harness::context::Context;
 use harness::network::Network;
 use harness::report::Report;
+use harness::resp_client::RespClient;
 use multi_key::MultiKey;
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
@@ -36,6 +37,8 @@ const COUNTED_NODES_MAX: usize = 5;
 const MULTI_KEY_OPERATIONS: (u64, u64) = (1_000_000, 4_000);
 /// Within this many operations, every multi-key command of the table has to succeed.
 const COVERAGE_OPERATIONS_MIN: u64 = 50_000;
+/// With fewer, the checkers say little about reads at replicas.
+const REPLICA_READS_MIN: f64 = 100.0;
 const WRITERS: usize = 4;
 const REGISTERS_PER_WRITER: usize = 64;
 /// Keys that a writer reads and writes in one step.
@@ -100,6 +103,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         missing.iter().for_each(|name| report.note(format!("{name} never succeeded")));
         report.exactly("multi-key commands that never succeeded", missing.len() as u64, 0);
     }
+    report.at_least("reads answered by replicas", seen.replica_reads as f64, REPLICA_READS_MIN, "");
     report.note(format!("{} kinds of faults, {} pairs", seen.kinds.len(), seen.pairs.len()));
     Ok(report)
 }
@@ -118,6 +122,8 @@ struct Load {
 struct Seen {
     kinds: BTreeSet<String>,
     pairs: BTreeSet<String>,
+    /// The most reads at replicas that the running processes had counted after a round.
+    replica_reads: u64,
 }
 
 fn judge(report: &mut Report, nodes: usize, registers: &Registers, played: Result<Duration>) {
@@ -252,6 +258,12 @@ impl Stage<'_> {
             self.see_off()?;
             healed = healed.max(self.cluster.wait_settled(self.nodes, HEAL_TIMEOUT)?);
         }
+        let mut replica_reads = 0;
+        for node in self.cluster.addresses().iter().take(self.nodes) {
+            replica_reads +=
+                RespClient::connect(node.resp, HEAL_TIMEOUT)?.figure("hypercache", "replica_reads")?;
+        }
+        self.seen.replica_reads = self.seen.replica_reads.max(replica_reads);
         Ok(healed)
     }
 

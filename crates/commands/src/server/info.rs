@@ -455,6 +455,9 @@ fn hypercache(out: &mut Text, data: &InfoData) {
     out.field("lease_remaining_ms", node.lease_remaining_ms);
     out.field("quorum", if node.quorum_lost { "lost" } else { "ok" });
     out.field("stale_reads", node.stale_reads);
+    out.field("replica_reads", node.replica_reads);
+    out.field("replica_reads_forwarded", node.replica_reads_forwarded);
+    out.field("replica_read_waits", node.replica_read_waits);
     out.field("raft_leader", &node.raft_leader);
     out.field("raft_term", node.raft_term);
     out.field("forwarded_commands", node.forwarded_commands);

@@ -8,7 +8,7 @@
 use super::returning::Returning;
 use super::stopping::Stopping;
 use cluster::lease::LeaseGranter;
-use cluster::planner::{PlanLimits, drained, has_new_homes, plan};
+use cluster::planner::{PlanLimits, drained, has_new_homes, is_left_to_primary, plan};
 use cluster::{ClusterMap, FeatureLevel, Member, MemberState, PartitionChange, PartitionOp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -159,6 +159,7 @@ impl LeaderTerm {
         self.fail_over(map, me, now, &mut actions);
         if !self.planning && self.planned != Some(map.version) && map.known_desired().is_some() {
             let mut changes = plan(map, PlanLimits::default());
+            changes.retain(|change| !is_left_to_primary(map, change));
             let is_done = changes.is_empty();
             changes.retain(|change| self.leaves_a_copy(map, change, now));
             let settles = is_done && has_new_homes(map);

@@ -225,6 +225,8 @@ pub struct Limits {
     pub idempotence: IdempotenceLimits,
     /// Whether any replica may answer reads while there is no quorum.
     pub stale_reads: bool,
+    /// In-sync replicas answer reads (`replica-reads`).
+    pub replica_reads: bool,
     /// Whether clients are redirected to a key's primary instead of having commands forwarded.
     pub redirects: bool,
     /// Each command takes effect only after its connection's earlier ones (`pipeline-order strict`).
@@ -273,6 +275,7 @@ impl Default for Limits {
             tracked_keys_max: 1_000_000,
             idempotence: IdempotenceLimits::INITIAL,
             stale_reads: false,
+            replica_reads: true,
             redirects: false,
             has_strict_pipelines: false,
         }

@@ -15,6 +15,8 @@ pub(crate) enum Owner {
     Call(SlabId),
     /// A blocked client; the slot is the number of its attempt.
     Blocked(SlabId),
+    /// No reply: the worker retries the requests and steps that wait.
+    Retry,
 }
 
 /// The worker, the owner and its slot.

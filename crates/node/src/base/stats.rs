@@ -60,6 +60,14 @@ pub enum Counter {
     InDoubt,
     /// Reads answered from local data without a quorum.
     StaleReads,
+    /// Keys read from this node's in-sync replicas.
+    ReplicaReads,
+    /// Reads forwarded although this node has an in-sync replica of the key.
+    ReplicaReadsForwarded,
+    /// Reads that this node's replicas have reported to it.
+    ReplicaReadsReported,
+    /// Waits for a confirmation because replicas answer reads.
+    ReplicaReadWaits,
     /// Full syncs of a partition to a peer.
     FullSyncs,
     /// Partitions of which a peer that lagged behind got only the records it lacked.

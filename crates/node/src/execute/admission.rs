@@ -31,7 +31,11 @@ impl Executor<'_> {
         (command, args): (&Command, Args<'_>),
         mode: Mode,
     ) -> Result<(), Refusal> {
-        if self.refuses_write(states, command) {
+        if self.refuses_write(states, command)
+            || states.len() > 1
+                && self.shared.has_readers(self.now)
+                && self.outruns_readers(states, (command, args))
+        {
             return Err(Refusal::NeedsTransaction);
         }
         if states.iter().all(|(_, state)| state.access_state == AccessState::Open) {

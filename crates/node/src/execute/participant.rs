@@ -350,7 +350,7 @@ impl Executor<'_> {
                 let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
                 state.open_branch(id, step.link, self.now, Wall(self.wall.0.saturating_sub(elapsed_ms)));
                 self.shared.note_transactions(lock.0);
-                Ok(())
+                if self.awaits_readers(state, lock.1) { Err(Stop::Wait(None)) } else { Ok(()) }
             }
             Err(Denial::Wait(blocker)) => Err(Stop::Wait(Some(blocker))),
             Err(Denial::Restart) => {

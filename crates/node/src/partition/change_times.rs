@@ -32,7 +32,8 @@ impl ChangeTimes {
         }
         let (now, times) = (now(), self.times.get_or_insert_with(|| Box::new([Mono(0); BUCKETS])));
         while self.unstamped != 0 {
-            times[self.unstamped.trailing_zeros() as usize % BUCKETS] = now;
+            let time = &mut times[self.unstamped.trailing_zeros() as usize % BUCKETS];
+            *time = now.max(*time);
             self.unstamped &= self.unstamped - 1;
         }
     }

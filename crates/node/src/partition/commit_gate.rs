@@ -23,6 +23,10 @@ impl State {
     }
 
     fn newest_write(&self, db: u8, hash: u64) -> u64 {
+        if self.readers.are_recent() && !self.store.cache_leases.is_empty() {
+            // The reply may be a token, whose holder must find all earlier writes at the replicas.
+            return self.uncommitted.back().map_or(0, |&(counter, ..)| counter);
+        }
         let touches =
             |&(_, d, h): &(u64, u8, u64)| d == db && (h == hash || h == commands::context::TOUCHED_ALL);
         // Search only the latest writes and wait for all older ones, to bound the cost of a read.
@@ -72,6 +76,9 @@ impl State {
         if let Role::Primary(primary) = &mut self.role {
             primary.step(from, message, now);
             self.settle(released);
+            if self.readers.are_recent() {
+                self.review_readers(now);
+            }
         }
     }
 
@@ -110,6 +117,11 @@ impl State {
         let committed = primary.committed();
         while self.waiters.front().is_some_and(|waiter| waiter.counter <= committed) {
             released.extend(self.waiters.pop_front().map(|waiter| waiter.reply_to));
+        }
+        if self.readers.are_recent() {
+            // At a replica, these keys may have changed only now.
+            let confirmed = self.uncommitted.iter().take_while(|(counter, ..)| *counter <= committed);
+            confirmed.for_each(|(.., hash)| self.change_times.note(*hash));
         }
         while self.uncommitted.front().is_some_and(|(counter, ..)| *counter <= committed) {
             self.uncommitted.pop_front();

@@ -1,5 +1,7 @@
 //! Role changes: what a new assignment does to a partition's data, log and waiting replies.
 
+use super::read_lease::ReadLease;
+use super::readers::Readers;
 use super::watched_keys::Watches;
 use crate::partition::{Kept, Role, RoleChange, State, note_uncommitted};
 use cluster::{Assignment, Role as MapRole};
@@ -26,6 +28,7 @@ impl State {
         self.epoch = assignment.epoch;
         self.primary_epoch = assignment.reign;
         self.born = assignment.born;
+        self.read_lease = ReadLease::default();
         if new_primary_epoch || role != self.map_role() {
             self.leave_role(role, void || (role == MapRole::None && !keep), assignment, &mut change);
             self.restart_cache_leases(assignment, now, wall);
@@ -91,6 +94,7 @@ impl State {
         self.blocked.wake_all(&mut change.woken);
         self.uncommitted.clear();
         self.awaited.clear();
+        self.readers = Readers::default();
         self.copying = None;
         self.watches = Watches::default();
         let partial = next == MapRole::Primary && stage == FollowerStage::Syncing;

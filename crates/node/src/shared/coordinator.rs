@@ -1,5 +1,5 @@
 //! The map changes that a primary proposes: promoting learners that have caught up, handing partitions over
-//! to the ring's choice, and dropping in-sync replicas that have stopped confirming.
+//! to the ring's choice, and dropping in-sync replicas that have stopped confirming or are not wanted.
 //!
 //! Slow is not failed. Such a replica is dropped only while another remains. The last one is reported as
 //! slow, and writes wait until it recovers, a learner replaces it, or the leader declares it failed.
@@ -10,6 +10,7 @@
 //! force (a promoted learner is required, commands for a partition being handed over are deferred), and an
 //! `Assert` is proposed to raise the epoch.
 
+use crate::partition::readers::{GRANT_LAG_MAX, HONOURED};
 use crate::shared::Shared;
 use cluster::{Applied, Assignment, ClusterMap, PartitionChange, PartitionOp, SlowReplica, planner};
 use std::collections::BTreeMap;
@@ -27,6 +28,10 @@ const DRAIN_MAX: Duration = Duration::from_millis(50);
 const GIVEN_UP_PERIOD: Duration = Duration::from_millis(500);
 /// An in-sync replica that confirms nothing for this long while records are unconfirmed is slow.
 const LAG_MAX: Duration = Duration::from_millis(1_500);
+const _: () = assert!(
+    GRANT_LAG_MAX.as_millis() + HONOURED.as_millis() < LAG_MAX.as_millis(),
+    "the read lease of a slow replica must not delay its removal"
+);
 /// A replica that stays slow this long is given up. A node with a stuck worker drops its lease sooner.
 const SLOW_MAX: Duration = Duration::from_secs(10);
 /// A worker that has been in one turn for longer reads no acknowledgements.
@@ -186,10 +191,18 @@ impl Coordinator {
             let relief = diverged(primary)
                 .map(PartitionOp::DropInSync)
                 .or_else(|| self.relief(cell.id, assignment, primary, now));
-            let change = relief.map(|op| (op, 0)).or_else(|| {
-                let learner = primary.promotable().find(|node| map.may_hold(*node))?;
-                Some((PartitionOp::Promote(learner), primary.require(learner)?))
-            });
+            let op = relief
+                .or_else(|| primary.promotable().find(|node| map.may_hold(*node)).map(PartitionOp::Promote))
+                .or_else(|| surplus(map, cell.id, assignment).filter(|_| self.shared.may_serve(now)));
+            let change = match op {
+                Some(op) if self.breaks_read_leases(map, assignment, op) && !state.end_read_leases(now) => {
+                    None
+                }
+                Some(PartitionOp::Promote(learner)) => {
+                    op.zip(state.primary().and_then(|it| it.require(learner)))
+                }
+                _ => op.zip(Some(0)),
+            };
             if let Some((op, barrier)) = change {
                 let (expected, replaces) = (assignment.epoch, assignment.slow.is_some());
                 self.pending.insert(
@@ -197,6 +210,17 @@ impl Coordinator {
                     Pending { expected, op, barrier, replaces, proposed: false, since: now },
                 );
             }
+        }
+    }
+
+    /// Whether writes could be confirmed without one of the present replicas after this change.
+    fn breaks_read_leases(&self, map: &ClusterMap, assignment: &Assignment, op: PartitionOp) -> bool {
+        match op {
+            PartitionOp::DropInSync(_) => true,
+            PartitionOp::Promote(node) => {
+                assignment.slow.is_some() || !self.shared.waits_for_in_sync(map, node)
+            }
+            _ => false,
         }
     }
 
@@ -306,6 +330,13 @@ impl Coordinator {
         self.shared.release(released);
         self.shared.changed();
     }
+}
+
+/// The change that drops a replica which the ring does not want, unless the leader proposes it.
+fn surplus(map: &ClusterMap, partition: PartitionId, assignment: &Assignment) -> Option<PartitionOp> {
+    let node = planner::surplus_replica(assignment, map.desired().get(usize::from(partition.0))?)?;
+    let change = PartitionChange { partition, expected: assignment.epoch, op: PartitionOp::DropInSync(node) };
+    planner::is_left_to_primary(map, &change).then_some(change.op)
 }
 
 /// An in-sync replica that cannot resume: it has records of the previous primary that this one lacks.

@@ -153,6 +153,9 @@ impl Shared {
         own.lease_remaining_ms = self.lease.until().since(now).as_millis().try_into().unwrap_or(u64::MAX);
         own.quorum_lost = self.is_cut_off() && !own.lease_held;
         own.stale_reads = self.stats.total(Counter::StaleReads);
+        own.replica_reads = self.stats.total(Counter::ReplicaReads);
+        own.replica_reads_forwarded = self.stats.total(Counter::ReplicaReadsForwarded);
+        own.replica_read_waits = self.stats.total(Counter::ReplicaReadWaits);
         own.forwarded_commands = self.stats.total(Counter::Forwarded);
     }
 

@@ -36,6 +36,8 @@ pub(crate) struct Routing {
     primary_epochs: Vec<Epoch>,
     /// The primary epoch, where this node is primary.
     own: Vec<Option<Epoch>>,
+    /// The primary, where this node is an in-sync replica that may ask for a read lease.
+    followed: Vec<Option<NodeId>>,
     layout: Layout,
 }
 
@@ -44,6 +46,9 @@ impl Routing {
         let alive =
             |node: &NodeId| map.members.get(node).is_some_and(|member| member.state != MemberState::Down);
         let own = |a: &Assignment| (a.primary.filter(alive) == Some(me)).then_some(a.reign);
+        let reads = map.feature_level() >= cluster::FeatureLevel::REPLICA_READS;
+        let followed =
+            |a: &Assignment| a.primary.filter(|_| reads && a.role_of(me) == Role::InSync).filter(alive);
         let led = map.assignments.iter().filter(|a| a.primary == Some(me));
         Routing {
             unheld: map.iter().filter(|(_, a)| a.role_of(me) == Role::None).map(|(id, _)| id).collect(),
@@ -52,6 +57,7 @@ impl Routing {
             followers: led.flat_map(|a| a.replicas().chain(a.learners.iter().copied())).collect(),
             has_absent: map.members.values().any(|member| !member.is_alive()),
             own: map.assignments.iter().map(own).collect(),
+            followed: map.assignments.iter().map(followed).collect(),
             primaries: map.assignments.iter().map(|a| a.primary.filter(alive)).collect(),
             primary_epochs: map.assignments.iter().map(|a| a.reign).collect(),
             layout: Layout::new(map.partitions, map.stores(), map.closed_database().map(|it| it.db)),
@@ -117,6 +123,12 @@ impl Routing {
     #[inline]
     pub(crate) fn own_primary_epoch(&self, partition: PartitionId) -> Option<Epoch> {
         self.own.get(usize::from(partition.0)).copied().flatten()
+    }
+
+    /// The primary of a partition whose reads this node may answer as a replica.
+    #[inline]
+    pub(crate) fn followed(&self, partition: PartitionId) -> Option<NodeId> {
+        self.followed.get(usize::from(partition.0)).copied().flatten()
     }
 
     /// Where a command on these partitions has to go.

@@ -125,6 +125,7 @@ impl Shared {
                 state.born() != assignment.born && state.is_whole().is_some() && !state.store.is_empty();
             let mut change = state.assign(self.me(), assignment, (keep, is_alone), (now, self.clock.wall()));
             change.unconfirmed.extend(given_up);
+            self.inherit_readers(&mut state, map, (before.assignment(cell.id), assignment));
             let has_emptied = state.empty_databases(map.stores(), (now, self.clock.wall()));
             let void = has_emptied.then(|| state.store.take_garbage());
             self.count(self.config.workers, Counter::OlderCopiesDiscarded, u64::from(is_discarded));

@@ -27,7 +27,7 @@ pub(crate) use self::decode::{decode, decode_single_key};
 pub(crate) use self::scope::{Notice, Scope};
 use crate::base::ArgvIter;
 pub(crate) use crate::base::argv::Argv;
-use crate::wire::{changes, memory_budget};
+use crate::wire::{changes, memory_budget, replica_reads};
 use protocol::Version;
 use smallvec::SmallVec;
 use stdx::{Epoch, PartitionId};
@@ -272,6 +272,8 @@ pub(crate) enum Frame<'a> {
     Changes(changes::Message<'a>),
     /// About a replica's memory budget.
     MemoryBudget(memory_budget::Message),
+    /// About reads at replicas.
+    ReplicaReads(replica_reads::Message<'a>),
 }
 
 /// The bytes are not a frame of this version: the link is closed.

@@ -31,6 +31,8 @@ pub(crate) struct Env {
     pub(super) pressure_due_at: u64,
     /// Some partition may be short of `min-replicas-to-write`.
     pub(super) may_lack_replicas: bool,
+    /// Clients have read keys of this node's replicas lately, so prefetching those pays.
+    pub(super) reads_replicas: bool,
     /// Commands on keys wait for the stores of this node's configuration.
     pub(super) is_configuring: bool,
     /// By a connection's index: whether the node is one shard to it, where `redirect` does not decide that.
@@ -54,6 +56,7 @@ impl Env {
             input_bytes_max: CHOKE_BYTES,
             pressure_due_at: 0,
             may_lack_replicas: false,
+            reads_replicas: false,
             is_configuring: shared.store_progress.is_configuring.load(Ordering::Acquire),
             shard_views: Vec::new(),
             shared,

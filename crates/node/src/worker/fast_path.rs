@@ -5,6 +5,7 @@ mod collections;
 pub(crate) mod parsed_batch;
 pub(crate) mod peer_batch;
 mod reads;
+mod replica_reads;
 
 use self::batch::Replies;
 use self::parsed_batch::ParsedBatch;

@@ -11,10 +11,12 @@ pub(crate) mod links;
 pub(crate) mod missed_messages;
 pub(crate) mod outbox;
 mod record_sender;
+pub(crate) mod read_leases;
 pub(crate) mod relay;
 pub(crate) mod requests;
 pub(crate) mod rows;
 mod subscriptions;
+mod unconfirmed;
 mod waiting_clients;
 
 use self::batching::Batching;

@@ -45,6 +45,10 @@ pub(crate) struct Setup {
     pub(crate) idempotence: effect::IdempotenceLimits,
     /// Nodes serve stale reads while there is no quorum.
     pub(crate) stale_reads: bool,
+    /// `replica-reads`.
+    pub(crate) replica_reads: bool,
+    /// A node that has `acks primary` whatever the others have.
+    pub(crate) hasty: Option<usize>,
     /// `acks insync`.
     pub(crate) waits_for_in_sync: bool,
     pub(crate) redirects: bool,
@@ -77,6 +81,8 @@ impl Default for Setup {
             others_limit: 0,
             idempotence: effect::IdempotenceLimits::INITIAL,
             stale_reads: false,
+            replica_reads: true,
+            hasty: None,
             waits_for_in_sync: true,
             redirects: false,
             has_strict_pipelines: false,
@@ -338,7 +344,7 @@ fn new_node(setup: &Setup, clock: &Clock, index: usize, book: Option<Arc<book::B
         node: id(index),
         name: format!("node-{}", index + 1),
         workers: setup.workers,
-        wait_for_in_sync: setup.waits_for_in_sync,
+        wait_for_in_sync: setup.waits_for_in_sync && setup.hasty != Some(index),
         forward_timeout: setup.forward_timeout,
         resp_port: 6379,
     };
@@ -347,6 +353,7 @@ fn new_node(setup: &Setup, clock: &Clock, index: usize, book: Option<Arc<book::B
     let limits = Limits {
         stale_reads,
         redirects,
+        replica_reads: setup.replica_reads,
         slowlog_slower_than_us,
         large_request_bytes: 20_000,
         large_reply_bytes: 20_000,

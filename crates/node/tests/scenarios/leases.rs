@@ -82,7 +82,8 @@ fn rule_4_a_pause_between_the_value_and_the_reply_is_noticed() {
 
 #[test]
 fn rule_4_a_pause_is_noticed_by_what_other_nodes_sent() {
-    let mut cluster = Cluster::settled(Setup { workers: 1, ..Setup::default() });
+    // A request for a read lease would split the batch.
+    let mut cluster = Cluster::settled(Setup { workers: 1, replica_reads: false, ..Setup::default() });
     cluster.net.delay_max = Duration::from_nanos(1);
     let key = cluster.key_on(0, "k");
     let client = cluster.connect(1);

@@ -32,6 +32,7 @@ mod outside;
 mod quorum;
 mod redirect;
 mod relays;
+mod replica_reads;
 mod resync;
 mod script_users;
 mod scripts;

@@ -21,6 +21,8 @@ const KEEPS: Setup = Setup {
     others_limit: 0,
     idempotence: effect::IdempotenceLimits::INITIAL,
     stale_reads: false,
+    replica_reads: true,
+    hasty: None,
     waits_for_in_sync: true,
     redirects: false,
     has_strict_pipelines: false,

@@ -33,8 +33,12 @@ pub(in super::super) fn member(node: NodeId) -> Member {
 
 /// A settled map of two members and one partition, so that planning plays no part.
 fn map() -> ClusterMap {
+    map_from(&MapCommand::Bootstrap { cluster_id: 1, partitions: 1, replication_factor: 1 })
+}
+
+fn map_from(bootstrap: &MapCommand) -> ClusterMap {
     let mut map = ClusterMap::default();
-    map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 1, replication_factor: 1 });
+    map.apply(bootstrap);
     for node in [ME, OTHER] {
         map.apply(&MapCommand::Register { member: member(node) });
     }
@@ -207,8 +211,18 @@ fn nothing_is_given_to_a_leader_that_was_restarted() {
 }
 
 #[test]
-fn no_copy_is_given_up_while_the_other_holder_is_silent() {
+fn a_replica_that_may_have_a_read_lease_is_left_to_its_primary() {
     let (mut leader_term, mut map) = (leader_term(), map());
+    map.apply(&MapCommand::Drain { node: ME, undo: false });
+    map.assignments[0].primary = Some(OTHER);
+    map.assignments[0].in_sync = vec![OTHER, ME];
+    assert_eq!(run(&mut leader_term, &map, (0, 600), true, true), []);
+}
+
+#[test]
+fn no_copy_is_given_up_while_the_other_holder_is_silent() {
+    let bootstrap = MapCommand::BootstrapAtLevel6 { cluster_id: 1, partitions: 1, replication_factor: 1 };
+    let (mut leader_term, mut map) = (LeaderTerm { raise_at: None, ..leader_term() }, map_from(&bootstrap));
     map.apply(&MapCommand::Drain { node: ME, undo: false });
     map.assignments[0].primary = Some(OTHER);
     map.assignments[0].in_sync = vec![OTHER, ME];

@@ -52,13 +52,18 @@ impl Executor<'_> {
     /// Whether a failure could leave the transaction partly applied if each partition logged it now.
     fn needs_prepare(&self, id: TransactionId, states: &mut [LockedState<'_>]) -> bool {
         let (mut written, mut is_kept) = (0, false);
+        // Its locks in other partitions must outlast the way of its record to replicas that answer reads.
+        let (is_spread, mut has_readers) = (states.len() > 1, false);
         for (_, state) in states {
             if state.branches.get_mut(id).is_some_and(|branch| branch.effects_len() > 0) {
                 written += 1;
                 is_kept |= state.is_kept();
+                has_readers |= state.readers.exist(self.now);
             }
         }
-        written > 1 && is_kept && self.shared.has_transactions() && !planted("commit-without-prepare")
+        (written > 1 && is_kept || is_spread && has_readers)
+            && self.shared.has_transactions()
+            && !planted("commit-without-prepare")
     }
 
     fn check_unchanged(
@@ -73,7 +78,7 @@ impl Executor<'_> {
         for ((partition, key), db) in step.unlocked.iter().copied() {
             let Ok(at) = states.binary_search_by_key(&partition, |(id, _)| *id) else { continue };
             let state = &mut *states[at].1;
-            *unchanged_for = state.change_times.unchanged_for(key, now).min(*unchanged_for);
+            *unchanged_for = state.unchanged_for(key, now).min(*unchanged_for);
             let counter =
                 if key == ALL_KEYS { state.dirty_counter_of_all(db) } else { state.dirty_counter(db, key) };
             counters[at] = counter.max(counters[at]);

@@ -82,7 +82,10 @@ impl<'a> Executor<'a> {
         };
         let mut states = reached.all();
         let writes_several = states.iter().filter(|(_, state)| !state.touched.is_empty()).count() > 1;
-        let is_kept = have_ended && !(writes_several && self.shared.needs_prepare());
+        let is_spread = states.len() > 1 || self.published.channels.count + self.published.shards.count > 0;
+        let is_kept = have_ended
+            && !(writes_several && self.shared.needs_prepare()
+                || is_spread && self.has_outrun_readers(&states));
         if !is_kept {
             *self.published = Published::default();
         }

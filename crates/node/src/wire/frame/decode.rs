@@ -4,7 +4,7 @@ use super::{KEYS, PIECE, REPLICATION, REQUEST, RESPONSE, SINGLE_KEY_HEADER_BYTES
 use crate::base::ArgvIter;
 use crate::wire::{
     FRAME_BYTES_MAX, Frame, Malformed, Notice, RequestRef, Route, Scope, SingleKeyRequest, Status, changes,
-    memory_budget,
+    memory_budget, replica_reads,
 };
 use protocol::Version;
 use smallvec::SmallVec;
@@ -82,6 +82,9 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, Malform
         PIECE => Frame::Piece { left: reader.u32()?, bytes: reader.bytes },
         kind @ memory_budget::USES..=memory_budget::WANTS_TO_STOP => {
             Frame::MemoryBudget(memory_budget::Message::decode(kind, reader.bytes)?)
+        }
+        kind @ replica_reads::SETTINGS..=replica_reads::READS => {
+            Frame::ReplicaReads(replica_reads::Message::decode(kind, reader.bytes)?)
         }
         kind => Frame::Changes(changes::message(kind, reader.bytes)?),
     };

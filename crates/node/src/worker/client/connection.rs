@@ -141,6 +141,8 @@ pub(crate) struct Connection {
     pub(crate) sent: Pending,
     /// Map version under which those were routed.
     pub(crate) in_flight_version: u64,
+    /// Number of replies that wait for commits on this node.
+    pub(crate) gated: u32,
     /// Number of deferred commands.
     pub(crate) deferred: u32,
     /// Slot of a returned command that now takes several steps: later returned commands wait for its reply.
@@ -196,6 +198,7 @@ impl Connection {
             in_flight: 0,
             sent: Pending::default(),
             in_flight_version: 0,
+            gated: 0,
             deferred: 0,
             barrier: None,
             confirmation: None,
@@ -350,6 +353,7 @@ impl Connection {
     /// Opens a slot for a reply that is known but has to wait.
     pub(crate) fn gate(&mut self, reply: &[u8], gates: u32) {
         self.slots.push_back(Slot::Gated { reply: PendingReply::from_slice(reply), gates });
+        self.gated += 1;
         self.slot_bytes += reply.len();
     }
 
@@ -414,13 +418,9 @@ impl Connection {
             Slot::Ready(_) | Slot::Gated { .. } => return,
         };
         let kept = if discard { 0 } else { reply.len() };
-        *slot = if discard {
-            Slot::Ready(PendingReply::new())
-        } else if gates > 0 {
-            Slot::Gated { reply, gates }
-        } else {
-            Slot::Ready(reply)
-        };
+        let reply = if discard { PendingReply::new() } else { reply };
+        *slot = if gates > 0 { Slot::Gated { reply, gates } } else { Slot::Ready(reply) };
+        self.gated += u32::from(gates > 0);
         self.slot_bytes += kept;
         if was_deferred {
             self.deferred -= 1;
@@ -451,6 +451,7 @@ impl Connection {
             *gates -= 1;
             if *gates == 0 {
                 *slot = Slot::Ready(std::mem::take(reply));
+                self.gated -= 1;
             }
         }
         self.advance();
@@ -465,6 +466,7 @@ impl Connection {
             let (dropped, error) = (reply.len(), if reply.is_empty() { &[] } else { error });
             *slot = Slot::Ready(PendingReply::from_slice(error));
             self.slot_bytes = self.slot_bytes - dropped + error.len();
+            self.gated -= 1;
         }
         self.advance();
     }

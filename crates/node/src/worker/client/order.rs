@@ -4,14 +4,17 @@
 //! which another client can notice only by reading their keys. A command waits for all requests in flight to
 //! other nodes if it can wake or notify another client, if it has several keys, or under `pipeline-order
 //! strict`. Since a script may touch any key, every later command waits for it in the same way.
+//!
+//! While replicas answer reads, such a command also waits until the earlier ones are confirmed.
 
 use super::connection::Connection;
-use crate::base::SlabId;
+use crate::base::{Counter, SlabId};
+use crate::partition::read_lease::bucket;
 use crate::shared::Destination;
 use crate::worker::{Env, PeerLinks, Queued, Queues, Transactions};
 use commands::{Args, Command, ConnectionOp, Flags, Properties, Run};
 use smallvec::SmallVec;
-use stdx::{NodeId, PartitionId};
+use stdx::{NodeId, PartitionId, planted};
 
 /// Where a command goes, as far as its order is concerned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,6 +34,8 @@ pub(crate) struct Pending {
     path: Option<Path>,
     /// Whether it includes a script.
     has_script: bool,
+    /// The buckets of its keys, as far as this node has replicas of them.
+    keys: u64,
 }
 
 impl Pending {
@@ -43,6 +48,18 @@ impl Pending {
     pub(crate) fn add(&mut self, path: Path, is_script: bool) {
         self.path = Some(if self.path.is_none_or(|others| others == path) { path } else { Path::Other });
         self.has_script |= is_script;
+    }
+
+    /// Notes the key of a command that was forwarded past this node's replica.
+    #[inline(always)]
+    pub(crate) fn add_key(&mut self, hash: u64) {
+        self.keys |= bucket(hash);
+    }
+
+    /// Whether a read of this key at this node's replica would overtake nothing that it must follow.
+    #[inline(always)]
+    pub(crate) fn admits_replica_read(&self, hash: u64, is_strict: bool) -> bool {
+        self.is_empty() || !is_strict && self.keys & bucket(hash) == 0 || planted("overtake-at-the-replica")
     }
 
     /// Whether a command may go now. `is_ordered`: it must not overtake any other.
@@ -65,10 +82,17 @@ impl Connection {
     pub(crate) fn note_sent(&mut self, path: Path, is_script: bool) {
         self.sent = self.pending();
         self.sent.add(path, is_script);
+        self.sent.keys = u64::MAX;
     }
 }
 
 impl Env {
+    /// Whether ordered commands wait until their client's earlier ones are confirmed.
+    #[inline(always)]
+    pub(crate) fn orders_by_commit(&self) -> bool {
+        self.shared.has_readers(self.now) && !planted("notify-before-the-replicas")
+    }
+
     /// Whether a command takes effect only after the earlier ones of its connection.
     pub(crate) fn is_ordered(&self, command: &Command, args: Args<'_>) -> bool {
         self.limits.has_strict_pipelines
@@ -135,6 +159,13 @@ impl PeerLinks {
         }
         let is_routed =
             !matches!(command.run, Run::Session(_) | Run::Connection(_)) && connection.transaction.is_none();
+        if connection.gated > 0
+            && env.orders_by_commit()
+            && (is_exec || is_routed && env.is_ordered(command, args))
+        {
+            env.stat(Counter::ReplicaReadWaits, 1);
+            return true;
+        }
         if connection.in_flight == 0 || !(is_exec || is_routed || command.is(ConnectionOp::Watch)) {
             return false;
         }

@@ -274,6 +274,7 @@ impl Worker {
         if command.has(Properties::SETS_CONFIG) {
             // This worker applies the change at once, the others on their next tick.
             self.env.refresh_limits();
+            self.peers.tell_settings(&self.env, &mut self.queues);
             self.cron.make_room(&self.env, &mut self.queues, Duration::ZERO);
         }
         let failed = bytes.first() == Some(&b'-');
@@ -340,6 +341,7 @@ impl Worker {
             is_last && locations.len() > 1 && connection.deferred == 0 && session.tracking.is_none();
         let outcome = match self.local().answer_in_place(&call, conn_id, connection, &mut out) {
             true => Outcome::Ready,
+            false if self.read_replica(&call, (conn_id, connection), &mut out) => Outcome::Ready,
             false if is_alone && self.transaction_runner().begin_split_read(&call).is_some() => {
                 Outcome::Deferred
             }

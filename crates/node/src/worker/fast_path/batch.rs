@@ -27,6 +27,7 @@ use crate::worker::client::connection::Connection;
 use crate::worker::client::order::Path;
 use crate::worker::peer::forwarder::Forwarder;
 use crate::worker::peer::outbox::PIECES_MIN;
+use crate::worker::route::replica_reads::ReplicaReader;
 use crate::worker::{Env, FastPath, ParsedBatch, Pending, RepliesToCome};
 use commands::fast_op::{self, Client};
 use commands::session::Session;
@@ -61,7 +62,7 @@ pub(crate) struct BatchRunner<'w> {
     /// Keyspace events are on: a write to an expired key raises one, so it takes the general path.
     pub(crate) tells_expiry: bool,
     /// For what few commands need.
-    env: &'w Env,
+    pub(super) env: &'w Env,
     pub(crate) commit: CommitContext<'w>,
 }
 
@@ -141,13 +142,18 @@ impl FastPath<'_> {
         let Session { db, no_touch, version, .. } = connection.session;
         let (client, replies_to) = ((db, !no_touch, version), (reply_to, connection.replies_to_come()));
         let mut runner = BatchRunner::new(self.env, &mut self.queues.to_replicate, client, replies_to);
+        let mut reader = ReplicaReader::new(self.env, &mut self.queues.for_primaries);
         let mut steps = batch.several(steps);
         while let Some((step, rest)) = steps.split_first().filter(|(step, _)| step.is_single_key_fast) {
-            if !pending.is_empty() {
+            let is_unconfirmed =
+                replies.gated | u64::from(connection.gated) != 0 && self.env.orders_by_commit();
+            if is_unconfirmed || !pending.is_empty() {
                 let is_ordered = is_strict
                     || step.fast_op == FastOp::GetMany
                     || step.command.is_some_and(Command::notifies);
-                if !pending.admits(is_ordered, || path_of(&self.env.routing, batch.locations(step))) {
+                if is_ordered && is_unconfirmed
+                    || !pending.admits(is_ordered, || path_of(&self.env.routing, batch.locations(step)))
+                {
                     break;
                 }
             }
@@ -174,8 +180,21 @@ impl FastPath<'_> {
                     None
                 }
                 [location] if !location.here => {
-                    let sent = runner.forward(&mut forwarder, batch, step, location, input);
-                    sent.inspect(|_| pending.add(path_of(&self.env.routing, &[*location]), false))
+                    let has_replica = self.env.routing.followed(location.partition).is_some();
+                    let read = (has_replica && step.fast_op != FastOp::Set).then(|| {
+                        runner.read_replica(&mut reader, (batch, step, input), (location, &pending), out)
+                    });
+                    read.flatten().or_else(|| {
+                        let sent = runner.forward(&mut forwarder, batch, step, location, input)?;
+                        pending.add(path_of(&self.env.routing, &[*location]), false);
+                        if has_replica {
+                            pending.add_key(location.locator.hash());
+                        }
+                        Some(sent)
+                    })
+                }
+                several @ [_, _, ..] if !knows_cluster && several.iter().any(|location| !location.here) => {
+                    runner.read_replicas(&mut reader, (batch, step, input), out)
                 }
                 _ => runner.step(&self.env.routing, batch, step, input, out),
             };

@@ -525,9 +525,12 @@ impl Env {
         if locations.is_empty() {
             return;
         }
+        let is_read = |it: &KeyLocation| {
+            it.here || self.reads_replicas && self.routing.followed(it.partition).is_some()
+        };
         if let Some(states) = self.cells.try_lock_all() {
             let store = |location: &KeyLocation| -> Option<&Partition> {
-                let state = states.get(usize::from(location.partition.0)).filter(|_| location.here)?;
+                let state = states.get(usize::from(location.partition.0)).filter(|_| is_read(location))?;
                 Some(&state.store)
             };
             for location in locations.iter_mut() {
@@ -543,12 +546,12 @@ impl Env {
             return;
         }
         let mut lock = CachedGuard::default();
-        for location in locations.iter_mut().filter(|location| location.here) {
+        for location in locations.iter_mut().filter(|location| is_read(location)) {
             if let Some(state) = lock.try_go(&self.cells, location.partition) {
                 location.locator = state.store.prefetch_place(location.db, location.locator.hash());
             }
         }
-        for location in locations.iter_mut().filter(|location| location.here) {
+        for location in locations.iter_mut().filter(|location| is_read(location)) {
             if let Some(state) = lock.try_go(&self.cells, location.partition) {
                 location.locator = state.store.prefetch_entry(location.db, location.locator);
             }

@@ -12,7 +12,7 @@ use super::batch::{BATCHED_BYTES_MAX, BatchRunner, CommandResult, Tally};
 use crate::base::{Delivery, IN_DOUBT, KeyLocation, Owner, ReplyTo, SlabId, Stats, TRY_AGAIN, wakes};
 use crate::partition::{CachedGuard, HeldAnswer};
 use crate::wire::{SingleKeyRequest, Status, frame};
-use crate::worker::peer::links::LinkPeer;
+use crate::worker::peer::links::{Link, LinkPeer};
 use crate::worker::peer::requests::SCRATCH_KEEP_BYTES;
 use crate::worker::{Env, FastPath, PendingReply, RepliesToCome};
 use cluster::Role;
@@ -117,6 +117,14 @@ impl FastPath<'_> {
         let mut runner = BatchRunner::new(self.env, &mut self.queues.to_replicate, client, replies_to);
         let mut known = None;
         for (request, location) in requests.iter().zip(locations) {
+            if self.env.orders_by_commit()
+                && self
+                    .peers
+                    .link(link_id)
+                    .is_some_and(|link| is_held_up(link, known.as_ref(), requests, replies))
+            {
+                break;
+            }
             let start = out.len();
             if runner.client.db != request.db {
                 stats.looked_up(runner.client.db, std::mem::take(&mut runner.lookups));
@@ -200,6 +208,9 @@ impl FastPath<'_> {
                 link.outbox.end_announcement(frame::split_era(request.era).1);
                 if result.waits {
                     link.gated.insert(request.id, (PendingReply::from_slice(reply), 1));
+                    if self.env.orders_by_commit() {
+                        link.note_unconfirmed(request.id, frame::split_era(request.era).1);
+                    }
                 } else if reply.len() > whole_bytes_max && *end == out.len() {
                     out.drain(..start);
                     long.push((request.id, std::mem::take(&mut out)));
@@ -293,6 +304,24 @@ impl Env {
             self.prefetch_key(&mut places);
         }
     }
+}
+
+/// Whether the first of `requests` without a reply is ordered, and behind an unconfirmed one of its client.
+#[inline(never)]
+fn is_held_up(
+    link: &Link,
+    known: Option<&Known<'_>>,
+    requests: &[SingleKeyRequest<'_>],
+    replies: &[(usize, CommandResult)],
+) -> bool {
+    let Some(request) = requests.get(replies.len()) else { return false };
+    let command = known.filter(|known| known.name == request.name).map(|known| known.command);
+    let command =
+        command.or_else(|| commands::find_row(request.name, Some(request.key), request.count as usize));
+    let client = frame::split_era(request.era).1;
+    let mut earlier = requests.iter().zip(replies).filter(|(_, (_, result))| result.waits);
+    (link.is_strict() || command.is_some_and(Command::notifies))
+        && (earlier.any(|(it, _)| frame::split_era(it.era).1 == client) || link.has_unconfirmed(client))
 }
 
 /// Runs one request; `None`, with no side effects, if it cannot take the fast path now.

@@ -98,7 +98,12 @@ impl LocalRunner<'_> {
 fn is_unlocked(executor: &mut Executor<'_>, reached: &mut LockSet<'_>, plan: &WirePlan<'_>) -> bool {
     let are_watched_free = plan.watches.iter().all(|(db, key, _)| {
         let state = reached.one(executor.layout.partition_of(*db, key));
-        state.is_none_or(|state| executor.check_lock(state, state.store.hash(key), Mode::Shared).is_ok())
+        state.is_none_or(|state| {
+            // Neither may an abort show a write before the replicas do.
+            let hash = state.store.hash(key);
+            executor.check_lock(state, hash, Mode::Shared).is_ok()
+                && state.unseen_write(hash, executor.now).is_none()
+        })
     });
     let mut states = reached.all();
     let mut keyed = plan

@@ -333,6 +333,7 @@ impl Env {
             Owner::Call(key) | Owner::MultiNodeOp(key) | Owner::Blocked(key) => {
                 OF_CALL | (key.index % (1 << 22))
             }
+            Owner::Retry => OF_CALL,
         })
     }
 }

@@ -7,11 +7,12 @@ use super::batching::LinkBatching;
 use super::inbox::Inbox;
 use super::outbox::Outbox;
 use super::requests::GatedReplies;
+use super::unconfirmed::Unconfirmed;
 use super::waiting_clients::WaitingClients;
 use crate::base::{Counter, Delivery, Owner, ReplyTo, SlabId};
 use crate::partition::{CachedGuard, PartitionLocks};
 use crate::shared::Mail;
-use crate::wire::{Frame, Status, changes, frame};
+use crate::wire::{Frame, Status, changes, frame, replica_reads};
 use crate::worker::{
     BUFFER_KEEP_BYTES, CHOKE_BYTES, DeferredRoutes, Env, Flush, FrameRun, Notifications, PeerLinks, Queues,
     TURN_TIME, Worker,
@@ -62,6 +63,9 @@ pub(crate) struct Link {
     pub(crate) inbox: Inbox,
     /// Replies that wait for commits, by request id.
     pub(crate) gated: GatedReplies,
+    pub(super) unconfirmed: Unconfirmed,
+    /// The settings of the node that opened it, as last said on it.
+    pub(super) settings: Option<replica_reads::Settings>,
     /// Routes of deferred requests, by request id.
     pub(crate) deferred_routes: HashMap<u64, DeferredRoutes>,
     /// The clients whose requests are deferred, or part of a transaction.
@@ -107,6 +111,8 @@ impl Worker {
             outbox: Outbox::default(),
             inbox: Inbox::default(),
             gated: GatedReplies::default(),
+            unconfirmed: Unconfirmed::default(),
+            settings: None,
             deferred_routes: HashMap::new(),
             scratch: Vec::new(),
             era: 0,
@@ -133,6 +139,7 @@ impl Worker {
             self.sender().tell_scripts_to(key);
             self.sender().tell_subscriptions();
             self.sender().tell_missed();
+            self.peers.tell_settings(&self.env, &mut self.queues);
             self.peers.attach_peers(&self.env, &mut self.queues, &mut self.notify);
             self.retry_deferred();
             self.end_turn();
@@ -343,6 +350,12 @@ impl Worker {
             Frame::MemoryBudget(message) => {
                 self.handle_run(link_id, peer, run, released);
                 self.peers.take_memory_budget(&self.env, link_id, message);
+            }
+            Frame::ReplicaReads(message) => {
+                self.handle_run(link_id, peer, run, released);
+                if self.peers.take_replica_reads(&self.env, link_id, message).is_err() {
+                    self.peers.refuse(link_id, peer);
+                }
             }
             Frame::Changes(changes::Message::Listen(on)) => {
                 self.env.shared.listen(self.env.listener(Some(link_id)), on);

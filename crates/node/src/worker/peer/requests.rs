@@ -130,6 +130,13 @@ impl Worker {
             Err(Refusal::Stale)
         } else if is_plain && self.peers.throttles(&self.env, link_id, routes.client) {
             return self.peers.throttle(&self.env, &mut self.queues, place, routes, &[]);
+        } else if self.peers.awaits_confirmation(
+            &self.env,
+            (link_id, routes.client),
+            request.scope,
+            (command, args),
+        ) {
+            Err(Refusal::NotNow)
         } else {
             self.run_for_peer((command, args), request, &routes.routes, reply_to, &mut out)
         };
@@ -402,7 +409,12 @@ impl PeerLinks {
             }
             Ok(Outcome::Ready) => self.respond(env, queues, key, id, Status::Done, out),
 
-            Ok(Outcome::Gated(gates)) => self.gate_reply(key, id, PendingReply::from_slice(out), gates),
+            Ok(Outcome::Gated(gates)) => {
+                self.gate_reply(key, id, PendingReply::from_slice(out), gates);
+                if let Some(link) = self.links.get_mut(key).filter(|_| env.orders_by_commit()) {
+                    link.note_unconfirmed(id, routes.client);
+                }
+            }
             Ok(Outcome::Elsewhere) => {}
             Ok(Outcome::Deferred) => {
                 if let Some(link) = self.links.get_mut(key) {
@@ -528,6 +540,7 @@ impl PeerLinks {
                     return;
                 }
                 let (reply, _) = gated.remove();
+                queues.should_retry |= std::mem::take(&mut link.unconfirmed.is_awaited);
                 link.inbox.answered(id);
                 if !reply.spilled() {
                     frame::encode_response(&mut link.output, id, Status::Done, &reply);

@@ -166,9 +166,12 @@ impl Clients {
     fn would_overtake_again(&self, env: &Env, peers: &PeerLinks, deferred: &Deferred) -> bool {
         let Owner::Connection(key) = deferred.reply_to.owner else { return false };
         let Some(connection) = self.get(key) else { return false };
-        let (is_ordered, path) =
-            if connection.in_flight == 0 { return false } else { peers.order_of(env, &deferred.request) };
-        !connection.pending().admits(is_ordered, || path)
+        let is_unconfirmed = connection.gated > 0 && env.orders_by_commit();
+        if connection.in_flight == 0 && !is_unconfirmed {
+            return false;
+        }
+        let (is_ordered, path) = peers.order_of(env, &deferred.request);
+        is_ordered && is_unconfirmed || !connection.pending().admits(is_ordered, || path)
     }
 
     /// Whether an earlier command of the connection now takes several steps and is still unanswered.

@@ -51,6 +51,7 @@ impl Worker {
             Owner::MultiNodeOp(key) => self.deliver_to_multi_node_op(key, reply_to.slot, delivery),
             Owner::Call(key) => self.clients.deliver_to_caller(key, delivery),
             Owner::Blocked(key) => self.deliver_to_blocked(key, reply_to.slot, delivery),
+            Owner::Retry => self.queues.should_retry = true,
         }
     }
 
@@ -69,6 +70,7 @@ impl Worker {
             Owner::MultiNodeOp(key) => self.multi_node_ops.gate_part(key, reply_to.slot, reply, gates),
             Owner::Blocked(key) => self.blocking.gate_blocked(&self.env, &mut self.queues, key, reply, gates),
             Owner::Call(key) => self.clients.gate_call(key, reply, gates),
+            Owner::Retry => {}
         }
     }
 }

@@ -329,7 +329,7 @@ impl Env {
             (self.routing.destination(partitions), matches!(merge, Merge::Sum | Merge::AnyOne));
         match destination {
             _ if partitions.is_empty() || partitions.len() < usize::from(self.routing.partitions()) => false,
-            Destination::Here => !is_count,
+            Destination::Here => !is_count || self.shared.has_readers(self.now),
             _ => self.shared.has_transactions(),
         }
     }

@@ -15,7 +15,7 @@ pub(crate) struct Replies {
     /// Bitmap of the commands that wrote.
     wrote: u64,
     /// Bitmap of the replies that wait for a commit.
-    gated: u64,
+    pub(super) gated: u64,
     /// Bitmap of the commands that were forwarded.
     is_forwarded: u64,
     /// Offsets: the start of the first reply that waits, then the end of it and of each later one.

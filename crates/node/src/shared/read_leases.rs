@@ -1,0 +1,129 @@
+//! What the read leases of its partitions ask of a whole node (docs/design/0027-replica-reads.md).
+
+use crate::base::Counter;
+use crate::partition::State;
+use crate::partition::readers::{HONOURED, Readers};
+use crate::shared::Shared;
+use cluster::{Assignment, ClusterMap, FeatureLevel};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use stdx::{Mono, NodeId, Wall, planted};
+
+/// How far the wall clock may step forward at once while leases run.
+const STEP_MAX_MS: u64 = 50;
+/// Leases cost more than they save with this many waits in a period, unless each stands against more reads.
+const REVIEW_PERIOD: Duration = Duration::from_millis(250);
+const WAITS_MAX: u64 = 16;
+const READS_PER_WAIT_MIN: u64 = 16;
+/// How long none are granted then.
+const PAUSE: Duration = Duration::from_secs(30);
+
+/// The leases that a node has granted or inherited. Requests only read this.
+#[derive(Default)]
+#[repr(align(64))]
+pub(crate) struct ReadLeases {
+    /// When the last one ends, in monotonic nanoseconds.
+    until: AtomicU64,
+    /// Until then the wall clock is at most this many milliseconds ahead of the monotonic one.
+    lead_ms: AtomicU64,
+    review: Mutex<Review>,
+    /// The nodes that have reported `acks insync`, with their incarnations.
+    waiting_nodes: Mutex<BTreeMap<NodeId, u64>>,
+}
+
+/// The last comparison of costs and savings.
+#[derive(Default)]
+struct Review {
+    at: Mono,
+    waits: u64,
+    reads: u64,
+    paused_until: Mono,
+}
+
+impl Shared {
+    /// Whether replicas may answer reads of this node's keys. If not, any later lease covers what has run.
+    #[inline]
+    pub(crate) fn has_readers(&self, now: Mono) -> bool {
+        now.0 < self.read_leases.until.load(Ordering::Acquire)
+    }
+
+    /// The time by which keys expire: the wall clock, without a forward step during read leases.
+    #[inline]
+    pub(crate) fn wall_at(&self, now: Mono) -> Wall {
+        let wall = self.clock.wall();
+        if self.has_readers(now) { wall.min(self.wall_max(now)) } else { wall }
+    }
+
+    fn wall_max(&self, at: Mono) -> Wall {
+        Wall(at.as_millis().wrapping_add(self.read_leases.lead_ms.load(Ordering::Acquire)))
+    }
+
+    /// Call before granting a lease. Returns its horizon, or `None` if none may be granted.
+    pub(crate) fn expect_readers(&self, now: Mono) -> Option<Wall> {
+        let mut review = self.read_leases.review.lock();
+        let periods = now.since(review.at).as_millis() / REVIEW_PERIOD.as_millis();
+        if periods > 0 {
+            let totals =
+                [Counter::ReplicaReadWaits, Counter::ReplicaReadsReported].map(|it| self.stats.total(it));
+            let (waits, reads) =
+                (totals[0].saturating_sub(review.waits), totals[1].saturating_sub(review.reads));
+            if u128::from(waits / WAITS_MAX) >= periods && waits > reads / READS_PER_WAIT_MIN {
+                review.paused_until = now + PAUSE;
+            }
+            (review.at, review.waits, review.reads) = (now, totals[0], totals[1]);
+        }
+        // After a step in either direction the leases run out, and the next begin from the new time.
+        let has_stepped = self.has_readers(now)
+            && (self.clock.wall().0 + STEP_MAX_MS).abs_diff(self.wall_max(now).0) > STEP_MAX_MS;
+        if now < review.paused_until || has_stepped {
+            return None;
+        }
+        self.extend_readers(now);
+        Some(self.wall_max(now + HONOURED))
+    }
+
+    /// The caller holds the lock of `review`.
+    fn extend_readers(&self, now: Mono) {
+        if !self.has_readers(now) {
+            let lead_ms = (self.clock.wall().0 + STEP_MAX_MS).wrapping_sub(now.as_millis());
+            self.read_leases.lead_ms.store(lead_ms, Ordering::Release);
+        }
+        self.read_leases.until.fetch_max((now + HONOURED).0, Ordering::AcqRel);
+    }
+
+    /// Makes a new primary honour the leases that earlier ones may have granted.
+    pub(super) fn inherit_readers(
+        &self,
+        state: &mut State,
+        map: &ClusterMap,
+        (before, assignment): (Option<&Assignment>, &Assignment),
+    ) {
+        let predecessor = before.filter(|it| it.epoch.0 + 1 == assignment.reign.0).and_then(|it| it.primary);
+        if assignment.primary == Some(self.me())
+            && before.is_none_or(|it| it.reign != assignment.reign)
+            && assignment.replicas().any(|node| Some(node) != predecessor)
+            && self.config.wait_for_in_sync
+            && map.feature_level() >= FeatureLevel::REPLICA_READS
+            && !planted("forget-inherited-read-leases")
+        {
+            let (_review, now) = (self.read_leases.review.lock(), self.clock.mono());
+            self.extend_readers(now);
+            state.readers = Readers::inherited(now);
+        }
+    }
+
+    /// This process of another node has reported `acks insync`.
+    pub(crate) fn note_waiting_node(&self, node: NodeId, incarnation: u64) {
+        let mut nodes = self.read_leases.waiting_nodes.lock();
+        let known = nodes.entry(node).or_default();
+        *known = incarnation.max(*known);
+    }
+
+    /// Whether a member is known to have `acks insync`.
+    pub(crate) fn waits_for_in_sync(&self, map: &ClusterMap, node: NodeId) -> bool {
+        let known = self.read_leases.waiting_nodes.lock().get(&node).copied();
+        map.member(node).is_some_and(|member| Some(member.incarnation) == known)
+    }
+}

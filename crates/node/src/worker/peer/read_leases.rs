@@ -1,0 +1,148 @@
+//! Read leases and reports of reads on links (docs/design/0027-replica-reads.md).
+
+use crate::base::{Counter, IdHasher, KeyLocation, SlabId};
+use crate::partition::CachedGuard;
+use crate::wire::Malformed;
+use crate::wire::replica_reads::{Ask, Grant, Message, Read, Settings};
+use crate::worker::{Env, PeerLinks, Queues};
+use cluster::FeatureLevel;
+use smallvec::SmallVec;
+use std::collections::HashMap;
+use std::hash::BuildHasherDefault;
+use stdx::{NodeId, planted};
+
+/// Reports of this size get a write of their own; smaller ones wait for another, or for the timer.
+const UNSENT_BYTES_MAX: usize = 16 * 1024;
+/// Reported keys that are prefetched together.
+const PREFETCHED_MAX: usize = 32;
+
+/// What a worker has yet to tell each primary.
+pub(crate) type ForPrimaries = HashMap<NodeId, ForPrimary, BuildHasherDefault<IdHasher>>;
+
+/// What it has yet to tell one.
+#[derive(Default)]
+pub(crate) struct ForPrimary {
+    pub(crate) asks: Vec<Ask>,
+    /// Encoded [`Read`]s.
+    pub(crate) reads: Vec<u8>,
+}
+
+impl PeerLinks {
+    /// Sends this node's settings on the links that do not have them.
+    pub(crate) fn tell_settings(&mut self, env: &Env, queues: &mut Queues) {
+        if env.routing.map.feature_level() < FeatureLevel::REPLICA_READS {
+            return;
+        }
+        let settings = Settings {
+            waits_for_in_sync: env.shared.config.wait_for_in_sync,
+            has_strict_pipelines: env.limits.has_strict_pipelines,
+        };
+        for key in self.links.keys() {
+            if let Some(link) = self.links.get_mut(key).filter(|link| link.peer.outbound)
+                && link.settings.replace(settings) != Some(settings)
+            {
+                Message::Settings(settings).encode(&mut link.output);
+                self.queue_link_flush(queues, key);
+            }
+        }
+    }
+
+    /// Sends requests for leases and reports of reads: all if `is_due`, else where that needs no extra write.
+    pub(crate) fn tell_primaries(&mut self, queues: &mut Queues, is_due: bool) {
+        let mut unsent = std::mem::take(&mut queues.for_primaries);
+        unsent.retain(|node, ForPrimary { asks, reads }| {
+            if asks.is_empty() && reads.is_empty() {
+                return !is_due;
+            }
+            // Without them the lease runs out, and reads are forwarded.
+            let Some(key) = self.link_to(*node) else { return false };
+            let Some(link) = self.links.get_mut(key).filter(|link| !link.is_congested()) else {
+                return false;
+            };
+            if is_due || link.flush_queued || reads.len() >= UNSENT_BYTES_MAX {
+                if !reads.is_empty() {
+                    Message::Reads(reads).encode(&mut link.output);
+                    reads.clear();
+                }
+                asks.drain(..).for_each(|ask| Message::Ask(ask).encode(&mut link.output));
+                self.queue_link_flush(queues, key);
+            }
+            true
+        });
+        queues.for_primaries = unsent;
+    }
+
+    /// Handles a frame about reads at replicas.
+    pub(super) fn take_replica_reads(
+        &mut self,
+        env: &Env,
+        link_id: SlabId,
+        message: Message<'_>,
+    ) -> Result<(), Malformed> {
+        let Some(link) = self.links.get_mut(link_id) else { return Ok(()) };
+        match message {
+            Message::Settings(settings) => {
+                link.settings = Some(settings);
+                if settings.waits_for_in_sync {
+                    env.shared.note_waiting_node(link.peer.node, link.peer.incarnation);
+                }
+            }
+            Message::Ask(ask) => {
+                if let Some(grant) = env.grant_read_lease(link.peer.node, ask) {
+                    Message::Grant(grant).encode(&mut link.output);
+                }
+            }
+            Message::Grant(grant) => {
+                env.cells.get(grant.ask.partition).ok_or(Malformed)?.state.lock().take_read_lease(&grant);
+            }
+            Message::Reads(_) if planted("ignore-reads-at-replicas") => {}
+            Message::Reads(reads) => env.count_reads(reads)?,
+        }
+        Ok(())
+    }
+}
+
+impl Env {
+    fn grant_read_lease(&self, node: NodeId, ask: Ask) -> Option<Grant> {
+        let mut state = self.cells.get(ask.partition).filter(|_| self.allows_replica_reads())?.state.lock();
+        let now = self.shared.clock.mono();
+        let (map, assignment) = (&self.routing.map, self.routing.map.assignment(ask.partition)?);
+        // A replica is about to be dropped, perhaps by a plan that the leader made below feature level 7.
+        let has_surplus = assignment.in_sync.len() > usize::from(map.replication_factor)
+            || assignment.replicas().any(|node| !map.may_hold(node) || map.draining.contains(&node));
+        if !self.shared.may_serve(now) || assignment.epoch != ask.epoch || has_surplus {
+            return None;
+        }
+        let waits = |node| self.shared.waits_for_in_sync(map, node);
+        state.grant_read_lease((node, ask), (now, self.shared.expect_readers(now)?), waits)
+    }
+
+    /// Counts the reads that a replica has answered as accesses to the keys here.
+    fn count_reads(&self, mut encoded: &[u8]) -> Result<(), Malformed> {
+        while !encoded.is_empty() {
+            let mut reads: SmallVec<[Read<'_>; PREFETCHED_MAX]> = SmallVec::new();
+            let mut places: SmallVec<[KeyLocation; PREFETCHED_MAX]> = SmallVec::new();
+            while !encoded.is_empty() && reads.len() < PREFETCHED_MAX {
+                let read @ Read { db, partition, key, is_hit } = Read::decode(&mut encoded)?;
+                places.push(KeyLocation {
+                    db,
+                    partition,
+                    locator: self.shared.hash(key).into(),
+                    here: is_hit,
+                });
+                reads.push(read);
+            }
+            if places.len() > 1 {
+                self.prefetch_key(&mut places);
+            }
+            let mut lock = CachedGuard::default();
+            for (read, place) in reads.iter().zip(&places) {
+                if let Some(state) = lock.go(&self.cells, read.partition) {
+                    state.store.note_read(read.db, (read.key, place.locator), read.is_hit, self.wall);
+                }
+            }
+            self.stat(Counter::ReplicaReadsReported, reads.len() as u64);
+        }
+        Ok(())
+    }
+}
