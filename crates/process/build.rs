@@ -13,7 +13,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         env::var_os("DEP_MIMALLOC_INCLUDE_DIR").ok_or("libmimalloc-sys does not name its sources")?;
     let include = PathBuf::from(include);
     cc::Build::new()
-        .file(include.with_file_name("src").join("static.c"))
+        .file("src/allocator.c")
+        .include(include.with_file_name("src"))
         .include(&include)
         .define("MI_MAX_ALIGN_SIZE", "8")
         // `src/huge_pages.rs` decides where huge pages pay.
@@ -27,5 +28,6 @@ fn main() -> Result<(), Box<dyn Error>> {
         .link_lib_modifier("+whole-archive")
         .try_compile("hypercache_mimalloc")?;
     println!("cargo::rerun-if-changed=build.rs");
+    println!("cargo::rerun-if-changed=src/allocator.c");
     Ok(())
 }

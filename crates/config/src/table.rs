@@ -462,11 +462,12 @@ pub const DIRECTIVES: &[Directive] = &[
          copies: a restart then costs no keys. Until then those partitions have one copy less. 0 never waits.").unit("seconds").live(),
     Directive::new(Memory, "maxmemory-samples", Kind::Number { min: 1, max: 64 }, "5",
         "Keys that Redis's eviction samples. Kept for tools: here nothing depends on it.").live().redis(),
-    Directive::new(Memory, "activedefrag", Kind::Bool, "no",
+    Directive::new(Memory, "activedefrag", Kind::Bool, "yes",
         "Whether keys are moved together in the background when the process holds much more memory than it uses, as after most keys of \
-         one size have gone. Elements of large collections are not moved.").live().redis(),
-    Directive::new(Memory, "active-defrag-ignore-bytes", Kind::Bytes { min: 1, max: u64::MAX / 2 }, "100mb",
-        "That begins when resident memory is so much above used_memory, and the next threshold is passed too.").unit("bytes").live().redis(),
+         one size have gone. Without it, maxmemory does not bound resident memory. Redis has `no` as its default.").live().redis(),
+    Directive::new(Memory, "active-defrag-ignore-bytes", Kind::Bytes { min: 1, max: u64::MAX / 2 }, "16mb",
+        "That begins when so much memory can be reclaimed, and the next threshold is passed too. Once resident memory has reached \
+         maxmemory, 3% of that is enough.").unit("bytes").live().redis(),
     Directive::new(Memory, "active-defrag-threshold-lower", Kind::Number { min: 0, max: 1_000 }, "10",
         "The same as a share of used_memory.").unit("percent").live().redis(),
     Directive::new(Memory, "disable-thp", Kind::Bool, "no",

@@ -41,7 +41,7 @@ impl LazyFreeThread {
                 tracing::debug!(%error, "large values are freed at full priority");
             }
             let place = *own.place.get_or_init(allocator.own_place);
-            let count = || own.counted_bytes.store((allocator.bytes_of)(place), Ordering::Release);
+            let count = || own.counted_bytes.store(allocator.used_bytes_of(place), Ordering::Release);
             count();
             for (garbage, bytes) in receiver {
                 drop(garbage);
@@ -70,7 +70,7 @@ impl LazyFreeThread {
         let given = given_bytes.load(Ordering::Acquire);
         // The shared slot also counts other threads.
         let Some(place) = place.get().filter(|place| **place != SHARED_PLACE) else { return given };
-        let counted = (self.allocator.bytes_of)(*place);
+        let counted = self.allocator.used_bytes_of(*place);
         given.saturating_add_signed((counted - counted_bytes.load(Ordering::Acquire)).min(0))
     }
 

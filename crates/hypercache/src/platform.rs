@@ -145,7 +145,7 @@ impl ServerPlatform {
             memory_peak: AtomicU64::new(0),
             apart: AtomicUsize::new(NOBODY),
             apart_before: AtomicI64::new(0),
-            memory_at_start: (allocator.held_bytes)(),
+            memory_at_start: allocator.used_bytes(),
             discarded: LazyFreeThread::start(allocator),
             allocator,
         })
@@ -359,11 +359,11 @@ impl Platform for ServerPlatform {
     }
 
     fn memory_used(&self) -> Option<u64> {
-        let held = (self.allocator.held_bytes)();
+        let held = self.allocator.used_bytes();
         let apart = match self.apart.load(Ordering::Acquire) {
             NOBODY => 0,
             place => {
-                let grown = (self.allocator.bytes_of)(place) - self.apart_before.load(Ordering::Relaxed);
+                let grown = self.allocator.used_bytes_of(place) - self.apart_before.load(Ordering::Relaxed);
                 u64::try_from(grown).unwrap_or(0)
             }
         };
@@ -376,7 +376,7 @@ impl Platform for ServerPlatform {
         if !is_apart || place == stdx::allocator::SHARED_PLACE {
             return self.apart.store(NOBODY, Ordering::Release);
         }
-        self.apart_before.store((self.allocator.bytes_of)(place), Ordering::Relaxed);
+        self.apart_before.store(self.allocator.used_bytes_of(place), Ordering::Relaxed);
         self.apart.store(place, Ordering::Release);
     }
 
@@ -399,7 +399,7 @@ impl Platform for ServerPlatform {
         let memory = &mut info.memory;
         memory.rss = rss;
         memory.startup = self.memory_at_start;
-        memory.used = (self.allocator.held_bytes)();
+        memory.used = self.allocator.used_bytes();
         memory.peak = self.memory_peak.fetch_max(memory.used, Ordering::Relaxed).max(memory.used);
         memory.total_system = memory_limit::of_machine();
         memory.maxmemory = self.directives.maxmemory();
@@ -475,13 +475,24 @@ impl Platform for ServerPlatform {
     }
 
     fn fragmentation(&self) -> Option<Fragmentation> {
-        let used = (self.allocator.held_bytes)();
-        let threshold_bytes = self.directives.defrag_threshold(used)?;
-        Some(Fragmentation { bytes: resident_bytes().saturating_sub(used), threshold_bytes })
+        let threshold_bytes = self.directives.defrag_threshold(self.allocator.used_bytes())?;
+        let (resident, heap) = (process::usage::anonymous_bytes(), stdx::heap::Usage::now());
+        Some(Fragmentation {
+            heap_bytes: heap.sparse_bytes,
+            other_bytes: resident.saturating_sub(heap.touched_bytes + (self.allocator.held_bytes)()),
+            threshold_bytes,
+            resident_bytes: resident.saturating_sub(self.memory_at_start),
+            limit_bytes: self.directives.maxmemory(),
+            selection: store::Selection::Sparse(process::allocator::is_in_sparse_page),
+        })
+    }
+
+    fn purge_memory_soon(&self) {
+        process::memory_thread::purge_soon();
     }
 
     fn purge_memory(&self) {
-        (self.allocator.collect)();
+        self.allocator.purge();
     }
 
     fn release_thread_memory(&self) {

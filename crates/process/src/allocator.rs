@@ -7,6 +7,7 @@
 
 use libmimalloc_sys as ffi;
 use std::alloc::{GlobalAlloc, Layout};
+use std::any::Any;
 use std::ffi::{CStr, c_char, c_long, c_void};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -44,7 +45,8 @@ unsafe impl GlobalAlloc for Mimalloc {
             if is_plain(layout) {
                 ffi::mi_malloc(layout.size()).cast()
             } else {
-                ffi::mi_malloc_aligned(layout.size(), layout.align()).cast()
+                // A size that is no multiple of the alignment takes a slow path.
+                ffi::mi_malloc_aligned(layout.pad_to_align().size(), layout.align()).cast()
             }
         }
     }
@@ -142,6 +144,15 @@ pub fn release_thread_pages() {
     }
 }
 
+/// Whether moving the block around this value helps to empty a page. True if another allocator made it.
+pub fn is_in_sparse_page(value: &dyn Any) -> bool {
+    unsafe extern "C" {
+        fn hypercache_is_in_sparse_page(address: *const c_void) -> bool;
+    }
+    // SAFETY: it takes any address whose page is not freed meanwhile, and the value keeps its page in use.
+    size_of_val(value) > 0 && unsafe { hypercache_is_in_sparse_page(std::ptr::from_ref(value).cast()) }
+}
+
 /// Sets how long mimalloc keeps free pages before it purges them; `MIMALLOC_PURGE_DELAY` overrides this.
 pub fn delay_purges(delay: Duration) {
     let millis = c_long::try_from(delay.as_millis()).unwrap_or(c_long::MAX);
@@ -188,6 +199,21 @@ mod tests {
             Mimalloc.dealloc(block, layout);
         }
         collect();
+    }
+
+    #[test]
+    fn a_page_is_sparse_once_most_of_its_blocks_are_freed() {
+        let layout = Layout::new::<[u8; 3_000]>();
+        // SAFETY: each block is read while it is allocated, and given back once with its layout.
+        unsafe {
+            let blocks: Vec<_> = (0..2_000).map(|_| Mimalloc.alloc_zeroed(layout)).collect();
+            let sparse = || blocks.chunks(4).filter(|four| is_in_sparse_page(&*four[0])).count();
+            assert_eq!(sparse(), 0);
+            blocks.chunks(4).flat_map(|four| &four[1..]).for_each(|block| Mimalloc.dealloc(*block, layout));
+            assert!(sparse() > 450, "{}", sparse());
+            blocks.chunks(4).for_each(|four| Mimalloc.dealloc(four[0], layout));
+        }
+        assert!(is_in_sparse_page(&layout), "it is not mimalloc's");
     }
 
     /// The number of the option may change with mimalloc: no other has a default of a second.

@@ -9,10 +9,11 @@
 #![allow(unsafe_code)]
 
 use crate::usage::thread_time;
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::io;
 use std::ptr::NonNull;
 use std::time::Duration;
+use stdx::heap;
 
 /// Growth after which there may be new blocks to collapse, and below which a process counts as small.
 const GROWTH_BYTES: u64 = 32 * 1024 * 1024;
@@ -28,6 +29,10 @@ const PAGE_BYTES: usize = 4096;
 const BLOCK_BYTES: usize = 2 * 1024 * 1024;
 /// Resident pages needed to collapse a block. Most lack a few: the allocator's own pages lie in between.
 const RESIDENT_PAGES_MIN: usize = BLOCK_BYTES / PAGE_BYTES * 15 / 16;
+/// The same in the data heap, where only the end of a span is left out, if its values are large.
+const HEAP_PAGES_MIN: usize = BLOCK_BYTES / PAGE_BYTES - 1;
+/// Periods without growth between scans for blocks that were purged and filled again.
+const PERIODS_PER_RESCAN: u32 = 100;
 /// Work per period, give or take one block. In a VM a block can take milliseconds, and under a CPU quota (a
 /// container's, say) commands would stall once the quota is used up.
 const WORK_PER_PERIOD_MAX: Duration = Duration::from_millis(20);
@@ -47,6 +52,8 @@ pub(crate) struct HugePages {
     last_bytes: u64,
     /// Checks in a row that have found no growth, or hardly any.
     quiet: u32,
+    /// Purges of the data heap before the last scan for them.
+    purges: u64,
 }
 
 impl HugePages {
@@ -59,6 +66,7 @@ impl HugePages {
             next_bytes: GROWTH_BYTES,
             last_bytes: 0,
             quiet: 0,
+            purges: 0,
         })
     }
 
@@ -67,8 +75,9 @@ impl HugePages {
     pub(crate) fn look(&mut self, held: u64) -> io::Result<()> {
         let grows = held > std::mem::replace(&mut self.last_bytes, held) + QUIET_BYTES_MAX;
         self.quiet = if grows { 0 } else { self.quiet.saturating_add(1) };
-        // Once per rest.
-        let is_at_rest = self.quiet == PERIODS_AT_REST && held >= GROWTH_BYTES;
+        let was_purged = self.quiet % PERIODS_PER_RESCAN == PERIODS_PER_RESCAN - 1
+            && std::mem::replace(&mut self.purges, heap::purges()) != self.purges;
+        let is_at_rest = (self.quiet == PERIODS_AT_REST || was_purged) && held >= GROWTH_BYTES;
         if !grows && (held >= self.next_bytes || is_at_rest) {
             self.next_bytes = if self.blocks.step()? { held + GROWTH_BYTES } else { 0 };
         }
@@ -77,9 +86,10 @@ impl HugePages {
 }
 
 /// Addresses of the blocks that were collapsed, or could not be: each is tried once. A block that the
-/// allocator later releases in part is split again, and stays so.
+/// allocator later releases in part is split again, and stays so. One of the data heap is tried again after
+/// each purge of its span, whose number is kept here.
 #[derive(Default)]
-struct Blocks(HashSet<usize>);
+struct Blocks(HashMap<usize, Option<u32>>);
 
 impl Blocks {
     /// Collapses resident blocks for a bounded time; true if none are left.
@@ -93,12 +103,13 @@ impl Blocks {
         let spare = Spare::new()?;
         let began = thread_time();
         for block in blocks {
-            if self.0.contains(&block) || !is_resident(block) {
+            let purges = heap::purges_at(block);
+            if self.0.get(&block) == Some(&purges) || !is_resident(block) {
                 continue;
             }
             spare.prepare();
             collapse(block)?;
-            self.0.insert(block);
+            self.0.insert(block, purges);
             if thread_time().saturating_sub(began) >= WORK_PER_PERIOD_MAX {
                 return Ok(false);
             }
@@ -137,7 +148,8 @@ fn is_resident(block: usize) -> bool {
     let result = unsafe {
         libc::mincore(std::ptr::without_provenance_mut(block), BLOCK_BYTES, pages.as_mut_ptr().cast())
     };
-    result == 0 && pages.iter().filter(|page| *page & 1 == 1).count() >= RESIDENT_PAGES_MIN
+    let least = if heap::purges_at(block).is_some() { HEAP_PAGES_MIN } else { RESIDENT_PAGES_MIN };
+    result == 0 && pages.iter().filter(|page| *page & 1 == 1).count() >= least
 }
 
 /// A huge page that is touched and freed just before a collapse, so that the kernel reuses it. In a VM the
@@ -239,8 +251,13 @@ mod tests {
     #[test]
     fn no_block_is_put_together_while_memory_grows() {
         let _resident = std::hint::black_box(vec![7u8; 2 * REGION_BYTES_MIN]);
-        let mut pages =
-            HugePages { blocks: Blocks::default(), next_bytes: GROWTH_BYTES, last_bytes: 0, quiet: 0 };
+        let mut pages = HugePages {
+            blocks: Blocks::default(),
+            next_bytes: GROWTH_BYTES,
+            last_bytes: 0,
+            quiet: 0,
+            purges: 0,
+        };
         let mut held = 2 * GROWTH_BYTES;
         for _ in 0..2 * PERIODS_AT_REST {
             held += QUIET_BYTES_MAX + 1;

@@ -11,6 +11,7 @@ use crate::allocator::release_large_blocks;
 #[cfg(target_os = "linux")]
 use crate::huge_pages::HugePages;
 use crate::usage::{Allocator, resident_bytes};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
@@ -24,6 +25,13 @@ const LOOKS_PER_PERIOD: u32 = 10;
 const EXCESS_SHARE: u64 = 10;
 /// How long the allocator leaves purging to this thread.
 const PURGE_DELAY: Duration = Duration::from_secs(60);
+
+static IS_PURGE_WANTED: AtomicBool = AtomicBool::new(false);
+
+/// Says that pages have become free: a process above its limit then purges without waiting to grow further.
+pub fn purge_soon() {
+    IS_PURGE_WANTED.store(true, Ordering::Relaxed);
+}
 
 /// The thread, which ends soon after this is dropped.
 pub struct MemoryThread {
@@ -45,10 +53,10 @@ impl MemoryThread {
             while wait_a_period(&ended, allocator, limit(), &mut least_resident) {
                 periods += 1;
                 if periods % PERIODS_PER_PURGE == 0 {
-                    (allocator.collect)();
+                    allocator.purge();
                 }
                 #[cfg(target_os = "linux")]
-                if let Some(Err(error)) = huge_pages.as_mut().map(|it| it.look((allocator.held_bytes)())) {
+                if let Some(Err(error)) = huge_pages.as_mut().map(|it| it.look(allocator.used_bytes())) {
                     tracing::debug!(%error, "no huge pages");
                     huge_pages = None;
                 }
@@ -79,8 +87,9 @@ fn wait_a_period(
         let (resident, excess) = (resident_bytes(), limit / EXCESS_SHARE);
         release_large_blocks(resident > limit - excess);
         *least_resident = resident.min(*least_resident);
-        if resident > limit + excess && resident > *least_resident + excess / 4 {
-            (allocator.collect)();
+        let is_wanted = IS_PURGE_WANTED.swap(false, Ordering::Relaxed);
+        if resident > limit + excess && (is_wanted || resident > *least_resident + excess / 4) {
+            allocator.purge();
             *least_resident = resident_bytes();
         }
         sleeps(PERIOD / LOOKS_PER_PERIOD)

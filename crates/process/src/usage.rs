@@ -2,6 +2,7 @@
 #![allow(unsafe_code)]
 
 use std::time::Duration;
+use stdx::heap;
 
 /// What the process allocates with.
 #[derive(Clone, Copy, Debug)]
@@ -22,12 +23,46 @@ pub struct Allocator {
     pub report: fn() -> String,
 }
 
+impl Allocator {
+    /// Bytes that it and the [data heap](heap) have handed out.
+    pub fn used_bytes(&self) -> u64 {
+        (self.held_bytes)() + heap::held_bytes()
+    }
+
+    /// The part of those that is counted in a slot.
+    pub fn used_bytes_of(&self, place: usize) -> i64 {
+        (self.bytes_of)(place) + heap::bytes_of(place)
+    }
+
+    /// Gives back to the system what is free in both.
+    pub fn purge(&self) {
+        heap::purge();
+        (self.collect)();
+    }
+}
+
+/// Resident bytes, and those of them that are pages of files.
+#[cfg(target_os = "linux")]
+fn resident_and_file_bytes() -> [u64; 2] {
+    let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
+    let pages =
+        |field| statm.split_whitespace().nth(field).and_then(|pages| pages.parse().ok()).unwrap_or(0u64);
+    [1, 2].map(|field| pages(field) * rustix::param::page_size() as u64)
+}
+
 /// Resident memory of this process in bytes; 0 where the system does not report it.
 #[cfg(target_os = "linux")]
 pub fn resident_bytes() -> u64 {
-    let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
-    let pages: u64 = statm.split_whitespace().nth(1).and_then(|pages| pages.parse().ok()).unwrap_or(0);
-    pages * rustix::param::page_size() as u64
+    resident_and_file_bytes()[0]
+}
+
+/// Resident memory without the program's code, where the system tells them apart.
+pub fn anonymous_bytes() -> u64 {
+    #[cfg(target_os = "linux")]
+    let [resident, files] = resident_and_file_bytes();
+    #[cfg(not(target_os = "linux"))]
+    let [resident, files] = [resident_bytes(), 0];
+    resident.saturating_sub(files)
 }
 
 /// Resident memory of this process in bytes; 0 where the system does not report it.

@@ -92,7 +92,7 @@ impl<A> Counting<A> {
     }
 
     #[inline]
-    fn count(&self, by: isize) {
+    pub(crate) fn count(&self, by: isize) {
         let index = own_place();
         let place = &self.places[index].0;
         if index == SHARED_PLACE {

@@ -6,7 +6,7 @@
 //! are copied with vector instructions, which is equally fast everywhere.
 
 /// Below every threshold of glibc, the lowest of which is 2,112 bytes.
-const PIECE_BYTES: usize = 2_048;
+pub(crate) const PIECE_BYTES: usize = 2_048;
 
 /// Appends `bytes` to `out`.
 #[inline]
@@ -16,13 +16,6 @@ pub fn append(out: &mut Vec<u8>, bytes: &[u8]) {
     }
     out.reserve(bytes.len());
     bytes.chunks(PIECE_BYTES).for_each(|piece| out.extend_from_slice(piece));
-}
-
-/// The bytes in a new allocation with no spare capacity.
-pub fn copy_of(bytes: &[u8]) -> Vec<u8> {
-    let mut copy = Vec::with_capacity(bytes.len());
-    append(&mut copy, bytes);
-    copy
 }
 
 #[cfg(test)]
@@ -36,7 +29,7 @@ mod tests {
             let mut out = vec![7];
             append(&mut out, &bytes[..len]);
             assert_eq!(out[1..], bytes[..len]);
-            assert_eq!(copy_of(&bytes[..len]), bytes[..len]);
+            assert_eq!(*crate::heap::Buffer::of(&bytes[..len]), bytes[..len]);
         }
     }
 }

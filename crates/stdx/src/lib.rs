@@ -9,6 +9,7 @@ pub mod clock;
 pub mod copying;
 pub mod crc16;
 pub mod hash;
+pub mod heap;
 pub mod id;
 pub mod key;
 pub mod limits;

@@ -29,6 +29,7 @@ mod tests;
 pub(crate) use codec::FORMAT;
 pub use config::{BloomConfig, BloomConfigError, CAPACITY_MAX, EXPANSION_MAX};
 
+use crate::defrag::{Mover, Relocate};
 use crate::memory::allocation_bytes;
 use config::Shape;
 use std::fmt;
@@ -226,5 +227,17 @@ impl SubFilter {
             let bit = (u128::from(point) * u128::from(bits)) >> 64;
             ((bit >> 3) as usize, 1 << (bit & 7))
         })
+    }
+}
+
+impl Relocate for BloomFilter {
+    fn relocate(&mut self, mover: &mut Mover) {
+        self.sub_filters.relocate(mover);
+    }
+}
+
+impl Relocate for SubFilter {
+    fn relocate(&mut self, mover: &mut Mover) {
+        mover.slice(&mut self.bits);
     }
 }

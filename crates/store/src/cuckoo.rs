@@ -39,6 +39,7 @@ pub use config::{BUCKETS_MAX, CuckooConfig, CuckooConfigError, FINGERPRINT_BITS_
 pub use buckets::SLOTS as BUCKET_SLOTS;
 pub use sub_filter::SEARCH_MAX;
 
+use crate::defrag::{Mover, Relocate};
 use buckets::SLOTS;
 use std::fmt;
 use stdx::hash::hash64;
@@ -355,4 +356,10 @@ impl CuckooFilter {
 /// How many bits wider the fingerprints of sub-filter `index` are than those of the first.
 fn extra_bits(base_bits: u32, index: usize) -> u32 {
     (index as u32).min(FINGERPRINT_BITS_MAX - base_bits)
+}
+
+impl Relocate for CuckooFilter {
+    fn relocate(&mut self, mover: &mut Mover) {
+        self.sub_filters.relocate(mover);
+    }
 }

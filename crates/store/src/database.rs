@@ -8,6 +8,7 @@ pub(crate) use self::attributes::{LATEST, SavedAttributes};
 use crate::access::{Access, Moment};
 use crate::collection::{self, Change};
 use crate::deadlines::Deadlines;
+use crate::defrag::{Mover, Relocate};
 use crate::eviction::Token;
 use crate::field_deadlines::FieldDeadlines;
 use crate::garbage::Remains;
@@ -101,11 +102,6 @@ impl Database {
     #[inline]
     pub(crate) fn table(&self) -> &Table {
         &self.table
-    }
-
-    /// Only for changes that affect no key, expiry time or size.
-    pub(crate) fn table_mut(&mut self) -> &mut Table {
-        &mut self.table
     }
 
     pub(crate) fn deadlines(&self) -> &Deadlines {
@@ -359,6 +355,15 @@ impl Database {
         }
         assert_eq!(self.filters, filters);
         self.field_deadlines.check(self.table.iter());
+    }
+}
+
+impl Relocate for Database {
+    fn relocate(&mut self, mover: &mut Mover) {
+        mover.each(2, |mover, part| match part {
+            0 => self.table.relocate(mover, &mut Mover::key),
+            _ => self.deadlines.relocate(mover),
+        });
     }
 }
 

@@ -15,6 +15,7 @@
 //! keys and one more.
 
 use crate::database::Keys;
+use crate::defrag::{Mover, Relocate};
 use crate::memory::{filling_len, slice_bytes};
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -334,4 +335,15 @@ fn capacity_for(len: usize) -> usize {
 
 fn leaf_bytes(leaf: &Vec<u32>) -> usize {
     slice_bytes::<u32>(leaf.capacity())
+}
+
+impl Relocate for Deadlines {
+    fn relocate(&mut self, mover: &mut Mover) {
+        mover.walk(|mover, position| {
+            let from = (Wall(u64::try_from(*position >> u32::BITS).ok()?), *position as u32);
+            let ((at, mark), leaf) = self.leaves.range_mut(from..).next()?;
+            mover.vec(leaf);
+            Some((u128::from(at.0) << u32::BITS | u128::from(*mark)) + 1)
+        });
+    }
 }

@@ -1,70 +1,253 @@
-//! Defragmentation: every key is given new memory, and its former memory is freed.
+//! Defragmentation: a walk over all that a partition owns, which moves what lies in sparse memory.
 //!
-//! An allocator page serves one size class, so one surviving key keeps it from all others. Pages are filled
-//! one at a time, so reallocated keys end up together and their old pages become free, with no need to know
-//! which those are. Elements of large collections, filters and tables are not moved.
+//! Blocks have no pointer to their owner, so the walk asks about each. It can stop anywhere, also deep within
+//! a value, and resume after any change; what has shifted meanwhile may be skipped or visited twice. Copies
+//! keep their capacity, so neither readers nor memory accounting notice a move.
 
 use crate::Partition;
+use crate::collection::Collection;
 use crate::key_record::KeyRecord;
-use crate::raw::LargeValue;
+use crate::raw::{LargeValue, PACKED_BYTES_MAX};
+use std::any::Any;
+use std::collections::{BTreeMap, VecDeque};
 use stdx::allocator::CLASSED_BYTES_MAX;
+use stdx::heap::{Array, Buffer, rebox};
 
-/// Cost of examining a slot, in bytes copied.
-const SLOT_COST_BYTES: usize = 512;
+/// The cost of looking at something, and of allocating and freeing, in bytes copied.
+const VISIT_COST_BYTES: usize = 128;
+const MOVE_COST_BYTES: usize = 1_024;
+/// A B-tree can only be moved as a whole, so only one with at most this many entries is.
+const SMALL_MAP_LEN_MAX: usize = 256;
 
-/// Progress through a partition. Keys that change slots meanwhile may be skipped or moved twice.
+/// Progress through a partition: a position for each level of the walk, the innermost first.
+#[derive(Clone, Default, Debug)]
+pub struct DefragCursor(Vec<u128>);
+
+/// Which blocks to move.
+#[derive(Clone, Copy, Debug)]
+pub enum Selection {
+    /// Every one.
+    All,
+    /// Those that a [`stdx::heap::Evacuation`] asks for, and those of the global allocator for whose content
+    /// the function is true.
+    Sparse(fn(&dyn Any) -> bool),
+}
+
+/// What a step has moved.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct DefragCursor {
-    db: u8,
-    segment: usize,
-    slot: usize,
+pub struct Relocated {
+    /// Keys of which something was moved.
+    pub keys: u64,
+    /// Bytes copied.
+    pub bytes: u64,
+    /// The part of its budget that it has used.
+    pub cost: usize,
+}
+
+/// Owns memory that can be moved.
+pub(crate) trait Relocate {
+    /// Offers its blocks to the mover. It may start at most one [walk](Mover::walk), as the last thing.
+    fn relocate(&mut self, mover: &mut Mover);
+}
+
+/// One step of defragmentation.
+pub(crate) struct Mover {
+    selection: Selection,
+    budget: usize,
+    done: Relocated,
+    /// The levels of the last step's cursor that are not entered yet.
+    resumed: Vec<u128>,
+    /// The next cursor, which grows as the walks return.
+    stopped: Vec<u128>,
 }
 
 impl Partition {
-    /// Moves keys from `at` on, for about as long as copying `bytes` takes; invisible to readers and the
-    /// evictor. Returns the number of keys moved, and where to resume unless it has finished.
-    pub fn defragment(&mut self, mut at: DefragCursor, bytes: usize) -> (u64, Option<DefragCursor>) {
-        let (mut keys, mut cost) = (0, 0);
-        while cost < bytes {
-            cost += SLOT_COST_BYTES;
-            let database = self.database_mut_if_any(at.db);
-            at = match database.and_then(|database| database.table_mut().nth_segment_mut(at.segment)) {
-                None => match self.used_databases().find(|db| *db > at.db) {
-                    Some(db) => DefragCursor { db, segment: 0, slot: 0 },
-                    None => return (keys, None),
-                },
-                Some(segment) if at.slot >= segment.slots() => {
-                    DefragCursor { segment: at.segment + 1, slot: 0, ..at }
-                }
-                Some(segment) => {
-                    if let Some(record) = segment.record_mut(at.slot) {
-                        (keys, cost) = (keys + 1, cost + relocate(record));
-                    }
-                    DefragCursor { slot: at.slot + 1, ..at }
-                }
-            };
-        }
-        (keys, Some(at))
+    /// Moves blocks from `at` on, for about as long as copying `budget` bytes takes. Returns what it moved,
+    /// and where to resume unless it has finished.
+    pub fn defragment(
+        &mut self,
+        at: DefragCursor,
+        budget: usize,
+        selection: Selection,
+    ) -> (Relocated, Option<DefragCursor>) {
+        let mut mover =
+            Mover { selection, budget, done: Relocated::default(), resumed: at.0, stopped: Vec::new() };
+        mover.walk(|mover, position| {
+            let db = self.used_databases().find(|db| u128::from(*db) >= *position)?;
+            *position = db.into();
+            if let Some(database) = self.database_mut_if_any(db) {
+                database.relocate(mover);
+            }
+            Some(*position + 1)
+        });
+        (mover.done, (!mover.stopped.is_empty()).then_some(DefragCursor(mover.stopped)))
     }
 }
 
-/// Moves a record to new blocks of the same sizes; returns the bytes copied.
-fn relocate(record: &mut KeyRecord) -> usize {
-    let (kind, expire_at, access) = (record.kind(), record.expire_at(), record.access());
-    let Some(large) = record.as_large_mut() else {
-        return record
-            .rebuild(KeyRecord::packed(record.key(), kind, record.stored(), expire_at, access))
-            .bytes();
-    };
-    let (value, copied) = match std::mem::replace(&mut large.value, LargeValue::Bytes(Vec::new())) {
-        // Longer values have pages of their own.
-        LargeValue::Bytes(former) if former.capacity() <= CLASSED_BYTES_MAX => {
-            let mut bytes = Vec::with_capacity(former.capacity());
-            bytes.extend_from_slice(&former);
-            (LargeValue::Bytes(bytes), former.len())
+impl Mover {
+    /// Visits positions from 0, or from where the last step stopped, until the budget is spent. `visit`
+    /// returns the next one. If a walk within it stops, it gets the position again as it has left it.
+    pub(crate) fn walk(&mut self, mut visit: impl FnMut(&mut Mover, &mut u128) -> Option<u128>) {
+        let mut position = self.resumed.pop().unwrap_or(0);
+        while self.stopped.is_empty() {
+            self.done.cost += VISIT_COST_BYTES;
+            let next = visit(self, &mut position);
+            self.resumed.clear();
+            if self.stopped.is_empty() {
+                let Some(next) = next else { return };
+                position = next;
+                if self.done.cost >= self.budget {
+                    break;
+                }
+            }
         }
-        other => (other, 0),
-    };
-    record.rebuild(KeyRecord::large(record.key(), kind, value, expire_at, access));
-    copied + record.key().len()
+        self.stopped.push(position);
+    }
+
+    /// A walk over `0..len`.
+    pub(crate) fn each(&mut self, len: usize, mut visit: impl FnMut(&mut Mover, usize)) {
+        self.walk(|mover, position| {
+            visit(mover, usize::try_from(*position).ok().filter(|index| *index < len)?);
+            Some(*position + 1)
+        });
+    }
+
+    /// Whether it is on the way to where the last step stopped. That step has moved what lies on the way.
+    pub(crate) fn is_resuming(&self) -> bool {
+        !self.resumed.is_empty()
+    }
+
+    /// Relocates a key with its value.
+    pub(crate) fn key(&mut self, record: &mut KeyRecord) {
+        let (bytes, is_new) = (self.done.bytes, !self.is_resuming());
+        self.record(record);
+        self.done.keys += u64::from(is_new && self.done.bytes > bytes);
+    }
+
+    /// Relocates a record with its value. If it has a new address, returns the original, in which the key and
+    /// a short value can still be read.
+    pub(crate) fn record(&mut self, record: &mut KeyRecord) -> Option<KeyRecord> {
+        let Some(large) = record.as_large() else {
+            let moves = self.takes(record.should_move(), record.bytes());
+            return moves.then(|| record.rebuild(record.copy_packed()));
+        };
+        let is_sparse = self.is_sparse(Some(large)) || self.is_sparse(record.key().first());
+        let mut original = None;
+        if self.takes(is_sparse, size_of_val(large) + record.key().len()) {
+            let value = match &mut record.as_large_mut()?.value {
+                LargeValue::Bytes(bytes) if bytes.len() <= PACKED_BYTES_MAX => {
+                    LargeValue::Bytes(bytes.clone())
+                }
+                value => std::mem::replace(value, LargeValue::Bytes(Buffer::default())),
+            };
+            let new =
+                KeyRecord::large(record.key(), record.kind(), value, record.expire_at(), record.access());
+            original = Some(record.rebuild(new));
+        }
+        record.as_large_mut()?.value.relocate(self);
+        original
+    }
+
+    pub(crate) fn array<T: Default>(&mut self, array: &mut Array<T>) {
+        if self.takes(array.should_move(), size_of_val(&**array)) {
+            array.relocate();
+        }
+    }
+
+    /// Moves a vector's own block, but not what its elements own.
+    pub(crate) fn vec<T: Any>(&mut self, vec: &mut Vec<T>) {
+        if self.takes(self.is_sparse(vec.first()), vec.capacity() * size_of::<T>()) {
+            let mut new = Vec::with_capacity(vec.capacity());
+            new.append(vec);
+            *vec = new;
+        }
+    }
+
+    pub(crate) fn slice<T: Any + Copy>(&mut self, slice: &mut Box<[T]>) {
+        if self.takes(self.is_sparse(slice.first()), size_of_val(&**slice)) {
+            *slice = Box::from(&**slice);
+        }
+    }
+
+    /// Moves the nodes of a B-tree with few entries.
+    pub(crate) fn small_map<K: Ord, V: Any>(&mut self, map: &mut BTreeMap<K, V>) {
+        if map.len() <= SMALL_MAP_LEN_MAX
+            && self.takes(self.is_sparse(map.values().next()), map.len() * size_of::<(K, V)>())
+        {
+            let mut new = BTreeMap::new();
+            // One by one, so that the first new node is not the former one again.
+            new.extend(std::mem::take(map));
+            *map = new;
+        }
+    }
+
+    fn is_sparse<T: Any>(&self, content: Option<&T>) -> bool {
+        matches!((self.selection, content), (Selection::Sparse(is_sparse), Some(content)) if is_sparse(content))
+    }
+
+    /// Decides whether a block moves, and counts it. The longest have pages of their own.
+    #[inline]
+    fn takes(&mut self, is_sparse: bool, bytes: usize) -> bool {
+        let is_selected = is_sparse || matches!(self.selection, Selection::All);
+        let moves = is_selected && bytes <= CLASSED_BYTES_MAX && !self.is_resuming();
+        if moves {
+            self.done.bytes += bytes as u64;
+            self.done.cost += MOVE_COST_BYTES + bytes;
+        }
+        moves
+    }
+}
+
+impl<T: Relocate + Any> Relocate for Box<T> {
+    fn relocate(&mut self, mover: &mut Mover) {
+        if mover.takes(mover.is_sparse(Some(&**self)), size_of::<T>()) {
+            rebox(self);
+        }
+        (**self).relocate(mover);
+    }
+}
+
+impl<T: Relocate + Any> Relocate for Vec<T> {
+    fn relocate(&mut self, mover: &mut Mover) {
+        mover.vec(self);
+        mover.each(self.len(), |mover, index| self[index].relocate(mover));
+    }
+}
+
+impl<T: Relocate + Any> Relocate for VecDeque<T> {
+    fn relocate(&mut self, mover: &mut Mover) {
+        if mover.takes(mover.is_sparse(self.front()), self.capacity() * size_of::<T>()) {
+            let mut new = VecDeque::with_capacity(self.capacity());
+            new.append(self);
+            *self = new;
+        }
+        mover.each(self.len(), |mover, index| self[index].relocate(mover));
+    }
+}
+
+impl Relocate for LargeValue {
+    fn relocate(&mut self, mover: &mut Mover) {
+        match self {
+            LargeValue::Bytes(bytes) => {
+                if mover.takes(bytes.should_move(), bytes.capacity()) {
+                    *bytes = bytes.clone();
+                }
+            }
+            LargeValue::Filter(filter) => filter.relocate(mover),
+            LargeValue::Collection(collection) => collection.relocate(mover),
+        }
+    }
+}
+
+impl Relocate for Collection {
+    fn relocate(&mut self, mover: &mut Mover) {
+        match self {
+            Collection::Hash(members) | Collection::Set(members) => members.relocate(mover),
+            Collection::Expiring(hash) => hash.relocate(mover),
+            Collection::List(list) => list.relocate(mover),
+            Collection::SortedSet(set) => set.relocate(mover),
+            Collection::Stream(stream) => stream.relocate(mover),
+            Collection::Json(document) => document.relocate(mover),
+        }
+    }
 }

@@ -12,6 +12,7 @@ mod undo;
 
 use crate::bloom::{self, BloomFilter};
 use crate::cuckoo::{self, CuckooFilter};
+use crate::defrag::{Mover, Relocate};
 use crate::garbage::Remains;
 use crate::memory::allocation_bytes;
 pub use decode_error::FilterDecodeError;
@@ -311,5 +312,15 @@ fn encoded_lens(kind: FilterKind, bytes: &[u8]) -> Result<(usize, usize), NoFilt
     match kind {
         FilterKind::Cuckoo => CuckooFilter::encoded_lens(bytes).map_err(|_| NoFilter),
         FilterKind::Bloom => BloomFilter::encoded_lens(bytes).map_err(|_| NoFilter),
+    }
+}
+
+impl Relocate for Filter {
+    fn relocate(&mut self, mover: &mut Mover) {
+        match self {
+            Filter::Cuckoo(filter) => filter.relocate(mover),
+            Filter::Bloom(filter) => filter.relocate(mover),
+            Filter::Loading(loading) => mover.vec(&mut loading.bytes),
+        }
     }
 }

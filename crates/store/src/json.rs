@@ -20,6 +20,7 @@ pub use builder::{Builder, Limit};
 pub(crate) use container::Dropped;
 pub use value::{Entries, EntryIter, Json};
 
+use crate::defrag::{Mover, Relocate};
 use crate::garbage::Remains;
 use crate::varint::{push_varint, split_varint};
 use effect::{Elements, ElementsBuilder, JsonSplice};
@@ -190,5 +191,11 @@ impl Document {
     /// Heap bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.root.memory_bytes()
+    }
+}
+
+impl Relocate for Document {
+    fn relocate(&mut self, mover: &mut Mover) {
+        self.root.relocate(mover);
     }
 }

@@ -13,7 +13,8 @@ use crate::raw::{INTEGER, Large, LargeValue, PACKED_BYTES_MAX, PACKED_KEY_BYTES_
 use crate::string::{INTEGER_CHARS_MAX, Repr};
 use crate::{Filter, StringRef, ValueRef};
 use effect::Kind;
-use stdx::{Wall, copying};
+use stdx::Wall;
+use stdx::heap::Buffer;
 
 /// Most spare capacity that a growing large value gets, as Redis's `SDS_MAX_PREALLOC`.
 const GROWTH_BYTES_MAX: usize = 1024 * 1024;
@@ -39,7 +40,7 @@ impl KeyRecord {
         if fits(key.len(), stored.bytes().len()) {
             return KeyRecord::packed(key, stored.kind(), stored.bytes(), expire_at, access);
         }
-        let value = copying::copy_of(value.as_bytes(&mut [0; INTEGER_CHARS_MAX]));
+        let value = Buffer::of(value.as_bytes(&mut [0; INTEGER_CHARS_MAX]));
         KeyRecord::large(key, 0, LargeValue::Bytes(value), expire_at, access)
     }
 
@@ -64,7 +65,7 @@ impl KeyRecord {
         if fits(key.len(), packed.len()) {
             return KeyRecord::packed(key, shape_of(kind), packed, expire_at, access);
         }
-        KeyRecord::large(key, shape_of(kind), LargeValue::Bytes(packed.to_vec()), expire_at, access)
+        KeyRecord::large(key, shape_of(kind), LargeValue::Bytes(Buffer::of(packed)), expire_at, access)
     }
 
     /// A record that holds a large collection.
@@ -84,7 +85,7 @@ impl KeyRecord {
         if fits(key.len(), value.len()) {
             return KeyRecord::packed(key, RAW, value, None, access);
         }
-        KeyRecord::large(key, RAW, LargeValue::Bytes(value.to_vec()), None, access)
+        KeyRecord::large(key, RAW, LargeValue::Bytes(Buffer::of(value)), None, access)
     }
 
     /// Whether this is its key: lengths first, short keys word by word without a call.
@@ -156,7 +157,7 @@ impl KeyRecord {
         if let Some(large) = self.as_large_mut()
             && !fits(key_len, packed.len())
         {
-            large.value = LargeValue::Bytes(packed);
+            large.value = LargeValue::Bytes(Buffer::of(&packed));
             return;
         }
         let expire_at = self.expire_at();
@@ -228,7 +229,7 @@ impl KeyRecord {
         let ValueRef::String(old) = self.value() else { return };
         let old = old.as_bytes(scratch);
         // Zeroed memory comes from the system untouched: a far offset costs nothing until it is used.
-        let mut value = vec![0; end.max(old.len())];
+        let mut value = Buffer::zeroed(end.max(old.len()));
         value[..old.len()].copy_from_slice(old);
         value[offset..end].copy_from_slice(part);
         if fits(self.key().len(), value.len()) {
@@ -255,9 +256,7 @@ impl KeyRecord {
         let Some(Large { value: LargeValue::Bytes(packed), .. }) = self.as_large() else {
             return KeyRecord::packed(key, kind, self.stored(), expire_at, access);
         };
-        let mut copy = Vec::with_capacity(packed.capacity());
-        copy.extend_from_slice(packed);
-        KeyRecord::large(key, kind, LargeValue::Bytes(copy), expire_at, access)
+        KeyRecord::large(key, kind, LargeValue::Bytes(packed.clone()), expire_at, access)
     }
 
     /// The inverse of a splice of `len` bytes that is made next; `None` if it holds no large string.
@@ -275,7 +274,7 @@ impl KeyRecord {
             unreachable!("the key holds what the change left");
         };
         value.truncate(undo.len);
-        value.shrink_to(undo.capacity);
+        value.set_capacity(undo.capacity);
         value[undo.offset..][..undo.overwritten.len()].copy_from_slice(&undo.overwritten);
         if !undo.is_raw {
             self.clear_raw();
@@ -293,17 +292,9 @@ impl Large {
     fn splice(&mut self, offset: usize, end: usize, part: &[u8]) {
         let LargeValue::Bytes(value) = &mut self.value else { return };
         if end > value.capacity() {
-            value.reserve_exact(end + end.min(GROWTH_BYTES_MAX) - value.len());
+            value.set_capacity(end + end.min(GROWTH_BYTES_MAX));
         }
-        if end > value.len() {
-            // The bytes of `part` are written once, the gap before them is zeroed.
-            value.resize(offset.max(value.len()), 0);
-            let overlap = value.len() - offset;
-            value[offset..].copy_from_slice(&part[..overlap]);
-            copying::append(value, &part[overlap..]);
-        } else {
-            value[offset..end].copy_from_slice(part);
-        }
+        value.write_at(offset, part);
     }
 }
 

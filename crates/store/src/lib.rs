@@ -16,8 +16,8 @@
 //!
 //! An evictor that spans many partitions chooses the keys to remove when memory is short ([`eviction`]).
 //!
-//! A key takes its block (an 8-byte header, key, value and optional expiry time, rounded up to the
-//! allocator's size class), about ten bytes of slots and, with a TTL, about five in the expiry index. A
+//! A key takes its block of [`stdx::heap`] (8 or 10 bytes, key and value) and about ten bytes of slots; a TTL
+//! takes five more in the block and about five in the expiry index. [`Partition::defragment`] moves blocks. A
 //! look-up in a warm partition touches two cache lines, slot and record, and both can be prefetched
 //! ([`Partition::prefetch_place`], [`Partition::prefetch_entry`]).
 
@@ -70,7 +70,7 @@ pub use batch::{Wanted, get_many};
 pub use cache_leases::{CacheLeaseCounters, CacheLeaseFigures, CacheLeases};
 pub use checkpoint::{Encoding, Reached};
 pub use collection::ValueRef;
-pub use defrag::DefragCursor;
+pub use defrag::{DefragCursor, Relocated, Selection};
 pub use entry::EntryRef;
 pub use field_deadlines::DueFields;
 pub use filter::{Added, Filter, FilterDecodeError, FilterKind, FilterMut, Loading, NoFilter};

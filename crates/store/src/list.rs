@@ -29,6 +29,7 @@ mod tests;
 mod undo;
 
 use crate::collection::{Splice, place};
+use crate::defrag::{Mover, Relocate};
 use crate::garbage::Remains;
 use crate::listpack;
 use crate::memory::slice_bytes;
@@ -389,5 +390,11 @@ impl Dropped {
             + chunks
             + slice_bytes::<Segment>(self.segments.capacity())
             + slice_bytes::<Chunk>(self.chunks.capacity())
+    }
+}
+
+impl Relocate for List {
+    fn relocate(&mut self, mover: &mut Mover) {
+        self.segments.relocate(mover);
     }
 }

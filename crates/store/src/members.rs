@@ -4,6 +4,7 @@
 //! growth. A member takes one block and one slot.
 
 use crate::Locator;
+use crate::defrag::{Mover, Relocate};
 use crate::garbage::Remains;
 use crate::key_record::KeyRecord;
 use crate::raw::{Alias, PACKED_BYTES_MAX};
@@ -174,6 +175,15 @@ impl Members {
         self.table.bytes() + self.record_bytes
     }
 
+    /// Relocates the members. `moved` gets the alias of each copy while the original can still be read.
+    pub(crate) fn relocate_aliased(&mut self, mover: &mut Mover, mut moved: impl FnMut(Alias)) {
+        self.table.relocate(mover, &mut |mover, record| {
+            if let Some(_original) = mover.record(record) {
+                moved(record.alias());
+            }
+        });
+    }
+
     fn add_at(&mut self, at: Locator, member: &[u8], bytes: &[u8]) -> Alias {
         let record = KeyRecord::of_member(member, bytes);
         let alias = record.alias();
@@ -189,5 +199,11 @@ impl Members {
 
     fn locator(&self, member: &[u8]) -> Locator {
         hash64(self.hash_seed, member).into()
+    }
+}
+
+impl Relocate for Members {
+    fn relocate(&mut self, mover: &mut Mover) {
+        self.relocate_aliased(mover, |_| {});
     }
 }

@@ -1,9 +1,8 @@
-//! What an allocation costs: the one model that all memory accounting uses.
+//! What a block of the global allocator costs. Records, strings and slots are in [`stdx::heap`] instead.
 //!
-//! A memory limit that counted only requested bytes would be overrun by a third with small values. The model
+//! A memory limit that counted only requested bytes would be overrun by a third with small blocks. The model
 //! is that of mimalloc, the server's allocator (`mi_good_size`): multiples of a word up to eight words, then
-//! four size classes per doubling. Records and slot arrays request exactly such a size, so no padding is
-//! wasted and a value can grow within its block.
+//! four size classes per doubling. Vectors request exactly such a size, so no padding is wasted.
 
 pub(crate) use stdx::allocator::class_bytes as allocation_bytes;
 

@@ -6,6 +6,7 @@ use crate::raw::LargeValue;
 use crate::{Locator, Partition};
 use effect::{Cause, Effect};
 use stdx::Wall;
+use stdx::heap::Buffer;
 
 /// A large value without a key, with its expiry time but without attributes.
 #[derive(Debug)]
@@ -39,7 +40,7 @@ impl Partition {
         let Moved(mut record) = moved;
         let (kind, expire_at) = (record.kind(), record.expire_at());
         let Some(large) = record.as_large_mut() else { return };
-        let mut value = std::mem::replace(&mut large.value, LargeValue::Bytes(Vec::new()));
+        let mut value = std::mem::replace(&mut large.value, LargeValue::Bytes(Buffer::default()));
         if let LargeValue::Collection(collection) = &mut value
             && let Collection::List(list) = &mut **collection
         {

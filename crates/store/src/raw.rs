@@ -3,16 +3,16 @@
 //! ```text
 //! slot:  | tag (16) | address (48) |
 //!
-//!         0          4       5            6              8
-//! packed: +----------+-------+------------+--------------+ - - - - - +=====+=======+- - - +
-//!         | access   | flags | key length | value length | expiry    | key | value | rest |
-//!         |   4      |   1   |     1      |      2       |     8     |     |       |      |
-//!         +----------+-------+------------+--------------+ - - - - - +=====+=======+- - - +
+//!                                 address
+//! packed: + - - - -+- - - - - - - +--------+-------+------------+--------------+=====+=======+
+//!         | expiry | value length | access | flags | key length | value length | key | value |
+//!         | 5 / 13 |      2       |   4    |   1   |     1      |      1       |     |       |
+//!         + - - - -+- - - - - - - +--------+-------+------------+--------------+=====+=======+
 //! large:  the same header, then the fields of `Large`
 //! ```
-//! A packed record's block has the full size of its allocator class ([`allocation_bytes`]): a value that
-//! stays within it is overwritten in place, and the layout can be derived from the lengths when the block is
-//! freed. An integer is stored as 8 bytes. Three bits of the flags are the kind of a collection, or zero;
+//! A packed record is a block of [`stdx::heap`], whose size follows from its [`form`]. What only some records
+//! have lies before the header, so that the key is always at the same offset.
+//! An integer is stored as 8 bytes. Three bits of the flags are the kind of a collection, or zero;
 //! a small collection is packed like a string, in the format of its kind. Long keys and values are in a
 //! [`Large`], which also takes only an address in the slot. Either form may have a [`trailer`].
 //!
@@ -20,17 +20,21 @@
 //! [`Alias`] relies on its owner to keep it valid. Miri runs all tests of the crate.
 #![allow(unsafe_code)]
 
+mod form;
+#[cfg(test)]
+mod tests;
 mod trailer;
 
+use self::form::{FAR, FAR_BYTES, Form, LONG, LONG_BYTES, NEAR_BYTES, NEAR_START};
 use crate::Filter;
 use crate::access::Access;
 use crate::collection::Collection;
 use crate::memory::allocation_bytes;
 use effect::Kind;
-use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::cell::Cell;
 use std::ptr::{self, NonNull};
 use stdx::Wall;
+use stdx::heap::{self, Buffer};
 use stdx::prefetch::prefetch_address;
 
 /// Most bytes of a packed record's key and value together.
@@ -38,8 +42,8 @@ pub(crate) const PACKED_BYTES_MAX: usize = 4096;
 /// Longest key of a packed record.
 pub(crate) const PACKED_KEY_BYTES_MAX: usize = u8::MAX as usize;
 
-/// The record has an expiry time; as a number, the bytes that it takes.
-const EXPIRES: u8 = DEADLINE_BYTES as u8;
+/// The record has an expiry time.
+const EXPIRES: u8 = 8;
 const LARGE: u8 = 1;
 /// The value is an integer.
 pub(crate) const INTEGER: u8 = 2;
@@ -54,9 +58,6 @@ const TRAILER: u8 = 0x80;
 const SHAPE: u8 = INTEGER | RAW | KIND_MASK;
 
 const HEADER_BYTES: usize = size_of::<Header>();
-const DEADLINE_BYTES: usize = 8;
-/// Blocks are allocated unaligned: nothing here needs alignment, and padding for it can cost a size class.
-const RECORD_ALIGN: usize = 1;
 const TAG_SHIFT: u32 = 48;
 const ADDRESS_MASK: usize = (1 << TAG_SHIFT) - 1;
 const LINE_BYTES: usize = 64;
@@ -66,7 +67,7 @@ pub(crate) const WINDOW_SLOTS: usize = 8;
 const _: () = assert!(size_of::<usize>() == 8, "a tag needs the upper bits of an address");
 const _: () = assert!(size_of::<Option<KeyRecord>>() == 8, "a slot of a segment is one word");
 const _: () = assert!(PACKED_BYTES_MAX <= u16::MAX as usize, "the length of a value takes two bytes");
-const _: () = assert!(HEADER_BYTES == 8);
+const _: () = assert!(HEADER_BYTES == 7);
 const _: () =
     assert!(Kind::ALL.len() <= (KIND_MASK >> KIND_SHIFT) as usize, "the flags have room for every kind");
 const _: () =
@@ -81,26 +82,27 @@ pub(crate) struct KeyRecord(NonNull<u8>);
 ///
 /// A record's block stays in place while the table moves its slot, so the alias is valid until the record is
 /// dropped. `SortedSet`, the only type that holds both, never reads it afterwards: an alias is added after
-/// its record and removed before it, and neither leaves the set. Its records are never reallocated either:
-/// the value is always an 8-byte score, overwritten in place, and they have no TTL.
+/// its record and removed before it, and neither leaves the set. Its scores are overwritten in place, and when
+/// compaction copies a record, the alias is replaced before the original is dropped.
 #[derive(Clone, Copy, Debug)]
 #[repr(transparent)]
 pub(crate) struct Alias(NonNull<u8>);
 
-#[repr(C)]
+#[repr(C, packed)]
 #[derive(Clone, Copy)]
 struct Header {
     access: u32,
     flags: u8,
     key_len: u8,
-    value_len: u16,
+    /// Or [`LONG`].
+    value_len: u8,
 }
 
 /// Parts of a record whose key or value is long.
 #[repr(C)]
 pub(crate) struct Large {
     header: Cell<Header>,
-    /// The key, then the trailer.
+    /// The key, then the trailer if there is one.
     key: Box<[u8]>,
     pub(crate) value: LargeValue,
     pub(crate) expire_at: Option<Wall>,
@@ -109,7 +111,7 @@ pub(crate) struct Large {
 /// What a large record holds. A filter is always large; a packed collection may be in `Bytes`.
 #[derive(Debug)]
 pub(crate) enum LargeValue {
-    Bytes(Vec<u8>),
+    Bytes(Buffer),
     Filter(Box<Filter>),
     Collection(Box<Collection>),
 }
@@ -119,8 +121,7 @@ pub(crate) const fn shape_of(kind: Kind) -> u8 {
     (kind as u8) << KIND_SHIFT
 }
 
-const _: () =
-    assert!(size_of::<LargeValue>() == size_of::<Vec<u8>>(), "a large string pays nothing for others");
+const _: () = assert!(size_of::<Large>() == LINE_BYTES);
 
 const fn is_send<T: Send>() {}
 const _: () = is_send::<Large>();
@@ -169,28 +170,18 @@ impl KeyRecord {
         expire_at: Option<Wall>,
         access: Access,
     ) -> KeyRecord {
-        let header = Header {
-            access: access.bits(),
-            flags: kind & SHAPE | if expire_at.is_some() { EXPIRES } else { 0 },
-            key_len: u8::try_from(key.len()).expect("the caller makes a long key a large record"),
-            value_len: u16::try_from(value.len()).expect("the caller makes a long value a large record"),
-        };
-        let layout = header.layout();
-        // SAFETY: the layout is not empty, it has a header at least.
-        let block = unsafe { alloc(layout) };
-        let Some(block) = NonNull::new(block) else { handle_alloc_error(layout) };
-        let record = KeyRecord::untagged(block);
-        // SAFETY: the block is new and as long as the lengths in the header ask for; expiry time, key and
-        // value come one after the other behind it. The sources cannot lie in it.
+        let key_len = u8::try_from(key.len()).expect("the caller makes a long key a large record");
+        assert!(value.len() <= u16::MAX.into(), "the caller makes a long value a large record");
+        let form = Form::new(kind, key_len, value.len(), expire_at);
+        // SAFETY: the block is new and as long as the form asks for. The sources cannot lie in it.
         unsafe {
-            block.cast::<Header>().write_unaligned(header);
-            if let Some(at) = expire_at {
-                block.add(HEADER_BYTES).cast::<u64>().write_unaligned(at.0);
-            }
-            ptr::copy_nonoverlapping(key.as_ptr(), block.add(header.key_start()).as_ptr(), key.len());
-            ptr::copy_nonoverlapping(value.as_ptr(), block.add(header.value_start()).as_ptr(), value.len());
+            let start = heap::allocate(form.block_len()).add(form.prefix_len);
+            start.cast().write(Header { access: access.bits(), flags: 0, key_len, value_len: 0 });
+            ptr::copy_nonoverlapping(key.as_ptr(), start.add(HEADER_BYTES).as_ptr(), key.len());
+            let mut record = KeyRecord::untagged(start);
+            record.write(kind, value, expire_at);
+            record
         }
-        record
     }
 
     /// A large record.
@@ -265,10 +256,10 @@ impl KeyRecord {
         self.0 = self.block().map_addr(|address| address | usize::from(tag) << TAG_SHIFT);
     }
 
-    /// Prefetches header, key and the start of the value.
+    /// Prefetches expiry time, header, key and the start of the value.
     #[inline]
     pub(crate) fn prefetch(&self) {
-        let block = self.block().as_ptr();
+        let block = self.block().as_ptr().wrapping_sub(NEAR_BYTES + LONG_BYTES);
         prefetch_address(block);
         // The next line too: a typical value ends there, and otherwise it costs only a hint.
         prefetch_address(block.wrapping_add(LINE_BYTES));
@@ -305,14 +296,12 @@ impl KeyRecord {
 
     /// Notes that a part of the value was overwritten.
     pub(crate) fn set_raw(&mut self) {
-        let header = self.header();
-        self.set_header(Header { flags: header.flags | RAW, ..header });
+        self.header_mut().flags |= RAW;
     }
 
     /// Undoes [`KeyRecord::set_raw`].
     pub(crate) fn clear_raw(&mut self) {
-        let header = self.header();
-        self.set_header(Header { flags: header.flags & !RAW, ..header });
+        self.header_mut().flags &= !RAW;
     }
 
     #[inline]
@@ -320,17 +309,17 @@ impl KeyRecord {
         let header = self.header();
         if header.flags & LARGE != 0 {
             let key = self.as_large().map_or(&[][..], |large| &large.key);
-            return &key[..key.len().saturating_sub(header.value_len.into())];
+            return if self.has_trailer() { trailer::split(key).0 } else { key };
         }
-        // SAFETY: a packed record's key was written there at creation, and moves only with the flags.
-        unsafe { self.bytes_at(header.key_start(), header.key_len.into()) }
+        // SAFETY: a packed record's key was written there at creation.
+        unsafe { self.bytes_at(HEADER_BYTES, header.key_len.into()) }
     }
 
     /// The value as it is stored: an integer's is 8 bytes.
     #[inline]
     pub(crate) fn stored(&self) -> &[u8] {
         let has_packed_trailer = self.header().flags & (LARGE | TRAILER) == TRAILER;
-        if has_packed_trailer { self.split_body().0 } else { self.body() }
+        if has_packed_trailer { trailer::split(self.body()).0 } else { self.body() }
     }
 
     /// The stored value and, in a packed record, the trailer.
@@ -341,7 +330,7 @@ impl KeyRecord {
             return self.as_large().map_or(&[], Large::bytes);
         }
         // SAFETY: a packed record's value was written there, as many bytes as the header says.
-        unsafe { self.bytes_at(header.value_start(), header.value_len.into()) }
+        unsafe { self.bytes_at(header.value_start(), self.value_len()) }
     }
 
     /// The value of a packed record that is a string and kept as its bytes: most are.
@@ -349,7 +338,7 @@ impl KeyRecord {
     pub(crate) fn plain(&self) -> Option<&[u8]> {
         let header = self.header();
         // SAFETY: a packed record's value was written there, as many bytes as the header says.
-        let value = || unsafe { self.bytes_at(header.value_start(), header.value_len.into()) };
+        let value = || unsafe { self.bytes_at(header.value_start(), self.value_len()) };
         (header.flags & (LARGE | INTEGER | KIND_MASK | TRAILER) == 0).then(value)
     }
 
@@ -376,8 +365,14 @@ impl KeyRecord {
         if flags & LARGE != 0 {
             return self.as_large().and_then(|large| large.expire_at);
         }
-        // SAFETY: the flag says that an expiry time lies behind the header.
-        Some(Wall(unsafe { self.block().add(HEADER_BYTES).cast::<u64>().read_unaligned() }))
+        // SAFETY: the flag says that an expiry time lies there. The word ends within the header.
+        Some(Wall(unsafe {
+            let near = self.near_deadline();
+            match u64::from_le_bytes(near.cast().read()) & FAR {
+                FAR => near.sub(FAR_BYTES).cast::<u64>().read_unaligned(),
+                offset => NEAR_START + offset,
+            }
+        }))
     }
 
     #[inline]
@@ -389,85 +384,67 @@ impl KeyRecord {
     /// that would be unpredictable.
     #[inline]
     pub(crate) fn set_access(&self, access: Access) {
-        let header = Header { access: access.bits(), ..self.header() };
-        // SAFETY: as in `header`. No reference to the header of a packed record is ever made, that of a large
-        // one is a `Cell`, and no other thread has the record, which is not `Sync`.
-        unsafe { self.block().cast::<Header>().write_unaligned(header) }
+        // SAFETY: the header begins with it. No shared reference to the header of a packed record is kept,
+        // that of a large one is a `Cell`, and no other thread has the record, which is not `Sync`.
+        unsafe { self.block().cast::<u32>().write_unaligned(access.bits()) }
     }
 
     /// Overwrites value and expiry time of a packed record in place; `false`, and nothing is changed, if it
-    /// is large, has a trailer or its block would have another size then.
+    /// is large, has a trailer or would need another block.
+    #[inline]
     pub(crate) fn overwrite(&mut self, kind: u8, value: &[u8], expire_at: Option<Wall>) -> bool {
-        let former = self.header();
-        let Ok(value_len) = u16::try_from(value.len()) else { return false };
-        let expires = if expire_at.is_some() { EXPIRES } else { 0 };
-        let header = Header { flags: kind & SHAPE | expires, value_len, ..former };
-        if former.flags & (LARGE | TRAILER) != 0 || header.layout() != former.layout() {
-            return false;
-        }
-        let block = self.block();
-        // SAFETY: the block is long enough for the new header too. The key is moved before the expiry time or
-        // value overwrites its old place; `value` cannot overlap this mutably borrowed record.
+        let header = self.header();
+        // SAFETY: the form stays, or fits the same block. `value` cannot overlap this borrowed record.
         unsafe {
-            if header.key_start() != former.key_start() {
-                let key_len = usize::from(header.key_len);
-                ptr::copy(
-                    block.add(former.key_start()).as_ptr(),
-                    block.add(header.key_start()).as_ptr(),
-                    key_len,
-                );
+            if header.flags == kind & SHAPE && expire_at.is_none() && value.len() == self.value_len() {
+                let to = self.block().add(header.value_start());
+                ptr::copy_nonoverlapping(value.as_ptr(), to.as_ptr(), value.len());
+                return true;
             }
-            if let Some(at) = expire_at {
-                block.add(HEADER_BYTES).cast::<u64>().write_unaligned(at.0);
+            let fits = header.flags & (LARGE | TRAILER) == 0
+                && value.len() <= u16::MAX.into()
+                && Form::new(kind, header.key_len, value.len(), expire_at).fits(self.form());
+            if fits {
+                self.write(kind, value, expire_at);
             }
-            ptr::copy_nonoverlapping(value.as_ptr(), block.add(header.value_start()).as_ptr(), value.len());
+            fits
         }
-        self.set_header(header);
-        true
     }
 
-    /// Overwrites the expiry time in place; `false`, and no change, if the block would need another size.
+    /// Overwrites the expiry time in place; `false`, and no change, if it would need another block.
     pub(crate) fn overwrite_deadline(&mut self, expire_at: Option<Wall>) -> bool {
         if let Some(large) = self.as_large_mut() {
             large.expire_at = expire_at;
             return true;
         }
-        let former = self.header();
-        let expires = if expire_at.is_some() { EXPIRES } else { 0 };
-        let header = Header { flags: former.flags & !EXPIRES | expires, ..former };
-        if header.layout() != former.layout() {
-            return false;
+        let fits = form::deadline_bytes(expire_at) == form::deadline_bytes(self.expire_at());
+        if let Some(at) = expire_at.filter(|_| fits) {
+            // SAFETY: it takes as many bytes as the one that is there.
+            unsafe { self.write_deadline(at) };
         }
-        let block = self.block();
-        // SAFETY: the block is as long as the new header asks for, too; key and value lie next to each other
-        // and are moved before the expiry time is written over their former place.
-        unsafe {
-            if header.key_start() != former.key_start() {
-                let len = usize::from(header.key_len) + usize::from(header.value_len);
-                ptr::copy(
-                    block.add(former.key_start()).as_ptr(),
-                    block.add(header.key_start()).as_ptr(),
-                    len,
-                );
-            }
-            if let Some(at) = expire_at {
-                block.add(HEADER_BYTES).cast::<u64>().write_unaligned(at.0);
-            }
+        fits
+    }
+
+    /// Whether it is a packed record that an evacuation asks to be replaced by a copy.
+    #[inline]
+    pub(crate) fn should_move(&self) -> bool {
+        !self.is_large() && {
+            let form = self.form();
+            // SAFETY: `packed` allocated the block so.
+            unsafe { heap::should_move(self.block().sub(form.prefix_len), form.block_len()) }
         }
-        self.set_header(header);
-        true
     }
 
     /// Heap bytes.
     #[inline]
     pub(crate) fn bytes(&self) -> usize {
         match self.as_large() {
-            None => self.header().layout().size(),
+            None => heap::block_bytes(self.form().block_len()),
             Some(large) => {
                 allocation_bytes(size_of::<Large>())
                     + allocation_bytes(large.key.len())
                     + match &large.value {
-                        LargeValue::Bytes(bytes) => allocation_bytes(bytes.capacity()),
+                        LargeValue::Bytes(bytes) => bytes.memory_bytes(),
                         LargeValue::Filter(filter) => {
                             allocation_bytes(size_of::<Filter>()) + filter.memory_bytes()
                         }
@@ -495,14 +472,75 @@ impl KeyRecord {
 
     #[inline]
     fn header(&self) -> Header {
-        // SAFETY: every block begins with a header, packed or large.
-        unsafe { self.block().cast::<Header>().read_unaligned() }
+        let header = self.block().cast::<Header>().as_ptr();
+        // SAFETY: every record has a header there. Field by field, so that only those in use are loaded.
+        let Header { access, flags, key_len, value_len } = *unsafe { &*header };
+        Header { access, flags, key_len, value_len }
     }
 
     #[inline]
-    fn set_header(&mut self, header: Header) {
+    fn header_mut(&mut self) -> &mut Header {
         // SAFETY: as in `header`; the record is borrowed mutably.
-        unsafe { self.block().cast::<Header>().write_unaligned(header) }
+        unsafe { self.block().cast().as_mut() }
+    }
+
+    /// The length of a packed record's value with its trailer.
+    #[inline(always)]
+    fn value_len(&self) -> usize {
+        match self.header().value_len {
+            // SAFETY: `write` has put the length there.
+            LONG => unsafe { self.block().sub(LONG_BYTES).cast::<u16>().read_unaligned().into() },
+            len => len.into(),
+        }
+    }
+
+    /// The form of a packed record.
+    #[inline]
+    fn form(&self) -> Form {
+        Form::new(self.kind(), self.header().key_len, self.value_len(), self.expire_at())
+    }
+
+    /// # Safety
+    /// It is a packed record whose block fits the form that it has afterwards.
+    #[inline]
+    unsafe fn write(&mut self, kind: u8, value: &[u8], expire_at: Option<Wall>) {
+        let header = self.header_mut();
+        header.flags = kind & SHAPE | if expire_at.is_some() { EXPIRES } else { 0 };
+        header.value_len = u8::try_from(value.len()).unwrap_or(LONG);
+        // SAFETY: as the caller promises.
+        unsafe {
+            if header.value_len == LONG {
+                self.block().sub(LONG_BYTES).cast().write_unaligned(value.len() as u16);
+            }
+            if let Some(at) = expire_at {
+                self.write_deadline(at);
+            }
+            let to = self.block().add(self.header().value_start());
+            ptr::copy_nonoverlapping(value.as_ptr(), to.as_ptr(), value.len());
+        }
+    }
+
+    /// # Safety
+    /// It is a packed record with room for this expiry time.
+    #[inline]
+    unsafe fn write_deadline(&mut self, at: Wall) {
+        let offset = form::near_offset(at);
+        // SAFETY: as the caller promises.
+        unsafe {
+            let near = self.near_deadline();
+            ptr::copy_nonoverlapping(offset.to_le_bytes().as_ptr(), near.as_ptr(), NEAR_BYTES);
+            if offset == FAR {
+                near.sub(FAR_BYTES).cast().write_unaligned(at.0);
+            }
+        }
+    }
+
+    /// # Safety
+    /// It is a packed record with an expiry time.
+    #[inline]
+    unsafe fn near_deadline(&self) -> NonNull<u8> {
+        // SAFETY: its prefix is at least that long.
+        unsafe { self.block().sub(form::length_bytes(self.header().value_len.into()) + NEAR_BYTES) }
     }
 
     /// # Safety
@@ -517,13 +555,14 @@ impl KeyRecord {
 impl Drop for KeyRecord {
     fn drop(&mut self) {
         let header = self.header();
-        // SAFETY: the block was made by `large` from a box, or by `packed` with the layout that the header
-        // tells, for `overwrite` never changes that; nothing uses the record after its drop.
+        // SAFETY: the block was made by `large` from a box, or by `packed` for a form that the present one
+        // fits; nothing uses the record after its drop.
         unsafe {
             if header.flags & LARGE != 0 {
                 drop(Box::from_raw(self.block().cast::<Large>().as_ptr()));
             } else {
-                dealloc(self.block().as_ptr(), header.layout());
+                let form = self.form();
+                heap::free(self.block().sub(form.prefix_len), form.block_len());
             }
         }
     }
@@ -531,41 +570,7 @@ impl Drop for KeyRecord {
 
 impl Header {
     #[inline]
-    fn key_start(self) -> usize {
-        HEADER_BYTES + usize::from(self.flags & EXPIRES)
-    }
-
-    #[inline]
     fn value_start(self) -> usize {
-        self.key_start() + usize::from(self.key_len)
-    }
-
-    #[inline]
-    fn layout(self) -> Layout {
-        let bytes = allocation_bytes(self.value_start() + usize::from(self.value_len));
-        Layout::from_size_align(bytes, RECORD_ALIGN).expect("lengths of two bytes are far from the limit")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use stdx::Random;
-
-    #[test]
-    fn a_window_is_compared_as_slot_by_slot() {
-        let mut random = Random::seeded(8);
-        for _ in 0..if cfg!(miri) { 20 } else { 5_000 } {
-            // Few tags, with the extremes and their neighbours, so most windows have duplicates.
-            let tags = [0, 1, 0x7fff, 0x8000, 0xfffe, u16::MAX, random.next_u64() as u16];
-            let window: [Option<KeyRecord>; WINDOW_SLOTS] = std::array::from_fn(|_| {
-                let mut record = KeyRecord::packed(b"key", 0, b"value", None, Access::new(0));
-                record.set_tag(tags[random.below(tags.len() as u64) as usize]);
-                (random.below(4) > 0).then_some(record)
-            });
-            for tag in tags {
-                assert_eq!(KeyRecord::tagged(&window, tag), KeyRecord::tagged_one_by_one(&window, tag));
-            }
-        }
+        HEADER_BYTES + usize::from(self.key_len)
     }
 }

@@ -11,20 +11,19 @@
 //! its home; removal and growth only move slots. A split needs one more bit of every hash, so it rehashes the
 //! keys, prefetching the records.
 
+use crate::defrag::Mover;
 use crate::key_record::KeyRecord;
-use crate::memory::{filling_len, slice_bytes};
 use crate::raw::WINDOW_SLOTS;
 use std::ops::{ControlFlow, Range};
+use stdx::heap::Array;
 use stdx::prefetch::prefetch_address;
 
-/// Slots of a segment before it is split: bounds the work of one split or growth. Nine arrays of this size
-/// fill an allocator page; with 1,024 slots an eighth of the page would be wasted.
+/// Slots of a segment before it is split: bounds the work of one split or growth.
 pub(crate) const SEGMENT_SLOTS_MAX: usize = 896;
 /// Records that a segment of the maximum size holds.
 const SEGMENT_LEN_MAX: usize = SEGMENT_SLOTS_MAX / 8 * 7;
 const SEGMENT_SLOTS_MIN: usize = 8;
-/// The allowed slot counts; above them, any allocator size class. There are few because the segments of a
-/// table grow at about the same time, and a freed array is only reused by a segment of the same size.
+/// The allowed slot counts; above them, four per doubling. There are few because each step moves all slots.
 const SIZES: [usize; 9] = [SEGMENT_SLOTS_MIN, 16, 32, 64, 128, 256, 448, 640, SEGMENT_SLOTS_MAX];
 /// Memory of one slot.
 pub(crate) const SLOT_BYTES: usize = size_of::<Option<KeyRecord>>();
@@ -54,7 +53,7 @@ pub(crate) fn mark_of(hash: u64) -> u32 {
 /// Records whose marks share the first `depth` bits.
 #[derive(Debug)]
 pub(crate) struct Segment {
-    slots: Box<[Option<KeyRecord>]>,
+    slots: Array<Option<KeyRecord>>,
     len: u32,
     depth: u32,
 }
@@ -78,7 +77,7 @@ impl Segment {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        slice_bytes::<Option<KeyRecord>>(self.slots())
+        self.slots.memory_bytes()
     }
 
     /// Whether one more record keeps the load at seven eighths: beyond, probing gets long.
@@ -306,6 +305,27 @@ impl Segment {
         })
     }
 
+    /// Relocates the slots, and visits the records to relocate those.
+    pub(crate) fn relocate(&mut self, mover: &mut Mover, visit: &mut dyn FnMut(&mut Mover, &mut KeyRecord)) {
+        mover.array(&mut self.slots);
+        // A position is a slot and the tag seen there: a large value may shift while it is being relocated.
+        mover.walk(|mover, position| {
+            let (mut slot, tag) = ((*position >> TAG_BITS) as usize, *position as u16);
+            let has_tag = |slot: &usize| self.record_if_any(*slot).is_some_and(|it| it.tag() == tag);
+            if mover.is_resuming() && !has_tag(&slot) {
+                slot = (0..self.slots()).find(has_tag).unwrap_or(slot);
+            }
+            if let Some(ahead) = self.record_if_any(slot + SLOTS_AHEAD) {
+                ahead.prefetch();
+            }
+            if let Some(record) = self.slots.get_mut(slot)? {
+                *position = (slot as u128) << TAG_BITS | u128::from(record.tag());
+                visit(mover, record);
+            }
+            Some((slot as u128 + 1) << TAG_BITS)
+        });
+    }
+
     /// The probe sequence of a home: up to an unused slot or a record of a higher home.
     #[inline]
     fn probe(&self, home: usize) -> impl Iterator<Item = &KeyRecord> {
@@ -323,7 +343,7 @@ impl Segment {
     }
 
     fn with_slots(depth: u32, slots: usize) -> Segment {
-        Segment { slots: std::iter::repeat_with(|| None).take(slots).collect(), len: 0, depth }
+        Segment { slots: Array::new(slots), len: 0, depth }
     }
 
     fn rebuild(&mut self, slots: usize) {
@@ -392,7 +412,7 @@ fn slots_for(len: usize) -> usize {
 fn slots_from(slots: usize) -> usize {
     match SIZES.into_iter().find(|&size| size >= slots) {
         Some(size) => size,
-        None => filling_len::<Option<KeyRecord>>(slots),
+        None => slots.next_multiple_of(1 << (slots.ilog2() - 2)),
     }
 }
 
@@ -513,11 +533,11 @@ mod tests {
     }
 
     #[test]
-    fn slots_fill_blocks_of_the_allocator() {
+    fn slots_take_at_most_a_cache_line_more() {
         let mut segment = Segment::new(0);
         while segment.slots() < SEGMENT_SLOTS_MAX {
             segment.grow();
-            assert_eq!(segment.bytes(), segment.slots() * SLOT_BYTES);
+            assert!(cfg!(miri) || segment.bytes() - segment.slots() * SLOT_BYTES <= 65);
         }
         assert_eq!(segment.slots(), SEGMENT_SLOTS_MAX);
     }

@@ -5,7 +5,7 @@
 //! pointers to those records ([`order`]). A member look-up costs a hash table's two cache lines; rank and
 //! range queries use the tree, whose inner nodes count the elements below them.
 //!
-//! An element takes its record (8 bytes, member and score, rounded up to a size class), about ten bytes of
+//! An element takes its record (8 bytes, member and score), about ten bytes of
 //! slots and as many in the tree. Redis's skip list has about 40 bytes of pointers and spans besides member,
 //! score and dictionary entry. No step touches more than one table segment and two tree nodes per level.
 //!
@@ -18,6 +18,7 @@ mod packed;
 #[cfg(test)]
 mod tests;
 
+use crate::defrag::{Mover, Relocate};
 use crate::garbage::Remains;
 use crate::key_record::KeyRecord;
 use crate::members::Members;
@@ -124,4 +125,13 @@ fn compare_scores(a: f64, b: f64) -> Ordering {
 #[inline]
 fn compare(a: Entry<'_>, b: Entry<'_>) -> Ordering {
     compare_scores(a.0, b.0).then_with(|| a.1.cmp(b.1))
+}
+
+impl Relocate for SortedSet {
+    fn relocate(&mut self, mover: &mut Mover) {
+        mover.each(2, |mover, part| match part {
+            0 => self.members.relocate_aliased(mover, |alias| self.order.repoint(alias)),
+            _ => self.order.relocate(mover),
+        });
+    }
 }

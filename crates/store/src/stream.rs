@@ -22,6 +22,7 @@ mod trim;
 mod undo;
 mod whole;
 
+use crate::defrag::{Mover, Relocate};
 use crate::garbage::Remains;
 use crate::prefetch::prefetch_lines;
 use block::Block;
@@ -453,4 +454,17 @@ fn bytes_of_consumer(name: &[u8]) -> usize {
 /// What an entry of a tree takes on average: nodes of the tree are two thirds full.
 const fn share_of<K, V>() -> usize {
     size_of::<(K, V)>() * 3 / 2
+}
+
+impl Relocate for Stream {
+    fn relocate(&mut self, mover: &mut Mover) {
+        mover.small_map(&mut self.blocks);
+        mover.small_map(&mut self.groups);
+        mover.walk(|mover, position| {
+            let from = StreamId { ms: (*position >> u64::BITS) as u64, seq: *position as u64 };
+            let (id, block) = self.blocks.range_mut(from..).next()?;
+            block.relocate(mover);
+            (u128::from(id.ms) << u64::BITS | u128::from(id.seq)).checked_add(1)
+        });
+    }
 }

@@ -8,6 +8,7 @@
 //! growth and split, because a record's mark never changes: that is the cursor of SCAN and of snapshots.
 
 use crate::Locator;
+use crate::defrag::Mover;
 use crate::key_record::KeyRecord;
 use crate::memory::slice_bytes;
 use crate::segment::{MARK_BITS, SEGMENT_SLOTS_MAX, Segment, TAG_BITS, mark_of};
@@ -194,9 +195,11 @@ impl Table {
         start + segment.first_of_home(segment.walk(homes, visit))
     }
 
-    /// The segment with this number, only for changes that leave its records in their slots.
-    pub(crate) fn nth_segment_mut(&mut self, number: usize) -> Option<&mut Segment> {
-        self.segments.get_mut(number)
+    /// Relocates its own memory, and visits the records to relocate those.
+    pub(crate) fn relocate(&mut self, mover: &mut Mover, visit: &mut dyn FnMut(&mut Mover, &mut KeyRecord)) {
+        mover.vec(&mut self.directory);
+        mover.vec(&mut self.segments);
+        mover.each(self.segments.len(), |mover, index| self.segments[index].relocate(mover, visit));
     }
 
     /// The records that match this mark in the bits that the table keeps: usually one.

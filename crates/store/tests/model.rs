@@ -382,8 +382,8 @@ fn a_short_churn_agrees_with_a_map() {
     }
     let (bytes, mut next, mut moved) = (partition.memory_bytes(), Some(store::DefragCursor::default()), 0);
     while let Some(at) = next {
-        let (keys, behind) = partition.defragment(at, 4_096);
-        (moved, next) = (moved + keys, behind);
+        let (step, behind) = partition.defragment(at, 4_096, store::Selection::All);
+        (moved, next) = (moved + step.keys, behind);
     }
     assert_eq!((moved, partition.memory_bytes()), (model.0.len() as u64, bytes));
     check(&mut partition, &model);

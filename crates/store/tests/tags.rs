@@ -198,7 +198,7 @@ fn every_copy_agrees_with_the_model() {
                 2 | 3 => drop(primary.store.sweep(1 + seed as usize % 8, true, primary.now)),
                 4 => drop((replica.sweep(5, true, primary.now), learner.sweep(2, true, primary.now))),
                 5 => primary.expire(),
-                6 => _ = primary.store.defragment(DefragCursor::default(), 1 << 20),
+                6 => _ = primary.store.defragment(DefragCursor::default(), 1 << 20, store::Selection::All),
                 _ => primary.command(random),
             }
             let record = primary.record.take();

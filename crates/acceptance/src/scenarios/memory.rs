@@ -3,6 +3,7 @@
 mod cache;
 mod clients;
 pub(crate) mod mixed;
+pub(crate) mod resident;
 
 use cache::{Cache, MEGABYTE};
 use harness::Result;

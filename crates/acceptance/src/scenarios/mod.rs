@@ -162,6 +162,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         run: memory::mixed::run,
     },
     Scenario {
+        name: "resident-memory",
+        what: "maxmemory bounds resident memory while the sizes of values shift",
+        run: memory::resident::run,
+    },
+    Scenario {
         name: "store-limits",
         what: "a cache store overflows beside a queue store",
         run: store_limits::run,

@@ -81,6 +81,7 @@ fn scattered_keys_are_moved_together() {
             assert_eq!(client.ask(&["EVAL", &script, "0"]), "1");
         }
     };
+    client.check(&[("CONFIG SET activedefrag no", "OK")]);
     each(&mut client, "redis.call('set', i, string.rep('v', 1000) .. i)");
     each(&mut client, "if i % 20 > 0 then redis.call('del', i) end");
     let resident = || node.info("used_memory_rss").parse::<u64>().expect("a number");

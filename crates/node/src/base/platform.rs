@@ -117,6 +117,8 @@ pub trait Platform: Send + Sync {
     }
     /// Gives free memory back to the system.
     fn purge_memory(&self);
+    /// Has another thread do that, if memory is short.
+    fn purge_memory_soon(&self) {}
     /// Hands the calling thread's free pages to the allocator, where any thread can purge them. It is quick.
     fn release_thread_memory(&self) {}
     /// The allocator's own statistics, if it has any.
@@ -145,10 +147,18 @@ pub struct Unread<'a> {
 /// Memory that is resident and not allocated.
 #[derive(Clone, Copy, Debug)]
 pub struct Fragmentation {
-    /// Its size.
-    pub bytes: u64,
-    /// The size from which moving all keys pays off.
+    /// Holes in the sparse spans of the data heap.
+    pub heap_bytes: u64,
+    /// All outside the data heap. Some of it, like stacks, no defragmentation reclaims.
+    pub other_bytes: u64,
+    /// The size from which a pass over all keys pays off, however far the limit is.
     pub threshold_bytes: u64,
+    /// What has become resident since the start.
+    pub resident_bytes: u64,
+    /// `maxmemory`, or 0.
+    pub limit_bytes: u64,
+    /// What a pass moves.
+    pub selection: store::Selection,
 }
 
 /// A soft limit on a client's output buffer.

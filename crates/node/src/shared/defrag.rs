@@ -1,28 +1,151 @@
-//! The state of a pass of `activedefrag`, which all workers share.
+//! When a pass of `activedefrag` begins, and how fast it goes. All workers share it.
 
 use crate::base::platform::Fragmentation;
-use stdx::PartitionId;
-use store::DefragCursor;
+use std::time::Duration;
+use stdx::heap::Evacuation;
+use stdx::{Mono, PartitionId};
+use store::{DefragCursor, Selection};
+
+/// Fragmentation is measured again before a writer this fast can have used up the room below the limit.
+const WRITTEN_BYTES_PER_MS: u64 = 2 << 20;
+const LOOK_PERIOD_MIN: Duration = Duration::from_millis(2);
+pub(crate) const LOOK_PERIOD_MAX: Duration = Duration::from_secs(1);
+/// At the limit, this share of it is worth a pass, but at least the minimum.
+const MARGIN_SHARE: u64 = 32;
+const MARGIN_BYTES_MIN: u64 = 1 << 20;
+/// A pass that gains less than this share of the threshold is not repeated for the same holes.
+const FRUITFUL_SHARE: u64 = 16;
+/// Work per step, as [`store::Partition::defragment`] counts it, and the pause after it: about 0.1 ms per ms.
+const STEP_BYTES: usize = 512 * 1024;
+const STEP_PAUSE: Duration = Duration::from_millis(1);
+/// So many margins above the limit, steps have no pause, and double with each further third of a margin.
+const URGENT_MARGINS: u64 = 2;
+const DOUBLINGS_PER_MARGIN: u64 = 3;
+const DOUBLINGS_MAX: u64 = 5;
 
 /// Where a node's defragmentation is.
 #[derive(Default)]
 pub(crate) struct Defrag {
-    /// Position of the pass in progress.
-    pub(crate) next: Option<(PartitionId, DefragCursor)>,
-    /// The least fragmentation since the last pass began, in bytes: what passes cannot reclaim.
-    pub(crate) stubborn_bytes: u64,
+    pub(crate) pass: Option<Pass>,
+    /// Passes that have ended.
+    pub(crate) passes: u64,
+    pub(crate) look_at: Mono,
+    /// What passes cannot reclaim, in the data heap and elsewhere: the least seen since the last one.
+    stubborn_heap_bytes: u64,
+    stubborn_other_bytes: u64,
+    threshold_bytes: u64,
+    /// How often steps are doubled, if memory is short.
+    urgency: Option<u64>,
+}
+
+/// A walk over all partitions.
+pub(crate) struct Pass {
+    pub(crate) partition: PartitionId,
+    pub(crate) cursor: DefragCursor,
+    pub(crate) selection: Selection,
+    pub(crate) step_at: Mono,
+    evacuation: Evacuation,
 }
 
 impl Defrag {
     pub(crate) fn is_under_way(&self) -> bool {
-        self.next.is_some()
+        self.pass.is_some()
     }
 
-    /// Begins a pass if there is something new to gain.
-    pub(crate) fn look(&mut self, Fragmentation { bytes, threshold_bytes }: Fragmentation) {
-        self.stubborn_bytes = self.stubborn_bytes.min(bytes);
-        if bytes - self.stubborn_bytes >= threshold_bytes {
-            (self.next, self.stubborn_bytes) = (Some((PartitionId(0), DefragCursor::default())), bytes);
+    /// Whether writers outrun even the longest steps.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.is_under_way() && self.urgency == Some(DOUBLINGS_MAX)
+    }
+
+    /// The work of a step, and the pause after it.
+    pub(crate) fn pace(&self) -> (usize, Duration) {
+        self.urgency.map_or((STEP_BYTES, STEP_PAUSE), |doublings| (STEP_BYTES << doublings, Duration::ZERO))
+    }
+
+    /// Sets the pace, and begins a pass if there is something new to gain.
+    pub(crate) fn look(&mut self, now: Mono, fragmentation: Option<Fragmentation>) {
+        (self.look_at, self.urgency) = (now + LOOK_PERIOD_MAX, None);
+        let Some(seen) = fragmentation else { return self.pass = None };
+        self.threshold_bytes = seen.threshold_bytes;
+        if seen.limit_bytes > 0 {
+            self.heed_limit(now, seen.resident_bytes, seen.limit_bytes);
         }
+        self.stubborn_heap_bytes = self.stubborn_heap_bytes.min(seen.heap_bytes);
+        self.stubborn_other_bytes = self.stubborn_other_bytes.min(seen.other_bytes);
+        let (heap, other) =
+            (seen.heap_bytes - self.stubborn_heap_bytes, seen.other_bytes - self.stubborn_other_bytes);
+        if self.pass.is_none() && heap + other >= self.threshold_bytes {
+            (self.stubborn_heap_bytes, self.stubborn_other_bytes) = (seen.heap_bytes, seen.other_bytes);
+            let is_worthwhile = seen.heap_bytes >= self.threshold_bytes / FRUITFUL_SHARE;
+            self.pass = Some(Pass {
+                partition: PartitionId(0),
+                cursor: DefragCursor::default(),
+                selection: seen.selection,
+                step_at: now,
+                evacuation: if is_worthwhile { Evacuation::begin() } else { Evacuation::default() },
+            });
+        }
+    }
+
+    /// Ends the pass. The next may begin at once.
+    pub(crate) fn finish(&mut self, now: Mono) {
+        let gained = self.pass.take().map_or(0, |pass| pass.evacuation.gained_bytes());
+        if gained > self.threshold_bytes / FRUITFUL_SHARE {
+            self.stubborn_heap_bytes = 0;
+        }
+        (self.passes, self.look_at) = (self.passes + 1, now);
+    }
+
+    fn heed_limit(&mut self, now: Mono, resident: u64, limit: u64) {
+        let margin = (limit / MARGIN_SHARE).max(MARGIN_BYTES_MIN);
+        let room = limit.saturating_sub(resident) + margin;
+        self.look_at =
+            now + Duration::from_millis(room / WRITTEN_BYTES_PER_MS).clamp(LOOK_PERIOD_MIN, LOOK_PERIOD_MAX);
+        if let Some(above) = resident.checked_sub(limit) {
+            self.threshold_bytes = self.threshold_bytes.min(margin);
+            self.urgency = above
+                .checked_sub(URGENT_MARGINS * margin)
+                .map(|it| (it * DOUBLINGS_PER_MARGIN / margin).min(DOUBLINGS_MAX));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Looks at a node with a limit of 200 MB and a threshold of 20; all sizes in MB.
+    fn begins(defrag: &mut Defrag, resident: u64, other: u64) -> bool {
+        let seen = Fragmentation {
+            heap_bytes: 0,
+            other_bytes: other << 20,
+            threshold_bytes: 20 << 20,
+            resident_bytes: resident << 20,
+            limit_bytes: 200 << 20,
+            selection: Selection::All,
+        };
+        defrag.look(Mono(0), Some(seen));
+        defrag.is_under_way()
+    }
+
+    #[test]
+    fn a_pass_begins_sooner_at_the_limit_and_only_for_new_waste() {
+        let defrag = &mut Defrag::default();
+        assert!(!begins(defrag, 100, 19) && !begins(defrag, 206, 6) && begins(defrag, 207, 7));
+        defrag.finish(Mono(0));
+        assert!(!begins(defrag, 213, 13) && !begins(defrag, 203, 3) && begins(defrag, 210, 10));
+        defrag.look(Mono(0), None);
+        assert!(!defrag.is_under_way(), "it was switched off");
+    }
+
+    #[test]
+    fn steps_grow_with_the_excess_up_to_a_bound() {
+        let paces = [212, 213, 217, 900].map(|resident| {
+            let mut defrag = Defrag::default();
+            assert!(begins(&mut defrag, resident, 50));
+            let (bytes, pause) = defrag.pace();
+            (bytes / STEP_BYTES, pause.as_millis())
+        });
+        assert_eq!(paces, [(1, 1), (1, 0), (4, 0), (32, 0)]);
     }
 }

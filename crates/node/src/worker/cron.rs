@@ -23,7 +23,13 @@ pub(crate) struct Cron {
     /// Members that went down and are still down, with the time this was noticed.
     down_members: Vec<(NodeId, Mono)>,
     warn_at: Mono,
+    /// When this worker next releases its free pages, and the passes that had ended at the last time.
+    release_at: Mono,
+    released_passes: u64,
+    /// When defragmentation is due, and when that is worth waking an idle worker.
     defrag_at: Mono,
+    defrag_wake_at: Mono,
+    is_defrag_behind: bool,
 }
 
 impl Cron {
@@ -32,8 +38,10 @@ impl Cron {
         let has_store_work = self.is_evicting_stores || (env.index == 0 && env.shared.is_backfilling());
         if has_store_work || self.expiry.is_under_way() || self.is_evicting || env.enrols() {
             env.now
-        } else {
+        } else if env.now >= self.defrag_at {
             self.defrag_at
+        } else {
+            self.defrag_wake_at
         }
     }
 

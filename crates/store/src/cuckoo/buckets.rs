@@ -4,6 +4,7 @@
 //! lanes of `bits` bits begin on a half byte at worst, so that up to 16 bits a bucket lies within one 64-bit
 //! load and up to 32 bits within one 128-bit load. A lane of zero is empty.
 
+use crate::defrag::{Mover, Relocate};
 use crate::memory::allocation_bytes;
 use stdx::prefetch::prefetch;
 
@@ -148,6 +149,12 @@ impl Buckets {
     fn equal_lanes(&self, word: u128, fingerprint: u32) -> u128 {
         let different = word ^ (self.low * u128::from(fingerprint));
         different.wrapping_sub(self.low) & !different & self.high
+    }
+}
+
+impl Relocate for Buckets {
+    fn relocate(&mut self, mover: &mut Mover) {
+        mover.slice(&mut self.bytes);
     }
 }
 

@@ -17,6 +17,7 @@
 //! deterministic, but needs undo and moves more.
 
 use super::buckets::{Buckets, SLOTS};
+use crate::defrag::{Mover, Relocate};
 use stdx::hash::mix64;
 
 /// Buckets that one search may expand; counting their alternates, it examines up to four times as many.
@@ -278,6 +279,12 @@ impl SubFilter {
         let rest = value - quotient * u64::from(self.buckets);
         let rest = if rest >= u64::from(self.buckets) { rest - u64::from(self.buckets) } else { rest };
         rest as u32
+    }
+}
+
+impl Relocate for SubFilter {
+    fn relocate(&mut self, mover: &mut Mover) {
+        self.cells.relocate(mover);
     }
 }
 

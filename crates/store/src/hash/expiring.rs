@@ -4,6 +4,7 @@
 //! which gives both a field's expiry time and the fields that are due. So hashes without field TTLs pay
 //! nothing, and fields without a TTL hardly anything.
 
+use crate::defrag::{Mover, Relocate};
 use crate::garbage::Remains;
 use crate::members::{FormerMember, Members};
 use crate::memory::allocation_bytes;
@@ -147,4 +148,13 @@ impl ExpiringHash {
 
 fn wall(at: f64) -> Wall {
     Wall(at as u64)
+}
+
+impl Relocate for ExpiringHash {
+    fn relocate(&mut self, mover: &mut Mover) {
+        mover.each(2, |mover, part| match part {
+            0 => self.fields.relocate(mover),
+            _ => self.deadlines.relocate(mover),
+        });
+    }
 }

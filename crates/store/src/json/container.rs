@@ -8,6 +8,7 @@ use super::names::Names;
 use super::node::{Edit, Node};
 use super::packed::{self, OBJECT, Run};
 use super::{CHUNK_BYTES, Json, PACKED_BYTES_MAX};
+use crate::defrag::{Mover, Relocate};
 use crate::garbage::Remains;
 use crate::memory::{allocation_bytes, filling_len, slice_bytes};
 use std::ops::Range;
@@ -320,6 +321,24 @@ impl Container {
             if let Some(Node::Container(inner)) = chunk.node.as_deref() {
                 inner.check();
             }
+        }
+    }
+}
+
+impl Relocate for Container {
+    fn relocate(&mut self, mover: &mut Mover) {
+        if let Some(names) = &mut self.names {
+            names.relocate(mover);
+        }
+        self.chunks.relocate(mover);
+    }
+}
+
+impl Relocate for Chunk {
+    fn relocate(&mut self, mover: &mut Mover) {
+        mover.slice(&mut self.bytes);
+        if let Some(node) = &mut self.node {
+            node.relocate(mover);
         }
     }
 }

@@ -4,6 +4,7 @@
 //! name, so the caller searches the chunks that it is given. Names with equal slots are interchangeable:
 //! either probe sequence reaches the later slot.
 
+use crate::defrag::{Mover, Relocate};
 use crate::memory::{allocation_bytes, slice_bytes};
 use stdx::hash::hash64;
 
@@ -90,5 +91,13 @@ impl Names {
     pub(super) fn remove_chunk<'a>(&mut self, id: u32, names: impl Iterator<Item = &'a [u8]>) {
         names.for_each(|name| self.remove(name, id));
         self.free_ids.push(id);
+    }
+}
+
+impl Relocate for Names {
+    fn relocate(&mut self, mover: &mut Mover) {
+        mover.slice(&mut self.slots);
+        mover.vec(&mut self.chunks);
+        mover.vec(&mut self.free_ids);
     }
 }

@@ -3,6 +3,7 @@
 use super::container::Container;
 use super::packed::{self, ARRAY, OBJECT, STRING};
 use super::{DEPTH_MAX, Entries, Json};
+use crate::defrag::{Mover, Relocate};
 use crate::garbage::Remains;
 use crate::memory::allocation_bytes;
 use effect::JsonSplice;
@@ -84,6 +85,16 @@ impl Node {
                 container.splice_within(u32::from_le_bytes(*step) as usize, path, edit, remains)
             }
             _ => None,
+        }
+    }
+}
+
+impl Relocate for Node {
+    fn relocate(&mut self, mover: &mut Mover) {
+        match self {
+            Node::Scalar(bytes) => mover.slice(bytes),
+            Node::String(bytes) => mover.vec(bytes),
+            Node::Container(container) => container.relocate(mover),
         }
     }
 }

@@ -11,6 +11,7 @@
 
 use super::entry;
 use super::segment::{End, Totals};
+use crate::defrag::{Mover, Relocate};
 use crate::listpack;
 use crate::memory::{allocation_bytes, slice_bytes};
 
@@ -280,5 +281,11 @@ impl Chunk {
             self.bytes = bytes;
         }
         self.start = new_start as u32;
+    }
+}
+
+impl Relocate for Chunk {
+    fn relocate(&mut self, mover: &mut Mover) {
+        mover.vec(&mut self.bytes);
     }
 }

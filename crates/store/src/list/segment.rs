@@ -4,6 +4,7 @@
 //! chunks, and neither inserting a chunk nor growing a deque moves more than a few tens of kilobytes.
 
 use super::chunk::{CHUNK_BYTES_MAX, Chunk};
+use crate::defrag::{Mover, Relocate};
 use crate::memory::slice_bytes;
 use std::collections::VecDeque;
 use std::ops::{AddAssign, SubAssign};
@@ -293,5 +294,11 @@ pub(super) fn insert_into<T>(parts: &mut VecDeque<T>, place: usize, part: T) {
 pub(super) fn give_back_room<T>(parts: &mut VecDeque<T>) {
     if parts.len() * 4 < parts.capacity() {
         parts.shrink_to(parts.len() * 2);
+    }
+}
+
+impl Relocate for Segment {
+    fn relocate(&mut self, mover: &mut Mover) {
+        self.chunks.relocate(mover);
     }
 }

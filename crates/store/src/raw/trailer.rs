@@ -3,10 +3,10 @@
 //! ```text
 //! trailer: | label id (4) ... | stale window in ms (8), 0 (1): only if there is one |
 //! packed:  the header's value length covers | value | trailer | trailer length (2) |
-//! large:   the key's allocation is | key | trailer |, and the header's value length is the trailer's
+//! large:   the key's allocation is | key | trailer | trailer length (2) |
 //! ```
 
-use super::{Header, KeyRecord, TRAILER};
+use super::{KeyRecord, TRAILER};
 use effect::INVALIDATED;
 use stdx::Wall;
 
@@ -60,32 +60,23 @@ impl KeyRecord {
             return;
         }
         let len = u16::try_from(trailer.len()).expect("the decoder and the commands bound the tags");
+        let end: &[u8] = if len == 0 { &[] } else { &len.to_le_bytes() };
         let key_len = self.key().len();
         if let Some(large) = self.as_large_mut() {
-            large.key = [&large.key[..key_len], trailer].concat().into();
-            self.set_header(Header { value_len: len, ..self.header() });
+            large.key = [&large.key[..key_len], trailer, end].concat().into();
         } else {
-            let end: &[u8] = if len == 0 { &[] } else { &len.to_le_bytes() };
             let body = [self.stored(), trailer, end].concat();
             self.replace(KeyRecord::packed(self.key(), self.kind(), &body, self.expire_at(), self.access()));
         }
-        let header = self.header();
-        let flags = header.flags & !TRAILER | if len == 0 { 0 } else { TRAILER };
-        self.set_header(Header { flags, ..header });
-    }
-
-    /// The value and the trailer of a packed record that has one.
-    #[inline(never)]
-    pub(super) fn split_body(&self) -> (&[u8], &[u8]) {
-        let (rest, len) = self.body().split_last_chunk().expect("a trailer ends with its length");
-        rest.split_at(rest.len() - usize::from(u16::from_le_bytes(*len)))
+        let header = self.header_mut();
+        header.flags = header.flags & !TRAILER | if len == 0 { 0 } else { TRAILER };
     }
 
     fn trailer(&self) -> &[u8] {
         match self.as_large() {
             _ if !self.has_trailer() => &[],
-            Some(large) => &large.key[self.key().len()..],
-            None => self.split_body().1,
+            Some(large) => split(&large.key).1,
+            None => split(self.body()).1,
         }
     }
 
@@ -95,4 +86,11 @@ impl KeyRecord {
         let window_bytes = if trailer.len().is_multiple_of(ID_BYTES) { 0 } else { WINDOW_BYTES };
         trailer.split_at(trailer.len() - window_bytes)
     }
+}
+
+/// What comes before a trailer, and the trailer.
+#[inline(never)]
+pub(super) fn split(bytes: &[u8]) -> (&[u8], &[u8]) {
+    let (rest, len) = bytes.split_last_chunk().expect("a trailer ends with its length");
+    rest.split_at(rest.len() - usize::from(u16::from_le_bytes(*len)))
 }

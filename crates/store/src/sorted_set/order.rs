@@ -10,6 +10,7 @@
 //! merges with a neighbour or borrows from it.
 
 use super::{compare_scores, score_of};
+use crate::defrag::{Mover, Relocate};
 use crate::memory::{filling_len, slice_bytes};
 use crate::raw::Alias;
 use std::cmp::Ordering;
@@ -100,6 +101,29 @@ impl Order {
             self.root = child.branch;
         }
         alias
+    }
+
+    /// Points to the copy of an element instead of the original, which must still be readable.
+    pub(super) fn repoint(&mut self, copy: Alias) {
+        let (score, member) = (score_of(copy.record()), copy.record().key());
+        let mut branch = &mut self.root;
+        loop {
+            match branch {
+                Branch::Leaf(leaf) => {
+                    let place = leaf.binary_search_by(|here| compare_alias(here, score, member));
+                    leaf[place.expect("every element of the table has its place in the order")] = copy;
+                    return;
+                }
+                Branch::Inner(children) => {
+                    let place = child_of(children, score, member);
+                    let child = &mut children[place];
+                    if child.first.record().has_key(member) {
+                        child.first = copy;
+                    }
+                    branch = &mut child.branch;
+                }
+            }
+        }
     }
 
     /// How many elements stand before the first for which `is_before` is false, given its score as well. It
@@ -444,5 +468,23 @@ impl Child {
         assert_eq!((self.len, self.first.record().key()), (len, first.record().key()));
         assert_eq!(compare_scores(self.score, score_of(self.first.record())), Ordering::Equal);
         self.branch.check(false, bytes)
+    }
+}
+
+impl Relocate for Order {
+    fn relocate(&mut self, mover: &mut Mover) {
+        self.root.relocate(mover);
+    }
+}
+
+impl Relocate for Branch {
+    fn relocate(&mut self, mover: &mut Mover) {
+        match self {
+            Branch::Leaf(leaf) => mover.vec(leaf),
+            Branch::Inner(children) => {
+                mover.vec(children);
+                mover.each(children.len(), |mover, index| children[index].branch.relocate(mover));
+            }
+        }
     }
 }

@@ -16,6 +16,7 @@
 //! placed where Redis would place them, by the entries' size in a listpack.
 
 use super::entry::StreamEntry;
+use crate::defrag::{Mover, Relocate};
 use crate::listpack::{FRAME_BYTES, element_bytes, integer_bytes};
 use crate::memory::{allocation_bytes, slice_bytes};
 use crate::varint::{push_bytes, push_varint, split_bytes, split_varint, varint_len};
@@ -316,5 +317,11 @@ impl<'a> Iterator for Entries<'a> {
             0 => StreamEntry::new(id, self.names_count, Some(self.names), values),
             pairs => StreamEntry::new(id, pairs, None, values),
         })
+    }
+}
+
+impl Relocate for Block {
+    fn relocate(&mut self, mover: &mut Mover) {
+        mover.vec(&mut self.bytes);
     }
 }

@@ -4,7 +4,7 @@ use super::random::{KINDS, NOW, effect_on};
 use super::{Inverse, Undo};
 use crate::eviction::{Evictor, Group, Partitions, Policy};
 use crate::snapshot::{entry_digest, with_effect};
-use crate::{PLACE_END, Partition, Trim, ValueRef};
+use crate::{DefragCursor, PLACE_END, Partition, Selection, Trim, ValueRef};
 use effect::{Cause, Effect, Elements, Kind, RecordBuilder};
 use std::sync::Arc;
 use stdx::hash::hash64;
@@ -263,4 +263,28 @@ fn a_packed_value_is_copied_once_and_a_large_one_never() {
     let log = partition.end_undo();
     let copies = log.entries.iter().filter(|entry| matches!(entry.inverse, Inverse::Key(_))).count();
     assert_eq!((copies, log.entries.len()), (1, 19));
+}
+
+#[test]
+fn defragmentation_between_changes_leaves_no_trace() {
+    let (seeds, rounds) = if cfg!(miri) { (1, 8) } else { (4, 250) };
+    for seed in 0..seeds {
+        let random = &mut Random::seeded(seed);
+        let (mut moved, mut never, mut at) = (Partition::new(7), Partition::new(7), DefragCursor::default());
+        for _ in 0..rounds {
+            let [.., lasting] = interleave(&mut moved, random);
+            apply(&mut never, &lasting);
+            let bytes = moved.memory_bytes();
+            at = moved.defragment(at, 1 << random.below(22), Selection::All).1.unwrap_or_default();
+            assert_eq!(moved.memory_bytes(), bytes);
+            check_equal(&moved, &never, seed);
+        }
+        let whole = moved.defragment(DefragCursor::default(), usize::MAX, Selection::All).0.bytes;
+        let (mut next, mut stepwise) = (Some(DefragCursor::default()), 0);
+        while let Some(at) = next {
+            let (step, behind) = moved.defragment(at, 0, Selection::All);
+            (next, stepwise) = (behind, stepwise + step.bytes);
+        }
+        assert_eq!(stepwise, whole, "the shortest steps move everything once");
+    }
 }

@@ -38,6 +38,12 @@ const UNSAFE_MODULES: &[&str] = &[
     "crates/stdx/src/allocator.rs",
     "crates/stdx/src/carryless.rs",
     "crates/stdx/src/clock.rs",
+    "crates/stdx/src/heap.rs",
+    "crates/stdx/src/heap/blocks.rs",
+    "crates/stdx/src/heap/owned.rs",
+    "crates/stdx/src/heap/span.rs",
+    "crates/stdx/src/heap/spans.rs",
+    "crates/stdx/src/heap/tests.rs",
     "crates/stdx/src/prefetch.rs",
     "crates/store/src/raw.rs",
 ];

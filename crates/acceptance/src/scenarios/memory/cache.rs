@@ -14,9 +14,11 @@ use std::time::Duration;
 pub(super) const MEGABYTE: usize = 1 << 20;
 /// With its key and header an entry takes [`ENTRY_BYTES`].
 const VALUE_BYTES: usize = 4_000;
-const ENTRY_BYTES: u64 = 4_120;
+const ENTRY_BYTES: u64 = 4_048;
 const PIPELINE: u64 = 100;
 const SAMPLE_PERIOD: Duration = Duration::from_millis(5);
+/// A release build has some 16 MB of files resident, and an unoptimised one over 40.
+const RELEASE_CODE_BYTES: u64 = 18 << 20;
 const USED_PERCENT_MAX: f64 = 103.0;
 const RESIDENT_PERCENT_MAX: f64 = 130.0;
 
@@ -32,6 +34,8 @@ pub(super) struct Cache {
 pub(super) struct Peaks {
     used: u64,
     resident: u64,
+    /// The same with no more code than a release build has.
+    pub(super) released_resident: u64,
     refused: u64,
 }
 
@@ -90,6 +94,7 @@ impl Cache {
                 Ok(Peaks {
                     used: all.used.max(one.used),
                     resident: all.resident.max(one.resident),
+                    released_resident: all.released_resident.max(one.released_resident),
                     refused: all.refused + one.refused,
                 })
             })
@@ -106,7 +111,7 @@ impl Cache {
         Ok(())
     }
 
-    fn percent(&self, bytes: u64) -> f64 {
+    pub(super) fn percent(&self, bytes: u64) -> f64 {
         bytes as f64 * 100.0 / self.limit as f64
     }
 
@@ -135,11 +140,21 @@ fn sample(node: &Node, stop: &AtomicBool) -> Result<Peaks> {
         while !stop.load(Relaxed) {
             peaks.used = peaks.used.max(client.figure("memory", "used_memory")?.saturating_sub(startup));
             peaks.resident = peaks.resident.max(node.resident_bytes()?);
+            peaks.released_resident = peaks.released_resident.max(released_resident(node)?);
             sleep(SAMPLE_PERIOD);
         }
         peaks.refused = bystander.join().expect("it does not panic")?;
         Ok(peaks)
     })
+}
+
+fn released_resident(node: &Node) -> Result<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid()?))?;
+    let bytes = |name: &str| -> Result<u64> {
+        let figure = status.split_whitespace().skip_while(|word| *word != name).nth(1);
+        Ok(figure.and_then(|it| it.parse::<u64>().ok()).ok_or("no resident size in /proc")? * 1024)
+    };
+    Ok(bytes("VmRSS:")? - bytes("RssFile:")?.saturating_sub(RELEASE_CODE_BYTES))
 }
 
 /// Small writes, until `stop`; how many were refused with OOM.

@@ -1,36 +1,63 @@
 //! Active defragmentation (`activedefrag`): passes over all partitions, in short steps between turns.
 //!
-//! Workers do it, not a dedicated thread: allocator pages are per thread, so only their owner can fill gaps.
+//! Workers do it, not a dedicated thread, so that writers slow down when it falls behind.
 
 use crate::base::Counter;
+use crate::shared::defrag::{Defrag, LOOK_PERIOD_MAX};
 use crate::worker::{Cron, Env};
 use std::time::Duration;
-use stdx::PartitionId;
-use store::DefragCursor;
 
-/// How often fragmentation is checked, and a worker releases its free pages.
-const LOOK_PERIOD: Duration = Duration::from_secs(1);
-/// Work per step, as [`store::Partition::defragment`] counts it, and the pause after it: about 0.1 ms per ms.
-const STEP_BYTES: usize = 512 * 1024;
-const STEP_PAUSE: Duration = Duration::from_millis(1);
+/// How long an urgent step waits for a partition, and the pause after any lock was busy.
+const LOCK_WAIT: Duration = Duration::from_millis(1);
+/// Far above the limit, a worker waits this long for another's step rather than write on.
+const STEP_WAIT: Duration = Duration::from_millis(4);
 
 impl Cron {
-    /// Runs a step of the current pass, or checks whether a pass is due.
+    /// Checks whether a pass is due, and runs a step of the current one.
     pub(crate) fn defragment(&mut self, env: &Env) {
-        self.defrag_at = env.now + STEP_PAUSE;
-        let Some(mut defrag) = env.shared.defrag.try_lock() else { return };
-        let fragmentation = env.shared.platform.fragmentation();
-        let Some((id, at)) = defrag.next.take().filter(|_| fragmentation.is_some()) else {
-            self.defrag_at = env.now + LOOK_PERIOD;
-            fragmentation.into_iter().for_each(|fragmentation| defrag.look(fragmentation));
-            drop(defrag);
-            env.shared.platform.release_thread_memory();
+        let wait = if self.is_defrag_behind { STEP_WAIT } else { Duration::ZERO };
+        let Some(mut defrag) = env.shared.defrag.try_lock_for(wait) else {
+            (self.defrag_at, self.defrag_wake_at) = (env.now + LOCK_WAIT, env.now + LOCK_WAIT);
             return;
         };
-        let Some(cell) = env.cells.get(id) else { return };
-        let (keys, next) =
-            cell.state.try_lock().map_or((0, Some(at)), |mut state| state.store.defragment(at, STEP_BYTES));
-        defrag.next = Some(next.map_or((PartitionId(id.0 + 1), DefragCursor::default()), |at| (id, at)));
-        env.stat(Counter::Defragmented, keys);
+        if env.now >= defrag.look_at {
+            defrag.look(env.now, env.shared.platform.fragmentation());
+        }
+        step(&mut defrag, env);
+        self.is_defrag_behind = defrag.is_behind();
+        (self.defrag_at, self.defrag_wake_at) = match &defrag.pass {
+            Some(pass) => (pass.step_at, pass.step_at),
+            None => (defrag.look_at, defrag.look_at.max(env.now + LOOK_PERIOD_MAX)),
+        };
+        let has_pass_ended = std::mem::replace(&mut self.released_passes, defrag.passes) != defrag.passes;
+        drop(defrag);
+        if has_pass_ended || env.now >= self.release_at {
+            self.release_at = env.now + LOOK_PERIOD_MAX;
+            env.shared.platform.release_thread_memory();
+        }
+        if has_pass_ended {
+            env.shared.platform.purge_memory_soon();
+        }
+    }
+}
+
+fn step(defrag: &mut Defrag, env: &Env) {
+    let (mut budget, pause) = defrag.pace();
+    let Some(pass) = defrag.pass.as_mut().filter(|pass| env.now >= pass.step_at) else { return };
+    pass.step_at = env.now + pause;
+    while budget > 0 {
+        let Some(cell) = env.cells.get(pass.partition) else { return defrag.finish(env.now) };
+        let wait = if pause.is_zero() { LOCK_WAIT } else { Duration::ZERO };
+        let Some(mut state) = cell.state.try_lock_for(wait) else {
+            pass.step_at = env.now + wait + LOCK_WAIT;
+            return;
+        };
+        let (done, next) = state.store.defragment(std::mem::take(&mut pass.cursor), budget, pass.selection);
+        match next {
+            Some(cursor) => pass.cursor = cursor,
+            None => pass.partition.0 += 1,
+        }
+        budget = budget.saturating_sub(done.cost);
+        env.stat(Counter::Defragmented, done.keys);
     }
 }

@@ -1,0 +1,17 @@
+// mimalloc, and one question that needs its internals.
+//
+// Its own `mi_unsafe_heap_page_is_under_utilized` passes over the pages that no thread owns, and a page that
+// was full once is usually among those.
+
+#include "static.c"
+
+// Whether more than an eighth of the page around the address is free, and this thread does not allocate from
+// that page next. The owner may change the counts meanwhile, which only makes the answer stale.
+bool hypercache_is_in_sparse_page(const void* address) {
+  const mi_page_t* page = _mi_safe_ptr_page(address);
+  if (page == NULL) return true;
+  const size_t used = __atomic_load_n(&page->used, __ATOMIC_RELAXED);
+  const size_t capacity = __atomic_load_n(&page->capacity, __ATOMIC_RELAXED);
+  if (used * 8 >= capacity * 7) return false;
+  return mi_page_thread_id(page) != _mi_thread_id() || page->prev != NULL;
+}
