@@ -33,6 +33,7 @@ jobs:
         run: test "$GITHUB_REF_NAME" = "v$(cargo pkgid hypercache | sed 's/.*[#@]//')"
       - name: Put conda on the path
         run: echo "$CONDA/condabin" >> "$GITHUB_PATH"
+      - run: sudo apt-get update -q && sudo apt-get install -q -y valgrind
       - run: cargo xtask ci
       - run: cargo clean && cargo xtask check-release
 

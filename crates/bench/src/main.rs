@@ -13,6 +13,7 @@ mod expiry;
 mod hitratio;
 mod peers;
 mod queues;
+mod trace;
 mod transaction_cost;
 
 use harness::{EXIT_USAGE, floor};

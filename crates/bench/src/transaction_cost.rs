@@ -11,8 +11,8 @@ use harness::cluster::{Cluster, Options};
 use harness::context::Context;
 use harness::multi_key::{Tags, execute};
 use harness::report::Report;
-use harness::resp_client::{Reply, RespClient};
-use harness::servers::{BOTH_PROCESSORS, Running, Target, cpu_of};
+use harness::resp_client::RespClient;
+use harness::servers::{Running, Target, cpu_of};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, ExitCode};
@@ -100,15 +100,7 @@ pub(crate) fn main(arguments: &[String]) -> ExitCode {
 
 fn measure(context: &Context) -> Result<Report> {
     let valkey = Target::valkey(&context.root)?;
-    let primary = Running::start(&valkey, BOTH_PROCESSORS, 1)?;
-    let mut client = RespClient::connect(primary.address, TIMEOUT)?;
-    execute(&mut client, &["CONFIG SET repl-diskless-sync-delay 0"])?;
-    let follow =
-        ["--replicaof".to_owned(), primary.address.ip().to_string(), primary.address.port().to_string()];
-    let replica = Running::start_with(&valkey, BOTH_PROCESSORS, 1, &follow)?;
-    if execute(&mut client, &["SET replicated yes", "WAIT 1 20000"])? != Reply::Integer(1) {
-        return Err("Valkey's replica has not caught up".into());
-    }
+    let [primary, replica] = Running::with_replica(&valkey)?;
     let theirs = Servers { address: primary.address, pids: vec![primary.pid(), replica.pid()] };
     let cluster = Cluster::formed(&context.binary, &Options::nodes(NODES))?;
     let pids = cluster.nodes.iter().map(|node| node.pid()).collect::<Result<_>>()?;

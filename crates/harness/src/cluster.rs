@@ -457,10 +457,19 @@ impl Node {
 
 /// The resident memory of any process, in bytes.
 pub fn resident_bytes(pid: u32) -> Result<u64> {
+    status_bytes(pid, "VmRSS:")
+}
+
+/// The most resident memory that a process has had, in bytes.
+pub fn peak_resident_bytes(pid: u32) -> Result<u64> {
+    status_bytes(pid, "VmHWM:")
+}
+
+fn status_bytes(pid: u32, field: &str) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line =
-        status.lines().find(|line| line.starts_with("VmRSS:")).ok_or("no VmRSS: the process has ended")?;
-    let kib: u64 = line.split_whitespace().nth(1).ok_or("VmRSS without a number")?.parse()?;
+    let line = status.lines().find_map(|line| line.strip_prefix(field));
+    let kib: u64 =
+        line.ok_or(format!("no {field} the process has ended"))?.trim_end_matches("kB").trim().parse()?;
     Ok(kib * 1024)
 }
 

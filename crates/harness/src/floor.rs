@@ -1,12 +1,13 @@
 //! `compare floor`: a server that does nothing, to separate the system's cost from what a server adds.
 //!
-//! It answers `+OK` to every command, without parsing, data or statistics. Unpipelined, nearly all the cost
+//! It answers `+OK` to every command, without data or statistics. Unpipelined, nearly all the cost
 //! of an operation is the system's. With a log, it writes its input to a file and replies once that is
 //! synced; one thread serves while another waits for the disk.
 //!
 //! It is no lower bound: io_uring, or waking up less often, can cost less than its epoll loop.
 
 use crate::Result;
+use crate::framing::frame_end;
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token, Waker};
 use std::fs::File;
@@ -76,6 +77,8 @@ fn serve(port: u16, log: Option<&str>) -> Result<()> {
     let mut log = log.map(|path| open_log(path, Waker::new(poll.registry(), SYNCED)?)).transpose()?;
     let (mut events, mut buffer) = (Events::with_capacity(EVENTS_MAX), vec![0; READ_BYTES]);
     let mut clients: Vec<Option<TcpStream>> = Vec::new();
+    // The length of the last read, and its commands. Under one load, equal lengths mean equal counts.
+    let mut last = (0, 0);
     loop {
         match poll.poll(&mut events, None) {
             // The process was paused by a signal while other servers were measured.
@@ -84,7 +87,10 @@ fn serve(port: u16, log: Option<&str>) -> Result<()> {
         }
         for event in &events {
             match event.token() {
-                LISTENER => accept(&listener, &poll, &mut clients)?,
+                LISTENER => {
+                    accept(&listener, &poll, &mut clients)?;
+                    last = (0, 0);
+                }
                 SYNCED => {
                     let answers = log.as_mut().and_then(|log| log.syncing.take()).unwrap_or_default();
                     answers.into_iter().for_each(|(client, count)| answer(&mut clients, client, count));
@@ -92,7 +98,8 @@ fn serve(port: u16, log: Option<&str>) -> Result<()> {
                 Token(client) => {
                     let Some(len) = read(&mut clients, client, &mut buffer) else { continue };
                     let request = buffer.get(..len).unwrap_or_default();
-                    let count = commands(request);
+                    let count = if len == last.0 { last.1 } else { commands(request)? };
+                    last = (len, count);
                     match &mut log {
                         Some(log) => {
                             log.pending.0.extend_from_slice(request);
@@ -109,9 +116,14 @@ fn serve(port: u16, log: Option<&str>) -> Result<()> {
     }
 }
 
-/// Counts commands by their leading `*`, which no argument here contains. An inline command has none.
-fn commands(request: &[u8]) -> usize {
-    request.iter().filter(|byte| **byte == b'*').count().max(1)
+/// Counts the commands of a read. On loopback, a small write arrives in one piece.
+fn commands(request: &[u8]) -> Result<usize> {
+    let (mut at, mut count) = (0, 0);
+    while at < request.len() {
+        at = frame_end(request, at).ok_or("a command arrived in pieces")?;
+        count += 1;
+    }
+    Ok(count)
 }
 
 fn accept(listener: &TcpListener, poll: &Poll, clients: &mut Vec<Option<TcpStream>>) -> Result<()> {

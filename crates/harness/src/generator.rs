@@ -9,7 +9,9 @@ use std::process::Command;
 use std::time::Duration;
 
 /// Requests in flight per connection while a server is filled.
-const FILL_PIPELINE: &str = "64";
+const FILL_PIPELINE: u64 = 64;
+/// Their values take at most this much, so that buffers stay small beside the data.
+pub const FILL_BYTES: u64 = 64 * 1024;
 
 /// Enough for every buffer of a server to be used once.
 const TOUCHES: &str = "100000";
@@ -100,7 +102,8 @@ impl<'a> Generator<'a> {
     /// Writes every key once; returns what that took.
     pub fn fill(&self, keys: u64, value_bytes: u64, ttl_s: Option<u64>) -> Result<Found> {
         let mut arguments = words(&["--command", "set", "--distribution", "sequential", "--warmup", "0"]);
-        arguments.extend(words(&["--pipeline", FILL_PIPELINE, "--connections", "8"]));
+        let pipeline = (FILL_BYTES / value_bytes.max(1)).clamp(1, FILL_PIPELINE).to_string();
+        arguments.extend(words(&["--pipeline", &pipeline, "--connections", "8"]));
         arguments.extend(["--keys".to_owned(), keys.to_string(), "--requests".to_owned(), keys.to_string()]);
         arguments.extend(["--value-size".to_owned(), value_bytes.to_string()]);
         arguments.extend(ttl_s.iter().flat_map(|ttl| ["--ttl".to_owned(), ttl.to_string()]));
@@ -110,7 +113,8 @@ impl<'a> Generator<'a> {
     /// Reads missing keys, with the pipeline depth of [`Generator::fill`]. Once a server has touched its
     /// buffers, its memory growth shows only what it stores for keys.
     pub fn touch(&self) -> Result<Found> {
-        let mut arguments = words(&["--command", "get", "--warmup", "0", "--pipeline", FILL_PIPELINE]);
+        let mut arguments =
+            words(&["--command", "get", "--warmup", "0", "--pipeline", &FILL_PIPELINE.to_string()]);
         arguments.extend(words(&["--connections", "8", "--keys", "1000", "--requests", TOUCHES]));
         self.run(&arguments)
     }

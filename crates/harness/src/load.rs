@@ -4,6 +4,7 @@
 //! so that the loop stays cheap compared with the server.
 
 use crate::Result;
+use crate::framing::frame_end;
 use crate::histogram::Histogram;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
@@ -22,6 +23,8 @@ const STALL_MAX: Duration = Duration::from_secs(10);
 pub enum Protocol {
     /// RESP2 bulk replies.
     Resp,
+    /// RESP2, so many commands in each request. An error or a miss fails the load.
+    Pipeline(usize),
     /// HTTP/1.1 keep-alive with a content length.
     Http,
 }
@@ -172,13 +175,20 @@ impl Connection {
                     )
                     .into());
                 }
-                Ok(count) => self.received.extend_from_slice(&buffer[..count]),
+                Ok(count) => {
+                    self.received.extend_from_slice(&buffer[..count]);
+                    // A short read has emptied the socket.
+                    if count < buffer.len() && matches!(protocol, Protocol::Pipeline(_)) {
+                        break;
+                    }
+                }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                 Err(error) => return Err(error.into()),
             }
         }
         let whole = match protocol {
-            Protocol::Resp => resp_length(&self.received),
+            Protocol::Resp => frame_end(&self.received, 0),
+            Protocol::Pipeline(replies) => pipeline_length(&self.received, replies)?,
             Protocol::Http => http_length(&self.received)?,
         };
         if whole != Some(self.received.len()) {
@@ -186,6 +196,7 @@ impl Connection {
         }
         let good = match protocol {
             Protocol::Resp => self.received.starts_with(b"$") && !self.received.starts_with(b"$-"),
+            Protocol::Pipeline(_) => true,
             Protocol::Http => self.received.starts_with(b"HTTP/1.1 200"),
         };
         self.received.clear();
@@ -193,15 +204,19 @@ impl Connection {
     }
 }
 
-/// The length of the one reply at the front, when its head is there.
-fn resp_length(bytes: &[u8]) -> Option<usize> {
-    let line_end = find(bytes, b"\r\n")?;
-    let line = bytes.get(..line_end)?;
-    let body = match line.first()? {
-        b'$' => std::str::from_utf8(&line[1..]).ok()?.parse::<usize>().map_or(0, |length| length + 2),
-        _ => 0,
-    };
-    Some(line_end + 2 + body)
+/// The length of so many replies, when all are there.
+fn pipeline_length(bytes: &[u8], replies: usize) -> Result<Option<usize>> {
+    let mut at = 0;
+    for _ in 0..replies {
+        let Some(end) = frame_end(bytes, at) else { return Ok(None) };
+        if bytes[at] == b'-' || (bytes[at] == b'$' && bytes[at + 1] == b'-') {
+            return Err(
+                format!("the server answered {}", String::from_utf8_lossy(&bytes[at..end]).trim()).into()
+            );
+        }
+        at = end;
+    }
+    Ok(Some(at))
 }
 
 /// The length of the one response at the front, when its head is there.
@@ -222,8 +237,13 @@ fn find(bytes: &[u8], pattern: &[u8]) -> Option<usize> {
 
 /// Keeps the calling thread on one processor.
 pub fn pin_to(processor: usize) -> Result<()> {
+    pin_to_all(&[processor])
+}
+
+/// Keeps the calling thread, and what it starts, on these processors.
+pub fn pin_to_all(processors: &[usize]) -> Result<()> {
     let mut set = CpuSet::new();
-    set.set(processor);
+    processors.iter().for_each(|processor| set.set(*processor));
     Ok(sched_setaffinity(None::<Pid>, &set)?)
 }
 
@@ -233,10 +253,10 @@ mod tests {
 
     #[test]
     fn replies_are_measured_whole() {
-        assert_eq!(resp_length(b"$3\r\nfoo\r\n"), Some(9));
-        assert_eq!(resp_length(b"$3\r\nf"), Some(9));
-        assert_eq!(resp_length(b"$-1\r\n"), Some(5));
-        assert_eq!(resp_length(b"+OK\r"), None);
+        assert_eq!(pipeline_length(b":-1\r\n$3\r\nfoo\r\n", 2).expect("no error"), Some(14));
+        assert_eq!(pipeline_length(b":1\r\n$3\r\nf", 2).expect("no error"), None);
+        assert!(pipeline_length(b":1\r\n-NOSCRIPT\r\n", 2).is_err());
+        assert!(pipeline_length(b":1\r\n$-1\r\n", 2).is_err());
         let http = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nA: b\r\n\r\n{}";
         assert_eq!(http_length(http).expect("valid"), Some(http.len()));
         assert_eq!(http_length(b"HTTP/1.1 200 OK\r\n").expect("valid"), None);

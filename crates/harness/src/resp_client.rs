@@ -75,13 +75,26 @@ impl RespClient {
 
     /// A numeric field of a section of INFO.
     pub fn figure(&mut self, section: &str, name: &str) -> crate::Result<u64> {
+        self.optional_figure(section, name)?.ok_or_else(|| format!("INFO {section} has no {name}").into())
+    }
+
+    /// A numeric field that not every server has.
+    pub fn optional_figure(&mut self, section: &str, name: &str) -> crate::Result<Option<u64>> {
         let Reply::Bulk(text) = self.command(&["INFO", section])? else {
             return Err(format!("INFO {section} is no text").into());
         };
         let text = String::from_utf8_lossy(&text).into_owned();
-        let number =
-            text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.trim().parse().ok());
-        number.ok_or_else(|| format!("INFO {section} has no {name}").into())
+        Ok(text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.trim().parse().ok()))
+    }
+
+    /// Sends so many encoded commands and returns their replies. Fails if one is an error.
+    pub fn pipeline(&mut self, encoded: &[u8], commands: usize) -> crate::Result<Vec<Reply>> {
+        self.send(encoded)?;
+        let reply = |_| match self.receive()? {
+            Reply::Error(error) => Err(error.into()),
+            reply => Ok(reply),
+        };
+        (0..commands).map(reply).collect()
     }
 
     /// Writes already encoded commands.

@@ -20,9 +20,12 @@ pub const SERVER_PROCESSOR: &str = "0";
 pub const LOAD_PROCESSOR: &str = "1";
 /// Both, for what shares them.
 pub const BOTH_PROCESSORS: &str = "0,1";
+/// As a number of threads: what the server chooses by itself.
+pub const DEFAULT_THREADS: usize = 0;
 
-/// Where `cargo xtask bench peers` puts Valkey, from the project's root.
+/// Where `cargo xtask bench peers` puts Valkey and Redis, from the project's root.
 const VALKEY_PROGRAM: &str = ".tools/valkey/bin/valkey-server";
+const REDIS_8_PROGRAM: &str = ".tools/redis-8/bin/redis-server";
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const PROBE_PAUSE: Duration = Duration::from_millis(20);
@@ -42,7 +45,7 @@ pub const REDIS: &str = "Redis";
 /// The name of memcached.
 pub const MEMCACHED: &str = "memcached";
 /// The name of the server that does nothing.
-pub const FLOOR: &str = "no server at all";
+pub const FLOOR: &str = "do-nothing server";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
@@ -59,6 +62,7 @@ enum Kind {
 }
 
 /// A server that can be started.
+#[derive(Clone)]
 pub struct Target {
     /// Its name in tables.
     pub name: &'static str,
@@ -95,6 +99,14 @@ impl Target {
         Ok(Target { name: REDIS, version, kind: Kind::Redis, program })
     }
 
+    /// The Redis 8 that is installed in the checkout at `root`.
+    pub fn redis_8(root: &Path) -> Result<Target> {
+        let program = root.join(REDIS_8_PROGRAM);
+        let version = version(&program, "--version")
+            .map_err(|error| format!("{error}: cargo xtask bench peers installs Redis"))?;
+        Ok(Target { name: REDIS, version, kind: Kind::Redis, program })
+    }
+
     /// The Valkey that is installed in the checkout at `root`.
     pub fn valkey(root: &Path) -> Result<Target> {
         let program = root.join(VALKEY_PROGRAM);
@@ -117,6 +129,11 @@ impl Target {
         matches!(self.kind, Kind::HyperCache { .. })
     }
 
+    /// Whether it is the server that does nothing.
+    pub fn is_floor(&self) -> bool {
+        matches!(self.kind, Kind::Floor { .. })
+    }
+
     /// Whether it is ours on the epoll path.
     pub fn is_epoll(&self) -> bool {
         matches!(self.kind, Kind::HyperCache { backend: None | Some("epoll") })
@@ -128,7 +145,8 @@ impl Target {
     }
 
     fn command_line(&self, ports: &[u16; 3], dir: &Path, threads: usize) -> Vec<String> {
-        let (port, threads) = (ports[0].to_string(), threads.to_string());
+        let (port, count) = (ports[0].to_string(), threads.to_string());
+        let threads = |flag| if threads == DEFAULT_THREADS { Vec::new() } else { vec![flag, count.as_str()] };
         let log_file = dir.join("floor.log").display().to_string();
         let dir = dir.display().to_string();
         let words: Vec<String> = match self.kind {
@@ -145,18 +163,21 @@ impl Target {
                     "--dir",
                     &dir,
                 ]);
-                words.extend(["--io-threads", &threads, "--maxclients", CLIENTS_MAX]);
+                words.extend(["--maxclients", CLIENTS_MAX]);
+                words.extend(threads("--io-threads"));
                 words.extend(backend.iter().flat_map(|backend| ["--io-backend", backend]));
                 words.into_iter().map(str::to_owned).collect()
             }
             Kind::Valkey | Kind::Redis => {
                 let mut words = vec!["--port", &port, "--bind", "127.0.0.1", "--dir", &dir, "--save", ""];
-                words.extend(["--appendonly", "no", "--io-threads", &threads, "--maxclients", CLIENTS_MAX]);
+                words.extend(["--appendonly", "no", "--maxclients", CLIENTS_MAX]);
+                words.extend(threads("--io-threads"));
                 words.extend(["--loglevel", "warning"]);
                 words.into_iter().map(str::to_owned).collect()
             }
             Kind::Memcached => {
-                let mut words = vec!["-l", "127.0.0.1", "-p", &port, "-U", "0", "-t", &threads];
+                let mut words = vec!["-l", "127.0.0.1", "-p", &port, "-U", "0"];
+                words.extend(threads("-t"));
                 words.extend(["-m", "12000", "-c", CLIENTS_MAX]);
                 if rustix::process::getuid().is_root() {
                     words.extend(["-u", "nobody"]);
@@ -217,6 +238,19 @@ impl Running {
         let mut running = Running { address, protocol: target.protocol(), child, dir, words };
         running.wait_until_writable(target.name, START_TIMEOUT)?;
         Ok(running)
+    }
+
+    /// Starts a primary and a replica of Valkey or Redis on both processors, and waits until they are in sync.
+    pub fn with_replica(target: &Target) -> Result<[Running; 2]> {
+        let start = |flags: &[&str]| Running::start_with(target, BOTH_PROCESSORS, 1, &words(flags));
+        let primary = start(&["--repl-diskless-sync-delay", "0"])?;
+        let replica = start(&["--replicaof", "127.0.0.1", &primary.address.port().to_string()])?;
+        let mut client = RespClient::connect(primary.address, 2 * START_TIMEOUT)?;
+        client.command(&["SET", "probe", "x"])?;
+        if client.count(&["WAIT", "1", &START_TIMEOUT.as_millis().to_string()])? != 1 {
+            return Err(format!("{}'s replica does not follow", target.name).into());
+        }
+        Ok([primary, replica])
     }
 
     /// Stops the server as a service manager would and restarts it on the same data. Returns the time from
@@ -314,7 +348,7 @@ impl Running {
 
     fn keys(&self) -> Result<u64> {
         if self.protocol != "memcached" {
-            let mut client = RespClient::connect(self.address, PROBE_TIMEOUT)?;
+            let mut client = RespClient::connect(self.address, START_TIMEOUT)?;
             return match client.command(&["DBSIZE"])? {
                 Reply::Integer(keys) => Ok(u64::try_from(keys)?),
                 other => Err(format!("DBSIZE: {other:?}").into()),

@@ -5,17 +5,12 @@ use crate::command::{cargo, run};
 use crate::{Result, frameworks, fuzz, redis_tests, released, tools, web_clients};
 use std::path::Path;
 
-/// The other servers of the comparison: Debian's packages, and a file of each.
-const PEER_PACKAGES: &[(&str, &str)] = &[
-    ("redis-server", "/usr/bin/redis-server"),
-    ("redis-tools", "/usr/bin/redis-benchmark"),
-    ("memcached", "/usr/bin/memcached"),
-    ("util-linux", "/usr/bin/taskset"),
-];
+/// Debian's packages for `bench peers`, and a file of each.
+const TASKSET: (&str, &str) = ("util-linux", "/usr/bin/taskset");
+const MEMCACHED: (&str, &str) = ("memcached", "/usr/bin/memcached");
 
 /// What comparisons with Redis alone need: servers are bound to processors there as well.
-const REDIS_PACKAGES: &[(&str, &str)] =
-    &[("redis-server", "/usr/bin/redis-server"), ("util-linux", "/usr/bin/taskset")];
+const REDIS_PACKAGES: &[(&str, &str)] = &[("redis-server", "/usr/bin/redis-server"), TASKSET];
 
 /// Benches by their short names, with the scenario that measures each.
 const BENCHES: &[(&str, &str)] =
@@ -74,11 +69,15 @@ pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
     )?;
     match name.as_str() {
         "peers" => {
-            install_peers(root)?;
+            install_valkey(root)?;
+            tools::install_from_conda(root, &tools::REDIS)?;
+            if rest.iter().any(|argument| argument.to_lowercase().contains("memcached")) {
+                install_packages(root, &[MEMCACHED])?;
+            }
             return comparison(root, arguments);
         }
         "transactions" => {
-            install_peers(root)?;
+            install_valkey(root)?;
             return comparison(root, &with_name("transaction-cost", rest));
         }
         "hitratio" | "durability" | "expiry" => {
@@ -100,10 +99,12 @@ pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
 
 /// Compares with other servers; see `crates/bench/src/peers`, `hitratio` and `expiry`.
 fn comparison(root: &Path, arguments: &[String]) -> Result<()> {
-    cargo(root, &["build", "--release", "--locked", "--bin", "hypercache", "--bin", "compare"])?;
-    let program = root.join("target/release/compare").display().to_string();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    run(root, &program, &arguments)
+    let mut options = vec!["--release", "--bin", "compare"];
+    if !arguments.contains(&"--binary") && !arguments.contains(&"--help") {
+        options.extend(["--bin", "hypercache"]);
+    }
+    run(root, Build::run(root, &options)?.program("compare")?, &arguments)
 }
 
 fn install_packages(root: &Path, packages: &[(&str, &str)]) -> Result<()> {
@@ -112,8 +113,8 @@ fn install_packages(root: &Path, packages: &[(&str, &str)]) -> Result<()> {
     if missing.is_empty() { Ok(()) } else { tools::install_debian_packages(root, &missing) }
 }
 
-fn install_peers(root: &Path) -> Result<()> {
-    install_packages(root, PEER_PACKAGES)?;
+fn install_valkey(root: &Path) -> Result<()> {
+    install_packages(root, &[TASKSET])?;
     tools::install_from_conda(root, &tools::VALKEY)
 }
 

@@ -1,8 +1,9 @@
 //! Builds with cargo, and reads from its messages which executables came of it and where they are.
 
 use crate::Result;
-use crate::command::cargo_output;
+use crate::command::{cargo_program, command, run_command};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// A program or a test executable.
 #[derive(Debug, PartialEq)]
@@ -25,8 +26,13 @@ pub(crate) struct Build(Vec<Executable>);
 impl Build {
     /// Runs `cargo build` with these options.
     pub(crate) fn run(dir: &Path, options: &[&str]) -> Result<Build> {
+        Build::run_with(command(dir, &cargo_program()), options)
+    }
+
+    /// Like [`Build::run`], with a cargo that has its own environment or priority.
+    pub(crate) fn run_with(mut cargo: Command, options: &[&str]) -> Result<Build> {
         let build = ["build", "--locked", "--message-format", "json-render-diagnostics"];
-        let messages = cargo_output(dir, &[&build[..], options].concat())?;
+        let messages = run_command(cargo.args(build).args(options))?;
         messages.lines().filter_map(|line| executable(line).transpose()).collect::<Result<_>>().map(Build)
     }
 

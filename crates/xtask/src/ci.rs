@@ -3,7 +3,7 @@
 use crate::artifacts::{Build, Executable};
 use crate::command::{cargo, cargo_output, output_of, run};
 use crate::summary::Summary;
-use crate::{Result, dist, frameworks, integrations, released, runner, tidy, tools};
+use crate::{Result, dist, frameworks, instructions, integrations, released, runner, tidy, tools};
 use std::path::Path;
 
 /// The scenarios of the quick tier. They need no root, and no program but Redis, Valkey and Schemathesis.
@@ -42,6 +42,7 @@ const UNOPTIMISED: &[&str] = &[
     "hypercache-harness",
     "acceptance",
     "bench",
+    "instructions",
 ];
 
 /// Features that no server for users may have.
@@ -59,11 +60,14 @@ const MIRI_RUNS: &[(&str, &[&str])] = &[
 const STORE_SKIPPED: &[&str] =
     &["--skip", "bloom", "--skip", "cuckoo", "--skip", "list::", "--skip", "stream::", "--skip", "json::"];
 
+const INSTRUCTIONS: &str = "instructions per request";
+
 /// The options of `test` and `ci`.
 #[derive(Clone, Copy, Default)]
 struct Options {
     full: bool,
     without_miri: bool,
+    without_instructions: bool,
 }
 
 impl Options {
@@ -73,6 +77,7 @@ impl Options {
             match argument.as_str() {
                 "--full" => options.full = true,
                 "--without-miri" => options.without_miri = true,
+                "--without-instructions" => options.without_instructions = true,
                 unknown => return Err(format!("unknown option {unknown}")),
             }
         }
@@ -80,7 +85,8 @@ impl Options {
     }
 }
 
-/// Format, house rules and lints, then [`test`]. Without `--full` a failure skips the long build.
+/// Format, house rules and lints, then [`test`] and the instruction counts. Without `--full` a failure skips
+/// the long builds.
 pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
     let options = Options::parse(arguments)?;
     let mut summary = Summary::default();
@@ -92,6 +98,9 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
     summary.step("Upstash's SDKs are installed", || crate::web_clients::install_sdks(root));
     summary.step("Valkey is installed", || tools::install_from_conda(root, &tools::VALKEY));
     summary.step("Schemathesis is installed", || tools::install_schemathesis(root));
+    if !options.without_instructions {
+        summary.step("valgrind is installed", || instructions::install_valgrind(root));
+    }
     let goes_on = |summary: &Summary| options.full || summary.failed().is_empty();
     if goes_on(&summary) {
         let clippy = ["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
@@ -100,7 +109,17 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
     if goes_on(&summary) {
         let unoptimised = |name| format!("--config=profile.dev.package.{name}.opt-level=0");
         let profile: Vec<String> = UNOPTIMISED.iter().filter(|_| !options.full).map(unoptimised).collect();
-        run_tests(root, options, &profile.iter().map(String::as_str).collect::<Vec<_>>(), &mut summary);
+        let profile: Vec<&str> = profile.iter().map(String::as_str).collect();
+        std::thread::scope(|scope| {
+            // It needs an optimised build, which gets the time in which tests wait for their servers.
+            let count = (!options.without_instructions).then(|| scope.spawn(|| instructions::count(root)));
+            run_tests(root, options, &profile, &mut summary);
+            let Some(count) = count else { return summary.skip(INSTRUCTIONS, "left out, as asked") };
+            summary.step(INSTRUCTIONS, || {
+                let counts = count.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+                instructions::check(root, &counts?)
+            });
+        });
     }
     summary.finish()
 }

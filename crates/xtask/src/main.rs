@@ -14,6 +14,7 @@ mod dist;
 mod files;
 mod frameworks;
 mod fuzz;
+mod instructions;
 mod integrations;
 mod redis_tests;
 mod registries;
@@ -36,11 +37,12 @@ const EXIT_USAGE: u8 = 2;
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
-  ci [--full] [--without-miri]
-                             format, tidy, lint, clippy, test: what continuous integration runs
+  ci [--full] [--without-miri] [--without-instructions]
+                             format, tidy, lint, clippy, test, instructions: what continuous integration runs
   test                       unit and integration tests, 50 simulated clusters, the adapters and the core scenarios; needs no root
   test --full [--without-miri]
                              also 500 clusters, the other scenarios, dist --check, each bench once, the fuzz targets' check, deny, Miri
+  instructions [--record]    instructions per request, by callgrind: at most 3% above the baseline, or a new baseline
   miri                       unit tests of crates with unsafe code under Miri, which it installs
   tidy                       house rules that no compiler checks
   lint                       eslint, ruff, tsc and mypy
@@ -56,8 +58,8 @@ usage: cargo xtask COMMAND
                              acceptance runs against real processes; all of them without a name
   bench latency|http|lua|memory
                              the acceptance runs that are benches
-  bench peers [--rounds N] [--workload NAME..] [--peers NAME,..] [--short] [--seconds S]
-                             beside Valkey, Redis and memcached; a whole run writes docs/performance.md
+  bench peers [PART..] [--all] [--short] [--binary PATH] [--print-only] [--help]
+                             memory, CPU time and stalls beside Valkey and Redis; writes docs/performance.md
   bench hitratio [--short] [--trace NAME..] [--share SHARE..] [--policy NAME..]
                              hit ratios of recorded traces, beside Redis and simulators
   bench durability [set] [recovery] [snapshot] [--short] [--rounds N]
@@ -94,6 +96,7 @@ fn main() -> ExitCode {
         "test" => ci::test(&root, rest),
         "lint" => integrations::lint(&root),
         "integrations" => integrations::integrations(&root, rest),
+        "instructions" => instructions::instructions(&root, rest),
         "miri" => ci::miri(&root),
         "tidy" => tidy::tidy(&root),
         "deny" => ci::deny(&root),

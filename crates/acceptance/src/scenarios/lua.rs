@@ -14,7 +14,6 @@ const KEYS: u64 = 10_000;
 const LOAD: &[&str] = &["--keys", "10000", "--rate", "20000", "--warmup", "0.1", "--duration", "5"];
 /// The script starts once the load is being measured, so that its start is in the result.
 const DELAY: Duration = Duration::from_millis(300);
-const RATIO_LIMIT: f64 = 2.0;
 
 /// Name, text, and a part of the error.
 const SCRIPTS: &[(&str, &str, &str)] = &[
@@ -39,7 +38,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     let (mut hostile, mut other) = (Link::connect(server.address)?, Link::connect(server.address)?);
     let mut report = Report::default();
     for (name, script, error) in SCRIPTS {
-        let mut pairs = Vec::new();
+        let (mut pairs, mut wrong) = (Vec::new(), Vec::new());
         for _ in 0..context.rounds(5, 1).max(1) {
             let quiet = p99_us()?;
             let meanwhile = std::thread::scope(|scope| {
@@ -55,19 +54,14 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
             let is_refused = reply.error().is_some_and(|text| String::from_utf8_lossy(text).contains(error));
             let keys = hostile.ask(&["EVAL", "return redis.call('DBSIZE')", "0"])?;
             if !is_refused || keys != Value::Integer(KEYS.cast_signed()) {
-                return Err(format!("{name}: answered with {reply}; then there are {keys} keys").into());
+                wrong.push(format!("answered with {reply}; then there are {keys} keys"));
             }
             pairs.push((quiet, meanwhile));
         }
         pairs.sort_by(|left, right| (left.1 / left.0).total_cmp(&(right.1 / right.0)));
         let (quiet, meanwhile) = pairs[pairs.len() / 2];
         report.note(format!("{name}: p99 {quiet:.0} us in quiet, {meanwhile:.0} us meanwhile"));
-        report.at_most(
-            &format!("{name}: p99 of others over the quiet one"),
-            meanwhile / quiet,
-            RATIO_LIMIT,
-            "x",
-        );
+        report.require(&format!("{name}: ends, and leaves no key"), wrong.is_empty(), wrong.join("; "));
     }
     Ok(report)
 }

@@ -11,7 +11,7 @@
 
 mod recovery;
 mod set;
-mod snapshot;
+pub(crate) mod snapshot;
 
 use harness::Result;
 use harness::histogram::median;

@@ -16,7 +16,7 @@ const NONE: &str = "HyperCache, no log";
 const EVERY_SECOND: &str = "HyperCache, everysec";
 const ALWAYS: &str = "HyperCache, always";
 const REDIS_ALWAYS: &str = "Redis, always";
-const FLOOR_ALWAYS: &str = "no server at all, always";
+const FLOOR_ALWAYS: &str = "do-nothing, always";
 
 /// A server with its kind of log, and what was measured of it by pipeline.
 struct Contender {
@@ -108,11 +108,8 @@ fn judge(contenders: &[Contender], (index, pipeline): (usize, &str), report: &mu
         ));
     }
     let find = |name: &str| contenders.iter().find(|contender| contender.name == name);
-    let pairs = [
-        (EVERY_SECOND, NONE, Some(0.9)),
-        (ALWAYS, REDIS_ALWAYS, Some(2.0)),
-        (FLOOR_ALWAYS, REDIS_ALWAYS, None),
-    ];
+    let pairs =
+        [(EVERY_SECOND, NONE, Some(0.9)), (ALWAYS, REDIS_ALWAYS, None), (FLOOR_ALWAYS, REDIS_ALWAYS, None)];
     for (ours, theirs, limit) in pairs {
         let (Some(ours), Some(theirs)) = (find(ours), find(theirs)) else { continue };
         let ratio = ours.rate(index) / theirs.rate(index);

@@ -4,7 +4,7 @@ use super::connection::{Answer, Connection};
 use super::figures::{Row, Unit};
 use super::limit::{Limit, counted, value_bytes};
 use super::replay::{Found, replay, window_for};
-use super::trace::Request;
+use crate::trace::Request;
 use harness::Result;
 use harness::servers::{BOTH_PROCESSORS, Running, Target};
 use std::collections::HashSet;

@@ -15,8 +15,8 @@ mod figures;
 mod limit;
 mod replay;
 mod table;
-mod trace;
 
+use crate::trace;
 use contender::Contender;
 use figures::{BY_BYTES, JUDGED, Row, Unit};
 use harness::Result;
@@ -52,10 +52,9 @@ struct Settings {
 impl Settings {
     fn parse(arguments: &[String]) -> Result<Settings> {
         let root = harness::context::repository_root();
-        let beside = || root.parent().unwrap_or(&root).join("shared/traces");
         let mut settings = Settings {
             binary: root.join("target/release/hypercache"),
-            traces_dir: std::env::var_os("HYPERCACHE_TRACES").map_or_else(beside, PathBuf::from),
+            traces_dir: trace::directory(),
             short: false,
             traces: Vec::new(),
             shares: Vec::new(),

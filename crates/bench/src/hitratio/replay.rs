@@ -9,7 +9,7 @@
 
 use super::connection::{Answer, Connection};
 use super::limit::Limit;
-use super::trace::Request;
+use crate::trace::Request;
 use harness::Result;
 use std::ops::RangeInclusive;
 

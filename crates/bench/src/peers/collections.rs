@@ -1,13 +1,12 @@
 //! The cost of collections: memory per element, and latency while million-element values come and go.
 
-use super::memory::{SHORT_DIVISOR, one_of_ours, settle};
-use super::results::{Direction, Grid, Results};
-use super::workloads::{BIG_VALUES, COLLECTIONS};
-use super::{Settings, progress};
+use super::memory::{scale, settled_resident};
+use super::results::{Bound, Grid, Results};
+use super::{BASELINE, OURS, Settings, names};
 use harness::Result;
 use harness::load::pin_to;
 use harness::resp_client::{Reply, RespClient, encode};
-use harness::servers::{LOAD_PROCESSOR, Running, SERVER_PROCESSOR, Target, VALKEY};
+use harness::servers::{LOAD_PROCESSOR, Running, SERVER_PROCESSOR, Target};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -117,38 +116,22 @@ impl Shape {
     }
 }
 
-/// The divisor of the element counts in a short run.
-fn scale(settings: &Settings) -> u64 {
-    if settings.short { SHORT_DIVISOR } else { 1 }
-}
-
 /// Resident memory per element of each shape.
 pub(super) fn memory(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
-    if !settings.wants(COLLECTIONS) {
-        return Ok(());
-    }
-    let targets: Vec<&Target> =
-        one_of_ours(targets).into_iter().filter(|target| target.protocol() == "resp").collect();
     let title = "Memory of collections in bytes per element, names and values included";
-    let mut grid = Grid::new(title, "a million", targets.iter().map(|target| target.name));
+    let mut grid = Grid::new(title, "a million", names(targets));
     for shape in SHAPES {
         let mut row = Vec::new();
-        for target in &targets {
+        for target in targets {
             row.push(bytes_per_element(settings, target, shape)?);
         }
         let shown: Vec<String> = row.iter().map(|bytes| format!("{bytes:.1}")).collect();
-        progress(&format!("collections {:<20} {}", shape.title, shown.join(", ")));
-        let of = |wanted: fn(&Target) -> bool| {
-            let fitting = targets.iter().zip(&row).filter(|(target, _)| wanted(target));
-            fitting.map(|(_, bytes)| *bytes).min_by(f64::total_cmp)
-        };
-        let ours = of(Target::is_hypercache);
-        let theirs = of(|target| target.name == VALKEY);
-        if let (Some(ours), Some(theirs)) = (ours, theirs) {
-            let what = format!("memory per element: {}", shape.title);
-            results.judge(&what, ours, "B", Direction::AtMost, theirs, None);
-        }
-        grid.push(shape.title.to_owned(), shown);
+        results.limit(
+            &format!("memory per element of {}", shape.title),
+            row[OURS],
+            Bound::AtMost(row[BASELINE]),
+        );
+        grid.push(shape.title, shown);
     }
     results.grids.push(grid);
     Ok(())
@@ -167,12 +150,10 @@ fn bytes_per_element(settings: &Settings, target: &Target, shape: &Shape) -> Res
         Reply::Error(error) if error.starts_with("WRONGTYPE") => Ok(()),
         other => Err(format!("{}: a string has taken an element: {other:?}", target.name).into()),
     })?;
-    sleep(settle(settings));
-    let empty = server.resident()?;
+    let empty = settled_resident(settings, &server)?;
     let commands = shape.commands(scale(settings));
     let sent = send_all(&mut client, commands, |reply| expect_added(reply, target))?;
-    sleep(settle(settings));
-    Ok(server.resident()?.saturating_sub(empty) as f64 / (sent * shape.at_once()) as f64)
+    Ok(settled_resident(settings, &server)?.saturating_sub(empty) as f64 / (sent * shape.at_once()) as f64)
 }
 
 /// Sends the commands, many at a time, and checks each reply; returns their number.
@@ -207,26 +188,20 @@ fn expect_added(reply: &Reply, target: &Target) -> Result<()> {
 /// Latency while each large collection is created, partly read, expired, recreated and deleted: for the
 /// client that does it, and for another that reads a different key.
 pub(super) fn big_values(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
-    if !settings.wants(BIG_VALUES) {
-        return Ok(());
-    }
     pin_to(LOAD_PROCESSOR.parse()?)?;
-    let targets: Vec<&Target> =
-        one_of_ours(targets).into_iter().filter(|target| target.protocol() == "resp").collect();
     let title = "Slowest command while values of a million elements come and go, in ms";
-    let mut grid = Grid::new(title, "value", targets.iter().map(|target| target.name));
+    let mut grid = Grid::new(title, "value", names(targets));
     for shape in SHAPES.iter().filter(|shape| shape.keys == 1) {
         let mut row = Vec::new();
-        for target in &targets {
+        for target in targets {
             let slowest_ms = slowest(target, shape, scale(settings))?.as_secs_f64() * 1e3;
             if target.is_hypercache() {
                 let what = format!("slowest command beside {} of a million elements", shape.title);
-                results.judge(&what, slowest_ms, "ms", Direction::AtMost, SLOWEST_LIMIT_MS, None);
+                results.limit(&what, slowest_ms, Bound::AtMost(SLOWEST_LIMIT_MS));
             }
             row.push(format!("{slowest_ms:.2}"));
         }
-        progress(&format!("big values {:<14} {}", shape.title, row.join(", ")));
-        grid.push(shape.title.to_owned(), row);
+        grid.push(shape.title, row);
     }
     results.grids.push(grid);
     Ok(())

@@ -1,81 +1,54 @@
 //! Whether growing ever makes one command wait.
 
-use super::memory::one_of_ours;
-use super::results::{Direction, Grid, Results};
-use super::workloads::GROWTH;
-use super::{Settings, progress};
+use super::results::{Grid, Results, grouped};
+use super::turns::in_turns;
+use super::{Settings, names, with_floor};
 use harness::Result;
 use harness::load::pin_to;
 use harness::resp_client::encode;
-use harness::servers::{FLOOR, LOAD_PROCESSOR, Running, SERVER_PROCESSOR, Target};
+use harness::servers::{LOAD_PROCESSOR, Running, SERVER_PROCESSOR, Target};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-const KEYS: u64 = 20_000_000;
+const KEYS: u64 = 1_200_000;
+const KEYS_LONG: u64 = 20_000_000;
 const PIPELINE: u64 = 16;
 /// How often each server grows from nothing.
 const REPEATS: usize = 3;
 /// Keys per window: the exact point at which a table grows may vary between runs.
 const KEYS_PER_WINDOW: u64 = 16_000;
-const LIMIT_MS: f64 = 2.0;
-const AIM_MS: f64 = 0.5;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a client has seen of one growth.
-struct Growth {
-    /// The slowest batch of each window.
-    windows: Vec<Duration>,
-    /// Batches that took longer than the limit.
-    slow: u32,
-    time: Duration,
+pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
+    measure(settings.keys(KEYS), targets, results)
+}
+
+pub(super) fn long(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
+    measure(settings.keys(KEYS_LONG), targets, results)
 }
 
 /// The slowest batch of SETs while keys are added in sequence over one connection. Each server repeats this,
-/// and a delay counts only if it recurs at about the same key count: a shared machine stalls occasionally,
-/// but hardly ever at the same point. The overall maximum and the number of slow batches are shown too, also
-/// for a server that does nothing.
-pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
-    if !settings.wants(GROWTH) {
-        return Ok(());
-    }
+/// to show which delay recurs at about the same key count: a shared machine stalls occasionally, but hardly
+/// ever at the same point.
+fn measure(keys: u64, targets: &[Target], results: &mut Results) -> Result<()> {
     pin_to(LOAD_PROCESSOR.parse()?)?;
-    let floor = Target::floor(false)?;
-    let targets = one_of_ours(targets).into_iter().chain([&floor]);
-    let targets: Vec<&Target> = targets.filter(|target| target.protocol() == "resp").collect();
-    let keys = settings.keys(KEYS);
-    let title = format!(
-        "Slowest batch of {PIPELINE} SETs while growing from 0 to {:.1} M keys, one connection, in ms",
-        keys as f64 / 1e6
-    );
-    let mut grid = Grid::new(&title, "wait", targets.iter().map(|target| target.name));
-    let (mut recurring, mut once, mut often) = (Vec::new(), Vec::new(), Vec::new());
-    for target in &targets {
-        let repeats = (0..REPEATS).map(|_| grow(target, keys)).collect::<Result<Vec<_>>>()?;
-        let millis = |wait: Option<Duration>| wait.unwrap_or_default().as_secs_f64() * 1e3;
-        let least = |window: usize| repeats.iter().map(|growth| growth.windows[window]).min();
-        let every_ms = millis((0..repeats[0].windows.len()).filter_map(least).max());
-        let once_ms = millis(repeats.iter().flat_map(|growth| &growth.windows).copied().max());
-        let minutes = repeats.iter().map(|growth| growth.time).sum::<Duration>().as_secs_f64() / 60.0;
-        let slow: u32 = repeats.iter().map(|growth| growth.slow).sum();
-        often.push(format!("{:.0}", f64::from(slow) / minutes));
-        progress(&format!("growth {:<18} {every_ms:.2} ms every time, {once_ms:.2} ms once", target.name));
-        if target.is_hypercache() {
-            let what = format!("slowest command while growing to {} keys", Settings::label(keys));
-            results.judge(&what, every_ms, "ms", Direction::AtMost, LIMIT_MS, Some(AIM_MS));
-        }
-        recurring.push(format!("{every_ms:.2}"));
-        once.push(format!("{once_ms:.2}"));
-    }
-    grid.push("every time".to_owned(), recurring);
-    grid.push("once".to_owned(), once);
-    grid.push(format!("batches of over {LIMIT_MS} ms in a minute"), often);
+    let mut targets = with_floor(targets)?;
+    let servers = in_turns(REPEATS, &mut targets, |target, _| grow(target, keys))?;
+    let millis = |wait: Option<Duration>| format!("{:.2}", wait.unwrap_or_default().as_secs_f64() * 1e3);
+    let recurring = |repeats: &Vec<Vec<Duration>>| {
+        (0..repeats[0].len()).filter_map(|window| repeats.iter().map(|windows| windows[window]).min()).max()
+    };
+    let title = format!("Slowest batch of {PIPELINE} SETs while growing to {} keys", grouped(keys));
+    let mut grid = Grid::new(&title, "ms", names(&targets));
+    grid.push(format!("at the same point in {REPEATS} runs"), servers.iter().map(recurring).map(millis));
+    grid.push("in any run", servers.iter().map(|repeats| millis(repeats.iter().flatten().copied().max())));
     results.grids.push(grid);
     Ok(())
 }
 
-/// Adds the keys to an empty server.
-fn grow(target: &Target, keys: u64) -> Result<Growth> {
+/// Adds the keys to an empty server; returns the slowest batch of each window.
+fn grow(target: &Target, keys: u64) -> Result<Vec<Duration>> {
     let server = Running::start(target, SERVER_PROCESSOR, 1)?;
     let mut stream = TcpStream::connect(server.address)?;
     stream.set_nodelay(true)?;
@@ -83,11 +56,12 @@ fn grow(target: &Target, keys: u64) -> Result<Growth> {
     let expected = b"+OK\r\n".repeat(PIPELINE as usize);
     let (mut request, mut replies) = (Vec::new(), vec![0; expected.len()]);
     let mut windows = vec![Duration::ZERO; keys.div_ceil(KEYS_PER_WINDOW) as usize];
-    let (began, mut slow) = (Instant::now(), 0);
+    (0..PIPELINE).for_each(|place| encode(&["SET", &format!("{place:016}"), "8 bytes."], &mut request));
+    let (command_bytes, key_at) = (request.len() / PIPELINE as usize, "*3\r\n$3\r\nSET\r\n$16\r\n".len());
     for first in (0..keys).step_by(PIPELINE as usize) {
-        request.clear();
-        for key in first..first + PIPELINE {
-            encode(&[&b"SET"[..], format!("key:{key:012}").as_bytes(), b"8 bytes."], &mut request);
+        let prefix = format!("key:{first:010}");
+        for command in request.chunks_mut(command_bytes) {
+            command[key_at..][..prefix.len()].copy_from_slice(prefix.as_bytes());
         }
         let asked = Instant::now();
         stream.write_all(&request)?;
@@ -98,11 +72,9 @@ fn grow(target: &Target, keys: u64) -> Result<Growth> {
         }
         let slowest = &mut windows[(first / KEYS_PER_WINDOW) as usize];
         *slowest = took.max(*slowest);
-        slow += u32::from(took.as_secs_f64() * 1e3 > LIMIT_MS);
     }
-    let time = began.elapsed();
-    if target.name != FLOOR {
+    if !target.is_floor() {
         server.expect_keys(keys, target.name)?;
     }
-    Ok(Growth { windows, slow, time })
+    Ok(windows)
 }

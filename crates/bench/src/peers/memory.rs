@@ -1,164 +1,220 @@
-//! What keys and connections cost in resident memory.
+//! What a key costs in resident memory beyond its name and value. It must be less than in Valkey.
 
-use super::results::{Direction, Grid, Results};
-use super::workloads::{IDLE, MEMORY};
-use super::{Settings, main_target, progress};
+use super::results::{Bound, Grid, Results, grouped};
+use super::turns::at_once;
+use super::{BASELINE, OURS, Settings, names, plot};
+use crate::trace;
 use harness::Result;
-use harness::generator::Generator;
-use harness::servers::{Running, SERVER_PROCESSOR, Target, VALKEY};
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use harness::generator::{FILL_BYTES, Generator};
+use harness::resp_client::{RespClient, encode};
+use harness::servers::{BOTH_PROCESSORS, Running, Target};
 use std::thread::sleep;
 use std::time::Duration;
 
 const KEY_BYTES: u64 = 16;
+const MILLION: u64 = 1_000_000;
+/// Powers of two just overflow a size class of most allocators, and round decimal sizes just fit one.
+const SIZES: [u64; 22] = [
+    8, 12, 16, 32, 64, 100, 128, 256, 300, 512, 1_000, 1_024, 2_048, 4_000, 4_096, 8_192, 16_000, 16_384,
+    32_768, 40_000, 64_000, 65_536,
+];
+/// By value size, without and with a TTL. These sizes always have a million keys.
+const TARGETS: [(u64, [Option<f64>; 2]); 5] = [
+    (12, [Some(22.0), None]),
+    (32, [Some(22.0), Some(28.0)]),
+    (100, [Some(26.0), Some(32.0)]),
+    (300, [Some(36.0), None]),
+    (1_000, [None, Some(64.0)]),
+];
+/// The values of any other size take at most this much together.
+const POINT_BYTES: u64 = 256 << 20;
 /// Chosen around the moments when tables double.
-const KEYS: [u64; 4] = [1_000_000, 1_500_000, 2_000_000, 5_000_000];
-const VALUES: [u64; 2] = [32, 100];
+const KEY_COUNTS: [u64; 3] = [1_500_000, 2_000_000, 5_000_000];
+/// Those that have value sizes.
+const TRACES: [&str; 3] = ["synth_kv52", "synth_ttl29", "cdn_adaptsize"];
 /// Long enough for nothing to expire.
-const TTL_S: u64 = 100_000;
-const AIM: f64 = 32.0;
-const AIM_TTL: f64 = 36.0;
-/// Gives allocators and incremental rehashing time to settle; in a short run just a moment.
-const SETTLE: Duration = Duration::from_millis(1_000);
-const SETTLE_SHORT: Duration = Duration::from_millis(300);
-/// Divides the key counts in a short run. With fewer keys, an empty server's fixed costs would dominate.
-pub(super) const SHORT_DIVISOR: u64 = 10;
+const TTLS: [Option<u64>; 2] = [None, Some(100_000)];
 
-const IDLE_CONNECTIONS: usize = 10_000;
-const IDLE_LIMIT: f64 = 6.0 * 1024.0;
-const IDLE_AIM: f64 = 2.0 * 1024.0;
-const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Memory has settled when it changes by less than this share in one pause.
+const SETTLED_SHARE: f64 = 0.002;
+const SETTLE_PAUSE: Duration = Duration::from_millis(600);
+const SETTLE_PAUSES_MAX: usize = 8;
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Ours once (the event loop has no part in it), and all peers.
-pub(super) fn one_of_ours(targets: &[Target]) -> Vec<&Target> {
-    let main = main_target(targets).map(|target| target.name);
-    targets.iter().filter(|target| !target.is_hypercache() || Some(target.name) == main).collect()
+/// Bytes per key of each server, without and with a TTL.
+pub(super) type Overheads = [Vec<f64>; 2];
+
+/// The divisor of all counts. With still fewer keys, an empty server's fixed costs would dominate.
+pub(super) fn scale(settings: &Settings) -> u64 {
+    if settings.short { 10 } else { 1 }
 }
 
-pub(super) fn settle(settings: &Settings) -> Duration {
-    if settings.short { SETTLE_SHORT } else { SETTLE }
+fn row_name(size: u64) -> String {
+    format!("size-{size}")
 }
 
-/// Resident memory per key beyond the bytes of key and value.
-pub(super) fn per_key(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
-    if !settings.wants(MEMORY) {
+pub(super) fn rows() -> Vec<String> {
+    SIZES.map(row_name).to_vec()
+}
+
+pub(super) fn sweep(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
+    let (mut grid, mut points) = (grid("value", targets), Vec::new());
+    for size in SIZES.into_iter().filter(|size| settings.wants(&row_name(*size))) {
+        let goals = TARGETS.iter().find(|(of, _)| *of == size).map(|(_, goals)| *goals);
+        let keys = if goals.is_some() { MILLION } else { MILLION.min(POINT_BYTES / size) } / scale(settings);
+        let overheads = of_one_size(settings, targets, keys, size)?;
+        let title = format!("{} B", grouped(size));
+        grid.push(&title, judge(&title, keys, &overheads, goals.unwrap_or_default(), results));
+        points.push((size, overheads));
+    }
+    results.plot = Some(plot::overheads(&names(targets).collect::<Vec<_>>(), &points));
+    results.grids.push(grid);
+    Ok(())
+}
+
+pub(super) fn key_counts(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
+    let mut grid = grid("value", targets);
+    for size in [32, 100] {
+        for keys in KEY_COUNTS.map(|keys| keys / scale(settings)) {
+            let (title, overheads) = (format!("{size} B"), of_one_size(settings, targets, keys, size)?);
+            grid.push(&title, judge(&title, keys, &overheads, [None; 2], results));
+        }
+    }
+    results.grids.push(grid);
+    Ok(())
+}
+
+/// The keys of the first million requests of each trace.
+pub(super) fn trace_sizes(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
+    let dir = trace::directory();
+    if !dir.is_dir() {
+        results
+            .notes
+            .push(format!("Skipped: there are no traces at {}; set HYPERCACHE_TRACES", dir.display()));
         return Ok(());
     }
-    let targets = one_of_ours(targets);
-    let mut grid = Grid::new(
-        "Memory per key beyond 16 B of key and the value, in bytes (growth of resident memory)",
-        "keys, value",
-        targets.iter().map(|target| target.name),
-    );
-    for value_bytes in VALUES {
-        for ttl_s in [None, Some(TTL_S)] {
-            for keys in KEYS.map(|keys| if settings.short { keys / SHORT_DIVISOR } else { keys }) {
-                let ttl = if ttl_s.is_some() { ", TTL" } else { "" };
-                let title = format!("{}, {value_bytes} B{ttl}", Settings::label(keys));
-                let mut row = Vec::new();
-                for target in &targets {
-                    row.push(overhead(settings, target, keys, value_bytes, ttl_s)?);
-                }
-                progress(&format!("memory {title:<20} {}", shown(&targets, &row)));
-                judge_memory(&targets, &row, &title, ttl_s.is_some(), results);
-                grid.push(title, row.iter().map(|bytes| format!("{bytes:.1}")).collect());
+    let mut grid = grid("trace, mean value", targets);
+    for name in TRACES {
+        let mut sizes = Vec::new();
+        for request in trace::read_first(&dir.join(format!("{name}.trc.zst")), MILLION / scale(settings))? {
+            if request.key == sizes.len() as u64 {
+                sizes.push(request.bytes as usize);
             }
         }
+        let (keys, bytes) = (sizes.len() as u64, sizes.iter().sum::<usize>() as u64);
+        let title = format!("{name}, {} B", grouped(bytes.checked_div(keys).ok_or("an empty trace")?));
+        let overheads =
+            measure(settings, targets, (keys, bytes), |server, ttl_s| write(server, &sizes, ttl_s))?;
+        grid.push(&title, judge(&title, keys, &overheads, [None; 2], results));
     }
     results.grids.push(grid);
     Ok(())
 }
 
-fn overhead(
+/// Writes one key of each size.
+fn write(server: &Running, sizes: &[usize], ttl_s: Option<u64>) -> Result<()> {
+    let mut client = RespClient::connect(server.address, TIMEOUT)?;
+    let value = vec![b'v'; sizes.iter().copied().max().unwrap_or_default()];
+    let ttl = ttl_s.unwrap_or_default().to_string();
+    let (mut batch, mut sent) = (Vec::new(), 0);
+    for (count, size) in (1..).zip(sizes) {
+        let key = format!("key:{count:012}");
+        let words = [b"SET", key.as_bytes(), &value[..*size], b"EX", ttl.as_bytes()];
+        encode(if ttl_s.is_some() { &words } else { &words[..3] }, &mut batch);
+        if batch.len() as u64 >= FILL_BYTES || count == sizes.len() {
+            client.pipeline(&batch, count - sent)?;
+            batch.clear();
+            sent = count;
+        }
+    }
+    Ok(())
+}
+
+fn of_one_size(settings: &Settings, targets: &[Target], keys: u64, size: u64) -> Result<Overheads> {
+    measure(settings, targets, (keys, keys * size), |server, ttl_s| {
+        generator(settings, server).fill(keys, size, ttl_s).map(drop)
+    })
+}
+
+fn generator<'a>(settings: &'a Settings, server: &'a Running) -> Generator<'a> {
+    Generator { processors: BOTH_PROCESSORS, ..Generator::new(&settings.binary, server) }
+}
+
+/// Has `fill` write so many keys, with so many bytes in all their values, into new servers.
+fn measure(
     settings: &Settings,
-    target: &Target,
+    targets: &[Target],
+    (keys, value_bytes): (u64, u64),
+    fill: impl Fn(&Running, Option<u64>) -> Result<()> + Sync,
+) -> Result<Overheads> {
+    let cases: Vec<_> = TTLS.iter().flat_map(|ttl_s| targets.iter().map(|target| (target, *ttl_s))).collect();
+    let mut plain = at_once(&cases, |(target, ttl_s)| {
+        let server = Running::start(target, BOTH_PROCESSORS, 1)?;
+        generator(settings, &server).touch()?;
+        let empty = settled_resident(settings, &server)?;
+        fill(&server, *ttl_s).map_err(|error| format!("{}: {error}", target.name))?;
+        let grown = settled_resident(settings, &server)? as f64 - empty as f64;
+        server.expect_keys(keys, target.name)?;
+        Ok((grown - value_bytes as f64) / keys as f64 - KEY_BYTES as f64)
+    })?;
+    let with_ttl = plain.split_off(targets.len());
+    Ok([plain, with_ttl])
+}
+
+/// Resident memory, once allocators and incremental rehashing have had their time.
+pub(super) fn settled_resident(settings: &Settings, server: &Running) -> Result<u64> {
+    let mut resident = 0;
+    for _ in 0..if settings.short { 1 } else { SETTLE_PAUSES_MAX } {
+        sleep(SETTLE_PAUSE);
+        let before = std::mem::replace(&mut resident, server.resident()?);
+        if (resident.abs_diff(before) as f64) < SETTLED_SHARE * resident as f64 {
+            break;
+        }
+    }
+    Ok(resident)
+}
+
+fn grid(corner: &str, targets: &[Target]) -> Grid {
+    let plain = ["keys"].into_iter().chain(names(targets)).map(str::to_owned);
+    let columns = plain.chain(names(targets).map(|name| format!("{name}, TTL")));
+    Grid::new("Resident bytes per key beyond key and value", corner, columns)
+}
+
+/// Holds our figures against Valkey's and against their targets; returns the cells of the row.
+fn judge(
+    title: &str,
     keys: u64,
-    value_bytes: u64,
-    ttl_s: Option<u64>,
-) -> Result<f64> {
-    let server = Running::start(target, SERVER_PROCESSOR, 1)?;
-    let generator = Generator::new(&settings.binary, &server);
-    generator.touch()?;
-    sleep(settle(settings));
-    let empty = server.resident()?;
-    generator.fill(keys, value_bytes, ttl_s)?;
-    server.expect_keys(keys, target.name)?;
-    sleep(settle(settings));
-    let grown = server.resident()?.saturating_sub(empty);
-    Ok(grown as f64 / keys as f64 - (KEY_BYTES + value_bytes) as f64)
-}
-
-/// Below the leaner of both Valkeys.
-fn judge_memory(targets: &[&Target], row: &[f64], title: &str, ttl: bool, results: &mut Results) {
-    let of = |wanted: &dyn Fn(&Target) -> bool| {
-        let bytes = targets.iter().zip(row).filter(|(target, _)| wanted(target)).map(|(_, bytes)| *bytes);
-        bytes.min_by(f64::total_cmp)
-    };
-    let ours = of(&|target| target.is_hypercache());
-    let theirs = of(&|target| target.name == VALKEY);
-    if let (Some(ours), Some(theirs)) = (ours, theirs) {
-        let aim = if ttl { AIM_TTL } else { AIM };
-        results.judge(&format!("memory per key: {title}"), ours, "B", Direction::AtMost, theirs, Some(aim));
-    }
-}
-
-fn shown(targets: &[&Target], row: &[f64]) -> String {
-    let cells = targets.iter().zip(row).map(|(target, bytes)| format!("{} {bytes:.1} B", target.name));
-    cells.collect::<Vec<_>>().join(", ")
-}
-
-/// Resident memory per connection that has been used once and does nothing.
-pub(super) fn idle_connections(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
-    if !settings.wants(IDLE) {
-        return Ok(());
-    }
-    let targets = &targets.iter().collect::<Vec<_>>();
-    let count = if settings.short { IDLE_CONNECTIONS / 10 } else { IDLE_CONNECTIONS };
-    let title = format!("Resident memory per idle connection, {count} of them, in bytes");
-    let mut grid = Grid::new(&title, "connections", targets.iter().map(|target| target.name));
-    let mut row = Vec::new();
-    for target in targets {
-        let server = Running::start(target, SERVER_PROCESSOR, 1)?;
-        sleep(settle(settings));
-        let before = server.resident()?;
-        let connections = open(&server, count)?;
-        sleep(settle(settings));
-        let bytes = server.resident()?.saturating_sub(before) as f64 / connections.len() as f64;
-        progress(&format!("idle {:<18} {bytes:.0} B a connection", target.name));
-        if target.is_hypercache() {
-            let what = format!("{count} idle connections: {}", target.name);
-            results.judge(&what, bytes, "B each", Direction::AtMost, IDLE_LIMIT, Some(IDLE_AIM));
+    overheads: &Overheads,
+    goals: [Option<f64>; 2],
+    results: &mut Results,
+) -> Vec<String> {
+    let mut row = vec![grouped(keys)];
+    for ((bytes, goal), ttl) in overheads.iter().zip(goals).zip(["", ", TTL"]) {
+        let cell =
+            |bytes: &f64| if *bytes < 100.0 { format!("{bytes:.1}") } else { grouped(bytes.round() as u64) };
+        let mut cells: Vec<String> = bytes.iter().map(cell).collect();
+        let limit = Bound::Below(bytes[BASELINE]);
+        results.limit(&format!("memory per key ({title}{ttl})"), bytes[OURS], limit);
+        limit.mark(bytes[OURS], &mut cells[OURS]);
+        if let Some(goal) = goal {
+            Bound::AtMost(goal).mark(bytes[OURS], &mut cells[OURS]);
+            cells[OURS] += &format!(" (target {goal})");
         }
-        row.push(format!("{bytes:.0}"));
+        row.extend(cells);
     }
-    grid.push(count.to_string(), row);
-    results.grids.push(grid);
-    Ok(())
+    row
 }
 
-/// Opens connections and has each answer once.
-fn open(server: &Running, count: usize) -> Result<Vec<TcpStream>> {
-    let (question, answer): (&[u8], &[u8]) = match server.protocol {
-        "memcached" => (b"get idle\r\n", b"END\r\n"),
-        _ => (b"*1\r\n$4\r\nPING\r\n", b"+PONG\r\n"),
-    };
-    let mut connections = Vec::with_capacity(count);
-    let mut reply = vec![0; answer.len()];
-    for _ in 0..count {
-        let mut stream = TcpStream::connect(server.address)?;
-        stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
-        stream.write_all(question)?;
-        stream.read_exact(&mut reply)?;
-        if reply != answer {
-            return Err(format!(
-                "after {} connections: {}",
-                connections.len(),
-                String::from_utf8_lossy(&reply)
-            )
-            .into());
-        }
-        connections.push(stream);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_figure_that_is_not_below_valkeys_fails() {
+        let mut results = Results::default();
+        let row =
+            judge("32 B", 1_000, &[vec![25.0, 36.0], vec![76.0, 76.0]], [Some(22.0), None], &mut results);
+        assert_eq!(row, ["1,000", "**25.0** (target 22)", "36.0", "**76.0**", "76.0"]);
+        assert_eq!(results.missed, ["memory per key (32 B, TTL) is 76.00, and must be below 76.00"]);
     }
-    Ok(connections)
 }

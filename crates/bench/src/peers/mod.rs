@@ -1,179 +1,115 @@
-//! `compare peers`: HyperCache against Valkey, Redis and memcached on the same processor, in the same run.
+//! `compare peers`: HyperCache beside Valkey, Redis and a server that does nothing, in the same run.
 //!
 //! Absolute results on a virtual machine drift by a third from hour to hour, so nothing is compared across
-//! runs. Every server is filled once. They take turns of a quarter of a second at a workload, in rotating
-//! order, while the others are paused; the result is the ratio of medians. The server has processor 0 and the
-//! load generator (`hypercache bench`, cheaper per operation than any of the servers) processor 1.
-//! Persistence is off everywhere, and every server has one thread for its data.
-//!
-//! A full run writes `docs/performance.md` and its plot; a shortened or partial one writes into
-//! `target/artefacts` instead.
+//! runs. A run consists of [`parts`], each with servers of its own. A part is printed, and written into
+//! `docs/performance.md`, as soon as it ends, so one that fails loses no other.
 
+mod cluster;
 mod collections;
 mod document;
 mod growth;
+mod hostile_lua;
+mod idle;
 mod memory;
 mod moving;
 mod pairs;
+mod parts;
+mod persistence;
 mod plot;
 mod redis_benchmark;
 mod results;
-mod targets;
-mod throughput;
-mod workloads;
+mod settings;
+mod shifting;
+mod strings;
+mod turns;
+mod types;
 
 use harness::Result;
-use harness::servers::Target;
-use results::{Results, Verdict};
-use std::path::PathBuf;
+use harness::load::pin_to_all;
+use harness::servers::{Running, SERVER_PROCESSOR, Target};
+use parts::{PARTS, Part};
+use results::Results;
+use settings::Settings;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-const USAGE: &str = "\
-usage: compare peers [--rounds N] [--workload NAME]... [--peers NAME,..] [--short] [--seconds S] [--binary PATH]
-
-Peers are valkey, redis and memcached. Without valkey there are no ratios, and no limits to hold them against.
-
-A NAME is a workload, or the beginning of several:";
-
-/// Names of peers on the command line.
-const PEERS: [&str; 3] = ["valkey", "redis", "memcached"];
-
-/// Rounds and measured time of a cell, at least, for results that are kept.
-const ROUNDS: usize = 5;
-const MEASURED: Duration = Duration::from_secs(2);
-const MEASURED_SHORT: Duration = Duration::from_millis(500);
-
-/// How much is run.
-pub(crate) struct Settings {
-    /// The HyperCache program, which also is the load generator.
-    binary: PathBuf,
-    /// The checkout.
-    root: PathBuf,
-    /// Small sizes, to see whether it runs at all.
-    short: bool,
-    /// How often every server is measured.
-    rounds: usize,
-    /// Measured time of one workload on one server in one round.
-    measured: Duration,
-    /// Peers to compare with, of [`PEERS`].
-    peers: Vec<String>,
-    /// Prefixes of the names of the workloads to run; all when empty.
-    chosen: Vec<String>,
-}
-
-impl Settings {
-    fn parse(arguments: &[String]) -> Result<Settings> {
-        let root = harness::context::repository_root();
-        let (mut binary, mut short, mut rounds, mut seconds) =
-            (root.join("target/release/hypercache"), false, None, None);
-        let mut chosen = Vec::new();
-        let mut peers: Vec<String> = PEERS.map(str::to_owned).to_vec();
-        let mut rest = arguments.iter();
-        while let Some(argument) = rest.next() {
-            let mut value = || rest.next().ok_or(format!("{argument} needs a value"));
-            match argument.as_str() {
-                "--short" => short = true,
-                "--rounds" => rounds = Some(value()?.parse::<usize>()?.max(1)),
-                "--seconds" => seconds = Some(value()?.parse::<f64>()?.clamp(0.1, 600.0)),
-                "--binary" => binary = PathBuf::from(value()?),
-                "--peers" => peers = value()?.split(',').map(|peer| peer.trim().to_lowercase()).collect(),
-                "--workload" => chosen.push(value()?.clone()),
-                // Several names may follow one --workload.
-                name if !name.starts_with('-') && !chosen.is_empty() => chosen.push(name.to_owned()),
-                other => return Err(format!("unknown option {other}").into()),
-            }
-        }
-        if let Some(unknown) =
-            chosen.iter().find(|chosen| !workloads::names().any(|name| name.starts_with(chosen.as_str())))
-        {
-            return Err(format!("no workload begins with {unknown:?}").into());
-        }
-        if let Some(unknown) = peers.iter().find(|peer| !PEERS.contains(&peer.as_str())) {
-            return Err(format!("no peer is called {unknown:?}").into());
-        }
-        Ok(Settings {
-            binary,
-            root,
-            short,
-            rounds: rounds.unwrap_or(if short { 2 } else { ROUNDS }),
-            measured: seconds.map_or(if short { MEASURED_SHORT } else { MEASURED }, Duration::from_secs_f64),
-            peers,
-            chosen,
-        })
-    }
-
-    /// Whether a workload was asked for.
-    fn wants(&self, name: &str) -> bool {
-        let whole = |chosen: &str| workloads::names().any(|name| name == chosen);
-        let means = |chosen: &String| name == chosen || (!whole(chosen) && name.starts_with(chosen.as_str()));
-        self.chosen.is_empty() || self.chosen.iter().any(means)
-    }
-
-    /// Whether a peer was asked for.
-    fn compares(&self, peer: &str) -> bool {
-        self.peers.iter().any(|chosen| chosen == peer)
-    }
-
-    /// A number of keys, scaled down in a short run.
-    fn keys(&self, full: u64) -> u64 {
-        if self.short { full / 50 } else { full }
-    }
-
-    /// Short for a number of keys, for tables.
-    fn label(keys: u64) -> String {
-        if keys < 1_000_000 { format!("{} k", keys / 1_000) } else { format!("{:.1} M", keys as f64 / 1e6) }
-    }
-
-    /// Whether the results are worth keeping in the documentation.
-    fn whole(&self) -> bool {
-        let long = !self.short && self.rounds >= ROUNDS && self.measured >= MEASURED;
-        long && self.chosen.is_empty() && PEERS.iter().all(|peer| self.compares(peer))
-    }
-}
+/// The places of HyperCache and of Valkey among the servers of every part.
+const OURS: usize = 0;
+const BASELINE: usize = 1;
+/// For the default parts together.
+const RUN_TIME_MAX: Duration = Duration::from_secs(20 * 60);
 
 /// Runs the comparison and prints its tables.
 pub(crate) fn main(arguments: &[String]) -> ExitCode {
-    let names: Vec<&str> = workloads::names().collect();
-    let usage = format!("{USAGE}\n  {}", names.join(" "));
-    crate::cli::run("peers", &usage, arguments, Settings::parse, compare)
+    crate::cli::run("peers", &settings::usage(), arguments, Settings::parse, compare)
 }
 
-/// Measures all that was asked for; whether no limit was missed.
+/// Measures all that was asked for; whether every part ran and no limit was missed.
 fn compare(settings: &Settings) -> Result<bool> {
     let started = Instant::now();
-    let mut results = Results::default();
-    let targets = targets::targets(settings, &mut results)?;
-    for target in &targets {
-        println!("{:<18} {}", target.name, target.version);
+    // A larger machine gives the same figures, also with the default number of threads.
+    pin_to_all(&[0, 1])?;
+    let targets = targets(settings)?;
+    let stamp = document::stamp(&targets);
+    println!("{stamp}");
+    let mut failures = Vec::new();
+    for part in PARTS.iter().filter(|part| settings.runs(part)) {
+        println!("\n== {}: {}", part.name, part.what);
+        let began = Instant::now();
+        let missed =
+            run_part(settings, &targets, part, &stamp).unwrap_or_else(|error| vec![error.to_string()]);
+        missed.iter().for_each(|failure| println!("FAILED {failure}"));
+        failures.extend(missed.iter().map(|failure| format!("{}: {failure}", part.name)));
+        println!("= {} took {} s", part.name, began.elapsed().as_secs());
     }
-    throughput::run(settings, &targets, &mut results)?;
-    memory::per_key(settings, &targets, &mut results)?;
-    collections::memory(settings, &targets, &mut results)?;
-    growth::run(settings, &targets, &mut results)?;
-    collections::big_values(settings, &targets, &mut results)?;
-    memory::idle_connections(settings, &targets, &mut results)?;
-    pairs::second_thread(settings, &targets, &mut results)?;
-    pairs::replicated(settings, &targets, &mut results)?;
-    moving::run(settings, &targets, &mut results)?;
-    redis_benchmark::run(settings, &targets, &mut results)?;
-    let tables = results.tables(&targets);
-    for table in &tables {
-        println!("\n{}\n\n{}", table.title, table.markdown());
+    if settings.is_default() && started.elapsed() > RUN_TIME_MAX {
+        failures.push(format!("the run took more than {RUN_TIME_MAX:?}"));
     }
-    for note in &results.notes {
-        println!("note: {note}");
-    }
-    println!("\ntook {:.0} s", started.elapsed().as_secs_f64());
-    document::write(settings, &targets, &results, &tables)?;
-    let missed = results.rows.iter().filter(|row| row.verdict == Verdict::Missed).count();
-    println!("\npeers: {missed} limits missed");
-    Ok(missed == 0)
+    println!("\npeers: {} failures in {} s", failures.len(), started.elapsed().as_secs());
+    failures.iter().for_each(|failure| println!("FAILED {failure}"));
+    Ok(failures.is_empty())
 }
 
-/// The HyperCache that the limits are for: io_uring where it runs, or the only one there is.
-fn main_target(targets: &[Target]) -> Option<&Target> {
-    targets.iter().rfind(|target| target.is_hypercache())
+/// Returns the limits that were missed.
+fn run_part(settings: &Settings, targets: &[Target], part: &Part, stamp: &str) -> Result<Vec<String>> {
+    let mut results = Results::default();
+    let speaks = |target: &&Target| part.with_memcached || target.protocol() == "resp";
+    let targets: Vec<Target> = targets.iter().filter(speaks).cloned().collect();
+    // On its own thread, since a part may pin itself to one processor.
+    std::thread::scope(|scope| scope.spawn(|| (part.run)(settings, &targets, &mut results)).join())
+        .map_err(|_| "it panicked")??;
+    if settings.short {
+        results.missed.clear();
+        results.notes.push("A short run is too small to be held against limits".to_owned());
+    }
+    println!("\n{}", results.markdown());
+    if !results.grids.is_empty() {
+        document::write(settings, part, &results, stamp)?;
+    }
+    Ok(results.missed)
+}
+
+/// HyperCache, on io_uring where that runs, then Valkey and the other peers.
+fn targets(settings: &Settings) -> Result<Vec<Target>> {
+    let mut ours = Target::hypercache(&settings.binary)?.on_loop("HyperCache", Some("uring"));
+    if let Err(error) = Running::start(&ours, SERVER_PROCESSOR, 1) {
+        println!("io_uring does not run here: {error}");
+        ours = ours.on_loop("HyperCache", Some("epoll"));
+    }
+    let mut targets = vec![ours, Target::valkey(&settings.root)?];
+    targets.extend(settings.compares("redis").then(|| Target::redis_8(&settings.root)).transpose()?);
+    targets.extend(settings.compares("memcached").then(Target::memcached).transpose()?);
+    Ok(targets)
+}
+
+/// The servers, and after them the one that does nothing.
+fn with_floor(targets: &[Target]) -> Result<Vec<Target>> {
+    Ok([targets, &[Target::floor(false)?]].concat())
+}
+
+/// The servers' names, for the columns of a table.
+fn names(targets: &[Target]) -> impl Iterator<Item = &'static str> {
+    targets.iter().map(|target| target.name)
 }
 
 /// One line of progress.

@@ -1,14 +1,13 @@
 //! The time to move half of the data to a new node. Ours joins; Valkey's is added with CLUSTER MEET and gets
 //! its slots in one atomic migration, Valkey's fastest method.
 
-use super::results::{Direction, Grid, Results, median};
-use super::workloads::MOVING;
-use super::{Settings, main_target, progress};
+use super::results::{Bound, Grid, Results, median};
+use super::{BASELINE, OURS, Settings, progress};
 use harness::Result;
 use harness::generator::{Generator, words};
 use harness::ports::free_ports;
 use harness::resp_client::{Reply, RespClient};
-use harness::servers::{BOTH_PROCESSORS, Running, Target, VALKEY};
+use harness::servers::{BOTH_PROCESSORS, Running, Target};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -18,16 +17,12 @@ const VALUE_BYTES: u64 = 1_000;
 const ROUNDS_MAX: usize = 3;
 const SLOTS: i64 = 16_384;
 const LIMIT: f64 = 1.5;
-const AIM: f64 = 3.0;
 const POLL: Duration = Duration::from_millis(10);
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Rounds of both, and the ratio of their medians.
 pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
-    let valkey = targets.iter().find(|target| target.name == VALKEY);
-    let (true, Some(ours), Some(valkey)) = (settings.wants(MOVING), main_target(targets), valkey) else {
-        return Ok(());
-    };
+    let (ours, valkey) = (&targets[OURS], &targets[BASELINE]);
     let mut times = [Vec::new(), Vec::new()];
     for round in 1..=settings.rounds.min(ROUNDS_MAX) {
         let took = [joined(settings, ours)?, migrated(settings, valkey)?].map(|time| time.as_secs_f64());
@@ -41,10 +36,10 @@ pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results
     let gigabytes = (settings.keys(KEYS) / 2 * VALUE_BYTES) as f64 / 1e9;
     let title = format!("Seconds until a new node has half of the data, {gigabytes:.1} GB in values of 1 KB");
     let mut grid = Grid::new(&title, "", [ours.name, valkey.name]);
-    grid.push("median".to_owned(), vec![format!("{our_time:.2}"), format!("{their_time:.2}")]);
+    grid.push("median", vec![format!("{our_time:.2}"), format!("{their_time:.2}")]);
     results.grids.push(grid);
     let what = "speed of moving data to a new node";
-    results.judge(what, their_time / our_time, "x", Direction::AtLeast, LIMIT, Some(AIM));
+    results.limit(what, their_time / our_time, Bound::AtLeast(LIMIT));
     Ok(())
 }
 

@@ -1,26 +1,20 @@
 //! Comparisons of two set-ups: one server thread against two, and replicated writes against Valkey's.
 
-use super::results::{Direction, Grid, Results};
-use super::workloads::{REPLICATED, SECOND_THREAD};
-use super::{Settings, main_target, progress};
+use super::results::{Bound, Grid, Results};
+use super::{BASELINE, OURS, Settings, progress};
 use harness::Result;
 use harness::cluster::{Cluster, Options};
 use harness::generator::{Generator, words};
-use harness::resp_client::{Reply, RespClient};
-use harness::servers::{BOTH_PROCESSORS, Running, Target, VALKEY};
-use std::time::{Duration, Instant};
+use harness::servers::{BOTH_PROCESSORS, Running, Target};
 
 const KEYS: u64 = 1_000_000;
 const SECOND_THREAD_LIMIT: f64 = 1.15;
-const SECOND_THREAD_AIM: f64 = 1.05;
 const REPLICATED_LIMIT: f64 = 1.5;
-const REPLICATED_AIM: f64 = 3.0;
 const NODES: usize = 3;
-const SYNC_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// CPU per operation of two server threads against one, on the same two processors as the load.
 pub(super) fn second_thread(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
-    let Some(target) = main_target(targets).filter(|_| settings.wants(SECOND_THREAD)) else { return Ok(()) };
+    let target = &targets[OURS];
     let keys = settings.keys(KEYS);
     let mut costs = [Vec::new(), Vec::new()];
     for _ in 0..settings.rounds {
@@ -52,18 +46,17 @@ pub(super) fn second_thread(settings: &Settings, targets: &[Target], results: &m
         "threads",
         [target.name],
     );
-    grid.push("1".to_owned(), vec![format!("{one:.3}")]);
-    grid.push("2".to_owned(), vec![format!("{two:.3}")]);
+    grid.push("1", vec![format!("{one:.3}")]);
+    grid.push("2", vec![format!("{two:.3}")]);
     results.grids.push(grid);
     let title = "CPU per operation of two threads over one";
-    results.judge(title, two / one, "x", Direction::AtMost, SECOND_THREAD_LIMIT, Some(SECOND_THREAD_AIM));
+    results.limit(title, two / one, Bound::AtMost(SECOND_THREAD_LIMIT));
     Ok(())
 }
 
 /// Replicated SETs: ours through one node of three, Valkey's with WAIT after every pipeline.
 pub(super) fn replicated(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
-    let valkey = targets.iter().find(|target| target.name == VALKEY);
-    let Some(valkey) = valkey.filter(|_| settings.wants(REPLICATED)) else { return Ok(()) };
+    let valkey = &targets[BASELINE];
     let keys = settings.keys(KEYS);
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for round in 0..settings.rounds {
@@ -81,10 +74,10 @@ pub(super) fn replicated(settings: &Settings, targets: &[Target], results: &mut 
     let names = ["HyperCache, three nodes, acks=insync", "Valkey, primary and replica, WAIT 1"];
     let mut grid =
         Grid::new("SET 64 B, pipeline 16, confirmed by two copies, all on two processors: op/s", "", names);
-    grid.push("median".to_owned(), vec![format!("{ours:.0}"), format!("{theirs:.0}")]);
+    grid.push("median", vec![format!("{ours:.0}"), format!("{theirs:.0}")]);
     results.grids.push(grid);
     let title = "replicated SET over Valkey with WAIT";
-    results.judge(title, ours / theirs, "x", Direction::AtLeast, REPLICATED_LIMIT, Some(REPLICATED_AIM));
+    results.limit(title, ours / theirs, Bound::AtLeast(REPLICATED_LIMIT));
     Ok(())
 }
 
@@ -101,21 +94,7 @@ fn replicated_by_us(settings: &Settings, keys: u64) -> Result<f64> {
 }
 
 fn replicated_by_valkey(settings: &Settings, valkey: &Target, keys: u64) -> Result<f64> {
-    let primary = Running::start(valkey, BOTH_PROCESSORS, 1)?;
-    let port = primary.address.port().to_string();
-    let follow = words(&["--replicaof", "127.0.0.1", &port]);
-    let _replica = Running::start_with(valkey, BOTH_PROCESSORS, 1, &follow)?;
-    let mut client = RespClient::connect(primary.address, SYNC_TIMEOUT)?;
-    let started = Instant::now();
-    loop {
-        client.command(&["SET", "probe", "x"])?;
-        if client.command(&["WAIT", "1", "500"])? == Reply::Integer(1) {
-            break;
-        }
-        if started.elapsed() > SYNC_TIMEOUT {
-            return Err("Valkey's replica does not follow".into());
-        }
-    }
+    let [primary, _replica] = Running::with_replica(valkey)?;
     let generator = Generator { processors: BOTH_PROCESSORS, ..Generator::new(&settings.binary, &primary) };
     let mut arguments = replicated_sets(settings, keys);
     arguments.extend(words(&["--wait", "1"]));
@@ -129,7 +108,7 @@ fn replicated_sets(settings: &Settings, keys: u64) -> Vec<String> {
 }
 
 fn timing(settings: &Settings, keys: u64) -> Vec<String> {
-    let measured = settings.measured.as_secs_f64();
+    let measured = settings.long_turn().as_secs_f64();
     let (warmup, duration) = ((measured / 4.0).to_string(), measured.to_string());
     words(&[
         "--keys",

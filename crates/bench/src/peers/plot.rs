@@ -1,95 +1,83 @@
-//! The plot of throughput ratios, as SVG written by hand: bars need no library.
+//! The plot of memory per key over value size, as SVG: two panels of lines need no library.
 
-use super::results::Results;
-use super::workloads::DATASETS;
-use harness::servers::{Target, VALKEY};
+use super::memory::Overheads;
+use super::results::grouped;
 
 const WIDTH: f64 = 900.0;
-const LABEL_WIDTH: f64 = 330.0;
-const BAR_HEIGHT: f64 = 11.0;
-const BAR_PITCH: f64 = 13.0;
-const GROUP_GAP: f64 = 12.0;
-const TOP: f64 = 78.0;
-const BOTTOM: f64 = 24.0;
-/// Space for the number after the longest bar.
-const FIGURE_WIDTH: f64 = 60.0;
-/// One for each server, in their order.
-const COLOURS: [&str; 6] = ["#7bc8a4", "#1a936f", "#bf4342", "#e08e79", "#8c7aa9", "#9aa5b1"];
+const HEIGHT: f64 = 420.0;
+/// The title and left edge of each panel.
+const PANELS: [(&str, f64); 2] = [("without a TTL", 60.0), ("with a TTL", 500.0)];
+const PANEL_WIDTH: f64 = 370.0;
+const TOP: f64 = 70.0;
+const BOTTOM: f64 = 370.0;
+const SIZE_TICKS: [(f64, &str); 5] =
+    [(8.0, "8 B"), (64.0, "64 B"), (512.0, "512 B"), (4_096.0, "4 KB"), (65_536.0, "64 KB")];
+const BYTE_TICKS: [u64; 8] = [10, 30, 100, 300, 1_000, 3_000, 10_000, 30_000];
+/// One for each server, in their order; they differ for colour-blind readers too.
+const COLOURS: [&str; 4] = ["#0072b2", "#d55e00", "#999999", "#009e73"];
 
-/// Bars of every workload and server; nothing when nothing was measured.
-pub(super) fn ratios(targets: &[Target], results: &Results) -> Option<String> {
-    let mut groups = Vec::new();
-    for workload in DATASETS.iter().flat_map(|dataset| dataset.workloads) {
-        let bars: Vec<(usize, f64)> = targets
-            .iter()
-            .enumerate()
-            .filter_map(|(index, target)| Some((index, results.ratio(workload.name, target.name)?)))
-            .collect();
-        if !bars.is_empty() {
-            groups.push((workload, bars));
-        }
-    }
-    let longest = groups.iter().flat_map(|(_, bars)| bars).map(|(_, ratio)| *ratio).max_by(f64::total_cmp)?;
-    let scale = (WIDTH - LABEL_WIDTH - FIGURE_WIDTH) / longest.max(1.0);
-    let mut body = String::new();
-    let mut y = TOP;
-    for (workload, bars) in &groups {
-        let middle = y + bars.len() as f64 * BAR_PITCH / 2.0 + 4.0;
-        body += &format!(
-            "<text x=\"{:.1}\" y=\"{middle:.1}\" text-anchor=\"end\">{}</text>\n",
-            LABEL_WIDTH - 10.0,
-            escaped(workload.title)
+/// A line for each server through the points, which are by value size.
+pub(super) fn overheads(names: &[&str], points: &[(u64, Overheads)]) -> String {
+    let mut svg = format!(
+        "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 {WIDTH} {HEIGHT}' font-family='sans-serif' \
+         font-size='12'>\n<rect width='100%' height='100%' fill='#fff'/>\n\
+         <text x='12' y='26' font-size='15'>Resident bytes per key beyond key and value</text>\n"
+    );
+    for (place, (name, colour)) in names.iter().zip(COLOURS).enumerate() {
+        let x = 480.0 + 105.0 * place as f64;
+        svg += &format!(
+            "<circle cx='{x}' cy='22' r='5' fill='{colour}'/>{}",
+            text(x + 10.0, 26.0, "start", name)
         );
-        let limit = LABEL_WIDTH + workload.limit.at_least * scale;
-        if limit < WIDTH {
-            let end = y + bars.len() as f64 * BAR_PITCH;
-            body += &format!(
-                "<line x1=\"{limit:.1}\" x2=\"{limit:.1}\" y1=\"{y:.1}\" y2=\"{end:.1}\" stroke=\"#222\" stroke-dasharray=\"3 2\"/>\n"
-            );
-        }
-        for (index, ratio) in bars {
-            body += &bar(*ratio, y, scale, COLOURS[index % COLOURS.len()]);
-            y += BAR_PITCH;
-        }
-        y += GROUP_GAP;
     }
-    let height = y + BOTTOM;
-    let one = LABEL_WIDTH + scale;
-    let line =
-        format!("<line x1=\"{one:.1}\" x2=\"{one:.1}\" y1=\"{TOP:.1}\" y2=\"{y:.1}\" stroke=\"#888\"/>\n");
-    Some(format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height:.0}\" font-family=\"sans-serif\" font-size=\"12\">\n\
-         <rect width=\"100%\" height=\"100%\" fill=\"#fff\"/>\n\
-         <text x=\"12\" y=\"22\" font-size=\"15\">Throughput over {}, one server thread, medians (dashed: at least)</text>\n\
-         {}{line}{body}</svg>\n",
-        escaped(VALKEY),
-        legend(targets)
-    ))
+    for (panel, (title, left)) in PANELS.into_iter().enumerate() {
+        svg += &axes(title, left);
+        for (server, colour) in COLOURS.iter().enumerate().take(names.len()).rev() {
+            let mut path = String::new();
+            for (size, overheads) in points {
+                let (x, y) = (left + x_of(*size as f64), y_of(overheads[panel][server]));
+                path += &format!("{x:.1},{y:.1} ");
+                svg += &format!("<circle cx='{x:.1}' cy='{y:.1}' r='2.5' fill='{colour}'/>");
+            }
+            svg +=
+                &format!("\n<polyline points='{path}' fill='none' stroke='{colour}' stroke-width='1.5'/>\n");
+        }
+    }
+    svg + "</svg>\n"
 }
 
-fn bar(ratio: f64, y: f64, scale: f64, colour: &str) -> String {
-    let length = ratio * scale;
-    format!(
-        "<rect x=\"{LABEL_WIDTH}\" y=\"{y:.1}\" width=\"{length:.1}\" height=\"{BAR_HEIGHT}\" fill=\"{colour}\"/>\
-         <text x=\"{:.1}\" y=\"{:.1}\" font-size=\"10\">{ratio:.2}</text>\n",
-        LABEL_WIDTH + length + 4.0,
-        y + BAR_HEIGHT - 1.5
-    )
+fn axes(title: &str, left: f64) -> String {
+    let middle = left + PANEL_WIDTH / 2.0;
+    let mut svg =
+        text(middle, TOP - 12.0, "middle", title) + &text(middle, BOTTOM + 38.0, "middle", "value size");
+    for (size, label) in SIZE_TICKS {
+        let x = left + x_of(size);
+        svg += &format!("<path d='M{x:.1} {TOP}V{BOTTOM}' stroke='#e4e4e4'/>");
+        svg += &text(x, BOTTOM + 18.0, "middle", label);
+    }
+    for bytes in BYTE_TICKS {
+        let y = y_of(bytes as f64);
+        svg += &format!("<path d='M{left} {y:.1}h{PANEL_WIDTH}' stroke='#e4e4e4'/>");
+        svg += &text(left - 8.0, y + 4.0, "end", &grouped(bytes));
+    }
+    svg
 }
 
-fn legend(targets: &[Target]) -> String {
-    let entry = |(index, target): (usize, &Target)| {
-        let x = 12.0 + index as f64 * 145.0;
-        let colour = COLOURS[index % COLOURS.len()];
-        format!(
-            "<rect x=\"{x}\" y=\"40\" width=\"11\" height=\"11\" fill=\"{colour}\"/><text x=\"{}\" y=\"50\">{}</text>\n",
-            x + 16.0,
-            escaped(target.name)
-        )
-    };
-    targets.iter().enumerate().map(entry).collect()
+fn x_of(size: f64) -> f64 {
+    let [(low, _), .., (high, _)] = SIZE_TICKS;
+    PANEL_WIDTH * share(size, low, high)
 }
 
-fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+fn y_of(bytes: f64) -> f64 {
+    let [low, .., high] = BYTE_TICKS;
+    BOTTOM - (BOTTOM - TOP) * share(bytes, low as f64, high as f64)
+}
+
+/// Where a value lies on a logarithmic axis, from 0 to 1. One beyond the axis lies at its end.
+fn share(value: f64, low: f64, high: f64) -> f64 {
+    (value.clamp(low, high) / low).log(high / low)
+}
+
+fn text(x: f64, y: f64, anchor: &str, text: &str) -> String {
+    format!("<text x='{x:.1}' y='{y:.1}' text-anchor='{anchor}'>{text}</text>\n")
 }

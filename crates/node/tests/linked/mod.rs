@@ -12,7 +12,9 @@ use stdx::{Clock, Mono, NodeId};
 /// The nodes and the links between them.
 pub(crate) struct Linked {
     pub(crate) workers: Vec<Worker>,
-    shared: Vec<Arc<Shared>>,
+    pub(crate) shared: Vec<Arc<Shared>>,
+    #[allow(dead_code, reason = "only some users choose keys by their owners")]
+    pub(crate) map: Arc<ClusterMap>,
     /// For each node, its ends of links: what it calls them, and where the other end is.
     ends: Vec<Vec<(SlabId, (usize, SlabId))>>,
     /// Bytes in flight, by node and its end.
@@ -37,6 +39,7 @@ impl Linked {
         let mut linked = Linked {
             workers: shared.iter().map(|shared| Worker::new(0, Arc::clone(shared))).collect(),
             shared,
+            map,
             ends: vec![Vec::new(); nodes],
             arriving: vec![Vec::new(); nodes],
             room: Vec::new(),

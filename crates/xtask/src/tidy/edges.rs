@@ -79,11 +79,12 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("harness", &["stdx"]),
     ("acceptance", &["stdx", "harness", "history", "workload", "protocol"]),
     ("bench", &["stdx", "harness"]),
+    ("instructions", &["stdx", "protocol", "commands", "cluster", "node", "process"]),
     ("xtask", &[]),
 ];
 
 /// Crates that stand at the top and have nothing they must not know.
-const TOP: &[&str] = &["hypercache", "sim", "acceptance", "bench", "xtask"];
+const TOP: &[&str] = &["hypercache", "sim", "acceptance", "bench", "instructions", "xtask"];
 
 /// Checks every crate's manifest and the opening of its root file.
 pub(crate) fn check(root: &Path) -> Result<Vec<String>> {

@@ -24,6 +24,7 @@ const UNFINISHED: &[&str] = &[
 /// Modules that may hold `unsafe`: each block there has a SAFETY comment and a test, under Miri or shuttle
 /// unless it calls C or the kernel, where neither can follow.
 const UNSAFE_MODULES: &[&str] = &[
+    "crates/instructions/src/entropy.rs",
     "crates/process/src/allocator.rs",
     "crates/process/src/huge_pages.rs",
     "crates/process/src/usage.rs",

@@ -5,26 +5,37 @@
 use harness::Result;
 use std::fs::File;
 use std::io::{BufReader, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 const RECORD_BYTES: usize = 20;
 
 /// One request of a trace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Request {
+pub(crate) struct Request {
     /// Numbered by first appearance.
-    pub(super) key: u64,
+    pub(crate) key: u64,
     /// Bytes of its value; 1 where the source has no sizes.
-    pub(super) bytes: u32,
+    pub(crate) bytes: u32,
+}
+
+/// `HYPERCACHE_TRACES`, or `shared/traces` beside the checkout.
+pub(crate) fn directory() -> PathBuf {
+    let beside = || harness::context::repository_root().with_file_name("shared").join("traces");
+    std::env::var_os("HYPERCACHE_TRACES").map_or_else(beside, PathBuf::from)
 }
 
 /// All requests of a trace.
-pub(super) fn read(path: &Path) -> Result<Vec<Request>> {
+pub(crate) fn read(path: &Path) -> Result<Vec<Request>> {
+    read_first(path, u64::MAX)
+}
+
+/// At most `count` requests from the start of a trace.
+pub(crate) fn read_first(path: &Path, count: u64) -> Result<Vec<Request>> {
     let file = File::open(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let mut decoder = ruzstd::decoding::StreamingDecoder::new(BufReader::new(file))
+    let decoder = ruzstd::decoding::StreamingDecoder::new(BufReader::new(file))
         .map_err(|error| format!("{}: {error}", path.display()))?;
     let mut bytes = Vec::new();
-    decoder.read_to_end(&mut bytes)?;
+    decoder.take(count.saturating_mul(RECORD_BYTES as u64)).read_to_end(&mut bytes)?;
     Ok(requests(&bytes))
 }
 

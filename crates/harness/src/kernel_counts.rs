@@ -1,0 +1,57 @@
+//! What the kernel counts of any server: wake-ups and system calls.
+
+use crate::Result;
+use std::fs;
+use std::io::{ErrorKind, Read, Write};
+use std::process::{Child, Command, Stdio};
+
+const EVENT: &str = "raw_syscalls:sys_enter";
+
+/// How often the present threads of a process have gone to sleep, and so had to be woken.
+pub fn wake_ups(pid: u32) -> Result<u64> {
+    let mut total = 0;
+    for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
+        let status = match fs::read_to_string(thread?.path().join("status")) {
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            status => status?,
+        };
+        let count = status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
+        total += count.ok_or("the kernel counts no context switches")?.trim().parse::<u64>()?;
+    }
+    Ok(total)
+}
+
+/// A `perf stat` that counts the system calls of some processes until it is finished or dropped.
+pub struct SystemCalls(Child);
+
+impl SystemCalls {
+    /// Returns once it counts. Fails without `perf`, or without the right to use tracepoints.
+    pub fn start(pids: &[u32]) -> Result<SystemCalls> {
+        let pids: Vec<String> = pids.iter().map(u32::to_string).collect();
+        // perf counts while `cat` runs, which shows by its echo that it has begun.
+        let mut perf = Command::new("perf")
+            .args(["stat", "-x", ",", "-e", EVENT, "-p", &pids.join(","), "--", "cat"])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .map_err(|error| format!("perf: {error}"))?;
+        let (input, output) = perf.stdin.as_mut().zip(perf.stdout.as_mut()).ok_or("perf has no pipes")?;
+        match input.write_all(b"\n").and_then(|()| output.read_exact(&mut [0])) {
+            Ok(()) => Ok(SystemCalls(perf)),
+            Err(error) => SystemCalls(perf).finish().and(Err(error.into())),
+        }
+    }
+
+    /// The calls since the start.
+    pub fn finish(self) -> Result<u64> {
+        let report = String::from_utf8(self.0.wait_with_output()?.stderr)?;
+        match report.lines().find(|line| line.contains(EVENT)).and_then(|line| line.split(',').next()) {
+            // No thread has run.
+            Some("<not counted>") => Ok(0),
+            count => count.and_then(|count| count.parse().ok()).ok_or_else(|| {
+                format!("perf cannot count {EVENT}: {}", report.lines().next().unwrap_or_default()).into()
+            }),
+        }
+    }
+}
