@@ -143,7 +143,8 @@ impl Worker {
             let (unsent, awaited) = (connection.unsent_bytes(), connection.in_flight + connection.deferred);
             let (slot_map, started) = (self.env.slot_map_of(connection), self.env.now);
             if !self.run_local_script((conn_id, connection), (command, &argv, &locations), &mut admitted)
-                && let Next::Wait = self.handle(conn_id, connection, args, command, &locations, step.span.end == input.len())
+                && let Next::Wait =
+                    self.handle(conn_id, connection, args, command, &locations, step.span.end == input.len())
             {
                 connection.stalled = true;
                 return false;

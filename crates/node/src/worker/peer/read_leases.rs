@@ -59,12 +59,15 @@ impl PeerLinks {
             let Some(link) = self.links.get_mut(key).filter(|link| !link.is_congested()) else {
                 return false;
             };
-            if is_due || link.flush_queued || reads.len() >= UNSENT_BYTES_MAX {
+            let needs_write = is_due || reads.len() >= UNSENT_BYTES_MAX;
+            if needs_write || link.flush_queued || link.batching.is_waiting {
                 if !reads.is_empty() {
                     Message::Reads(reads).encode(&mut link.output);
                     reads.clear();
                 }
                 asks.drain(..).for_each(|ask| Message::Ask(ask).encode(&mut link.output));
+            }
+            if needs_write {
                 self.queue_link_flush(queues, key);
             }
             true

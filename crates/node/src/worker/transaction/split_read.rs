@@ -216,7 +216,7 @@ impl Env {
             }
             // Another worker may have written since this one read the clock.
             state.change_times.stamp(|| self.shared.clock.mono());
-            unchanged = unchanged.min(state.change_times.unchanged_for(hash, self.now));
+            unchanged = unchanged.min(state.unchanged_for(hash, self.now));
             let (at, mut reply) = (out.len(), Reply::new(&mut out, version));
             hits += u64::from(fast_op::get(&state.store, client, key, location.locator, &mut reply));
             if out.get(at) == Some(&b'-') {

@@ -38,6 +38,7 @@ impl Worker {
             && others.iter().all(|other| other.partition == first.partition)
             && self.env.routing.own_primary_epoch(first.partition).is_some()
             && connection.in_flight + connection.deferred == 0
+            && (connection.gated == 0 || !self.env.orders_by_commit())
         {
             let (head, args) = ((*script, *keys, argv.len()), Args::new(argv));
             if !admitted.as_ref().is_some_and(|it| std::ptr::eq(it.command, command) && it.head == head) {
