@@ -150,6 +150,9 @@ impl Loop {
             let patience =
                 if std::mem::take(&mut self.hurry) { Duration::ZERO } else { self.core.patience() };
             self.ring.wait(patience, happened)?;
+            if happened.is_empty() {
+                self.ring.release_idle_buffers(self.core.clock.mono());
+            }
             self.turn(happened)?;
             if !self.core.is_open() {
                 self.see_off()?;

@@ -4,6 +4,9 @@
 //! commands, and evicts other pages and lines from the CPU caches. So every buffer has a small twin, all of
 //! them contiguous, which replaces it while all input is short.
 
+use std::time::Duration;
+use stdx::Mono;
+
 /// Buffers that the kernel may fill before any is given back; a power of two.
 pub(super) const BUFFERS_COUNT: u16 = 256;
 const LARGE_BYTES: usize = 16 * 1024;
@@ -14,6 +17,14 @@ pub(super) const MEMORY_BYTES: usize = BUFFERS_COUNT as usize * (LARGE_BYTES + S
 /// Short receives in a row after which small buffers are given. Something long that comes then is cut into at
 /// most [`BUFFERS_COUNT`] pieces more, which is little beside these.
 const SHORT_RECEIVES_MIN: u32 = 4_096;
+/// A ring with fewer receives than this in a period is idle.
+const BUSY_RECEIVES_MIN: u64 = 32;
+const IDLE_PERIOD: Duration = Duration::from_millis(200);
+
+/// How much of a large buffer each of `rings` uses: 4 MB for all their buffers, but 1 MB for each ring.
+pub(super) fn used_bytes_max(rings: usize) -> usize {
+    LARGE_BYTES / rings.next_power_of_two().min(4)
+}
 
 /// A buffer's number as the kernel knows it; those of the twins follow those of the large ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,20 +45,51 @@ impl BufferId {
 #[derive(Default)]
 pub(super) struct Sizing {
     short_receives: u32,
+    /// Receives since the buffers' pages were released.
+    receives: u64,
+    /// When the current period began, and `receives` then.
+    period: (Mono, u64),
 }
 
 impl Sizing {
     /// What the kernel gets for a buffer in which `len` bytes have arrived: the same, or its twin.
     pub(super) fn successor(&mut self, used: BufferId, len: usize) -> BufferId {
         self.short_receives = if len < SMALL_BYTES { self.short_receives.saturating_add(1) } else { 0 };
+        self.receives += 1;
         let first = if self.short_receives < SHORT_RECEIVES_MIN { 0 } else { BUFFERS_COUNT };
         BufferId(first + used.0 % BUFFERS_COUNT)
+    }
+
+    /// True once after the buffers were used and a whole period has then been idle.
+    pub(super) fn has_become_idle(&mut self, now: Mono) -> bool {
+        let (began, before) = self.period;
+        if now.since(began) < IDLE_PERIOD {
+            return false;
+        }
+        let is_idle = before >= BUSY_RECEIVES_MIN && self.receives - before < BUSY_RECEIVES_MIN;
+        if is_idle {
+            self.receives = 0;
+        }
+        self.period = (now, self.receives);
+        is_idle
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn pages_are_released_once_after_each_burst() {
+        let (mut sizing, mut now) = (Sizing::default(), Mono(0));
+        let released = [0, 100, 100, 1, 0, 100, 0].map(|receives| {
+            (0..receives).for_each(|_| _ = sizing.successor(BufferId(0), 1));
+            assert!(!sizing.has_become_idle(now));
+            now = now + IDLE_PERIOD;
+            sizing.has_become_idle(now)
+        });
+        assert_eq!(released, [false, false, false, true, false, false, true]);
+    }
 
     #[test]
     fn buffers_lie_side_by_side() {

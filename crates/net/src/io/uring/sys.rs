@@ -18,7 +18,7 @@
 #![allow(unsafe_code)]
 
 use super::Outgoing;
-use super::sizing::{BUFFERS_COUNT, BufferId, MEMORY_BYTES, Sizing};
+use super::sizing::{BUFFERS_COUNT, BufferId, MEMORY_BYTES, Sizing, used_bytes_max};
 use io_uring::squeue::{Entry, Flags};
 use io_uring::types::{BufRingEntry, CancelBuilder, Fd, SubmitArgs, Timespec};
 use io_uring::{EnterFlags, IoUring, cqueue, opcode};
@@ -31,6 +31,7 @@ use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd};
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
+use stdx::Mono;
 
 /// Size of the submission queue; more operations cost a system call in the middle of a turn.
 const SUBMISSIONS_MAX: u32 = 1024;
@@ -139,6 +140,10 @@ pub struct Ring {
     prompt: Vec<u32>,
     /// Operations whose last completion is still to come.
     under_way: usize,
+    /// Each `Filled` that exists.
+    filled: usize,
+    /// The kernel fills buffers only while this thread is in a call on the ring.
+    fills_only_when_asked: bool,
 }
 
 impl Ring {
@@ -146,8 +151,11 @@ impl Ring {
     /// It is sized to be one of `rings`.
     pub fn new(rings: usize) -> io::Result<Ring> {
         let submissions = SUBMISSIONS_MAX.min((ALL_SUBMISSIONS_MAX / rings.next_power_of_two()) as u32);
-        let uring = build(true, submissions).or_else(|_| build(false, submissions))?;
-        let buffers = Buffers::new()?;
+        let deferred = build(true, submissions);
+        // The feature stands for Linux 6.12, which never hands a multishot receive to a kernel thread.
+        let fills_only_when_asked = deferred.as_ref().is_ok_and(|it| it.params().is_feature_min_timeout());
+        let uring = deferred.or_else(|_| build(false, submissions))?;
+        let buffers = Buffers::new(used_bytes_max(rings))?;
         // SAFETY: the entries are page-aligned and live until `Drop` has seen the last operation end; if it
         // has not, they are leaked.
         unsafe {
@@ -165,6 +173,8 @@ impl Ring {
             sends: ManuallyDrop::new(Slab::new()),
             prompt: Vec::new(),
             under_way: 0,
+            filled: 0,
+            fills_only_when_asked,
         })
     }
 
@@ -244,7 +254,22 @@ impl Ring {
         let taken = take(self.buffers.bytes(&filled));
         let successor = self.sizing.successor(filled.buffer, filled.len);
         self.buffers.give(successor);
+        self.filled -= 1;
         taken
+    }
+
+    /// Returns the buffers' pages to the system if little has arrived lately.
+    pub(super) fn release_idle_buffers(&mut self, now: Mono) {
+        let is_drained = self.uring.completion().is_empty() && !self.uring.submission().cq_overflow();
+        if self.fills_only_when_asked && is_drained && self.filled == 0 && self.sizing.has_become_idle(now) {
+            // SAFETY: our own mapping, in which no buffer has unread bytes or is being filled.
+            if unsafe {
+                libc::madvise(self.buffers.memory.as_ptr().cast(), MEMORY_BYTES, libc::MADV_DONTNEED)
+            } != 0
+            {
+                tracing::debug!(error = %io::Error::last_os_error(), "releasing receive buffers");
+            }
+        }
     }
 
     /// Operations that have not ended.
@@ -351,6 +376,7 @@ impl Ring {
                     }
                     other => other,
                 };
+                self.filled += usize::from(filled.is_some());
                 let result = result.map(|_| filled).map_err(|_| error());
                 Some(Completion::Received { token: unpack(data), result, more })
             }
@@ -475,6 +501,7 @@ struct Buffers {
     entries: NonNull<BufRingEntry>,
     memory: NonNull<u8>,
     tail: u16,
+    used_bytes_max: usize,
 }
 
 // SAFETY: the pointers are owned: nothing else refers to what they point to but the kernel, which does not
@@ -488,12 +515,12 @@ impl Buffers {
         entries.expect("a small constant")
     }
 
-    fn new() -> io::Result<Buffers> {
+    fn new(used_bytes_max: usize) -> io::Result<Buffers> {
         let memory = map(MEMORY_BYTES)?;
         // SAFETY: the layout is not empty. All-zero bytes are a valid `BufRingEntry`, a record of integers.
         let entries = unsafe { alloc_zeroed(Buffers::layout()) };
         let Some(entries) = NonNull::new(entries) else { handle_alloc_error(Buffers::layout()) };
-        let mut buffers = Buffers { entries: entries.cast(), memory, tail: 0 };
+        let mut buffers = Buffers { entries: entries.cast(), memory, tail: 0, used_bytes_max };
         (0..BUFFERS_COUNT).for_each(|number| buffers.give(BufferId(number)));
         Ok(buffers)
     }
@@ -510,7 +537,7 @@ impl Buffers {
             let memory = self.memory.add(start);
             let entry = self.entries.add(place).as_mut();
             entry.set_addr(memory.as_ptr() as u64);
-            entry.set_len(len as u32);
+            entry.set_len(len.min(self.used_bytes_max) as u32);
             entry.set_bid(buffer.0);
             let tail = BufRingEntry::tail(self.entries.as_ptr()).cast_mut();
             AtomicU16::from_ptr(tail).store(self.tail, Ordering::Release);
