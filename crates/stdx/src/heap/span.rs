@@ -31,6 +31,8 @@ pub(super) struct Span {
     offer: AtomicU32,
     /// Identifies the thread that raises the limit, or 0.
     grower: AtomicUsize,
+    /// Identifies the thread that chose it last. Others leave it, so that they do not share its lock.
+    user: AtomicUsize,
     // Only the holder of the lock writes the rest.
     live: AtomicU32,
     top: AtomicU32,
@@ -63,6 +65,7 @@ impl Span {
                 deferred: 0.into(),
                 offer: 0.into(),
                 grower: grower.into(),
+                user: 0.into(),
                 live: 0.into(),
                 top: 0.into(),
                 limit: 0.into(),
@@ -126,6 +129,15 @@ impl Span {
 
     pub(super) fn is_claimed_by(&self, grower: usize) -> bool {
         self.grower.load(Relaxed) == grower
+    }
+
+    #[inline]
+    pub(super) fn is_used_by(&self, thread: usize) -> bool {
+        self.user.load(Relaxed) == thread
+    }
+
+    pub(super) fn set_user(&self, thread: usize) {
+        self.user.store(thread, Relaxed);
     }
 
     pub(super) fn unclaim(&self) {

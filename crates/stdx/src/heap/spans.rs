@@ -53,8 +53,11 @@ impl Spans {
 
     pub(super) fn allocate(&self, cursor: &Cursor, size: u32) -> NonNull<u8> {
         let recent = &cursor.recent[((size | 1).ilog2() / BAND_BITS) as usize];
-        recent.get().and_then(|span| span.try_lock()?.allocate(size)).unwrap_or_else(|| {
+        let thread = ptr::from_ref(cursor).addr();
+        let own = recent.get().filter(|span| span.is_used_by(thread));
+        own.and_then(|span| span.try_lock()?.allocate(size)).unwrap_or_else(|| {
             let (span, block) = self.search(cursor, size).unwrap_or_else(|| self.grow(cursor, size));
+            span.set_user(thread);
             recent.set(Some(span));
             block
         })

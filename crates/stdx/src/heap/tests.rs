@@ -151,6 +151,16 @@ fn a_block_that_stays_keeps_its_span_usable() {
 }
 
 #[test]
+fn two_threads_do_not_keep_allocating_in_one_span() {
+    static SPANS: Spans = Spans::new();
+    let cursors = [const { Cursor::new() }; 2];
+    drop(Filled::new(&SPANS, &cursors[0], 100, 1));
+    let blocks = [1, 0, 1, 0].map(|nth| Filled::new(&SPANS, &cursors[nth], 100, 1));
+    assert!(std::ptr::eq(blocks[0].span(), blocks[1].span()), "the second thread took the offer");
+    assert!(!std::ptr::eq(blocks[2].span(), blocks[3].span()));
+}
+
+#[test]
 fn addresses_lead_to_their_spans_in_every_region() {
     static SPANS: Spans = Spans::new();
     let cursors = [const { Cursor::new() }; 130];
