@@ -52,6 +52,8 @@ fn raft_logs_of_every_format_open() {
         // Likewise, with a configured store, a changed one and a dropped one.
         ("format-6-entries.raft", FeatureLevel::STORES),
         ("format-6-snapshot.raft", FeatureLevel::STORES),
+        ("format-7-entries.raft", FeatureLevel::REPLICA_READS),
+        ("format-7-snapshot.raft", FeatureLevel::REPLICA_READS),
     ] {
         let map = map_of(fixture);
         map.check().expect("a sound map");
