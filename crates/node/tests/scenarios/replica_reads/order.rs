@@ -33,9 +33,12 @@ fn a_pipeline_reads_its_own_writes() {
 #[test]
 fn rule_16_an_ordered_command_waits_until_earlier_writes_are_confirmed() {
     guards_against("notify-before-the-replicas", || {
-        for (command, has_strict_pipelines) in
-            [("LPUSH # a", false), ("MSET # a {#}b b", false), ("SET # a", true)]
-        {
+        for (command, has_strict_pipelines) in [
+            ("LPUSH # a", false),
+            ("MSET # a {#}b b", false),
+            ("EVAL redis.call('lpush',KEYS[1],1) 1 #", false),
+            ("SET # a", true),
+        ] {
             for is_forwarded in [false, true] {
                 let (mut scene, other) = lagging(Setup { has_strict_pipelines, ..Setup::default() });
                 let client = scene.cluster.connect(if is_forwarded { scene.third } else { 0 });
