@@ -24,8 +24,11 @@ use crate::eviction::ring::Ring;
 use crate::eviction::shadow::{Shadows, shift_for};
 use crate::eviction::token::Token;
 
-/// Most keys that one eviction examines.
+/// Most keys that one eviction examines, apart from saved looks.
 const LOOKS_MAX: u32 = 32;
+/// Most unused looks that LRU saves up. Keys that are read together lie together in the ring, and such a run
+/// must be passed to reach an idle key.
+const SAVED_LOOKS_MAX: u32 = 8_192;
 /// Most dead tokens that one eviction drops.
 const DROPS_MAX: u32 = 1_024;
 /// Tokens that move from the main queue to the ring per eviction, while LRU is followed.
@@ -54,6 +57,7 @@ pub(crate) struct Queues {
     /// Whether LRU is followed.
     by_recency: bool,
     has_evicted: bool,
+    saved_looks: u32,
 }
 
 impl Queues {
@@ -67,6 +71,7 @@ impl Queues {
             is_lru: rule == Rule::Lru,
             by_recency: rule == Rule::Lru,
             has_evicted: false,
+            saved_looks: 0,
         }
     }
 
@@ -164,7 +169,7 @@ impl Queues {
     ) -> Option<Token> {
         let mut held: Option<Token> = None;
         let (mut looks, mut drops) = (0, 0);
-        while looks < LOOKS_MAX && drops < DROPS_MAX {
+        while looks < LOOKS_MAX + self.saved_looks && drops < DROPS_MAX {
             let Some(token) = self.ring.pop(&mut self.chunks) else { break };
             let Some(facts) = dead.facts(token, entries) else {
                 drops += 1;
@@ -182,7 +187,11 @@ impl Queues {
                 Some(older) if self.ring.age(older) >= self.ring.age(used) => self.put_back(Some(used)),
                 _ => self.put_back(held.replace(used)),
             }
+            if looks >= LOOKS_MAX && held.is_some_and(|best| self.ring.age(best) > self.ring.age(token) / 2) {
+                break;
+            }
         }
+        self.saved_looks = (self.saved_looks + LOOKS_MAX - looks).min(SAVED_LOOKS_MAX);
         if let Some(token) = held {
             self.ghost.insert(token.key());
         }
