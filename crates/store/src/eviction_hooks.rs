@@ -24,7 +24,7 @@ pub(crate) struct EvictionHooks {
     access_clock: Arc<AccessClock>,
     /// The partition's id.
     id: PartitionId,
-    /// Uses not yet reported.
+    /// Its uses, counted from its id, so that evenly used partitions do not all report at once.
     uses: Cell<u32>,
     /// The evictor knows of the keys before this place, and of no others.
     enrolled: Cell<u64>,
@@ -76,7 +76,7 @@ impl EvictionHooks {
     fn new(access_clock: Arc<AccessClock>, id: PartitionId, has_keys: bool) -> Option<EvictionHooks> {
         access_clock.tracked()?;
         let enrolled = Cell::new(if has_keys { 0 } else { PLACE_END });
-        Some(EvictionHooks { access_clock, id, uses: Cell::new(0), enrolled })
+        Some(EvictionHooks { access_clock, id, uses: Cell::new(id.0.into()), enrolled })
     }
 
     fn flushed(&self, db: u8) {
@@ -91,9 +91,10 @@ impl EvictionHooks {
     /// Counts a use, and returns what to record in the entry.
     #[inline]
     pub(crate) fn use_at(&self, seconds: u32) -> Moment {
-        self.uses.set(self.uses.get() + 1);
-        if self.uses.get() >= self.access_clock.spill() {
-            self.access_clock.count(self.uses.take());
+        let (uses, spill) = (self.uses.get().wrapping_add(1), self.access_clock.spill());
+        self.uses.set(uses);
+        if uses & (spill - 1) == 0 {
+            self.access_clock.count(spill);
         }
         self.access_clock.moment(seconds)
     }

@@ -127,7 +127,7 @@ impl AccessClock {
     pub(crate) fn set_uses_per_tick(&self, uses: u32) {
         let least = if self.shards.get().is_some() { SHARDED_SPILL_MIN } else { 1 };
         update(&self.uses_per_tick, uses.max(1));
-        update(&self.spill, least.max(uses / SPILLS_PER_TICK + 1));
+        update(&self.spill, least.max(1 << (uses / SPILLS_PER_TICK + 1).ilog2()));
     }
 
     /// The clock stops at this tick until the evictor has caught up.
@@ -135,7 +135,7 @@ impl AccessClock {
         update(&self.tick_max, tick);
     }
 
-    /// How many uses a partition counts locally before it reports them.
+    /// How many uses a partition counts locally before it reports them: a power of two.
     #[inline]
     pub(crate) fn spill(&self) -> u32 {
         self.spill.load(Relaxed)
