@@ -52,6 +52,11 @@ impl Defrag {
         self.pass.is_some()
     }
 
+    /// Whether resident memory is well above the limit.
+    pub(crate) fn is_urgent(&self) -> bool {
+        self.urgency.is_some()
+    }
+
     /// Whether writers outrun even the longest steps.
     pub(crate) fn is_behind(&self) -> bool {
         self.is_under_way() && self.urgency == Some(DOUBLINGS_MAX)

@@ -23,7 +23,12 @@ impl Cron {
         if env.now >= defrag.look_at {
             defrag.look(env.now, env.shared.platform.fragmentation());
         }
+        let passes = defrag.passes;
         step(&mut defrag, env);
+        if defrag.passes != passes && defrag.is_urgent() {
+            // The next pass may begin before the memory thread runs, and its copies would come on top.
+            env.shared.platform.purge_memory();
+        }
         self.is_defrag_behind = defrag.is_behind();
         (self.defrag_at, self.defrag_wake_at) = match &defrag.pass {
             Some(pass) => (pass.step_at, pass.step_at),
