@@ -24,6 +24,8 @@ fn leases_and_failover_do_not_wait_for_the_ring() {
     let mut home = home(Some(nodes[0].addresses.gossip));
     let newcomer = start("n4", &mut home);
     wait_for("a join", 10_000, || nodes.iter().all(|node| node.state_of("n4").is_some()));
+    // It may become the leader.
+    let blocked = (blocked, newcomer.control.core.placement_gate.lock());
     let dead = victim.kill().me;
     for node in &nodes {
         wait_for("failover", 10_000, || !node.plane.state.lock().map.is_alive(dead));
