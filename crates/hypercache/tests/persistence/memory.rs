@@ -91,7 +91,8 @@ fn scattered_keys_are_moved_together() {
     while resident() > before - 60_000_000 || node.info("active_defrag_running") != "0" {
         assert!(wait.goes_on(), "{before} bytes resident before, {} now", resident());
     }
-    assert!(node.info("active_defrag_key_hits").parse::<u64>().expect("a number") > 5_000);
+    // Only keys in sparse spans move. Those 60 MB held 3,000.
+    assert!(node.info("active_defrag_key_hits").parse::<u64>().expect("a number") > 3_000);
     each(&mut client, "assert(redis.call('get', i) == (i % 20 == 0 and string.rep('v', 1000) .. i))");
     client.check(&[("SCARD large", "200000")]);
 }
