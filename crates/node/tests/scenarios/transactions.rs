@@ -333,10 +333,11 @@ fn a_watched_key_that_has_moved_is_judged_by_what_it_holds() {
             let to = id(cluster.replicas_of(key)[0]);
             cluster.change(key, PartitionOp::HandOver { to });
         }
-        cluster
-            .until("the keys are elsewhere", |cluster| keys.iter().all(|key| cluster.primary_of(key) != 0));
+        // Unlike in a real handover, the former primary would accept the change until it has the map.
+        (0..3).for_each(|node| cluster.deliver_map(node));
         if let Some(change) = change {
-            cluster.call(other, &format!("{change} {} 100", keys[0]));
+            let reply = if change == "SET" { "OK" } else { "(1)" };
+            cluster.check(other, &format!("{change} {} 100", keys[0]), reply);
         }
         cluster.check(client, "MULTI", "OK");
         cluster.check(client, &format!("GET {}", keys[0]), "QUEUED");
