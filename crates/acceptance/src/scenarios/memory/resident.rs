@@ -12,6 +12,8 @@ const LIMIT_MB: usize = 200;
 const RESIDENT_PERCENT_MAX: f64 = 125.0;
 /// The bound must not be kept by evicting more.
 const USED_PERCENT_MIN: f64 = 95.0;
+/// Nor by losing the keys in use. LRU is approximate, and loses a few.
+const KEPT_PERCENT_MIN: f64 = 95.0;
 const KEPT_SHARE: usize = 50;
 /// Each size is written in so many rounds, of a tenth of the capacity each. Kept keys are used after each.
 const ROUNDS: usize = 12;
@@ -69,11 +71,8 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         );
         let used = cache.percent(client.figure("memory", "used_memory")?);
         report.at_least(&format!("{name}: used_memory at the end"), used, USED_PERCENT_MIN, "%");
-        report.exactly(
-            &format!("{name}: keys in use that were lost"),
-            kept.len() as u64 - touch(&mut client, &kept)?,
-            0,
-        );
+        let left = touch(&mut client, &kept)? as f64 * 100.0 / kept.len() as f64;
+        report.at_least(&format!("{name}: keys in use that were kept"), left, KEPT_PERCENT_MIN, "%");
     }
     Ok(report)
 }
