@@ -476,12 +476,12 @@ impl Platform for ServerPlatform {
 
     fn fragmentation(&self) -> Option<Fragmentation> {
         let threshold_bytes = self.directives.defrag_threshold(self.allocator.used_bytes())?;
-        let (resident, heap) = (process::usage::anonymous_bytes(), stdx::heap::Usage::now());
+        let ([resident, files], heap) = (process::usage::resident_and_file_bytes(), stdx::heap::Usage::now());
         Some(Fragmentation {
             heap_bytes: heap.sparse_bytes,
-            other_bytes: resident.saturating_sub(heap.touched_bytes + (self.allocator.held_bytes)()),
+            other_bytes: resident.saturating_sub(files + heap.touched_bytes + (self.allocator.held_bytes)()),
             threshold_bytes,
-            resident_bytes: resident.saturating_sub(self.memory_at_start),
+            resident_bytes: resident,
             limit_bytes: self.directives.maxmemory(),
             selection: store::Selection::Sparse(process::allocator::is_in_sparse_page),
         })

@@ -43,7 +43,7 @@ impl Allocator {
 
 /// Resident bytes, and those of them that are pages of files.
 #[cfg(target_os = "linux")]
-fn resident_and_file_bytes() -> [u64; 2] {
+pub fn resident_and_file_bytes() -> [u64; 2] {
     let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
     let pages =
         |field| statm.split_whitespace().nth(field).and_then(|pages| pages.parse().ok()).unwrap_or(0u64);
@@ -56,13 +56,10 @@ pub fn resident_bytes() -> u64 {
     resident_and_file_bytes()[0]
 }
 
-/// Resident memory without the program's code, where the system tells them apart.
-pub fn anonymous_bytes() -> u64 {
-    #[cfg(target_os = "linux")]
-    let [resident, files] = resident_and_file_bytes();
-    #[cfg(not(target_os = "linux"))]
-    let [resident, files] = [resident_bytes(), 0];
-    resident.saturating_sub(files)
+/// Resident bytes, and 0: this system does not tell which are pages of files.
+#[cfg(not(target_os = "linux"))]
+pub fn resident_and_file_bytes() -> [u64; 2] {
+    [resident_bytes(), 0]
 }
 
 /// Resident memory of this process in bytes; 0 where the system does not report it.

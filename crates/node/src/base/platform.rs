@@ -153,7 +153,7 @@ pub struct Fragmentation {
     pub other_bytes: u64,
     /// The size from which a pass over all keys pays off, however far the limit is.
     pub threshold_bytes: u64,
-    /// What has become resident since the start.
+    /// Of the whole process, with the program's code.
     pub resident_bytes: u64,
     /// `maxmemory`, or 0.
     pub limit_bytes: u64,

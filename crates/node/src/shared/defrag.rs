@@ -10,7 +10,7 @@ use store::{DefragCursor, Selection};
 const WRITTEN_BYTES_PER_MS: u64 = 2 << 20;
 const LOOK_PERIOD_MIN: Duration = Duration::from_millis(2);
 pub(crate) const LOOK_PERIOD_MAX: Duration = Duration::from_secs(1);
-/// At the limit, this share of it is worth a pass, but at least the minimum.
+/// At the limit, this share of it is worth a pass (far above it, half as much), but at least the minimum.
 const MARGIN_SHARE: u64 = 32;
 const MARGIN_BYTES_MIN: u64 = 1 << 20;
 /// A pass that gains less than this share of the threshold is not repeated for the same holes.
@@ -19,7 +19,7 @@ const FRUITFUL_SHARE: u64 = 16;
 const STEP_BYTES: usize = 512 * 1024;
 const STEP_PAUSE: Duration = Duration::from_millis(1);
 /// So many margins above the limit, steps have no pause, and double with each further third of a margin.
-const URGENT_MARGINS: u64 = 2;
+const URGENT_MARGINS: u64 = 3;
 const DOUBLINGS_PER_MARGIN: u64 = 3;
 const DOUBLINGS_MAX: u64 = 5;
 
@@ -107,10 +107,11 @@ impl Defrag {
         self.look_at =
             now + Duration::from_millis(room / WRITTEN_BYTES_PER_MS).clamp(LOOK_PERIOD_MIN, LOOK_PERIOD_MAX);
         if let Some(above) = resident.checked_sub(limit) {
-            self.threshold_bytes = self.threshold_bytes.min(margin);
             self.urgency = above
                 .checked_sub(URGENT_MARGINS * margin)
                 .map(|it| (it * DOUBLINGS_PER_MARGIN / margin).min(DOUBLINGS_MAX));
+            let worth = if self.urgency == Some(DOUBLINGS_MAX) { margin / 2 } else { margin };
+            self.threshold_bytes = self.threshold_bytes.min(worth.max(MARGIN_BYTES_MIN));
         }
     }
 }
@@ -145,7 +146,7 @@ mod tests {
 
     #[test]
     fn steps_grow_with_the_excess_up_to_a_bound() {
-        let paces = [212, 213, 217, 900].map(|resident| {
+        let paces = [218, 219, 223, 900].map(|resident| {
             let mut defrag = Defrag::default();
             assert!(begins(&mut defrag, resident, 50));
             let (bytes, pause) = defrag.pace();
