@@ -42,14 +42,10 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "fail-over-at-once",
         what: "a node is failed over while its lease may still hold",
-        seed: Some(3),
+        seed: Some(4),
     },
-    Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(5) },
-    Bug {
-        name: "keep-the-old-membership",
-        what: "a node without its memory keeps its roles",
-        seed: Some(11),
-    },
+    Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(6) },
+    Bug { name: "keep-the-old-membership", what: "a node without its memory keeps its roles", seed: Some(2) },
     Bug {
         name: "delete-the-source-early",
         what: "a partition is emptied before its hand-over is agreed",
@@ -156,12 +152,12 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "forget-a-prepare-at-failover",
         what: "a new primary does not take over prepared transactions",
-        seed: Some(12),
+        seed: Some(14),
     },
     Bug {
         name: "recover-without-locks",
         what: "a new primary serves keys of transactions that are undecided",
-        seed: Some(26),
+        seed: Some(2),
     },
     Bug {
         name: "skip-the-watch",
@@ -171,14 +167,14 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "skip-validation",
         what: "a read of several nodes gives up its locks at once, without the round that validates them",
-        seed: Some(3),
+        seed: Some(6),
     },
     Bug {
         name: "trust-an-unlocked-read",
         what: "a read of several nodes counts although its keys have just changed",
-        seed: Some(35),
+        seed: Some(36),
     },
-    Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: Some(2) },
+    Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: Some(5) },
     Bug {
         name: "run-a-command-through-locks",
         what: "a command outside of transactions ignores locks",
@@ -197,7 +193,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "abort-what-is-in-doubt",
         what: "a coordinator starts again although all participants may have prepared",
-        seed: Some(25),
+        seed: Some(23),
     },
     Bug {
         name: "abort-a-prepare-alone",
@@ -207,17 +203,17 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "commit-without-all-votes",
         what: "a participant commits although others have not answered",
-        seed: Some(9),
+        seed: Some(0),
     },
     Bug {
         name: "commit-without-prepare",
         what: "a primary logs a write to several partitions without a prepare",
-        seed: Some(18),
+        seed: Some(93),
     },
     Bug {
         name: "acknowledge-an-unconfirmed-prepare",
         what: "a prepare counts before the replicas have it",
-        seed: Some(21),
+        seed: Some(20),
     },
     Bug {
         name: "forget-the-outcome-at-once",
@@ -232,12 +228,12 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "copy-what-is-not-committed",
         what: "a copy of a partition has changes of open transactions",
-        seed: Some(0),
+        seed: Some(1),
     },
     Bug {
         name: "drop-the-slow-replica",
         what: "the only replica is dropped because it is busy",
-        seed: Some(14),
+        seed: Some(34),
     },
     Bug {
         name: "purge-before-the-snapshot",
@@ -247,12 +243,12 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "stop-the-clock-in-suspend",
         what: "a lease does not run out while its machine is suspended",
-        seed: Some(98),
+        seed: Some(65),
     },
     Bug {
         name: "fill-despite-an-invalidated-tag",
         what: "a fill is accepted although one of its tags was invalidated since its token",
-        seed: Some(0),
+        seed: Some(1),
     },
     Bug {
         name: "keep-the-token-of-a-missing-key",
@@ -282,11 +278,11 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "read-past-a-prepare",
         what: "a replica answers for keys that a prepared transaction writes",
-        seed: None,
+        seed: Some(1),
     },
     Bug {
         name: "overtake-at-the-replica",
         what: "a replica answers a read ahead of its connection's forwarded write",
-        seed: None,
+        seed: Some(0),
     },
 ];
