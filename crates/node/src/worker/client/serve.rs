@@ -188,10 +188,8 @@ impl Worker {
         }
         // Cross-protocol scripting: an HTTP request sent by a web page (Redis's `securityWarningCommand`).
         if args.is(0, "post") || args.is(0, "host:") {
-            tracing::warn!(
-                client = connection.session.addr,
-                "an HTTP request on the port for Redis clients: closed"
-            );
+            let client = &connection.session.addr;
+            tracing::warn!(client, "an HTTP request on the port for Redis clients: closed");
             (connection.killed, connection.closing) = (true, true);
             return Next::Continue;
         }
@@ -313,11 +311,8 @@ impl Worker {
         let (mut out, mark, direct) = Self::room_for_reply(connection);
         let reply_to = self.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
         // What a script calls is checked where it runs.
-        let caller = if matches!(command.run, Run::Script(_)) {
-            self.scripts.caller_of(&self.env, connection)
-        } else {
-            None
-        };
+        let is_script = matches!(command.run, Run::Script(_));
+        let caller = if is_script { self.scripts.caller_of(&self.env, connection) } else { None };
         let argv: Vec<&[u8]>;
         let (scope, args) = match &caller {
             None => (Scope::Keys, args),
@@ -349,10 +344,7 @@ impl Worker {
             false => self.submit(&call, &mut out),
         };
         if outcome == Outcome::Elsewhere {
-            connection.note_sent(
-                self.peers.path_of(&self.env, meta.db, command, args),
-                matches!(command.run, Run::Script(_)),
-            );
+            connection.note_sent(self.peers.path_of(&self.env, meta.db, command, args), is_script);
         }
         let may_wait = matches!(outcome, Outcome::Ready | Outcome::Gated(_))
             && out.len() - mark > LARGE_BYTES
