@@ -85,8 +85,9 @@ impl Plane for Idle {
             if let Some(learner) = assignment.learners.first() {
                 let op = PartitionOp::Promote(*learner);
                 changes.push(PartitionChange { partition, expected: assignment.epoch, op });
-            } else if let Some(node) =
-                cluster::planner::surplus_replica(assignment, &state.map.desired()[usize::from(partition.0)])
+            } else if let Some(desired) = state.map.known_desired()
+                && let Some(node) =
+                    cluster::planner::surplus_replica(assignment, &desired[usize::from(partition.0)])
             {
                 let op = PartitionOp::DropInSync(node);
                 changes.push(PartitionChange { partition, expected: assignment.epoch, op });
