@@ -120,7 +120,11 @@ fn without_a_quorum_service_stops_within_the_lease_and_says_so() {
     let health = first.get("/health").expect("an answer");
     assert_eq!(health.status, 503);
     assert!(health.json()["reason"].as_str().is_some_and(|reason| reason.contains("quorum")));
-    assert!(first.log().contains("the quorum is lost"), "{}", first.log());
+    // The node refuses first, and logs then.
+    let wait = support::Wait::begin();
+    while !first.log().contains("the quorum is lost") {
+        assert!(wait.goes_on(), "{}", first.log());
+    }
 
     client.check(&[("CONFIG SET cluster-on-quorum-loss stale-reads", "OK")]);
     let wait = support::Wait::begin();
