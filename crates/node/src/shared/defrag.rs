@@ -57,11 +57,6 @@ impl Defrag {
         self.urgency.is_some()
     }
 
-    /// Whether writers outrun even the longest steps.
-    pub(crate) fn is_behind(&self) -> bool {
-        self.is_under_way() && self.urgency == Some(DOUBLINGS_MAX)
-    }
-
     /// The work of a step, and the pause after it.
     pub(crate) fn pace(&self) -> (usize, Duration) {
         self.urgency.map_or((STEP_BYTES, STEP_PAUSE), |doublings| (STEP_BYTES << doublings, Duration::ZERO))

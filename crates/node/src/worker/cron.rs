@@ -29,7 +29,7 @@ pub(crate) struct Cron {
     /// When defragmentation is due, and when that is worth waking an idle worker.
     defrag_at: Mono,
     defrag_wake_at: Mono,
-    is_defrag_behind: bool,
+    is_defrag_urgent: bool,
 }
 
 impl Cron {

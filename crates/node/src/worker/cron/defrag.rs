@@ -9,13 +9,14 @@ use std::time::Duration;
 
 /// How long an urgent step waits for a partition, and the pause after any lock was busy.
 const LOCK_WAIT: Duration = Duration::from_millis(1);
-/// Far above the limit, a worker waits this long for another's step rather than write on.
-const STEP_WAIT: Duration = Duration::from_millis(4);
+/// Well above the limit, a worker waits this long for another's step rather than write on. On a busy machine
+/// that one may be without a core for several time slices.
+const STEP_WAIT: Duration = Duration::from_millis(40);
 
 impl Cron {
     /// Checks whether a pass is due, and runs a step of the current one.
     pub(crate) fn defragment(&mut self, env: &Env) {
-        let wait = if self.is_defrag_behind { STEP_WAIT } else { Duration::ZERO };
+        let wait = if self.is_defrag_urgent { STEP_WAIT } else { Duration::ZERO };
         let Some(mut defrag) = env.shared.defrag.try_lock_for(wait) else {
             (self.defrag_at, self.defrag_wake_at) = (env.now + LOCK_WAIT, env.now + LOCK_WAIT);
             return;
@@ -29,7 +30,7 @@ impl Cron {
             // The next pass may begin before the memory thread runs, and its copies would come on top.
             env.shared.platform.purge_memory();
         }
-        self.is_defrag_behind = defrag.is_behind();
+        self.is_defrag_urgent = defrag.is_urgent();
         (self.defrag_at, self.defrag_wake_at) = match &defrag.pass {
             Some(pass) => (pass.step_at, pass.step_at),
             None => (defrag.look_at, defrag.look_at.max(env.now + LOOK_PERIOD_MAX)),
