@@ -382,9 +382,9 @@ pub const DIRECTIVES: &[Directive] = &[
         "Which commands of a pipeline wait until the earlier ones have taken effect on other nodes. `relaxed`: those with several keys, \
          scripts, and those that can wake or notify another client. `strict`: all, at the price of a round trip wherever the next key is on \
          another node.").live(),
-    Directive::new(Cluster, "link-batch-delay-us", Kind::Number { min: 0, max: 10_000 }, "1000",
+    Directive::new(Cluster, "link-batch-delay-us", Kind::Number { min: 0, max: 40_000 }, "4000",
         "Most microseconds for which requests and records for other nodes collect, to save CPU time. They do so only while a thread has many \
-         active clients and load delays the answers of those nodes. 0 always sends them at once.").live(),
+         active clients and load delays the answers of those nodes. Without pipelines, a quarter of it applies. 0 always sends them at once.").live(),
     Directive::new(Cluster, "replica-reads", Kind::Bool, "yes",
         "Whether in-sync replicas answer reads, with the same guarantees as primaries. With `no`, this node forwards all reads of other \
          primaries' keys, and its own replicas forward to it.").live(),

@@ -277,7 +277,7 @@ impl Default for Limits {
             replica_lag_max: Duration::from_secs(10),
             on_last_copy_lost: LastCopyPolicy::Empty,
             copy_delay: Duration::from_secs(60),
-            batch_delay: Duration::from_millis(1),
+            batch_delay: Duration::from_millis(4),
             idle_seconds_max: 0,
             acl_log_len_max: 128,
             events: Events::NONE,

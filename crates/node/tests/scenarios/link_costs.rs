@@ -40,7 +40,7 @@ fn many_clients_share_writes_while_answers_are_late() {
     let writes = |batch_delay| {
         count_up(&mut Cluster::settled(Setup { workers: 1, batch_delay, ..Setup::default() }), 50)
     };
-    let (at_once, in_batches) = (writes(Duration::ZERO), writes(Duration::from_millis(5)));
+    let (at_once, in_batches) = (writes(Duration::ZERO), writes(Duration::from_millis(20)));
     assert!(in_batches * 3 < at_once * 2, "{in_batches} writes against {at_once}");
 }
 

@@ -31,7 +31,7 @@ const KEEPS: Setup = Setup {
     output_bytes_max: 0,
     transit_bytes_max: 0,
     replicas_min: 0,
-    batch_delay: Duration::from_millis(1),
+    batch_delay: Duration::from_millis(4),
 };
 
 /// A partition with a few thousand keys whose primary is node 0, its replica, and a client.

@@ -22,6 +22,10 @@ const CLIENTS_MIN: u32 = 4;
 const BYTES_MAX: usize = 32 * 1024;
 /// A batch may wait this many times the queueing delay.
 const WAIT_FACTOR: u64 = 4;
+/// A batch with this many requests for each client comes from pipelines, whose round trips take longer.
+const PIPELINE_MIN: u32 = 4;
+/// After any other batch, only this share of `link-batch-delay-us` applies.
+const UNPIPELINED_SHARE: u32 = 4;
 /// A shorter wait would answer jitter, not load.
 const WAIT_MIN: Duration = Duration::from_micros(200);
 /// One answer makes up this share of the average queueing delay.
@@ -57,9 +61,18 @@ impl LinkBatching {
 /// The requests of a batch.
 #[derive(Default)]
 struct Requests {
+    len: u32,
     unanswered: u32,
     /// One bit for each client; many clients share bits.
     clients: u64,
+}
+
+impl Requests {
+    /// How much of `wait_max` the next batch may use.
+    fn share_of(&self, wait_max: Duration) -> Duration {
+        let is_pipelined = self.len >= PIPELINE_MIN * self.clients.count_ones().max(1);
+        if is_pipelined { wait_max } else { wait_max / UNPIPELINED_SHARE }
+    }
 }
 
 /// A worker's open batch, and what it knows of earlier ones.
@@ -96,6 +109,7 @@ impl Batching {
         if let Owner::Connection(client) = client {
             self.open.clients |= 1 << (client.index % u64::BITS);
         }
+        self.open.len += 1;
         self.open.unanswered += 1;
         self.number
     }
@@ -144,7 +158,7 @@ impl Batching {
             && expects_more
             && (self.active[0] | self.active[1]).count_ones() >= ACTIVE_CLIENTS_MIN
             && (open | previous).count_ones() >= CLIENTS_MIN
-            && now < *self.due_at.get_or_insert(now + wait.min(wait_max))
+            && now < *self.due_at.get_or_insert_with(|| now + wait.min(self.previous.share_of(wait_max)))
     }
 
     /// The open batch goes `now`.
@@ -208,7 +222,7 @@ impl Worker {
 mod tests {
     use super::*;
 
-    const WAIT_MAX: Duration = Duration::from_millis(1);
+    const WAIT_MAX: Duration = Duration::from_millis(4);
 
     fn at(micros: u64) -> Mono {
         Mono(micros * 1_000)
@@ -217,7 +231,7 @@ mod tests {
     /// Has one request of each of `clients` in flight, on a link of 5 ms whose answers are `late_us` late.
     fn after(clients: u64, late_us: u64) -> Batching {
         let (mut batching, mut link) = (Batching::default(), LinkBatching::default());
-        batching.open = Requests { unanswered: clients.count_ones(), clients };
+        batching.open = Requests { len: clients.count_ones(), unanswered: clients.count_ones(), clients };
         batching.active[0] = 0xffff;
         batching.close(at(0));
         batching.time_answer(0, &mut link, at(5_000));
@@ -251,8 +265,11 @@ mod tests {
 
     #[test]
     fn the_wait_follows_the_queueing_delay_up_to_its_limit() {
-        for (late_us, wait_us) in [(150, 150 * WAIT_FACTOR), (50_000, 1_000)] {
+        for (pipeline, late_us, wait_us) in
+            [(1, 150, 600), (3, 50_000, 1_000), (4, 150, 600), (4, 50_000, 4_000)]
+        {
             let mut batching = after(0b1111, late_us);
+            batching.previous.len *= pipeline;
             assert!(batching.waits(at(0), WAIT_MAX) && batching.waits(at(wait_us - 1), WAIT_MAX));
             assert!(!batching.waits(at(wait_us), WAIT_MAX));
         }
