@@ -9,7 +9,7 @@ use crate::access::Access;
 use crate::collection::{Collection, packed_ref, place};
 use crate::hash::ExpiringHash;
 pub(crate) use crate::raw::KeyRecord;
-use crate::raw::{INTEGER, Large, LargeValue, PACKED_BYTES_MAX, PACKED_KEY_BYTES_MAX, RAW, shape_of};
+use crate::raw::{INTEGER, Large, LargeValue, PACKED_BYTES_MAX, PACKED_KEY_BYTES_MAX, RAW, SHRUNK, shape_of};
 use crate::string::{INTEGER_CHARS_MAX, Repr};
 use crate::{Filter, StringRef, ValueRef};
 use effect::Kind;
@@ -161,7 +161,10 @@ impl KeyRecord {
             return;
         }
         let expire_at = self.expire_at();
-        if fits(self.key().len(), packed.len()) && self.overwrite(kind, &packed, expire_at) {
+        // A queue at the border of two sizes would otherwise move with every push and pop.
+        if fits(key_len, packed.len())
+            && [kind, kind ^ SHRUNK].into_iter().any(|kind| self.overwrite(kind, &packed, expire_at))
+        {
             return;
         }
         let kind = self.collection_kind().expect("the caller has seen that the record holds a collection");

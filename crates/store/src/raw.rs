@@ -47,6 +47,8 @@ const EXPIRES: u8 = 8;
 const LARGE: u8 = 1;
 /// The value is an integer.
 pub(crate) const INTEGER: u8 = 2;
+/// The same bit in a packed collection: it has shrunk, and kept its block of the next size.
+pub(crate) const SHRUNK: u8 = INTEGER;
 /// The value was changed in place.
 pub(crate) const RAW: u8 = 4;
 /// Where the kind of a collection begins.
@@ -282,7 +284,7 @@ impl KeyRecord {
         self.is_large().then(|| unsafe { self.block().cast().as_mut() })
     }
 
-    /// [`INTEGER`] or [`RAW`], [`shape_of`] a collection, or 0.
+    /// [`INTEGER`] or [`RAW`], [`shape_of`] a collection with or without [`SHRUNK`], or 0.
     #[inline]
     pub(crate) fn kind(&self) -> u8 {
         self.header().flags & SHAPE

@@ -1,6 +1,6 @@
 //! The form of a packed record: what lies before its header, and how long its block is.
 
-use super::{HEADER_BYTES, KIND_MASK};
+use super::{HEADER_BYTES, KIND_MASK, SHRUNK};
 use crate::memory::allocation_bytes;
 use stdx::Wall;
 
@@ -29,8 +29,7 @@ impl Form {
         let len = HEADER_BYTES + usize::from(key_len) + value_len;
         Form {
             prefix_len: deadline_bytes(expire_at) + length_bytes(value_len),
-            // Nearly every write changes a collection's length, so it has room to do that in place.
-            rest_len: if kind & KIND_MASK == 0 { len } else { allocation_bytes(len + 1) - 1 },
+            rest_len: if kind & KIND_MASK == 0 { len } else { collection_bytes(kind, len) },
         }
     }
 
@@ -44,6 +43,13 @@ impl Form {
     pub(super) fn fits(self, other: Form) -> bool {
         self.prefix_len == other.prefix_len && self.rest_len == other.rest_len
     }
+}
+
+/// Nearly every write changes a collection's length, so it has room to do that in place.
+#[inline]
+fn collection_bytes(kind: u8, len: usize) -> usize {
+    let least = allocation_bytes(len + 1);
+    (if kind & SHRUNK == 0 { least } else { allocation_bytes(least + 1) }) - 1
 }
 
 #[inline]

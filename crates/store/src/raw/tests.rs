@@ -25,8 +25,9 @@ fn every_length_and_expiry_time_is_kept_through_every_overwrite() {
     let times = [0, NEAR_START - 1, NEAR_START, NEAR_START + FAR - 1, NEAR_START + FAR, u64::MAX];
     let times = times.into_iter().map(|at| Some(Wall(at))).chain([None]);
     let forms = times.flat_map(|at| [0, 5, 254, 255, 256, 4_000].map(|len| (at, len)));
-    let forms =
-        forms.flat_map(|(at, len)| [0, shape_of(Kind::Hash)].map(|kind| (kind, vec![len as u8; len], at)));
+    let forms = forms.flat_map(|(at, len)| {
+        [0, shape_of(Kind::Hash), shape_of(Kind::Hash) | SHRUNK].map(|kind| (kind, vec![len as u8; len], at))
+    });
     let forms: Vec<_> = forms.step_by(if cfg!(miri) { 5 } else { 1 }).collect();
     for (from, to) in forms.iter().flat_map(|from| forms.iter().map(move |to| (from, to))) {
         let mut record = KeyRecord::packed(b"key", from.0, &from.1, from.2, Access::new(7));
@@ -57,4 +58,20 @@ fn a_string_of_any_length_takes_a_few_bytes_more() {
         };
         assert_eq!([None, Some(Wall(2_000_000_000_000))].map(beyond), expected, "{len}");
     }
+}
+
+#[test]
+fn a_collection_keeps_its_block_until_it_has_shrunk_by_two_sizes() {
+    let mut record = KeyRecord::of_packed(b"key", Kind::Set, &[], None, Access::new(0));
+    let sizes = [110, 120, 110, 120, 110, 100, 150, 1].map(|len| {
+        record.set_packed(vec![len; len.into()]);
+        record.set_expire_at(Some(Wall(NEAR_START)));
+        record.set_expire_at(None);
+        assert_eq!(
+            (record.collection_kind(), record.stored()),
+            (Some(Kind::Set), &vec![len; len.into()][..])
+        );
+        record.bytes()
+    });
+    assert_eq!(sizes, [128, 160, 160, 160, 160, 112, 192, 16]);
 }
