@@ -34,6 +34,8 @@ use stdx::Wall;
 
 /// A smaller value is copied at each change, which costs less than remembering that it has been.
 const REMEMBERED_BYTES_MIN: usize = 128;
+/// But one is remembered for every so many entries, so that a loop over a counter does not fill the log.
+const ENTRIES_PER_REMEMBERED: usize = 8;
 
 /// A partition's inverses, oldest first: see [`crate::Partition::begin_undo`]. No allocation while empty.
 #[derive(Default, Debug)]
@@ -83,7 +85,10 @@ impl Undo {
     }
 
     pub(crate) fn push(&mut self, db: u8, key: &[u8], hash: u64, inverse: Inverse) {
-        if matches!(&inverse, Inverse::Key(Some(record)) if record.bytes() >= REMEMBERED_BYTES_MIN) {
+        if let Inverse::Key(Some(record)) = &inverse
+            && (record.bytes() >= REMEMBERED_BYTES_MIN
+                || self.entries.len() / ENTRIES_PER_REMEMBERED > self.whole.len())
+        {
             self.whole.insert((db, hash), self.entries.len());
         }
         let start = self.keys.len();

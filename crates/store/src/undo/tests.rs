@@ -266,6 +266,25 @@ fn a_packed_value_is_copied_once_and_a_large_one_never() {
 }
 
 #[test]
+fn a_loop_over_small_values_keeps_a_short_log() {
+    let (mut partition, db) = (Partition::new(7), 0);
+    apply_one(&mut partition, &set(b"counter", b"1"));
+    let before = state(&partition);
+    partition.begin_undo(Undo::default());
+    for round in 0..100 {
+        let (count, at) = (round.to_string(), Some(Wall(NOW.0 + 1 + round)));
+        apply_one(&mut partition, &set(b"counter", count.as_bytes()));
+        apply_one(&mut partition, &Effect::ExpireAt { db, key: b"counter", at });
+        apply_one(&mut partition, &set(b"lock", b"taken"));
+        apply_one(&mut partition, &Effect::Remove { db, key: b"lock", cause: Cause::Deleted });
+    }
+    let log = partition.end_undo();
+    assert!(log.entries.len() <= 24, "{} entries", log.entries.len());
+    partition.roll_back(log, NOW);
+    assert_eq!(state(&partition), before);
+}
+
+#[test]
 fn defragmentation_between_changes_leaves_no_trace() {
     let (seeds, rounds) = if cfg!(miri) { (1, 8) } else { (4, 250) };
     for seed in 0..seeds {
