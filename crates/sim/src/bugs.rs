@@ -44,8 +44,8 @@ pub const BUGS: &[Bug] = &[
         what: "a node is failed over while its lease may still hold",
         seed: Some(4),
     },
-    Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(6) },
-    Bug { name: "keep-the-old-membership", what: "a node without its memory keeps its roles", seed: Some(2) },
+    Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(12) },
+    Bug { name: "keep-the-old-membership", what: "a node without its memory keeps its roles", seed: Some(5) },
     Bug {
         name: "delete-the-source-early",
         what: "a partition is emptied before its hand-over is agreed",
@@ -157,12 +157,12 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "recover-without-locks",
         what: "a new primary serves keys of transactions that are undecided",
-        seed: Some(2),
+        seed: Some(6),
     },
     Bug {
         name: "skip-the-watch",
         what: "a transaction runs although a watched key has changed",
-        seed: Some(1),
+        seed: Some(2),
     },
     Bug {
         name: "skip-validation",
@@ -193,7 +193,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "abort-what-is-in-doubt",
         what: "a coordinator starts again although all participants may have prepared",
-        seed: Some(23),
+        seed: Some(67),
     },
     Bug {
         name: "abort-a-prepare-alone",
@@ -228,7 +228,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "copy-what-is-not-committed",
         what: "a copy of a partition has changes of open transactions",
-        seed: Some(1),
+        seed: Some(5),
     },
     Bug {
         name: "drop-the-slow-replica",
@@ -253,32 +253,32 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "keep-the-token-of-a-missing-key",
         what: "a delete that finds no key leaves its cache lease",
-        seed: Some(1),
+        seed: Some(3),
     },
     Bug {
         name: "keep-the-tokens-of-a-prefix",
         what: "DELPREFIX leaves the cache leases of its keys",
-        seed: Some(1),
+        seed: Some(3),
     },
     Bug {
         name: "invalidate-without-replicas",
         what: "an invalidation of tags or of a prefix is not replicated",
-        seed: Some(2),
+        seed: Some(0),
     },
     Bug {
         name: "read-without-a-read-lease",
         what: "a replica answers reads although its read lease is over",
-        seed: None,
+        seed: Some(295),
     },
     Bug {
         name: "read-unconfirmed-at-a-replica",
         what: "a replica shows what another copy may lack",
-        seed: None,
+        seed: Some(61),
     },
     Bug {
         name: "read-past-a-prepare",
         what: "a replica answers for keys that a prepared transaction writes",
-        seed: Some(1),
+        seed: Some(3),
     },
     Bug {
         name: "overtake-at-the-replica",

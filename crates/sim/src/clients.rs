@@ -1,6 +1,7 @@
 //! Single-key clients: each pipelines a few commands to a random node, waits for all replies, and repeats.
 //! Now and then one watches a key, reads it, and changes it in a transaction. Some send rarely, so their node
-//! may have been stopped and replaced since their last request.
+//! may have been stopped and replaced since their last request. *Readers* never write and soon give up on a node,
+//! so they keep asking replicas while the others wait for a write.
 //!
 //! A client knows only what it sees: a reply, an error, a broken connection, or nothing. Keys are used for a
 //! while and then replaced, so that the history of each is short enough to search.
@@ -35,6 +36,8 @@ const LOOKS_AGAIN: Duration = Duration::from_millis(5);
 /// The number of slow clients, and their longest think time.
 const SLOW_CLIENTS: usize = 2;
 const THINKS_SLOWLY_MAX: Duration = Duration::from_millis(1_500);
+/// The longest think time of a reader, which is also how long it waits for a reply.
+const READER_PATIENCE: Duration = Duration::from_millis(15);
 
 /// What a reply belongs to.
 #[derive(Clone, Copy)]
@@ -115,19 +118,24 @@ impl Clients {
             return self.choose_once(random);
         }
         let place = random.below(self.in_use.len() as u64) as usize;
-        let key = self.in_use[place];
-        if Clients::is_counter(key) {
-            return (key, Action::Incr);
+        if Clients::is_counter(place) {
+            return (place, Action::Incr);
         }
+        // Far apart, so that increments in between never make two values equal.
+        self.written += 1_000;
+        (self.key_at(place), Action::any(random, self.written))
+    }
+
+    /// One of the keys in use, which is replaced first if its history is long.
+    fn key_at(&mut self, place: usize) -> usize {
+        let key = self.in_use[place];
         let is_spent = self.history.of(key).len() >= KEY_OPERATIONS_MAX
             || self.doubts.get(&key).is_some_and(|doubts| *doubts >= KEY_DOUBTS_MAX);
         if is_spent {
             self.in_use[place] = self.keys_made;
             self.keys_made += 1;
         }
-        // Far apart, so that increments in between never make two values equal.
-        self.written += 1_000;
-        (self.in_use[place], Action::any(random, self.written))
+        self.in_use[place]
     }
 
     /// Writes a new key, or deletes or persists an old one.
@@ -183,13 +191,16 @@ impl World {
     /// A client's turn: it sends a request or the rest of its pipeline, or times out.
     pub(crate) fn client(&mut self, number: usize) {
         let session = &self.clients.sessions[number];
-        let mut next = LOOKS_AGAIN;
+        let (mut next, is_reader) = (LOOKS_AGAIN, number >= self.setup.clients + SLOW_CLIENTS);
         if !session.waits_for.is_empty() {
-            if self.now.since(session.asked_at) > PATIENCE {
+            if self.now.since(session.asked_at) > if is_reader { READER_PATIENCE } else { PATIENCE } {
                 self.hang_up(number);
             }
         } else if self.clients.are_idle {
             return;
+        } else if is_reader {
+            self.read_anywhere(number);
+            next = Duration::from_nanos(self.random.below(READER_PATIENCE.as_nanos() as u64));
         } else {
             self.ask(number);
             let is_slow = number >= self.setup.clients;
@@ -198,6 +209,13 @@ impl World {
         }
         self.write(number);
         self.plan(self.now + next, Event::Client(number));
+    }
+
+    fn read_anywhere(&mut self, number: usize) {
+        if self.connect(number) {
+            let key = self.clients.key_at(COUNTERS + self.random.below(self.setup.keys as u64) as usize);
+            self.ask_for(number, key, Action::Get);
+        }
     }
 
     fn ask(&mut self, number: usize) {

@@ -18,6 +18,8 @@ pub struct Setup {
     pub copies: u8,
     /// The number of single-key clients.
     pub clients: usize,
+    /// The number of further clients that only read.
+    pub readers: usize,
     /// Longest client think time. With few writes, records of an earlier primary epoch may still fit the log.
     pub thinks: Duration,
     /// Keys in use at any time, counters apart.
@@ -56,6 +58,7 @@ impl Setup {
             partitions: 8,
             copies: 2 + u8::from((drawn >> 24).is_multiple_of(3)),
             clients: 6,
+            readers: if (more >> 56).is_multiple_of(4) { 2 } else { 0 },
             thinks: Duration::from_millis(if (drawn >> 48).is_multiple_of(3) { 500 } else { 40 }),
             keys: 1 + (drawn >> 40) as usize % 6,
             trouble: Duration::from_secs(5),

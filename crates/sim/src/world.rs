@@ -111,7 +111,7 @@ impl World {
             conditions: NetworkConditions::fair(setup.nodes),
             links: Links::default(),
             messages: MessageQueue::default(),
-            clients: Clients::new(setup.clients, setup.keys),
+            clients: Clients::new(setup.clients + setup.readers, setup.keys),
             multi_key: MultiKeyClients::new(&setup),
             witness: Witness::default(),
             faults: 0,
