@@ -8,9 +8,13 @@ use crate::trace::Request;
 use harness::Result;
 use harness::servers::{BOTH_PROCESSORS, Running, Target};
 use std::collections::HashSet;
+use std::time::Duration;
 
 /// How policies of Redis are named.
 const REDIS_PREFIX: &str = "redis:";
+/// A new node holds more keys until it has measured its overhead. Correcting the limit for those would make the
+/// cache too small afterwards, and a loop never gets the keys back that it loses then.
+const OVERHEAD_COUNTED_AFTER: Duration = Duration::from_millis(2_500);
 /// Replays until the bytes held are as wanted.
 const ATTEMPTS_MAX: usize = 4;
 const BYTES_TOLERANCE: f64 = 0.01;
@@ -47,6 +51,7 @@ impl<'a> Contender<'a> {
         };
         let (_server, mut connection) = self.start()?;
         limit.apply(&mut connection)?;
+        std::thread::sleep(OVERHEAD_COUNTED_AFTER);
         replay(&mut connection, requests, Some(value_bytes), window_for(size), &mut limit)
     }
 
