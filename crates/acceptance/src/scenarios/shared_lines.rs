@@ -192,7 +192,9 @@ impl<'a> Count<'a> {
 
     /// Makes the cache large and full, with only its small keys evictable.
     fn fill(&mut self) -> Result<()> {
-        const BATCHES_MAX: usize = 200;
+        /// Partitions report their sizes in steps, so keys are evicted some hundreds at a time.
+        const BATCH_KEYS: usize = 1_000;
+        const BATCHES_MAX: usize = 50;
         const STREAK: usize = 3;
         const STEP_BYTES: usize = 64 * 1024;
         self.send(0, "SETRANGE ballast 64000000 x")?;
@@ -206,7 +208,8 @@ impl<'a> Count<'a> {
         // The estimate of the overhead may still fall, which makes room.
         let (mut evicted, mut streak) = (0, 0);
         for batch in 0..BATCHES_MAX {
-            let sets: Vec<_> = (0..100).map(|key| format!("SET new:{batch}:{key} value EX 1000")).collect();
+            let sets: Vec<_> =
+                (0..BATCH_KEYS).map(|key| format!("SET new:{batch}:{key} value EX 1000")).collect();
             self.send(0, &sets.join("; "))?;
             let before = std::mem::replace(&mut evicted, self.clients[0].figure("stats", "evicted_keys")?);
             streak = if evicted > before { streak + 1 } else { 0 };
