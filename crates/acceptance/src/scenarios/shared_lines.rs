@@ -85,7 +85,8 @@ fn alone(context: &Context, program: &Path) -> Result<Report> {
     // Neighbouring partitions, whose locks are the most likely to share a line.
     let tag = |id| (0..u32::MAX).map(|number| number.to_string()).find(|tag| partition_of(tag) == id);
     count.tags = [0, WORKERS].map(|first| (first..first + WORKERS).filter_map(tag).collect());
-    count.connect(&cluster.nodes[0])?;
+    // In a further partition, since another worker than its client's may allocate that one's table.
+    count.connect(&cluster.nodes[0], &tag(2 * WORKERS).ok_or("a partition has no tag")?)?;
     count.sharers_min = 2;
     count.check("alone", &[STRINGS, OTHERS].concat())?;
 
@@ -118,12 +119,13 @@ fn in_cluster(context: &Context, program: &Path) -> Result<Report> {
     };
     let mut count = Count::new(context, program, measured)?;
     count.tags = [choose(&placed.there)?, choose(&placed.elsewhere)?];
-    count.connect(measured)?;
+    let common = count.tags[0][0].clone();
+    count.connect(measured, &common)?;
     count.check("replicated", &[STRINGS, OTHERS].concat())?;
     count.tags.reverse();
     count.check("forwarded", &STRINGS[..2])?;
     count.tags.reverse();
-    count.connect(other)?;
+    count.connect(other, &common)?;
     count.check("from another node", &[&STRINGS[..2], OTHERS].concat())?;
     Ok(count.report)
 }
@@ -164,13 +166,13 @@ impl<'a> Count<'a> {
     }
 
     /// Connects one client to each worker of `node`, and shows that the count finds a key that all write.
-    fn connect(&mut self, node: &Node) -> Result<()> {
+    fn connect(&mut self, node: &Node, tag: &str) -> Result<()> {
         /// Clients are dealt out in turn, but a worker in a long turn is passed over.
         const ATTEMPTS_MAX: usize = 5;
         for _ in 0..ATTEMPTS_MAX {
             let clients = (0..WORKERS).map(|_| RespClient::connect(node.address.resp, TIMEOUT));
             self.clients = clients.collect::<std::io::Result<_>>()?;
-            let line = self.busiest(&format!("INCR {{{}}}same", self.tags[0][0]))?;
+            let line = self.busiest(&format!("INCR {{{tag}}}same"))?;
             if self.rate(&line) >= 90.0 {
                 self.report.require("the count finds a key that all write", true, self.rate(&line));
                 return Ok(());
