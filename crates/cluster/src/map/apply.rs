@@ -47,6 +47,9 @@ impl ClusterMap {
     fn dispatch(&mut self, command: &MapCommand, effects: &mut Effects) -> Result<(), Refusal> {
         match command {
             &MapCommand::Bootstrap { cluster_id, partitions, replication_factor: copies } => {
+                self.bootstrap(cluster_id, partitions, copies, FeatureLevel::V0_2, effects)
+            }
+            &MapCommand::BootstrapAtLevel7 { cluster_id, partitions, replication_factor: copies } => {
                 self.bootstrap(cluster_id, partitions, copies, FeatureLevel::REPLICA_READS, effects)
             }
             &MapCommand::BootstrapAtLevel6 { cluster_id, partitions, replication_factor } => {

@@ -15,8 +15,17 @@ use super::{
 pub enum MapCommand {
     /// Creates the cluster at [`FeatureLevel::LATEST`]: the first command, refused later. The stored name
     /// fixes the level, so a new level needs a new name, and a variant that keeps the meaning of this one.
-    #[serde(rename = "BootstrapAtLevel7")]
+    #[serde(rename = "BootstrapAtLevel8")]
     Bootstrap {
+        /// Random, not zero.
+        cluster_id: u64,
+        /// A power of two, at most 16384.
+        partitions: u16,
+        /// Copies of every partition, the primary included; at least 1.
+        replication_factor: u8,
+    },
+    /// Creates the cluster at [`FeatureLevel::REPLICA_READS`]. Found in the logs of release 0.1.0.
+    BootstrapAtLevel7 {
         /// Random, not zero.
         cluster_id: u64,
         /// A power of two, at most 16384.

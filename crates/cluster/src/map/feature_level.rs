@@ -31,8 +31,10 @@ impl FeatureLevel {
     pub const STORES: FeatureLevel = FeatureLevel(6);
     /// In-sync replicas answer reads.
     pub const REPLICA_READS: FeatureLevel = FeatureLevel(7);
+    /// All that release 0.2.0 adds to 0.1.0, whose level is [`FeatureLevel::REPLICA_READS`].
+    pub const V0_2: FeatureLevel = FeatureLevel(8);
     /// The highest level that this build supports.
-    pub const LATEST: FeatureLevel = FeatureLevel::REPLICA_READS;
+    pub const LATEST: FeatureLevel = FeatureLevel::V0_2;
 
     /// Its number.
     pub const fn number(self) -> u32 {

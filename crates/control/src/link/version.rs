@@ -14,6 +14,7 @@
 //! | 11 | feature level 5: the commands of Redis 8, JSON, more databases, `CLIENT` over all nodes |
 //! | 12 | feature level 6: stores, tags, prefix deletion, cache leases |
 //! | 13 | feature level 7: reads at replicas |
+//! | 14 | feature level 8: release 0.2.0 |
 
 use cluster::FeatureLevel;
 use std::fmt;
@@ -42,12 +43,16 @@ impl Version {
     pub(in super::super) const STORES: Version = Version(12);
     /// The first whose nodes support [`FeatureLevel::REPLICA_READS`].
     pub(in super::super) const REPLICA_READS: Version = Version(13);
+    /// The first whose nodes support [`FeatureLevel::V0_2`].
+    pub(in super::super) const V0_2: Version = Version(14);
     /// The newest that this build speaks.
-    pub(in super::super) const LATEST: Version = Version::REPLICA_READS;
+    pub(in super::super) const LATEST: Version = Version::V0_2;
 
     /// The highest feature level that both ends of such a link support.
     pub(in super::super) fn feature_level(self) -> FeatureLevel {
-        if self >= Version::REPLICA_READS {
+        if self >= Version::V0_2 {
+            FeatureLevel::V0_2
+        } else if self >= Version::REPLICA_READS {
             FeatureLevel::REPLICA_READS
         } else if self >= Version::STORES {
             FeatureLevel::STORES

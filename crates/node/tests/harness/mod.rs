@@ -55,6 +55,8 @@ pub(crate) struct Setup {
     pub(crate) has_strict_pipelines: bool,
     /// The feature level is that of a cluster with nodes of the first release.
     pub(crate) is_mixed: bool,
+    /// The feature level is that of a cluster with nodes of release 0.1.0.
+    pub(crate) is_upgrading: bool,
     /// The slow log takes every command.
     pub(crate) logs_all: bool,
     /// What a client may leave unread; 0 for no limit.
@@ -87,6 +89,7 @@ impl Default for Setup {
             redirects: false,
             has_strict_pipelines: false,
             is_mixed: false,
+            is_upgrading: false,
             logs_all: false,
             output_bytes_max: 0,
             transit_bytes_max: 0,
@@ -186,6 +189,9 @@ impl Cluster {
         let (partitions, copies) = (setup.partitions, setup.copies);
         cluster.commit(&match setup.is_mixed {
             true => MapCommand::BootstrapBase { cluster_id: 1, partitions, replication_factor: copies },
+            false if setup.is_upgrading => {
+                MapCommand::BootstrapAtLevel7 { cluster_id: 1, partitions, replication_factor: copies }
+            }
             false => MapCommand::Bootstrap { cluster_id: 1, partitions, replication_factor: copies },
         });
         for index in 0..setup.nodes {
