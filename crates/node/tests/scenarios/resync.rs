@@ -27,6 +27,7 @@ const KEEPS: Setup = Setup {
     redirects: false,
     has_strict_pipelines: false,
     is_mixed: false,
+    is_upgrading: false,
     logs_all: false,
     output_bytes_max: 0,
     transit_bytes_max: 0,
