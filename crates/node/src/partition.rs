@@ -21,6 +21,7 @@ pub(crate) mod readers;
 mod replica_data;
 mod role;
 pub(crate) mod serving;
+pub(crate) mod stop;
 pub(crate) mod unpersisted;
 mod watched_keys;
 
@@ -39,6 +40,7 @@ use self::pending_invalidations::PendingInvalidations;
 use self::read_lease::ReadLease;
 use self::readers::Readers;
 use self::replica_data::{Chunks, Copy, apply_all};
+use self::stop::Stopped;
 use self::unpersisted::Unpersisted;
 use self::watched_keys::Watches;
 use crate::base::ReplyTo;
@@ -73,6 +75,8 @@ pub(crate) enum Role {
     Primary(Primary),
     /// Applies the stream of `primary`.
     Follower { follower: Follower, primary: NodeId },
+    /// A primary that has found an invariant broken: see [`stop`].
+    Stopped(Box<Stopped>),
 }
 
 /// The state behind the lock. Fields that every command reads come first, within one cache line.
@@ -210,6 +214,7 @@ impl State {
             Role::None => self.unowned.unwrap_or_default(),
             Role::Primary(primary) => primary.last(),
             Role::Follower { follower, .. } => follower.last(),
+            Role::Stopped(stopped) => stopped.log.last(),
         }
     }
 
@@ -219,6 +224,7 @@ impl State {
             Role::None => self.unowned.map(|_| true),
             Role::Primary(_) => Some(true),
             Role::Follower { follower, .. } => Some(follower.stage() == FollowerStage::Usable),
+            Role::Stopped(_) => Some(false),
         }
     }
 
@@ -401,6 +407,7 @@ impl State {
             Role::None => 0,
             Role::Primary(primary) => primary.kept_bytes(),
             Role::Follower { follower, .. } => follower.kept_bytes(),
+            Role::Stopped(stopped) => stopped.log.bytes(),
         };
         logged + self.store.transaction_bytes()
     }

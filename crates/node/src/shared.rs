@@ -28,6 +28,7 @@ pub(crate) mod running_scripts;
 pub(crate) mod script_cache;
 mod settings;
 pub(crate) mod snapshot;
+mod stopped;
 mod store_figures;
 pub(crate) mod store_limits;
 mod store_rules;

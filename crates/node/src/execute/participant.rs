@@ -6,7 +6,7 @@
 mod ending;
 
 use crate::base::transaction_id::Mode;
-use crate::base::{ArgvIter, ReplyTo, SlabId};
+use crate::base::{ArgvIter, ReplyTo, SlabId, TransactionId};
 use crate::execute::{Executor, access};
 use crate::partition::key_locks::{Denial, Requester};
 use crate::partition::{ALL_KEYS, Blocker, LockedState, Refusal, State};
@@ -313,8 +313,9 @@ impl Executor<'_> {
             self.shared.note_events(self.events);
             return Ok(());
         }
-        let (id, wall, encodes) = (step.header.id, self.wall, std::mem::replace(&mut self.encodes, true));
-        self.wall = states.iter_mut().filter_map(|(_, state)| state.enter_branch(id)).min().unwrap_or(wall);
+        let (id, wall) = (step.header.id, self.wall);
+        self.wall = enter_branches(id, &mut states)?.unwrap_or(wall);
+        let encodes = std::mem::replace(&mut self.encodes, true);
         body(self, &mut states, &mut step.out);
         (self.wall, self.encodes) = (wall, encodes);
         states.iter_mut().for_each(|(_, state)| state.leave_branch(id));
@@ -377,6 +378,19 @@ impl Executor<'_> {
         }
         if self.shared.may_serve(self.now) { Ok(()) } else { Err(Stop::Wait(None)) }
     }
+}
+
+/// Enters a transaction's branch in all these partitions, or in none. Returns the earliest of their times.
+fn enter_branches(id: TransactionId, states: &mut [LockedState<'_>]) -> Result<Option<Wall>, Stop> {
+    let mut earliest: Option<Wall> = None;
+    for at in 0..states.len() {
+        let Ok(wall) = states[at].1.enter_branch(id) else {
+            states[..at].iter_mut().for_each(|(_, state)| state.leave_branch(id));
+            return Err(UNAVAILABLE);
+        };
+        earliest = Some(earliest.map_or(wall, |it| it.min(wall)));
+    }
+    Ok(earliest)
 }
 
 fn find(argv: &[&[u8]]) -> Result<&'static Command, Stop> {

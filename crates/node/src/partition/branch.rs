@@ -8,6 +8,7 @@
 
 use super::key_locks::LockTable;
 use super::replica_data::apply_all;
+use super::stop::{PartitionStopped, Violation};
 use crate::base::transaction_id::Mode;
 use crate::base::{SlabId, TransactionId};
 use crate::partition::{ALL_KEYS, State};
@@ -154,20 +155,20 @@ impl State {
     }
 
     /// Attributes changes to this transaction until [`State::leave_branch`]. Returns its frozen time.
-    pub(crate) fn enter_branch(&mut self, id: TransactionId) -> Option<Wall> {
-        let branch = self.branches.get_mut(id)?;
+    pub(crate) fn enter_branch(&mut self, id: TransactionId) -> Result<Wall, PartitionStopped> {
+        let Some(branch) = self.branches.get_mut(id) else { return Err(self.stop(Violation::MissingBranch)) };
         let is_applied = branch.undo.is_some();
         self.store.begin_undo(branch.undo.take().unwrap_or_default());
-        if !is_applied {
-            let is_sound = apply_all(&mut self.store, &branch.effects, branch.wall);
-            debug_assert!(is_sound, "they were applied before");
+        if !is_applied && !apply_all(&mut self.store, &branch.effects, branch.wall) {
+            branch.undo = Some(self.store.end_undo());
+            return Err(self.stop(Violation::CorruptEffects));
         }
-        Some(branch.wall)
+        Ok(branch.wall)
     }
 
     /// Moves what has been changed since [`State::enter_branch`] to the branch.
     pub(crate) fn leave_branch(&mut self, id: TransactionId) {
-        let Some(branch) = self.branches.get_mut(id) else { return };
+        let branch = self.branches.get_mut(id).expect("the mutex has been held since it was entered");
         branch.undo = Some(self.store.end_undo());
         branch.effects.extend_from_slice(self.record.bytes());
         branch.touched.append(&mut self.touched);
@@ -185,19 +186,23 @@ impl State {
     }
 
     /// Takes the changes to these databases out of all branches, so that no commit brings their keys back.
-    pub(super) fn strip_branches(&mut self, void: DatabaseSet, now: Mono) {
+    pub(super) fn strip_branches(&mut self, void: DatabaseSet, now: Mono) -> Result<(), PartitionStopped> {
         while let Some(at) = self.branches.open.iter().position(|it| it.writes_to(|db| void.contains(db))) {
             self.hide_branches();
             let (branch, mut kept) = (&mut self.branches.open[at], RecordBuilder::new());
-            let effects = effect::decode(&branch.effects).flatten();
-            effects.filter(|effect| !void.contains(effect.db())).for_each(|effect| kept.push(&effect));
+            let Ok(effects) = effect::decode(&branch.effects).collect::<Result<Vec<_>, _>>() else {
+                return Err(self.stop(Violation::CorruptEffects));
+            };
+            effects.iter().filter(|effect| !void.contains(effect.db())).for_each(|effect| kept.push(effect));
             branch.effects = kept.take();
             branch.touched.retain(|touched| !void.contains(touched.place.0));
-            let id = branch.id;
-            if let Some(participants) = self.participants_of(id) {
-                self.prepare(id, &participants, now);
+            if branch.is_prepared {
+                let id = branch.id;
+                let participants = self.recorded_participants(id)?;
+                self.prepare(id, &participants, now)?;
             }
         }
+        Ok(())
     }
 
     /// Voids the tokens of these databases although keys may be locked; no abort brings one back.
@@ -211,28 +216,38 @@ impl State {
     }
 
     /// Logs the prepare record of a branch.
-    pub(crate) fn prepare(&mut self, id: TransactionId, participants: &[PartitionId], now: Mono) {
-        let Some(branch) = self.branches.get_mut(id) else { return };
+    pub(crate) fn prepare(
+        &mut self,
+        id: TransactionId,
+        participants: &[PartitionId],
+        now: Mono,
+    ) -> Result<(), PartitionStopped> {
+        let Some(branch) = self.branches.get_mut(id) else { return Err(self.stop(Violation::MissingBranch)) };
         branch.is_prepared = true;
         let mut record = Vec::with_capacity(branch.effects.len() + 2 * participants.len() + 3);
         TransactionRecord { participants: participants.to_vec(), prepared: Some(&branch.effects) }
             .encode(&mut record);
         self.set_record(id, &record);
         self.log(now);
+        Ok(())
     }
 
     /// Commits a branch and returns its keyspace events. Its effects are left pending like those of a command
     /// that has just run, followed by its outcome record if it was prepared. Its locks are still held.
-    pub(crate) fn commit(&mut self, id: TransactionId, now: Mono) -> Vec<Event> {
-        let Some(mut branch) = self.branches.take(id) else { return Vec::new() };
+    pub(crate) fn commit(&mut self, id: TransactionId, now: Mono) -> Result<Vec<Event>, PartitionStopped> {
+        let is_prepared = self.branches.get_mut(id).is_some_and(|branch| branch.is_prepared);
+        let participants = if is_prepared { Some(self.recorded_participants(id)?) } else { None };
+        let Some(mut branch) = self.branches.take(id) else {
+            return Err(self.stop(Violation::MissingBranch));
+        };
         match branch.undo.take() {
             Some(undo) => self.store.discard_undo(undo),
             None if apply_all(&mut self.store, &branch.effects, branch.wall) => {}
-            None => tracing::error!("the effects of a prepared transaction are corrupt"),
+            None => return Err(self.stop(Violation::CorruptEffects)),
         }
         self.record.extend(&branch.effects);
         self.touched.append(&mut branch.touched);
-        if let Some(participants) = self.participants_of(id).filter(|_| branch.is_prepared) {
+        if let Some(participants) = participants {
             let mut record = Vec::new();
             if !planted("forget-the-outcome-at-once") {
                 TransactionRecord { participants, prepared: None }.encode(&mut record);
@@ -241,7 +256,7 @@ impl State {
             self.branches.outcomes.push_back((id, now));
         }
         self.refresh_access_state();
-        branch.events
+        Ok(branch.events)
     }
 
     /// Ends a branch without a trace. Its locks are still held.
@@ -264,16 +279,18 @@ impl State {
     }
 
     /// This partition's vote for a recovering participant; valid once the last log record is confirmed.
-    pub(crate) fn vote(&mut self, id: TransactionId, now: Mono) -> Vote {
+    pub(crate) fn vote(&mut self, id: TransactionId, now: Mono) -> Result<Vote, PartitionStopped> {
         match self.store.transaction(id.to_bytes()).map(TransactionRecord::decode) {
-            Some(Ok(TransactionRecord { prepared: Some(_), .. })) => Vote::Prepared,
-            Some(Ok(_)) => Vote::Committed,
-            None | Some(Err(_)) => {
+            Some(Ok(TransactionRecord { prepared: Some(_), .. })) => Ok(Vote::Prepared),
+            Some(Ok(_)) => Ok(Vote::Committed),
+            // "Absent" would undo a transaction that may have been acknowledged.
+            Some(Err(_)) => Err(self.stop(Violation::CorruptRecord)),
+            None => {
                 self.abort_and_fence(id, now);
                 // A replica with a former primary's prepare record cannot confirm this, so cannot take over.
                 self.set_record(id, &[]);
                 self.log(now);
-                Vote::Absent
+                Ok(Vote::Absent)
             }
         }
     }
@@ -290,6 +307,14 @@ impl State {
         Some(TransactionRecord::decode(self.store.transaction(id.to_bytes())?).ok()?.participants)
     }
 
+    /// Like [`State::participants_of`], for a transaction that must have a record.
+    pub(crate) fn recorded_participants(
+        &mut self,
+        id: TransactionId,
+    ) -> Result<Vec<PartitionId>, PartitionStopped> {
+        self.participants_of(id).ok_or_else(|| self.stop(Violation::CorruptRecord))
+    }
+
     /// This node is no longer the primary: only the records stay.
     pub(crate) fn drop_branches(&mut self) {
         self.hide_branches();
@@ -299,6 +324,13 @@ impl State {
 
     /// This node has become the primary: takes over the transactions that have records.
     pub(crate) fn recover_branches(&mut self, now: Mono, wall: Wall) {
+        if let Err(violation) = self.open_recorded_branches(now, wall) {
+            self.stop(violation);
+        }
+        self.refresh_access_state();
+    }
+
+    fn open_recorded_branches(&mut self, now: Mono, wall: Wall) -> Result<(), Violation> {
         for (id, record) in self.store.transactions() {
             let id = TransactionId::from_bytes(id);
             let effects = match TransactionRecord::decode(record) {
@@ -312,20 +344,18 @@ impl State {
                     self.branches.outcomes.push_back((id, now));
                     continue;
                 }
-                Err(error) => {
-                    tracing::error!(%error, "the record of a transaction is corrupt, and is left alone");
-                    continue;
-                }
+                Err(_) => return Err(Violation::CorruptRecord),
             };
             let touched = |effect: Effect<'_>| {
                 Touched::by(&effect, effect.key().map_or(ALL_KEYS, |key| self.store.hash(key)))
             };
+            let touched: Result<_, _> = effect::decode(effects).map(|effect| effect.map(touched)).collect();
             self.branches.open.push(Branch {
                 is_prepared: true,
                 heard_at: None,
                 undo: None,
                 effects: effects.to_vec(),
-                touched: effect::decode(effects).flatten().map(touched).collect(),
+                touched: touched.map_err(|_| Violation::CorruptEffects)?,
                 ..Branch::new(id, now, wall)
             });
             if !planted("recover-without-locks") {
@@ -333,7 +363,7 @@ impl State {
                 self.branches.locks.prepared(id, true);
             }
         }
-        self.refresh_access_state();
+        Ok(())
     }
 
     fn set_record(&mut self, id: TransactionId, record: &[u8]) {

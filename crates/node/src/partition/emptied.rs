@@ -17,7 +17,9 @@ impl State {
             return false;
         }
         let void: DatabaseSet = stores.emptied_since(done).map(|(db, _)| db).collect();
-        self.strip_branches(void, now);
+        if self.strip_branches(void, now).is_err() {
+            return false;
+        }
         self.void_cache_leases(void);
         for db in self.store.used_databases().filter(|db| void.contains(*db)) {
             let flush = Effect::Flush { db };

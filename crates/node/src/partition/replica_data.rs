@@ -54,14 +54,22 @@ impl Applier for Copy<'_> {
     }
 
     fn record(&mut self, seq: Seq, effects: &[u8]) -> bool {
-        let applied = apply_all(self.store, effects, self.now);
-        if let Some(Kept { journal, partition, .. }) = self.kept.filter(|_| applied) {
+        if !apply_all(self.store, effects, self.now) {
+            tracing::error!(
+                ?seq,
+                "a record from the primary is corrupt: this copy is unusable until it is synced"
+            );
+            // The store has a part of the record, so a snapshot must not go on reading it.
+            *self.copying = None;
+            return false;
+        }
+        if let Some(Kept { journal, partition, .. }) = self.kept {
             journal.record(*partition, seq, &self.unpersisted.for_journal(self.store, effects));
         }
         if let Some(copying) = self.copying {
             copying.note(seq, effects);
         }
-        applied
+        true
     }
 
     fn compare(&mut self, from: u64, spans: &[SpanDigest], salt: u64) -> (u64, Vec<Span>) {
@@ -99,6 +107,9 @@ impl Applier for Copy<'_> {
             self.store.clear_range(span.from, span.to, self.now);
         }
         let applied = apply_all(self.store, effects, self.now);
+        if !applied {
+            tracing::error!("a chunk from the primary is corrupt: the sync starts again");
+        }
         if let Some(Kept { journal, partition, .. }) = self.kept.filter(|_| applied) {
             journal.copy_piece(*partition, &self.unpersisted.for_journal(self.store, effects));
             if is_last {

@@ -2,6 +2,7 @@
 
 use super::read_lease::ReadLease;
 use super::readers::Readers;
+use super::stop::Violation;
 use super::watched_keys::Watches;
 use crate::partition::{Kept, Role, RoleChange, State, note_uncommitted};
 use cluster::{Assignment, Role as MapRole};
@@ -32,7 +33,7 @@ impl State {
         if new_primary_epoch || role != self.map_role() {
             self.leave_role(role, void || (role == MapRole::None && !keep), assignment, &mut change);
             self.restart_cache_leases(assignment, now, wall);
-            if role == MapRole::Primary {
+            if self.primary().is_some() {
                 self.change_times.note(commands::context::TOUCHED_ALL);
                 self.recover_branches(now, wall);
             }
@@ -68,7 +69,7 @@ impl State {
     fn map_role(&self) -> MapRole {
         match self.role {
             Role::None => MapRole::None,
-            Role::Primary(_) => MapRole::Primary,
+            Role::Primary(_) | Role::Stopped(_) => MapRole::Primary,
             Role::Follower { .. } => MapRole::InSync,
         }
     }
@@ -89,6 +90,7 @@ impl State {
             }
             Role::Primary(primary) => (primary.into_log(), FollowerStage::Usable),
             Role::Follower { follower, .. } => follower.into_parts(),
+            Role::Stopped(stopped) => (stopped.log, FollowerStage::Syncing),
         };
         change.unconfirmed.extend(self.waiters.drain(..).map(|waiter| (waiter.reply_to, waiter.wrote)));
         self.blocked.wake_all(&mut change.woken);
@@ -97,12 +99,7 @@ impl State {
         self.readers = Readers::default();
         self.copying = None;
         self.watches = Watches::default();
-        let partial = next == MapRole::Primary && stage == FollowerStage::Syncing;
-        if partial && !void {
-            // The map never makes a node primary unless its data is known to be complete.
-            tracing::error!(primary_epoch = %to.reign, "became primary with a partial copy, which is dropped");
-        }
-        if void || partial || (next == MapRole::None && stage == FollowerStage::Syncing) {
+        if void || (next == MapRole::None && stage == FollowerStage::Syncing) {
             self.store.clear();
             self.unpersisted.start_over(None, self.born);
             change.garbage = Some(self.store.take_garbage());
@@ -130,5 +127,9 @@ impl State {
                 primary: to.primary.expect("a partition with followers has a primary"),
             },
         };
+        if next == MapRole::Primary && stage == FollowerStage::Syncing {
+            // To serve would spread the gaps to the replicas, which may be complete.
+            self.stop(Violation::IncompleteCopy);
+        }
     }
 }

@@ -186,6 +186,11 @@ impl Coordinator {
             if state.epoch != assignment.epoch {
                 continue;
             }
+            if state.is_stopped() {
+                drop(state);
+                self.abandon_stopped(map, cell.id, assignment, now);
+                continue;
+            }
             let Some(primary) = state.primary() else { continue };
             // Stalled replicas first: a promotion waits for them too, and would time out and retry forever.
             let relief = diverged(primary)
@@ -210,6 +215,18 @@ impl Coordinator {
                     Pending { expected, op, barrier, replaces, proposed: false, since: now },
                 );
             }
+        }
+    }
+
+    /// Hands a stopped partition over to a replica, which has all that was acknowledged.
+    fn abandon_stopped(&mut self, map: &ClusterMap, id: PartitionId, assignment: &Assignment, now: Mono) {
+        let can_take_over = |node: &NodeId| assignment.in_sync.contains(node) && map.may_hold(*node);
+        if let Some(to) = self.shared.report_stopped(id).filter(can_take_over) {
+            let (expected, op) = (assignment.epoch, PartitionOp::HandOver { to });
+            self.pending.insert(
+                id,
+                Pending { expected, op, barrier: 0, replaces: false, proposed: false, since: now },
+            );
         }
     }
 
@@ -304,6 +321,10 @@ impl Coordinator {
         let cells = self.shared.cells();
         let Some(cell) = cells.get(partition) else { return false };
         let mut state = cell.state.lock();
+        if state.is_stopped() {
+            // There is nothing to drain. Any other change was prepared before it stopped, and times out.
+            return matches!(pending.op, PartitionOp::HandOver { .. });
+        }
         let is_drained = state.branches.open.is_empty();
         state.primary().is_some_and(|primary| match pending.op {
             PartitionOp::HandOver { .. } => is_drained && primary.committed() == primary.last().counter,

@@ -114,7 +114,7 @@ impl Totals {
         let (keys, missed) = state.blocked.keys();
         self.blocking_keys = (self.blocking_keys.0 + keys, self.blocking_keys.1 + missed);
         self.offset += match &state.role {
-            Role::None => 0,
+            Role::None | Role::Stopped(_) => 0,
             Role::Primary(primary) => primary.last().counter,
             Role::Follower { follower, .. } => follower.last().counter,
         };

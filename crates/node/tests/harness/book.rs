@@ -33,6 +33,17 @@ impl Book {
         self.pages.lock().values().flat_map(|page| &page.effects).any(has_it)
     }
 
+    /// The id of the last transaction that has logged a record in this partition.
+    pub(crate) fn last_transaction(&self, partition: PartitionId) -> Option<[u8; 16]> {
+        let pages = self.pages.lock();
+        let effects = pages.get(&partition)?.effects.iter().flat_map(|it| effect::decode(it));
+        let ids = effects.filter_map(|effect| match effect.expect("no node logs a corrupt effect") {
+            effect::Effect::Transaction { id, .. } => Some(id),
+            _ => None,
+        });
+        ids.last()
+    }
+
     /// What a start does with it: the partitions that are whole.
     pub(crate) fn restore(&self, shared: &Shared, partitions: u16) {
         let mut pages = self.pages.lock();

@@ -1,5 +1,7 @@
 //! Rules 5, 6, 9 and 10: what is acknowledged, when, and what a client gets otherwise.
 
+mod stopped;
+
 use crate::harness::client::{code, text};
 use crate::harness::{Cluster, Setup, id, index_of};
 use cluster::map::{MapCommand, PartitionOp};

@@ -32,10 +32,11 @@ impl Executor<'_> {
             }
             _ => self.commit_branches(id, &mut states),
         };
+        let has_stopped = states.iter().any(|(_, state)| state.is_stopped());
         drop(states);
         let executed = self.finish(locked, executed);
         Response::complete(&mut step.out, is_committed, unchanged_for);
-        if executed.lease_lost {
+        if executed.lease_lost || has_stopped {
             // Reads may be stale by now, and writes may or may not survive.
             step.out.clear();
         }
@@ -97,7 +98,9 @@ impl Executor<'_> {
     ) -> Executed {
         let (id, mut executed) = (step.header.id, Executed::default());
         for (partition, state) in states {
-            state.prepare(id, participants, self.now);
+            if state.prepare(id, participants, self.now).is_err() {
+                break;
+            }
             state.branches.locks.prepared(id, step.header.has_all_locks);
             self.queue_replication(*partition, state);
             if !planted("acknowledge-an-unconfirmed-prepare") {
@@ -113,7 +116,9 @@ impl Executor<'_> {
     /// Commits the branches that a transaction has among these partitions, and unlocks its keys.
     fn commit_branches(&mut self, id: TransactionId, states: &mut [LockedState<'_>]) -> Executed {
         for (partition, state) in states.iter_mut() {
-            self.events.append(&mut state.commit(id, self.now));
+            // The callers see that the partition has stopped; its locks have gone with it.
+            let Ok(mut events) = state.commit(id, self.now) else { continue };
+            self.events.append(&mut events);
             self.unlock(id, *partition, state);
             if state.touched.is_empty() {
                 self.log_records(*partition, state);
@@ -142,6 +147,8 @@ impl Executor<'_> {
                     executed.gates = executor.gate_last(states[0].1);
                 }
                 gates += executed.gates;
+                // The others must keep their outcome records for this partition's next primary.
+                is_whole &= !states[0].1.is_stopped();
                 executed
             });
             is_whole &= is_done;
@@ -188,17 +195,20 @@ impl Executor<'_> {
             return None;
         }
         let (mut votes, mut total) = (Votes::default(), Executed::default());
-        for (partition, state) in &mut states {
-            let vote = state.vote(id, self.now);
+        let cast: Vec<_> = states.iter_mut().map(|(_, state)| state.vote(id, self.now).ok()).collect();
+        for ((partition, state), vote) in states.iter_mut().zip(&cast) {
+            let Some(vote) = *vote else { continue };
             if vote == Vote::Absent {
                 total.garbage.extend(self.after_abort(id, *partition, state).garbage);
             }
             votes.add(vote);
-            total.gates += self.gate_last(state);
+            if !cast.contains(&None) {
+                total.gates += self.gate_last(state);
+            }
         }
         drop(states);
         let total = self.finish(locked, total);
-        (!total.lease_lost).then_some((votes, total.gates))
+        (!total.lease_lost && !cast.contains(&None)).then_some((votes, total.gates))
     }
 
     /// Removes outcome records of a partition.

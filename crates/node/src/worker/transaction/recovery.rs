@@ -13,6 +13,7 @@
 //! only once every participant has replicated it, as the coordinator announces or the same query reveals.
 
 use crate::base::{Counter, Owner, TransactionId};
+use crate::partition::branch::Branch;
 use crate::partition::{State, Vote, Votes};
 use crate::transaction::message::{Header, Kind, Response, encode_outcome};
 use crate::wire::Route;
@@ -22,7 +23,7 @@ use protocol::Version;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use stdx::{NodeId, PartitionId, planted};
+use stdx::{Mono, NodeId, PartitionId, planted};
 
 /// An unprepared branch is rolled back when its coordinator has been silent for this long.
 const RUNNING_SILENCE_MAX: Duration = Duration::from_secs(3);
@@ -145,6 +146,12 @@ impl Env {
 
 impl Transactions {
     fn sweep(&self, env: &Env, state: &mut State, partition: PartitionId, found: &mut Found) {
+        // Without its record no one could be asked, and the branch would keep its locks for ever.
+        let is_orphan = |it: &&Branch| it.is_prepared && silence_of(it, env.now) >= PREPARED_SILENCE_MAX;
+        let orphans: Vec<_> = state.branches.open.iter().filter(is_orphan).map(|it| it.id).collect();
+        if orphans.into_iter().any(|id| state.recorded_participants(id).is_err()) {
+            return;
+        }
         let State { branches, store, .. } = state;
         branches.outcomes.retain(|(id, _)| store.transaction(id.to_bytes()).is_some());
         let (route, recovering) = (Route { partition, primary_epoch: state.primary_epoch }, &self.recovering);
@@ -160,7 +167,7 @@ impl Transactions {
             }
         };
         for branch in &state.branches.open {
-            let silence = branch.heard_at.map_or(Duration::MAX, |at| env.now.since(at));
+            let silence = silence_of(branch, env.now);
             match branch.is_prepared {
                 true if silence < PREPARED_SILENCE_MAX => {}
                 true if !planted("abort-a-prepare-alone") => ask(branch.id, true),
@@ -171,4 +178,9 @@ impl Transactions {
         let old = state.branches.outcomes.iter().take_while(|(_, at)| env.now.since(*at) >= OUTCOME_AGE_MAX);
         old.for_each(|(id, _)| ask(*id, false));
     }
+}
+
+/// For how long a branch has not heard from its coordinator.
+fn silence_of(branch: &Branch, now: Mono) -> Duration {
+    branch.heard_at.map_or(Duration::MAX, |at| now.since(at))
 }
