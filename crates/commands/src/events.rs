@@ -209,6 +209,22 @@ impl Event {
     }
 }
 
+/// The database whose events are published on this channel, if it is a channel of events.
+pub fn database_of_channel(channel: &[u8]) -> Option<u8> {
+    const KINDS: [&[u8]; 6] = [
+        b"keyspace@",
+        b"keyevent@",
+        b"subkeyspace@",
+        b"subkeyevent@",
+        b"subkeyspaceitem@",
+        b"subkeyspaceevent@",
+    ];
+    let name = channel.strip_prefix(b"__")?;
+    let rest = KINDS.iter().find_map(|kind| name.strip_prefix(*kind))?;
+    let (number, rest) = rest.split_at(rest.iter().position(|byte| !byte.is_ascii_digit())?);
+    u8::try_from(protocol::parse_i64(number)?).ok().filter(|_| rest.starts_with(b"__:"))
+}
+
 /// The events of a command that has had these effects, encoded.
 pub fn events_of(command: &Command, args: Args<'_>, effects: &[u8], out: &mut Vec<Event>) {
     derive(command, args, effects, false, out);
@@ -409,6 +425,18 @@ mod tests {
             &[set, Effect::ExpireAt { db, key, at }],
             &["incrbyfloat", "expire"],
         );
+    }
+
+    #[test]
+    fn every_channel_of_an_event_names_its_database() {
+        let (mut events, mut databases) = (Vec::new(), Vec::new());
+        Event::fields_expired(200, b"k", &[b"f".to_vec()], false, &mut events);
+        let all = Events::parse("AKESTIV").expect("letters");
+        events[0].messages(all, &mut |channel, _| databases.push(database_of_channel(channel)));
+        assert_eq!(databases, [Some(200); 6]);
+        for channel in ["news", "__keyspace@", "__keyspace@1", "__keyspace@1:k", "__keyspace@256__:k"] {
+            assert_eq!(database_of_channel(channel.as_bytes()), None, "{channel}");
+        }
     }
 
     #[test]

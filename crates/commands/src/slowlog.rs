@@ -1,5 +1,6 @@
 //! SLOWLOG and COMMANDLOG: the slow commands, large requests and large replies of this node's clients.
 
+use crate::acl::Permission;
 use crate::host::CommandLog;
 use crate::server::rows::{ALL_NODES_SUCCEED, EMPTY, LOADING_STALE, reply_help, subcommand_syntax_error};
 use crate::session::SessionCtx;
@@ -40,6 +41,7 @@ const SUBCOMMANDS: &[Command] = &[
         complexity: "O(N) where N is the number of entries returned",
         summary: "Returns the slow log's entries.",
         tips: &["request_policy:all_nodes", "nondeterministic_output"],
+        permission: Permission::ReportsAllDatabases,
         run: Run::Session(get),
         ..BASE
     },

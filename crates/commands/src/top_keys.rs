@@ -2,6 +2,7 @@
 
 pub mod tracking;
 
+use crate::acl::Permission;
 use crate::error::CommandError;
 use crate::host::Host;
 use crate::server::rows::{EMPTY, LOADING_STALE};
@@ -23,6 +24,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Returns the keys that clients ask for most, each with its requests per second.",
         subcommands: tracking::SUBCOMMANDS,
         properties: Properties::PARSES_SUBCOMMANDS,
+        permission: Permission::ReportsAllDatabases,
         run: Run::Nodes { local: hot_keys, merge: Merge::Greatest(COUNT_DEFAULT) },
         ..EMPTY
     },
@@ -33,6 +35,7 @@ pub const COMMANDS: &[Command] = &[
         since: "7.2.0",
         complexity: "O(N) with N being the number of keys or prefixes that are remembered, at most some thousand on each node",
         summary: "Returns the keys that take most memory, or the prefixes of keys that do, each with its bytes.",
+        permission: Permission::ReportsAllDatabases,
         run: Run::Nodes { local: big_keys, merge: Merge::Greatest(COUNT_DEFAULT) },
         ..EMPTY
     },

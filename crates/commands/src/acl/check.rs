@@ -34,6 +34,10 @@ pub enum Permission {
     Prefix,
     /// Every database.
     AllDatabases,
+    /// Every database, because the reply may name keys of any.
+    ReportsAllDatabases,
+    /// Database 0, whichever is selected.
+    DatabaseZero,
     /// The store that argument 2 names.
     Store,
     /// The channel in argument 1.
@@ -68,6 +72,8 @@ fn check(user: &User, db: u8, command: &Command, args: Args<'_>) -> Result<(), D
     let mut worst = (Reason::Command, 0);
     for selector in user.all_selectors() {
         match selector.check(db, command, args, &keys, &channels) {
+            // A selector without keys may allow the command, but opens no database to it.
+            Ok(()) if !may_see_report(user, command) => worst = worst.max((Reason::Database, 0)),
             Ok(()) => return check_patterns(user, db, command, args),
             Err(found) => worst = worst.max(found),
         }
@@ -76,12 +82,23 @@ fn check(user: &User, db: u8, command: &Command, args: Args<'_>) -> Result<(), D
     let object = match reason {
         Reason::Command | Reason::Auth => command.name.as_bytes().to_vec(),
         Reason::Database if command.permission == Permission::AllDatabases => b"*".to_vec(),
+        Reason::Database if command.permission == Permission::ReportsAllDatabases => b"*".to_vec(),
+        Reason::Database if command.permission == Permission::DatabaseZero => b"0".to_vec(),
         Reason::Key if command.permission == Permission::AnyKey => b"*".to_vec(),
         Reason::Key if command.permission == Permission::Prefix => [args.at(1), b"*"].concat(),
         Reason::Database if at == 0 => db.to_string().into_bytes(),
         Reason::Database | Reason::Key | Reason::Channel => args.get(at).unwrap_or_default().to_vec(),
     };
     Err(Denial { reason, object, command: command.name, text: None })
+}
+
+/// Whether a user may learn the key names in the reply of a command that names no key itself.
+fn may_see_report(user: &User, command: &Command) -> bool {
+    match command.permission {
+        Permission::ReportsAllDatabases => !user.is_limited_to_databases(),
+        Permission::DatabaseZero => user.may_use_database(0),
+        _ => true,
+    }
 }
 
 /// BY and GET of SORT read keys that the arguments do not name, so they need read access to all keys.
@@ -250,6 +267,19 @@ mod tests {
         check("+@all;db=0", "sync", &denied("*"));
         check("+@all;&*;resetdbs", "spublish a b", "OK");
         check("+@all;db=1;(+get ~* db=0)", "get a", "OK");
+    }
+
+    #[test]
+    fn reports_with_key_names_need_their_databases() {
+        let denied = |db: &str| format!("User u has no permissions to access database {db}");
+        for line in ["bigkeys", "hotkeys", "hotkeys get", "slowlog get", "commandlog get 1 slow", "acl log"] {
+            check("+@all;~*;db=0,1", line, &denied("*"));
+            check("+@admin;(+@all ~* db=1)", line, &denied("*"));
+            check("+@admin", line, "OK");
+            check("+@all;db=1;(+get ~*)", line, "OK");
+        }
+        check("+@all;~*;db=1", "cluster getkeysinslot 1 1", &denied("0"));
+        check("+@all;~*;db=0", "cluster getkeysinslot 1 1", "OK");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The rows of ACL.
 
-use super::{plan, show};
+use super::{Permission, plan, show};
 use crate::server::rows::{ADMIN, ALL_NODES_SUCCEED, EMPTY, SESSION, reply_help, subcommand_syntax_error};
 use crate::{Command, Run};
 
@@ -80,6 +80,7 @@ const SUBCOMMANDS: &[Command] = &[
         arity: -2,
         complexity: "O(N) with N being the number of entries shown.",
         summary: "Lists recent security events generated due to ACL rules.",
+        permission: Permission::ReportsAllDatabases,
         run: Run::Session(|ctx, args, reply| match args.len() {
             2 | 3 => show::log(ctx, args, reply),
             _ => reply.error(&subcommand_syntax_error("ACL", args.at(1))),

@@ -114,6 +114,12 @@ impl Selector {
         self.commands.is_all() && self.databases.is_none() && self.keys.is_none() && self.channels.is_none()
     }
 
+    /// Whether it grants keys in every database. One without keys, such as `(+ping)` or the root selector of
+    /// a user whose rights are all in other selectors, opens none.
+    pub(super) fn opens_all_databases(&self) -> bool {
+        self.databases.is_none() && self.keys.as_ref().is_none_or(|keys| !keys.is_empty())
+    }
+
     /// Applies one rule.
     pub(super) fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         match rule.to_ascii_lowercase().as_slice() {

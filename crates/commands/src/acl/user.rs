@@ -82,9 +82,16 @@ impl User {
         self.enabled && (self.no_password || known)
     }
 
-    /// Whether some selector allows this database.
+    /// Whether some selector has a rule `db=` or `resetdbs`, and no other lifts it.
+    pub fn is_limited_to_databases(&self) -> bool {
+        self.all_selectors().any(|it| it.databases.is_some())
+            && !self.all_selectors().any(Selector::opens_all_databases)
+    }
+
+    /// Whether it may use this database, and so may learn of it and of the names of its keys.
     pub fn may_use_database(&self, db: u8) -> bool {
-        self.all_selectors().any(|it| it.databases.as_ref().is_none_or(|allowed| allowed.allows(db.into())))
+        !self.is_limited_to_databases()
+            || self.all_selectors().flat_map(|it| &it.databases).any(|allowed| allowed.allows(db.into()))
     }
 
     /// Whether a rule has the name of a store.

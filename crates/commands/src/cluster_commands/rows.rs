@@ -1,5 +1,6 @@
 //! The rows of CLUSTER. Redis's manual map edits are refused: here membership changes drive the map.
 
+use crate::acl::Permission;
 use crate::server::refused::NO_MIGRATION;
 use crate::server::rows::{EMPTY, LOADING_STALE, NONDETERMINISTIC, reply_help};
 use crate::table::{Categories, Group};
@@ -148,6 +149,7 @@ const SUBCOMMANDS: &[Command] = &[
         complexity: "O(N) where N is the number of requested keys",
         summary: "Returns the key names in a hash slot.",
         tips: NONDETERMINISTIC,
+        permission: Permission::DatabaseZero,
         run: Run::Session(super::get_keys_in_slot),
         ..BASE
     },

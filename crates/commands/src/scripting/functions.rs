@@ -249,7 +249,11 @@ fn stats(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     reply.bulk(b"running_script");
     match ctx.host.running_script() {
         None => reply.null(),
-        Some(running) => {
+        Some(mut running) => {
+            // The keys and arguments, after FCALL and the name, may be those of any database.
+            if ctx.session.user.is_limited_to_databases() {
+                running.words.truncate(2);
+            }
             reply.map(3);
             reply.bulk(b"name");
             reply.bulk(&running.name);

@@ -1,6 +1,7 @@
 //! Redis's subcommands of HOTKEYS: between START and STOP, every primary adds up the time and bytes of the
 //! commands on each key.
 
+use crate::acl::Permission;
 use crate::host::Host;
 use crate::server::rows::{EMPTY, reply_help};
 use crate::{Args, Command, Flags, Merge, Properties, Run};
@@ -77,6 +78,7 @@ pub(super) const SUBCOMMANDS: &[Command] = &[
         complexity: "O(N) where N is the number of keys returned",
         summary: "Returns the keys whose commands took most time or bytes since HOTKEYS START.",
         tips: &["nondeterministic_output", "request_policy:special", "response_policy:special"],
+        permission: Permission::ReportsAllDatabases,
         run: Run::Nodes { local: get, merge: Merge::HotKeys },
         ..BASE
     },

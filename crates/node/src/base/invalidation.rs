@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// One change.
 #[derive(Clone, Debug)]
 pub(crate) struct Change {
+    pub(crate) db: u8,
     /// The key; `None` if it may be any.
     pub(crate) key: Option<Box<[u8]>>,
     /// The client whose command caused it, if known.
@@ -21,6 +22,17 @@ impl Change {
     pub(crate) fn by(&self) -> Option<ReplyTo> {
         self.by
     }
+}
+
+/// A change as it reaches a worker that has tracking clients.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Heard<'a, By> {
+    /// What caused it: a request on a link, or a client.
+    pub(crate) by: By,
+    /// `None` from a node that does not name databases.
+    pub(crate) db: Option<u8>,
+    /// The key; `None` if it may be any.
+    pub(crate) key: Option<&'a [u8]>,
 }
 
 /// Keys that a client must drop from its cache; `None` means all.

@@ -18,16 +18,21 @@ impl PendingInvalidations {
     pub(crate) fn note(&mut self, effects: &[u8], store: &Partition) {
         self.last = self.changes.len();
         for effect in effect::decode(effects).flatten().filter(effect::Effect::changes_keys) {
+            let db = effect.db();
             if effect.is_invalidation()
                 && let Some(keys) = store.keys_hit_by(&effect)
             {
-                self.changes.extend(keys.into_iter().map(|key| Change { key: Some(key.into()), by: None }));
+                self.changes.extend(keys.into_iter().map(|key| Change {
+                    db,
+                    key: Some(key.into()),
+                    by: None,
+                }));
                 continue;
             }
             let key = effect.key();
-            let is_same = |change: &Change| change.key() == key;
+            let is_same = |change: &Change| change.key() == key && (key.is_none() || change.db == db);
             if !self.changes.get(self.last..).and_then(<[Change]>::last).is_some_and(is_same) {
-                self.changes.push(Change { key: key.map(Box::from), by: None });
+                self.changes.push(Change { db, key: key.map(Box::from), by: None });
             }
         }
     }
@@ -47,17 +52,18 @@ impl PendingInvalidations {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::invalidation::Heard;
     use crate::base::reply_to::Owner;
     use crate::base::slab::SlabId;
-    use crate::wire::changes::{Message, UNSENT_BYTES_MAX, decode, encode};
+    use crate::wire::changes::{Form, Message, UNSENT_BYTES_MAX, decode, encode};
     use crate::wire::frame::{self, Frame};
     use effect::{Cause, Effect, RecordBuilder};
 
     fn invalidations() -> PendingInvalidations {
         let mut invalidations = PendingInvalidations::default();
         let mut record = RecordBuilder::new();
-        for key in [b"a", b"a", b"b"] {
-            record.push(&Effect::Remove { db: 0, key, cause: Cause::Deleted });
+        for (db, key) in [(0, b"a"), (0, b"a"), (7, b"a")] {
+            record.push(&Effect::Remove { db, key, cause: Cause::Deleted });
         }
         invalidations.note(record.bytes(), &Partition::new(0));
         record.clear();
@@ -78,14 +84,20 @@ mod tests {
         let mut changes = Vec::new();
         invalidations.take(&mut changes);
         invalidations.made_by(ReplyTo { worker: 0, owner: Owner::Link(link), slot: 78 });
-        for (to, id) in [((0, link), 77), ((0, other), 0), ((1, link), 0)] {
+        for (to, id, form) in [
+            ((0, link), 77, Form::WithDatabases),
+            ((0, link), 77, Form::KeysOnly),
+            ((0, other), 0, Form::WithDatabases),
+            ((1, link), 0, Form::WithDatabases),
+        ] {
             let mut out = Vec::new();
-            encode(&mut out, to, &changes);
+            encode(&mut out, to, &changes, form);
             let Ok(Some((Frame::Changes(Message::Happened(body)), len))) = frame::decode(&out) else {
                 panic!("no changes")
             };
             assert_eq!(len, out.len());
-            let expected = [(0, Some(&b"a"[..])), (0, Some(b"b")), (id, None)];
+            let expected = [(0, 0, Some(&b"a"[..])), (0, 7, Some(b"a")), (id, 1, None)]
+                .map(|(by, db, key)| Heard { by, db: (form == Form::WithDatabases).then_some(db), key });
             assert_eq!(decode(body).as_deref(), Ok(&expected[..]));
             for cut in 1..body.len() {
                 assert!(
@@ -101,12 +113,12 @@ mod tests {
         let mut changes = Vec::new();
         invalidations().take(&mut changes);
         let mut out = vec![0; UNSENT_BYTES_MAX + 1];
-        encode(&mut out, (0, SlabId { index: 0, generation: 1 }), &changes);
+        encode(&mut out, (0, SlabId { index: 0, generation: 1 }), &changes, Form::KeysOnly);
         let Ok(Some((Frame::Changes(Message::Happened(body)), _))) =
             frame::decode(&out[UNSENT_BYTES_MAX + 1..])
         else {
             panic!("no changes")
         };
-        assert_eq!(decode(body).as_deref(), Ok(&[(0, None)][..]));
+        assert_eq!(decode(body).as_deref(), Ok(&[Heard { by: 0, db: None, key: None }][..]));
     }
 }

@@ -4,7 +4,7 @@
 //! that replicates the partition hands them to the listeners (`shared::listeners`): local workers that have
 //! tracking clients, and links over which other nodes have subscribed. See `docs/design/0013-tracking.md`.
 
-use crate::base::invalidation::Change;
+use crate::base::invalidation::{Change, Heard};
 use crate::base::{Owner, ReplyTo, SlabId};
 use crate::wire::{Malformed, frame};
 
@@ -13,8 +13,17 @@ const CHANGES: u8 = 4;
 const LISTEN: u8 = 5;
 /// The length that stands for all keys.
 const ALL_KEYS: u32 = u32::MAX;
+/// The length of an entry that is no change: its number is the database of the changes after it.
+const DATABASE: u32 = u32::MAX - 1;
 /// With more unsent bytes than this, each further batch is replaced by "all keys have changed".
 pub(crate) const UNSENT_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// Whether a frame names the databases of its changes, as it may from [`cluster::FeatureLevel::V0_2`] on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Form {
+    KeysOnly,
+    WithDatabases,
+}
 
 /// What a frame says about changes.
 #[derive(Debug)]
@@ -43,11 +52,16 @@ pub(crate) fn encode_listen(out: &mut Vec<u8>, on: bool) {
 
 /// Appends a frame of changes for a worker's link `key`. Each has the id of the request on that link that
 /// caused it, or 0, and the key.
-pub(crate) fn encode(out: &mut Vec<u8>, (worker, key): (u16, SlabId), changes: &[Change]) {
-    let anything = [Change { key: None, by: None }];
+pub(crate) fn encode(out: &mut Vec<u8>, (worker, key): (u16, SlabId), changes: &[Change], form: Form) {
+    let anything = [Change { db: 0, key: None, by: None }];
     let changes = if out.len() > UNSENT_BYTES_MAX { &anything[..] } else { changes };
     let start = frame::begin(out, CHANGES);
+    let mut db = None;
     for change in changes {
+        if form == Form::WithDatabases && db.replace(change.db) != Some(change.db) {
+            out.extend_from_slice(&u64::from(change.db).to_le_bytes());
+            out.extend_from_slice(&DATABASE.to_le_bytes());
+        }
         // Each worker numbers its links for itself.
         let is_from_there = |by: &ReplyTo| by.worker == worker && by.owner == Owner::Link(key);
         let id = change.by.filter(is_from_there).map_or(0, |by| by.slot);
@@ -61,23 +75,22 @@ pub(crate) fn encode(out: &mut Vec<u8>, (worker, key): (u16, SlabId), changes: &
     frame::end(out, start);
 }
 
-/// Changes received from another node.
-pub(crate) type Heard<'a> = Vec<(u64, Option<&'a [u8]>)>;
-
-/// Decodes changes: the id of the request that caused each, or 0, and its key, or `None` for all.
-pub(crate) fn decode(mut bytes: &[u8]) -> Result<Heard<'_>, Malformed> {
+/// Decodes changes, each with the id of the request that caused it, or 0.
+pub(crate) fn decode(mut bytes: &[u8]) -> Result<Vec<Heard<'_, u64>>, Malformed> {
     let mut changes = Vec::new();
-    while let Some((id, rest)) = bytes.split_first_chunk::<8>() {
+    let mut db = None;
+    while let Some((number, rest)) = bytes.split_first_chunk::<8>() {
+        let number = u64::from_le_bytes(*number);
         let (len, rest) = rest.split_first_chunk::<4>().ok_or(Malformed)?;
-        let (key, rest) = match u32::from_le_bytes(*len) {
-            ALL_KEYS => (None, rest),
-            len => {
-                let (key, rest) = rest.split_at_checked(len as usize).ok_or(Malformed)?;
-                (Some(key), rest)
-            }
-        };
-        changes.push((u64::from_le_bytes(*id), key));
         bytes = rest;
+        match u32::from_le_bytes(*len) {
+            DATABASE => db = Some(u8::try_from(number).map_err(|_| Malformed)?),
+            ALL_KEYS => changes.push(Heard { by: number, db, key: None }),
+            len => {
+                let key = bytes.split_off(..len as usize).ok_or(Malformed)?;
+                changes.push(Heard { by: number, db, key: Some(key) });
+            }
+        }
     }
     if bytes.is_empty() { Ok(changes) } else { Err(Malformed) }
 }

@@ -9,6 +9,7 @@ use crate::base::{Counter, Delivery, Outgoing, SlabId, Subscriber, unconfirmed};
 use crate::shared::ClientRecord;
 use crate::wire::query::change_code;
 use crate::worker::{Clients, Env, Flush, Forward, Outcome, PendingReply, Queues, Worker};
+use commands::events::database_of_channel;
 use commands::pubsub;
 use commands::session::{Buffers, ChannelKind, ReplyMode, Session};
 use protocol::{Reply, Version};
@@ -455,6 +456,11 @@ impl Clients {
         // A client that has unsubscribed since would mistake the message for a reply.
         let name = message.pattern.as_ref().unwrap_or(&message.channel);
         if !connection.session.subscriptions.names(message.kind).contains(&name[..]) {
+            return;
+        }
+        if database_of_channel(&message.channel)
+            .is_some_and(|db| !connection.session.user.may_use_database(db))
+        {
             return;
         }
         let mut bytes = Vec::new();

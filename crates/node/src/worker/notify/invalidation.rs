@@ -2,12 +2,14 @@
 
 use super::tracking::{Part, Tracker};
 use super::tracking_table::Table;
-use crate::base::invalidation::Change;
+use crate::base::invalidation::{Change, Heard};
 use crate::base::{Invalidation, Owner, ReplyTo, SlabId};
 use crate::shared::{Mail, Routing};
-use crate::wire::changes;
+use crate::wire::changes::{self, Form};
 use crate::worker::poll::Poll;
 use crate::worker::{Clients, Env, Notifier, Queues};
+use cluster::FeatureLevel;
+use commands::acl::{User, Users};
 use commands::client::tracking::{self as messages, Mode};
 use protocol::{Reply, Version};
 use std::collections::{BTreeMap, HashMap};
@@ -20,21 +22,32 @@ const NAMED_KEYS_MAX: usize = 1_000;
 /// FLUSHALL is many changes: within this time, a client that has sent nothing gets only one flush message.
 const FLUSH_MAX: Duration = Duration::from_millis(100);
 
+/// A change, with the client that made it if that is known (for NOLOOP).
+type ClientChange<'a> = Heard<'a, Option<SlabId>>;
+
+impl Tracker {
+    /// Its user, if that may not use every database. A deleted user's clients are being closed.
+    fn limited_user<'u>(&self, users: &'u Users) -> Option<&'u User> {
+        users.get(&self.user).map(Arc::as_ref).filter(|user| user.is_limited_to_databases())
+    }
+}
+
 impl Notifier<'_> {
     /// Handles changes on another node; false if the frame is malformed.
     pub(crate) fn hear_frame(&mut self, body: &[u8]) -> bool {
         let Ok(changes) = changes::decode(body) else { return false };
         let own = &self.notify.trackers.own;
-        let whose = |id: u64| own.get(&Part::Request(id)).copied();
-        let changes: Vec<_> = changes.into_iter().map(|(id, key)| (whose(id), key)).collect();
+        let of_client = |Heard { by, db, key }| Heard { by: own.get(&Part::Request(by)).copied(), db, key };
+        let changes: Vec<_> = changes.into_iter().map(of_client).collect();
         self.hear_changes(&changes);
         true
     }
 
-    /// Sends invalidations. Each change is the client that made it, if known (for NOLOOP), and the key.
-    pub(crate) fn hear_changes(&mut self, changes: &[(Option<SlabId>, Option<&[u8]>)]) {
+    /// Sends invalidations.
+    fn hear_changes(&mut self, changes: &[ClientChange<'_>]) {
         let count = self.env.routing.partitions().max(1);
-        for (by, key) in changes {
+        let users = self.env.shared.users.users();
+        for Heard { by, db, key } in changes {
             let Some(key) = key else {
                 self.empty_all();
                 continue;
@@ -42,48 +55,70 @@ impl Notifier<'_> {
             let partition = PartitionId::of_key(key, count);
             let readers = self.notify.trackers.table.forget(partition, key);
             let invalidated: Invalidation = (!readers.is_empty()).then(|| Arc::from([key.to_vec()]));
+            // Keys are tracked by name. A reader must not learn that a database closed to it has one too.
+            let is_hidden = |tracker: &Tracker| {
+                tracker.limited_user(&users).zip(*db).is_some_and(|(user, db)| !user.may_use_database(db))
+            };
             for reader in readers {
                 match self.notify.trackers.clients.get(&reader) {
+                    Some(Tracker { mode: Mode::Broadcast(_), .. }) | None => {}
                     // A NOLOOP writer knows the value that it wrote, and keeps tracking the key.
-                    Some(tracker) if tracker.no_loop && *by == Some(reader) => {
+                    Some(tracker) if (tracker.no_loop && *by == Some(reader)) || is_hidden(tracker) => {
                         self.notify.trackers.table.remember(partition, key, reader);
                     }
-                    Some(Tracker { mode: Mode::Broadcast(_), .. }) | None => {}
                     Some(_) => self.tell_client(reader, invalidated.clone()),
                 }
             }
         }
-        self.broadcast(changes);
+        self.broadcast(changes, &users);
         self.notify.note_trackers(self.env);
     }
 
     /// Notifies BCAST clients: one message per prefix, with the keys sorted and deduplicated.
-    fn broadcast(&mut self, changes: &[(Option<SlabId>, Option<&[u8]>)]) {
+    fn broadcast(&mut self, changes: &[ClientChange<'_>], users: &Users) {
         if self.notify.trackers.prefixes.is_empty() {
             return;
         }
-        let keys: BTreeMap<&[u8], Option<SlabId>> =
-            changes.iter().filter_map(|(by, key)| key.map(|key| (key, *by))).collect();
-        let mut letters: Vec<(SlabId, Invalidation)> = Vec::new();
+        let changed: BTreeMap<(&[u8], Option<u8>), Option<SlabId>> =
+            changes.iter().filter_map(|change| Some(((change.key?, change.db), change.by))).collect();
+        let mut messages: Vec<(SlabId, Invalidation)> = Vec::new();
         for (prefix, clients) in &self.notify.trackers.prefixes {
-            let matching = || keys.range(&prefix[..]..).take_while(|(key, _)| key.starts_with(prefix));
-            let all: Arc<[Vec<u8>]> = matching().map(|(key, _)| key.to_vec()).collect();
+            let matching =
+                || changed.range((&prefix[..], None)..).take_while(|((key, _), _)| key.starts_with(prefix));
+            let all = distinct_keys(matching().map(|((key, _), _)| *key));
             if all.is_empty() {
                 continue;
             }
             for client in clients {
-                let no_loop = self.notify.trackers.clients.get(client).is_some_and(|tracker| tracker.no_loop);
-                let keys = if no_loop && matching().any(|(_, by)| *by == Some(*client)) {
-                    matching().filter(|(_, by)| **by != Some(*client)).map(|(key, _)| key.to_vec()).collect()
+                let Some(tracker) = self.notify.trackers.clients.get(client) else { continue };
+                let limited = tracker.limited_user(users);
+                if limited.is_some() && matching().any(|((_, db), _)| db.is_none()) {
+                    // The keys may be of any database, so the client drops its cache without their names.
+                    messages.push((*client, None));
+                    continue;
+                }
+                let is_left_out = |db: Option<u8>, by: Option<SlabId>| {
+                    (tracker.no_loop && by == Some(*client))
+                        || limited.zip(db).is_some_and(|(user, db)| !user.may_use_database(db))
+                };
+                let may_differ = tracker.no_loop || limited.is_some();
+                let keys = if may_differ && matching().any(|((_, db), by)| is_left_out(*db, *by)) {
+                    let kept = matching().filter(|((_, db), by)| !is_left_out(*db, **by));
+                    distinct_keys(kept.map(|((key, _), _)| *key))
                 } else {
                     Arc::clone(&all)
                 };
                 if !keys.is_empty() {
-                    letters.push((*client, Some(keys)));
+                    messages.push((*client, Some(keys)));
                 }
             }
         }
-        letters.into_iter().for_each(|(client, keys)| self.tell_client(client, keys));
+        for (client, keys) in messages {
+            match keys {
+                Some(_) => self.tell_client(client, keys),
+                None => self.empty(client),
+            }
+        }
     }
 
     /// Flushes the caches of all tracking clients, because any key may have changed.
@@ -205,7 +240,9 @@ impl Notifier<'_> {
         if let Some(key) = link {
             let place = (self.env.worker(), key);
             if let Some(link) = self.peers.link_mut(key) {
-                changes::encode(&mut link.output, place, changes);
+                let is_upgraded = self.env.routing.map.feature_level() >= FeatureLevel::V0_2;
+                let form = if is_upgraded { Form::WithDatabases } else { Form::KeysOnly };
+                changes::encode(&mut link.output, place, changes, form);
                 self.peers.queue_link_flush(self.queues, key);
             }
             return;
@@ -218,9 +255,16 @@ impl Notifier<'_> {
             }
             _ => None,
         };
-        let changes: Vec<_> = changes.iter().map(|change| (whose(change), change.key())).collect();
+        let changes: Vec<_> =
+            changes.iter().map(|it| Heard { by: whose(it), db: Some(it.db), key: it.key() }).collect();
         self.hear_changes(&changes);
     }
+}
+
+/// Copies sorted keys, each once.
+fn distinct_keys<'a>(sorted: impl Iterator<Item = &'a [u8]>) -> Arc<[Vec<u8>]> {
+    let mut last = None;
+    sorted.filter(|key| last.replace(*key) != Some(*key)).map(<[u8]>::to_vec).collect()
 }
 
 impl Clients {

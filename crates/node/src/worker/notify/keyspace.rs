@@ -12,7 +12,7 @@ use crate::worker::blocking::primary::split_last;
 use crate::worker::{Env, LocalRunner, NextHop, Routes, Sender};
 use commands::Args;
 use commands::acl::Refused;
-use commands::events::Events;
+use commands::events::{Events, database_of_channel};
 use commands::session::ChannelKind;
 use stdx::NodeId;
 
@@ -20,8 +20,6 @@ use stdx::NodeId;
 const DIRECTIVE: &str = "notify-keyspace-events";
 /// Follows the event letters: the receiver applies them only if nothing has set its events yet.
 const UNLESS_SET: &[u8] = b"unless-set";
-/// How the channels of keyspace events begin.
-const EVENT_CHANNELS: [&[u8]; 2] = [b"__keyspace@", b"__keyevent@"];
 /// The one worker that publishes events, locally and to other nodes: several would reorder them.
 const PUBLISHER: usize = 0;
 
@@ -133,8 +131,7 @@ impl LocalRunner<'_> {
     /// Delivers messages published on another node; `args` alternates channels and messages.
     fn take_published(&mut self, kind: ChannelKind, args: Args<'_>) {
         for pair in args.as_slice().chunks_exact(2) {
-            let is_remote_event = kind == ChannelKind::Channel
-                && EVENT_CHANNELS.iter().any(|prefix| pair[0].starts_with(prefix));
+            let is_remote_event = kind == ChannelKind::Channel && database_of_channel(pair[0]).is_some();
             let mut receivers = self.env.shared.registry.receivers(kind, pair[0], pair[1]);
             receivers.iter_mut().for_each(|outgoing| outgoing.is_remote_event = is_remote_event);
             self.queues.outgoing.extend(receivers);

@@ -53,11 +53,20 @@ impl Env {
     }
 }
 
+/// The database in a line of [`monitor::line`], which may come from another node: `+time [db client] ...`.
+fn database_of_line(line: &[u8]) -> Option<u8> {
+    let number = line.split(|byte| *byte == b' ').nth(1)?.strip_prefix(b"[")?;
+    u8::try_from(protocol::parse_i64(number)?).ok()
+}
+
 impl Clients {
-    /// Writes one line to a MONITOR client.
+    /// Writes one line to a MONITOR client, unless it is of a database that the client may not use.
     pub(crate) fn show_line(&mut self, env: &Env, queues: &mut Queues, conn_id: SlabId, line: &[u8]) {
         let Some(connection) = self.get_mut(conn_id) else { return };
-        if !connection.session.monitoring {
+        let user = &connection.session.user;
+        let is_hidden = user.is_limited_to_databases()
+            && !database_of_line(line).is_some_and(|db| user.may_use_database(db));
+        if !connection.session.monitoring || is_hidden {
             return;
         }
         connection.reply(line);

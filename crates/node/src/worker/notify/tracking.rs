@@ -43,6 +43,8 @@ pub(crate) struct Trackers {
 pub(crate) struct Tracker {
     pub(crate) mode: Mode,
     pub(crate) no_loop: bool,
+    /// The name of its user, whose rules may change while the client sends nothing.
+    pub(crate) user: Box<[u8]>,
     /// When it was told to drop everything, if it has sent no command since.
     pub(crate) emptied_at: Option<Mono>,
     /// The reads of its current script are tracked call by call, so the script runs on this node.
@@ -240,7 +242,10 @@ impl Notifications {
         let Some(tracking) = connection.session.tracking.as_deref() else {
             return self.stop_tracking(env, queues, peers, conn_id);
         };
-        let is_same = |known: &Tracker| known.mode == tracking.mode && known.no_loop == tracking.no_loop;
+        let user = connection.session.user.name();
+        let is_same = |known: &Tracker| {
+            known.mode == tracking.mode && known.no_loop == tracking.no_loop && *known.user == *user
+        };
         if self.trackers.clients.get(&conn_id).is_some_and(is_same) {
             return;
         }
@@ -253,9 +258,10 @@ impl Notifications {
         }
         let (mode, no_loop) = (tracking.mode.clone(), tracking.no_loop);
         self.trackers.no_loops += usize::from(no_loop);
-        self.trackers
-            .clients
-            .insert(conn_id, Tracker { mode, no_loop, emptied_at: None, follows_script: false });
+        self.trackers.clients.insert(
+            conn_id,
+            Tracker { mode, no_loop, user: user.into(), emptied_at: None, follows_script: false },
+        );
         self.note_trackers(env);
     }
 
