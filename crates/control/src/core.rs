@@ -21,6 +21,7 @@ use super::link::{Links, Target};
 use super::plane::{DataLinks, Plane};
 use super::rpc::Peers;
 use super::stats::Board;
+use super::unknown_nodes::Strangers;
 use config::Config;
 
 /// The part of the configuration that the control plane keeps.
@@ -106,6 +107,7 @@ pub(super) struct Core {
     /// See [`Core::round_trip`].
     pub(super) round_trip: Mutex<Duration>,
     pub(super) bootstrap_vote: BootstrapVote,
+    pub(super) strangers: Strangers,
     /// This node's state as leader, while it leads.
     pub(super) leader_term: Mutex<Option<LeaderTerm>>,
     /// Wakes the lease task: a map change requires a new registration, or a leader was found.
@@ -150,6 +152,7 @@ impl Core {
             member_since: std::sync::OnceLock::new(),
             round_trip: Mutex::default(),
             bootstrap_vote: BootstrapVote::default(),
+            strangers: Strangers::default(),
             leader_term: Mutex::new(None),
             renew_now: Notify::new(),
             in_force: watch::Sender::default(),

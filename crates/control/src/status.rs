@@ -28,8 +28,8 @@ pub struct Status {
     pub copies: usize,
     /// Number of partitions.
     pub partitions: u16,
-    /// Whether every partition is where it should be, with as many copies as there can be, and the members
-    /// that should vote do.
+    /// Whether every partition is where it should be, with as many copies as there can be, no node is
+    /// joining, and the members that should vote do.
     pub settled: bool,
     /// Partitions that are still to be moved, or whose copies are not whole.
     pub misplaced: usize,
@@ -97,7 +97,7 @@ pub struct RingEntry {
 impl Core {
     pub(super) fn status(&self) -> Status {
         let map = self.raft.map();
-        let (has_voters, raft) = (self.raft.has_settled_voters(&map), self.raft.status());
+        let (has_voters, raft) = (self.has_settled_members(&map), self.raft.status());
         let (misplaced, under_replicated) = (known_misplaced(&map), under_replicated(&map));
         let members = map.members.values().map(|member| {
             let counts = map.counts_of(member.node);
@@ -163,18 +163,26 @@ impl Core {
             && (self.was_complete.load(Ordering::Relaxed) || self.is_complete(&map))
     }
 
+    /// Whether all nodes that are there have joined, and those that should vote do. The map alone cannot
+    /// tell: that of a new cluster is complete without the nodes that have not registered yet, and a node that
+    /// joins replays such maps.
+    fn has_settled_members(&self, map: &ClusterMap) -> bool {
+        self.is_registered(map) && !self.expects_members(map) && self.raft.has_settled_voters(map)
+    }
+
     /// Whether the cluster has recovered from this node's start, so that the next node may be stopped: this
-    /// one has its partitions, its predecessor's vote has moved, and no replica is missing for any other reason
-    /// than a member that is down. Required only once, so that a later failover makes no node unready.
+    /// one has its partitions, the votes are where they should be, and no replica is missing for any other
+    /// reason than a member that is down. Required only once, so that a later failover makes no node unready.
     fn is_complete(&self, map: &ClusterMap) -> bool {
         let me = self.me.node;
         let desired = map.known_desired();
         let wanted = map.iter().zip(desired.unwrap_or_default()).filter(|(_, owners)| owners.contains(&me));
-        let is_complete = map.is_sole_member(me)
+        let has_copies = map.is_sole_member(me)
             || (desired.is_some()
                 && wanted.into_iter().all(|((_, held), _)| held.in_sync.contains(&me))
                 && !self.has_predecessor(map)
                 && (under_replicated(map) == 0 || !map.members.values().all(Member::is_alive)));
+        let is_complete = has_copies && self.has_settled_members(map);
         self.was_complete.fetch_or(is_complete, Ordering::Relaxed);
         is_complete
     }

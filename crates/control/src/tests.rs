@@ -152,10 +152,12 @@ struct Home {
     at: Option<Addresses>,
     secret: &'static str,
     partitions: &'static str,
+    bootstrap_expect: &'static str,
 }
 
 fn home(join: Option<SocketAddr>) -> Home {
-    Home { dir: tempfile::tempdir().expect("a directory"), join, at: None, secret: "hush", partitions: "64" }
+    let dir = tempfile::tempdir().expect("a directory");
+    Home { dir, join, at: None, secret: "hush", partitions: "64", bootstrap_expect: "0" }
 }
 
 fn config(name: &str, home: &Home) -> Config {
@@ -166,6 +168,7 @@ fn config(name: &str, home: &Home) -> Config {
         ("dir", dir),
         ("cluster-secret", home.secret),
         ("partitions", home.partitions),
+        ("bootstrap-expect", home.bootstrap_expect),
     ];
     flags.extend(join.as_deref().map(|seed| ("join", seed)));
     Config::with(&flags).expect("a good configuration")

@@ -1,8 +1,10 @@
 //! Nodes that answer gossip but are not members: usually they have created their own cluster by accident.
 //! And members that have the same name.
 
+use cluster::ClusterMap;
 use cluster::gossip::Identity;
-use std::collections::BTreeMap;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use stdx::{Mono, NodeId};
@@ -16,9 +18,22 @@ const PATIENCE: Duration = Duration::from_secs(15);
 /// Looks after which two members of one name are a mistake.
 const NAMESAKE_LOOKS: u64 = 5;
 
+/// The nodes that have answered gossip for [`PATIENCE`] without becoming members.
+#[derive(Default)]
+pub(super) struct Strangers(Mutex<BTreeSet<NodeId>>);
+
+impl Core {
+    /// Whether gossip shows a node that is about to become a member.
+    pub(super) fn expects_members(&self, map: &ClusterMap) -> bool {
+        let strangers = self.strangers.0.lock();
+        let is_joining = |node: &NodeId| map.member(*node).is_none() && !strangers.contains(node);
+        self.gossip.reachable().iter().any(|(node, _)| is_joining(node))
+    }
+}
+
 /// Warns once about every such node.
 pub(super) async fn watch(core: Arc<Core>) {
-    let mut since: BTreeMap<NodeId, (Mono, bool)> = BTreeMap::new();
+    let mut since: BTreeMap<NodeId, Mono> = BTreeMap::new();
     let mut namesake_looks = 0;
     loop {
         sleep(LOOK_PERIOD).await;
@@ -38,9 +53,10 @@ pub(super) async fn watch(core: Arc<Core>) {
             there.clear();
         }
         since.retain(|node, _| there.iter().any(|identity| identity.node == *node));
+        core.strangers.0.lock().retain(|node| since.contains_key(node));
         for identity in &there {
-            let (first, is_told) = since.entry(identity.node).or_insert((now, false));
-            if now.since(*first) >= PATIENCE && !std::mem::replace(is_told, true) {
+            let first = *since.entry(identity.node).or_insert(now);
+            if now.since(first) >= PATIENCE && core.strangers.0.lock().insert(identity.node) {
                 core.events.error(text(identity, &core.me.name));
             }
         }

@@ -16,6 +16,27 @@ fn the_founder_may_die_as_soon_as_the_cluster_is_settled() {
 }
 
 #[test]
+fn nodes_that_start_together_are_neither_settled_nor_ready_before_all_vote() {
+    // `bootstrap-expect` needs a seed. That of the first node never answers: the others find it.
+    let silent = UdpSocket::bind("127.0.0.1:0").expect("free");
+    let mut first = Home { partitions: "1", bootstrap_expect: "3", ..home(silent.local_addr().ok()) };
+    let seed = start("n1", &mut first);
+    let like_first = || Home { partitions: "1", bootstrap_expect: "3", ..home(Some(seed.addresses.gossip)) };
+    let mut homes = ["n2", "n3"].map(|name| (name, like_first()));
+    let others = homes.each_mut().map(|(name, home)| start(name, home));
+    wait_for("settled", 10_000, || {
+        let is_done = |node: &Node| {
+            let is_ready = node.control.is_ready();
+            let status = node.control.status();
+            let voters = status.members.iter().filter(|member| member.voter).count();
+            assert!(voters == 3 || !(status.settled || is_ready), "ready: {is_ready}, {status:?}");
+            status.settled && is_ready
+        };
+        others.iter().chain([&seed]).filter(|node| is_done(node)).count() == 3
+    });
+}
+
+#[test]
 fn leases_and_failover_do_not_wait_for_the_ring() {
     let (_homes, mut nodes) = cluster_of_three();
     let victim = nodes.remove(roles(&nodes).1);
