@@ -39,6 +39,8 @@ pub(super) struct Settings {
     pub(super) keeps_log: bool,
     /// Whether seeds were named: such a node never creates a cluster on its own.
     pub(super) joins: bool,
+    /// Whether an earlier node may have had this one's ports: not if the system has chosen them.
+    pub(super) has_fixed_ports: bool,
     /// Nodes that create a cluster together; 0 if this one only joins.
     pub(super) bootstrap_expect: usize,
     /// How long a member may be down before it is removed.
@@ -59,6 +61,7 @@ impl From<&Config> for Settings {
             failover_margin: config.failover_margin,
             keeps_log: config.appendonly || !config.directives.save().0.is_empty(),
             joins: !config.join.is_empty(),
+            has_fixed_ports: config.http_port != 0 && config.gossip_port != 0,
             bootstrap_expect: config.directives.bootstrap_expect() as usize,
             forget_after: match config.directives.forget_member_after() {
                 0 => Duration::MAX,

@@ -1,8 +1,8 @@
 //! Becoming a member: creating a cluster, joining one, or coming back.
 //!
-//! A node with no seeds and no earlier state creates a cluster, and so does one that others have voted for
-//! (`bootstrap`). Any other asks the leader to register it, retrying as needed; it finds the leader through
-//! gossip, or through its earlier Raft group.
+//! A node with no seeds and no earlier state creates a cluster unless one claims it (`split_brain`), and so
+//! does a node that others have voted for (`bootstrap`). Any other asks the leader to register it, retrying as
+//! needed; it finds the leader through gossip, or through its earlier Raft group.
 
 use cluster::Refusal;
 use cluster::raft::StartError;
@@ -30,6 +30,9 @@ impl Core {
         // A log with this node as the only voter: either its own cluster, or one it had begun to create.
         let is_alone = self.raft.status().voters == [self.me.node];
         let is_due = !self.settings.joins && !knows_others && !is_initialized;
+        if is_due && self.is_claimed_at_start().await {
+            return Ok(());
+        }
         if is_due || is_alone {
             return self.create_cluster().await;
         }

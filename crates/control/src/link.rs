@@ -39,7 +39,7 @@ use sha2::Sha256;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use std::{fmt, io};
 use stdx::NodeId;
@@ -315,6 +315,8 @@ pub(super) struct Links {
     incarnation: u64,
     /// The cluster this node is part of, 0 for none.
     cluster: AtomicU64,
+    /// A node of some cluster has asked for another node at this address.
+    is_sought: AtomicBool,
     versions: Versions,
     /// The level of that cluster.
     feature_level: Mutex<FeatureLevel>,
@@ -338,6 +340,7 @@ impl Links {
             me,
             incarnation,
             cluster: AtomicU64::new(0),
+            is_sought: AtomicBool::new(false),
             versions: Versions::OWN,
             feature_level: Mutex::default(),
             outdated: Mutex::default(),
@@ -361,6 +364,16 @@ impl Links {
     /// From now on only nodes of this cluster, and those of none, are talked to.
     pub(super) fn set_cluster(&self, cluster: u64) {
         self.cluster.store(cluster, Ordering::Release);
+    }
+
+    /// Whether other nodes can link with this one at all.
+    pub(super) fn are_enabled(&self) -> bool {
+        self.key.is_some()
+    }
+
+    /// Whether a cluster has looked for one of its members at this node's address.
+    pub(super) fn is_sought(&self) -> bool {
+        self.is_sought.load(Ordering::Acquire)
     }
 
     /// From now on only nodes that support this level are dialed.

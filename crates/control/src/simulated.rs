@@ -100,6 +100,7 @@ impl Control {
             settings: Settings {
                 new_cluster_id: surroundings.new_cluster_id,
                 never_waits: true,
+                has_fixed_ports: false,
                 ..Settings::from(config)
             },
             raft: raft.map_err(ControlError::Raft)?,

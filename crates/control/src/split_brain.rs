@@ -1,10 +1,15 @@
-//! A member that loses its directory and has no `join` creates a second cluster. The first one stops it.
+//! A member that loses its directory and has no `join` must not create a second cluster.
 //!
 //! The leader keeps contacting the addresses of members that are down. If a node with the name of such a
-//! member answers gossip and is no member, the leader claims it in a gossip event; links between two clusters
-//! are refused. A node that is claimed while it is the only member of another cluster stops serving.
+//! member answers gossip and is no member, the leader claims it in a gossip event. Without a leader, which the
+//! lost member may have been, every node does that.
+//!
+//! A claim takes seconds, too long for every first start. But a cluster dials its missing members several
+//! times a second. So a node listens briefly before it creates a cluster, and waits for a claim only if it was
+//! dialed. If it is claimed, it joins. One that was out of reach then, and is claimed while it is the only
+//! member of its own cluster, stops serving: links between two clusters are refused.
 
-use cluster::ClusterMap;
+use cluster::{ClusterMap, Member};
 use std::sync::Arc;
 use std::time::Duration;
 use stdx::NodeId;
@@ -16,6 +21,11 @@ use super::{gossip, hex};
 const LOOK_PERIOD: Duration = Duration::from_millis(500);
 /// Members contacted in one round; more take turns.
 const CONTACTED_MAX: usize = 8;
+/// How long a node listens before it creates a cluster: longer than the pause between two dials of Raft.
+const LISTEN: Duration = Duration::from_millis(400);
+/// How long a node that was dialed waits for a claim. Its predecessor has to be found dead first.
+const CLAIM_PATIENCE: Duration = Duration::from_secs(10);
+const CLAIM_POLL: Duration = Duration::from_millis(50);
 
 /// A cluster's notice that a node has the name of one of its members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,7 +49,33 @@ impl Claim {
     }
 }
 
-/// Looks for lost members while this node leads, and stops serving if this node is one.
+impl Core {
+    /// Before this node creates a cluster: whether a running one takes it for a member that has lost its disk.
+    pub(super) async fn is_claimed_at_start(&self) -> bool {
+        if !self.settings.has_fixed_ports || !self.links.are_enabled() {
+            return false;
+        }
+        sleep(LISTEN).await;
+        if !self.links.is_sought() {
+            return false;
+        }
+        self.events.info("a running cluster expects a member at this address: waiting to learn its name");
+        let deadline = self.clock.mono() + CLAIM_PATIENCE;
+        while self.clock.mono() < deadline {
+            if let Some(cluster) = self.gossip.claimed_by() {
+                let (name, cluster) = (&self.me.name, hex::number(cluster));
+                self.events.warn(format!(
+                    "{name} is a member of cluster {cluster} and has lost its dir: joining it"
+                ));
+                return true;
+            }
+            sleep(CLAIM_POLL).await;
+        }
+        false
+    }
+}
+
+/// Looks for lost members while this node leads or has no lease, and stops serving if this node is one.
 pub(super) async fn watch(core: Arc<Core>) {
     for round in 0.. {
         sleep(LOOK_PERIOD).await;
@@ -53,14 +89,18 @@ pub(super) async fn watch(core: Arc<Core>) {
                 hex::number(cluster)
             ));
         }
-        if core.raft.is_leader() {
+        if core.raft.is_leader() || !core.plane.may_serve(core.clock.mono()) {
             look_for_lost_members(&core, &map, round);
         }
     }
 }
 
 fn look_for_lost_members(core: &Core, map: &ClusterMap, round: usize) {
-    let down: Vec<_> = map.members.values().filter(|member| !member.is_alive()).collect();
+    // Without a quorum the map cannot record that a member is down.
+    let is_lost = |member: &&Member| {
+        member.node != core.me.node && (!member.is_alive() || core.gossip.http(member.node).is_none())
+    };
+    let down: Vec<_> = map.members.values().filter(is_lost).collect();
     if down.is_empty() {
         return;
     }

@@ -2,6 +2,7 @@
 //!
 //! Each node has its own runtime and is killed by dropping it: its sockets close without notice.
 
+mod lost_founder;
 mod settling;
 
 use super::*;
@@ -170,6 +171,8 @@ fn config(name: &str, home: &Home) -> Config {
         ("partitions", home.partitions),
         ("bootstrap-expect", home.bootstrap_expect),
     ];
+    let any_ports = [("http-port", "0"), ("gossip-port", "0")];
+    flags.extend(any_ports.into_iter().filter(|_| home.at.is_none()));
     flags.extend(join.as_deref().map(|seed| ("join", seed)));
     Config::with(&flags).expect("a good configuration")
 }

@@ -8,6 +8,7 @@ use hyper::upgrade::OnUpgrade;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use stdx::NodeId;
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
@@ -92,6 +93,7 @@ impl Links {
             return conflict(format!("this node is part of another cluster, {}", hex::number(own_cluster)));
         }
         if offer.to != self.me {
+            self.is_sought.fetch_or(offer.cluster != 0, Ordering::Release);
             return conflict(format!("this is node {}, not {}", hex::node(self.me), hex::node(offer.to)));
         }
         if offer.to_incarnation != 0 && offer.to_incarnation != self.incarnation {

@@ -63,10 +63,24 @@ fn each_node_in_turn_returns_under_its_name_without_its_directory_and_address() 
 }
 
 #[test]
-fn a_first_node_that_loses_its_directory_is_stopped_from_being_a_second_cluster() {
+fn a_first_node_that_loses_its_directory_loses_no_write() {
     let mut nodes = cluster(&["founder", "second", "third"], &[]);
+    nodes[0].client().check(&[("SET before 1", "OK")]);
     nodes[0].kill();
     nodes[0] = Process::start_on(nodes[0].ports, "server", "founder", None, &[]);
+    wait_until(&nodes[0], |node| node.has_clients_port() && node.client().ask(&["SET", "after", "2"]) == "OK");
+    wait_formed(&nodes.iter().collect::<Vec<_>>());
+    nodes.iter().for_each(|node| node.client().check(&[("MGET before after", "1 2")]));
+}
+
+#[test]
+fn a_first_node_that_starts_empty_and_out_of_reach_is_stopped_from_being_a_second_cluster() {
+    let mut nodes = cluster(&["founder", "second", "third"], &[]);
+    nodes[0].kill();
+    nodes[1..].iter().for_each(Process::pause);
+    nodes[0] = Process::start_on(nodes[0].ports, "server", "founder", None, &[]);
+    wait_until(&nodes[0], is_ready);
+    nodes[1..].iter().for_each(Process::resume);
     let reason = |node: &Process| node.get("/readyz").map(|answer| answer.json()["reason"].to_string());
     wait_until(&nodes[0], |node| reason(node).is_some_and(|it| it.contains("a cluster of its own")));
     assert!(nodes[0].client().ask(&["SET", "key", "value"]).starts_with('-'));
