@@ -34,6 +34,7 @@ mod leave;
 mod link;
 mod map_changes;
 mod metadata;
+mod password;
 mod placement;
 mod plane;
 mod recover;
@@ -224,6 +225,7 @@ impl Control {
         core.tasks.spawn(runner.run(commands));
         spawn_tasks(&core, knows_others, link_requests);
         core.tasks.spawn(settings::run(Arc::clone(&core), Arc::clone(&config.directives)));
+        core.tasks.spawn(password::run(Arc::clone(&core)));
         core.tasks.spawn(round_trip::watch(Arc::clone(&core), config.clone()));
         if config.reset_users {
             core.tasks.spawn(Arc::clone(&core).replace_users(users));

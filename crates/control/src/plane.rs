@@ -55,6 +55,16 @@ pub trait Plane: Send + Sync + 'static {
     fn pending_settings(&self, _map: &ClusterMap) -> ClusterSettings {
         ClusterSettings::default()
     }
+    /// The digest of the cluster's password, if this node lacks the text.
+    fn unknown_password(&self) -> Option<String> {
+        None
+    }
+    /// This node's password, if it has this digest.
+    fn password_with(&self, _digest: &str) -> Option<String> {
+        None
+    }
+    /// Takes the text of the cluster's password from another node.
+    fn learn_password(&self, _password: &str) {}
     /// What this node seeds the key hash with.
     fn hash_key(&self) -> u64 {
         0
@@ -205,6 +215,18 @@ impl Plane for NodePlane {
 
     fn pending_settings(&self, map: &ClusterMap) -> ClusterSettings {
         self.shared.pending_settings(map)
+    }
+
+    fn unknown_password(&self) -> Option<String> {
+        self.shared.unknown_password()
+    }
+
+    fn password_with(&self, digest: &str) -> Option<String> {
+        self.shared.password_with(digest)
+    }
+
+    fn learn_password(&self, password: &str) {
+        self.shared.learn_password(password);
     }
 
     fn hash_key(&self) -> u64 {

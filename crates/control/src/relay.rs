@@ -16,6 +16,7 @@ use tokio::time::sleep;
 use super::core::Core;
 use super::error::LeaderError;
 use super::link::{Target, Version};
+use super::password::Password;
 use super::rpc::{Answer, Asker, Request, Whereabouts};
 
 /// Pause between attempts, and between checks for a new leader.
@@ -44,8 +45,13 @@ impl Core {
             Request::PassOn { to, message } => self.pass_on(to, message).await,
             Request::Probe if self.is_stuck() => Answer::Refused("a worker of this node is stuck".to_owned()),
             Request::Probe => Answer::Here,
-            Request::AwaitMap(version) if self.await_map(version).await => Answer::Here,
+            Request::AwaitMap(version) if self.await_map(version).await => {
+                // The asker has changed settings, and its client waits until all nodes show them.
+                self.fetch_password(asker.node).await;
+                Answer::Here
+            }
             Request::AwaitMap(_) => Answer::Busy,
+            Request::Password { digest } => Answer::Password(self.plane.password_with(&digest).map(Password)),
             Request::Stats => Answer::Stats(self.board.own()),
             Request::Lease => self.grant(asker),
             Request::Register(member) => self.admit(asker, *member).await,

@@ -68,6 +68,8 @@ pub(super) enum Request {
     Bootstrap,
     /// Answer once this version of the map is in force.
     AwaitMap(MapVersion),
+    /// The text of the cluster's `requirepass`, which has this digest.
+    Password { digest: String },
 }
 
 /// The reply to a [`Request`].
@@ -99,6 +101,8 @@ pub(super) enum Answer {
     FeatureLevel(FeatureLevel),
     /// The copies that this process keeps without a role.
     OlderCopies { incarnation: u64, copies: Vec<OlderCopy> },
+    /// The password, if the node has it.
+    Password(Option<super::password::Password>),
 }
 
 /// A whole copy of a partition that is not in sync.
@@ -202,6 +206,7 @@ impl Request {
             Request::OlderCopies(_) => Version::FLOW_CONTROL,
             Request::Bootstrap => Version::BOOTSTRAP,
             Request::AwaitMap(_) => Version::OPERATIONS,
+            Request::Password { .. } => Version::V0_2,
             Request::Raft(_)
             | Request::PassOn { .. }
             | Request::Register(_)

@@ -18,6 +18,11 @@ pub const REPLICATION_FACTOR: &str = "replication-factor";
 pub struct Setting {
     /// When it was set, in wall-clock microseconds; later than every setting that its node knew.
     pub set_at: u64,
+    /// The SHA-256 of a password in hexadecimal, which then has no `value`. From [`FeatureLevel::V0_2`] on.
+    ///
+    /// [`FeatureLevel::V0_2`]: super::FeatureLevel::V0_2
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
     /// `None` after CONFIG UNSET: each node's own configuration holds.
     pub value: Option<String>,
 }
@@ -132,7 +137,7 @@ mod tests {
             let mut map = ClusterMap::default();
             map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 1, replication_factor: 2 });
             for set_at in order {
-                let setting = Setting { set_at, value: Some(set_at.to_string()) };
+                let setting = Setting { set_at, digest: None, value: Some(set_at.to_string()) };
                 map.apply(&MapCommand::SetConfig(ClusterSettings(
                     [(REPLICATION_FACTOR.to_owned(), setting)].into(),
                 )));

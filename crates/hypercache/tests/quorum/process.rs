@@ -173,6 +173,12 @@ impl Process {
     pub(crate) fn log(&self) -> String {
         log_in(self.dir.path())
     }
+
+    /// Its Raft log, whose records are JSON.
+    pub(crate) fn raft_log(&self) -> String {
+        let bytes = std::fs::read(self.dir.path().join("data/raft.log")).expect("a Raft log");
+        String::from_utf8_lossy(&bytes).into_owned()
+    }
 }
 
 impl Drop for Process {

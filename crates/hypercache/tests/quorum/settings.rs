@@ -68,6 +68,27 @@ fn a_password_closes_every_node_even_one_that_restarts_without_a_quorum() {
 }
 
 #[test]
+fn every_node_shows_the_password_and_no_file_has_it() {
+    const PASSWORD: &str = "correct-horse-battery";
+    let mut nodes = cluster(&["a", "b", "c"], &[]);
+    nodes[1].client().check(&[(&format!("CONFIG SET requirepass {PASSWORD}"), "OK")]);
+    let shown = |node: &Process| {
+        let mut client = node.client();
+        client.check(&[(&format!("AUTH {PASSWORD}"), "OK")]);
+        client.ask(&["CONFIG", "GET", "requirepass"])
+    };
+    let expected = format!("requirepass {PASSWORD}");
+    nodes.iter().for_each(|node| assert_eq!(shown(node), expected));
+    nodes[1].kill();
+    nodes[1].restart();
+    wait_until(&nodes[1], |node| is_ready(node) && shown(node) == expected);
+    for node in &nodes {
+        let log = node.raft_log();
+        assert!(log.contains("requirepass") && !log.contains(PASSWORD) && !node.log().contains(PASSWORD));
+    }
+}
+
+#[test]
 fn a_change_without_a_quorum_reaches_the_others_later_unless_theirs_is_newer() {
     let mut nodes = cluster(&["a", "b", "c"], &[]);
     nodes[1..].iter_mut().for_each(Process::kill);

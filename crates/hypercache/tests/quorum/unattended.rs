@@ -68,7 +68,9 @@ fn a_first_node_that_loses_its_directory_loses_no_write() {
     nodes[0].client().check(&[("SET before 1", "OK")]);
     nodes[0].kill();
     nodes[0] = Process::start_on(nodes[0].ports, "server", "founder", None, &[]);
-    wait_until(&nodes[0], |node| node.has_clients_port() && node.client().ask(&["SET", "after", "2"]) == "OK");
+    wait_until(&nodes[0], |node| {
+        node.has_clients_port() && node.client().ask(&["SET", "after", "2"]) == "OK"
+    });
     wait_formed(&nodes.iter().collect::<Vec<_>>());
     nodes.iter().for_each(|node| node.client().check(&[("MGET before after", "1 2")]));
 }

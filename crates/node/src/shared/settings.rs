@@ -4,6 +4,8 @@
 //! plane proposes whatever is newer here than in the map, so a change that is made without a quorum reaches
 //! the others once there is one. With a quorum, the client's reply waits until they have it.
 
+mod password;
+
 use crate::base::platform::Ended;
 use crate::base::proposal::ProposalOutcome;
 use crate::shared::{Mail, Shared};
@@ -23,6 +25,7 @@ impl Shared {
         for (name, value) in all.iter_mut().filter(|_| map.is_bootstrapped()) {
             match name.as_str() {
                 REPLICATION_FACTOR => *value = map.replication_factor.to_string(),
+                PASSWORD if self.unknown_password().is_some() => value.clear(),
                 "partitions" => *value = map.partitions.to_string(),
                 _ => {}
             }
@@ -81,12 +84,14 @@ impl Shared {
             }
             ended(Ok(()));
         });
-        self.platform.propose(MapCommand::SetConfig(changes), answer);
+        self.platform
+            .propose(MapCommand::SetConfig(password::hashed(changes, self.map().feature_level())), answer);
     }
 
     /// What was set at this node and is not in `map` yet.
     pub fn pending_settings(&self, map: &ClusterMap) -> ClusterSettings {
-        self.settings.lock().newer_than(map.settings())
+        let known = self.settings.lock().clone();
+        password::hashed(known, map.feature_level()).newer_than(map.settings())
     }
 
     /// Applies the settings of `map` that are new to this node.
@@ -113,7 +118,8 @@ impl Shared {
         let mut events_at = self.events.configured_at.lock();
         let latest = known.0.values().map(|setting| setting.set_at).fold(*events_at, u64::max);
         let set_at = self.clock.wall_us().max(latest.saturating_add(1));
-        let changes = change()?.into_iter().map(|(name, value)| (name, Setting { set_at, value }));
+        let changes =
+            change()?.into_iter().map(|(name, value)| (name, Setting { set_at, digest: None, value }));
         let changes = known.merge(&ClusterSettings(changes.collect()));
         if names.contains(&EVENTS) {
             *events_at = set_at;
@@ -139,6 +145,10 @@ impl Shared {
                 }
                 *events_at = setting.set_at;
             }
+            if let Some(digest) = &setting.digest {
+                self.adopt_digest(digest);
+                continue;
+            }
             values.push((name.as_str(), setting.value.as_deref()));
         }
         if values.is_empty() {
@@ -150,25 +160,6 @@ impl Shared {
             self.adopt_password(*password);
         }
         self.settings_changed();
-    }
-
-    fn adopt_password(&self, password: Option<&str>) {
-        if self.users.default_is_agreed() {
-            return;
-        }
-        // A node that is open to other machines refuses an empty password.
-        let is_in_force =
-            |password| self.platform.config().iter().any(|(name, it)| name == PASSWORD && it == password);
-        match password {
-            None => self.users.restore_default(&self.platform.first_users()),
-            Some(password) if is_in_force(password) => {
-                if self.routing_version() == 0 {
-                    self.users.expect_first_change();
-                }
-                self.users.set_default_password(password.as_bytes());
-            }
-            Some(_) => {}
-        }
     }
 
     fn settings_changed(&self) {

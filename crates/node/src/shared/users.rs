@@ -6,7 +6,7 @@
 use crate::base::difference;
 use crate::shared::Shared;
 use cluster::AgreedTable;
-use commands::acl::{AclLog, Refused, User, Users};
+use commands::acl::{AclLog, DEFAULT_USER, Refused, User, Users};
 use parking_lot::{Mutex, RwLock};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -106,6 +106,22 @@ impl UserState {
         let _order = self.agreed.lock();
         let mut users = (*self.users()).clone();
         users.set_default_password(password);
+        self.replace(users);
+    }
+
+    /// Gives the default user of this node the password with this SHA-256, in hexadecimal.
+    pub(crate) fn set_default_digest(&self, digest: &str) {
+        let _order = self.agreed.lock();
+        let mut users = (*self.users()).clone();
+        let rule = format!("#{digest}");
+        users.put(users.changed(DEFAULT_USER, &[b"resetpass", rule.as_bytes()], false).unwrap_or_else(
+            |error| {
+                tracing::error!(
+                    "the default user is off, because the cluster's requirepass is unreadable: {error}"
+                );
+                User::new(DEFAULT_USER, false)
+            },
+        ));
         self.replace(users);
     }
 
