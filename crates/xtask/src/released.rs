@@ -7,8 +7,8 @@ use crate::tools::{Stamp, note_missing, tools_dir};
 use std::fs;
 use std::path::Path;
 
-/// The previous release.
-const COMMIT: &str = "28b784d";
+/// The previous release, 0.1.0.
+const COMMIT: &str = "2d6257e";
 
 /// Its name under `.tools` and `.tools/missing`.
 const NAME: &str = "released";

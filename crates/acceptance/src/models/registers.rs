@@ -13,6 +13,7 @@
 use super::lock;
 use harness::cluster::NodeAddress;
 use harness::resp_client::{Outcome, Reply, RespClient, encode, outcome_of};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
@@ -53,7 +54,6 @@ pub(crate) struct Registers {
     tags: Vec<String>,
     /// Registers that a writer pipelines in one step.
     batch: usize,
-    has_json: bool,
     registers: Vec<Mutex<Register>>,
     closed: Mutex<Vec<Closed>>,
     /// Writes that were acknowledged.
@@ -72,6 +72,8 @@ pub(crate) struct Registers {
     pub(crate) lost: AtomicU64,
     /// Values read that were refused or never written.
     pub(crate) phantoms: AtomicU64,
+    /// The error replies to writers and readers, each with its count. A broken connection is no reply.
+    errors: Mutex<BTreeMap<String, u64>>,
     serial: AtomicU64,
     samples: Mutex<Vec<String>>,
 }
@@ -88,7 +90,6 @@ impl Registers {
             prefix: prefix.to_owned(),
             tags,
             batch,
-            has_json: true,
             registers: Vec::new(),
             closed: Mutex::default(),
             acknowledged: AtomicU64::new(0),
@@ -99,25 +100,28 @@ impl Registers {
             stale: AtomicU64::new(0),
             lost: AtomicU64::new(0),
             phantoms: AtomicU64::new(0),
+            errors: Mutex::default(),
             serial: AtomicU64::new(0),
             samples: Mutex::default(),
         };
-        registers.with_fresh(count)
-    }
-
-    /// Like `new`, for a release without JSON.
-    pub(crate) fn of_strings(prefix: &str, count: usize) -> Registers {
-        Registers { has_json: false, ..Registers::new(prefix, 0) }.with_fresh(count)
-    }
-
-    fn with_fresh(self, count: usize) -> Registers {
-        let registers = (0..count).map(|index| Mutex::new(self.fresh_register(index))).collect();
-        Registers { registers, ..self }
+        let fresh = (0..count).map(|index| Mutex::new(registers.fresh_register(index))).collect();
+        Registers { registers: fresh, ..registers }
     }
 
     /// The first few violations, for the report.
     pub(crate) fn samples(&self) -> Vec<String> {
         lock(&self.samples).clone()
+    }
+
+    /// The error replies so far, each with its count.
+    pub(crate) fn errors(&self) -> BTreeMap<String, u64> {
+        lock(&self.errors).clone()
+    }
+
+    fn count_error(&self, reply: &Reply) {
+        if let Reply::Error(text) = reply {
+            *lock(&self.errors).entry(text.clone()).or_default() += 1;
+        }
     }
 
     /// What became of the writes so far, for the report.
@@ -184,7 +188,7 @@ impl Registers {
         while !stop.load(Relaxed) {
             let index = random.below(self.registers.len() as u64) as usize;
             let register = lock(&self.registers[index]).clone();
-            let reply = clients.command(0, &read_of(&register.key));
+            let reply = clients.command(0, &read_of(&register.key)).inspect(|reply| self.count_error(reply));
             if let Some(value) = number(&reply) {
                 self.reads.fetch_add(1, Relaxed);
                 self.answered.fetch_add(1, Relaxed);
@@ -253,7 +257,10 @@ impl Registers {
         let mut receive = || match &broken {
             // What was sent may have been executed, whatever has become of its reply.
             Some(error) => Err(std::io::Error::other(error.clone())),
-            None => client.receive().inspect_err(|error| broken = Some(error.to_string())),
+            None => client
+                .receive()
+                .inspect(|reply| self.count_error(reply))
+                .inspect_err(|error| broken = Some(error.to_string())),
         };
         let (mut all_acknowledged, mut in_doubt) = (true, false);
         for (index, register) in chosen.iter().zip(&registers) {
@@ -313,7 +320,7 @@ impl Registers {
         let serial = self.serial.fetch_add(1, Relaxed);
         let tag = self.tags.get(index % self.tags.len().max(1)).map(|tag| format!("{{{tag}}}"));
         let tag = tag.unwrap_or_default();
-        let kind = if self.has_json && serial % 4 == 3 { JSON_PREFIX } else { "" };
+        let kind = if serial % 4 == 3 { JSON_PREFIX } else { "" };
         Register { key: format!("{kind}{}:{serial}{tag}", self.prefix), acknowledged: 0, issued: 0 }
     }
 }

@@ -1,8 +1,11 @@
 //! A cluster of the released server is upgraded node by node under writers and readers.
 //!
-//! After each restart, every kind of command over two keys is sent through every node. The first node is also
+//! No command may fail meanwhile. After each restart, every kind of command over two keys is sent through
+//! every node, and so are [conversations] of two clients. The first node is also
 //! downgraded once, which shows that a mixed cluster writes nothing that the released server cannot read. At
 //! the end the feature level must have risen, and the released server must be refused.
+
+mod conversations;
 
 use crate::models::registers::Registers;
 use harness::Result;
@@ -12,7 +15,6 @@ use harness::http_client::HttpClient;
 use harness::multi_key::{CASES, Prepared, Tags, Verdict};
 use harness::report::Report;
 use harness::resp_client::RespClient;
-use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -30,12 +32,8 @@ const POLL: Duration = Duration::from_millis(20);
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Long enough for two attempts of the leader to raise the level.
 const RAISE_WINDOW: Duration = Duration::from_millis(1_200);
-/// The feature level of the released server, which does not report one.
-const RELEASED_LEVEL: u64 = 1;
-/// Commands that work over several nodes in a mixed cluster.
-const ALWAYS_SERVED: [&str; 4] = ["MGET", "MSET", "DEL", "EXISTS"];
-/// The released server tries this one for as long as it runs, if an upgraded node refuses it.
-const NEVER_GIVEN_UP: &str = "EVAL with an undeclared key";
+/// The feature level of the released server.
+const RELEASED_LEVEL: u64 = 7;
 const SAMPLES_MAX: usize = 10;
 
 /// Upgrades three clusters: in memory, with an append-only log, and with encrypted links.
@@ -76,7 +74,7 @@ struct Upgrade<'a> {
 impl Upgrade<'_> {
     fn under_load(&mut self, random: &mut Random) -> Result<()> {
         let (nodes, stop) = (self.cluster.addresses(), AtomicBool::new(false));
-        let registers = Registers::of_strings("upgrade", WRITERS * REGISTERS_PER_WRITER);
+        let registers = Registers::new("upgrade", WRITERS * REGISTERS_PER_WRITER);
         std::thread::scope(|scope| {
             for node in &nodes {
                 let (registers, stop, random) = (&registers, &stop, Random::seeded(random.next_u64()));
@@ -97,6 +95,9 @@ impl Upgrade<'_> {
         ] {
             self.report.exactly(&format!("{title}: {name}"), counter.load(Relaxed), 0);
         }
+        let errors = registers.errors();
+        errors.iter().for_each(|(error, count)| self.report.note(format!("{count} times: {error}")));
+        self.report.exactly(&format!("{title}: error replies under load"), errors.values().sum(), 0);
         Ok(())
     }
 
@@ -105,12 +106,11 @@ impl Upgrade<'_> {
         let (title, old, new) = (self.title, self.old, self.new);
         let start = random.below(NODES as u64) as usize;
         let [first, second, last] = [0, 1, 2].map(|offset| (start + offset) % NODES);
-        let (mut mixed, mut are_old) = (Tally::default(), [true; NODES]);
+        let mut mixed = Tally::default();
         for (index, binary) in [(first, new), (second, new), (first, old), (first, new)] {
             self.stop(index)?;
             self.start(index, binary)?;
-            are_old[index] = binary == old;
-            mixed.probe(&self.cluster.addresses(), are_old)?;
+            mixed.probe(&self.cluster.addresses())?;
         }
         mixed.add_to(self.report, &format!("{title}, mixed"));
         // A member that is down may come back with the old server.
@@ -125,7 +125,7 @@ impl Upgrade<'_> {
         })?;
         self.report.require(&format!("{title}: level has risen everywhere"), has_risen, has_risen);
         let mut upgraded = Tally::default();
-        upgraded.probe(&self.cluster.addresses(), [false; NODES])?;
+        upgraded.probe(&self.cluster.addresses())?;
         upgraded.add_to(self.report, &format!("{title}, upgraded"));
         Ok(())
     }
@@ -152,7 +152,7 @@ impl Upgrade<'_> {
         node.set_binary(self.old)?;
         node.start()?;
         let status = node.wait_exit(TIMEOUT)?;
-        let is_refused = !status.success() && node.logged("RequiresFeatureLevel")? > 0;
+        let is_refused = !status.success() && node.logged("start a newer release")? > 0;
         self.report.require(&format!("{title}: released server cannot return"), is_refused, status);
         self.start(0, self.new)
     }
@@ -173,58 +173,45 @@ impl Upgrade<'_> {
     }
 }
 
-/// The outcomes of two-key commands.
+/// The outcomes of commands and conversations.
 #[derive(Default)]
 struct Tally {
     executed: u64,
-    refused: u64,
     failures: Vec<String>,
 }
 
 impl Tally {
-    /// Sends every case through every node, for every pair of primaries.
-    fn probe(&mut self, nodes: &[NodeAddress], are_old: [bool; NODES]) -> Result<()> {
-        let (tags, is_mixed, mut slow) = (Tags::find(nodes)?, are_old.contains(&true), Vec::new());
-        for (node, is_old) in nodes.iter().zip(are_old) {
+    /// Sends every case and conversation through every node, for every pair of primaries.
+    fn probe(&mut self, nodes: &[NodeAddress]) -> Result<()> {
+        let tags = Tags::find(nodes)?;
+        for (index, node) in nodes.iter().enumerate() {
             let mut client = RespClient::connect(node.resp, TIMEOUT)?;
+            let next = &nodes[(index + 1) % NODES];
             for (a, b) in (0..NODES).flat_map(|a| (0..NODES).map(move |b| (a, b))) {
+                let place = format!("through {}, keys at {} and {}", node.name, nodes[a].name, nodes[b].name);
                 for case in CASES {
-                    let may_be_refused = is_mixed && a != b && !ALWAYS_SERVED.contains(&case.name);
-                    let prepared = Prepared::new(case, [tags.key(a), tags.key(b)], &mut client)?;
-                    let (name, a, b) = (case.name, &nodes[a].name, &nodes[b].name);
-                    let title = format!("{name} through {}, keys at {a} and {b}", node.name);
-                    if !(is_old && may_be_refused) {
-                        self.count(&title, prepared.run(&mut client)?, may_be_refused);
-                    } else if name != NEVER_GIVEN_UP {
-                        slow.push((title, prepared, node.resp));
-                    }
+                    let verdict =
+                        Prepared::new(case, [tags.key(a), tags.key(b)], &mut client)?.run(&mut client)?;
+                    self.count(&format!("{} {place}", case.name), verdict);
+                }
+                for conversation in conversations::ALL {
+                    let verdict = conversation.run([node, next], [tags.key(a), tags.key(b)], TIMEOUT)?;
+                    self.count(&format!("{} {place}", conversation.name), verdict);
                 }
             }
         }
-        // The released server refuses only after its time-out, so these wait together.
-        std::thread::scope(|scope| {
-            let start = |(_, prepared, address): &'_ (String, Prepared, SocketAddr)| -> Result<Verdict> {
-                prepared.run(&mut RespClient::connect(*address, TIMEOUT)?)
-            };
-            let threads: Vec<_> = slow.iter().map(|it| scope.spawn(move || start(it))).collect();
-            for ((title, ..), thread) in slow.iter().zip(threads) {
-                self.count(title, thread.join().map_err(|_| "a probe has panicked")??, true);
-            }
-            Ok(())
-        })
+        Ok(())
     }
 
-    fn count(&mut self, title: &str, verdict: Verdict, may_be_refused: bool) {
-        let is_safe = |error: &str| error.starts_with("TRYAGAIN") || error.starts_with("CLUSTERDOWN");
+    fn count(&mut self, title: &str, verdict: Verdict) {
         match verdict {
             Verdict::Executed => self.executed += 1,
-            Verdict::Refused(error) if may_be_refused && is_safe(&error) => self.refused += 1,
             verdict => self.failures.push(format!("{title}: {verdict:?}")),
         }
     }
 
     fn add_to(&self, report: &mut Report, title: &str) {
-        report.note(format!("{title}: {} commands executed, {} refused", self.executed, self.refused));
+        report.note(format!("{title}: {} commands executed", self.executed));
         self.failures.iter().take(SAMPLES_MAX).for_each(|failure| report.note(failure));
         report.exactly(&format!("{title}: commands that failed"), self.failures.len() as u64, 0);
     }
