@@ -29,7 +29,7 @@ async fn a_dialer_without_a_common_version_is_told_what_is_spoken() {
     let (http, _results) = serve(acceptor("hush", false)).await;
     let later = Links { versions: Versions { min: Version(90), max: Version(91) }, ..dialer(10, "hush", 7) };
     let refused = later.dial(target(http), DATA).await.expect_err("too new").to_string();
-    assert!(refused.contains("hypercache-link/6 to 13: versions 90 to 91 are offered"), "{refused}");
+    assert!(refused.contains("hypercache-link/6 to 14: versions 90 to 91 are offered"), "{refused}");
 }
 
 #[tokio::test]
