@@ -466,7 +466,8 @@ impl Primary {
         let last = self.log.last().counter;
         let peer = &mut self.peers[index];
         if counter > last {
-            return;
+            // It has a record that this primary never wrote. Its position will show that it has diverged.
+            return peer.retry_later();
         }
         match &mut peer.stage {
             Stage::Streaming => {}

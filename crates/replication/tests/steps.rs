@@ -161,6 +161,17 @@ fn rule_2_another_reign_is_refused() {
 }
 
 #[test]
+fn a_peer_that_acknowledges_an_unwritten_record_has_diverged() {
+    let mut primary = streaming(&[PEER], &[]);
+    append(&mut primary, 1);
+    primary.step(PEER, ack(1, 2, 0), NOW);
+    assert_eq!((stage(&primary, PEER), primary.committed()), (Stage::Detached, 0));
+    send_to_peers(&mut primary, true);
+    primary.step(PEER, position(2, seq(5, 2), true), NOW);
+    assert_eq!((stage(&primary, PEER), primary.committed()), (Stage::Diverged, 0));
+}
+
+#[test]
 fn what_an_older_stream_delivers_late_is_ignored() {
     let (mut follower, mut copy) =
         (Follower::new(PRIMARY_EPOCH, Log::default(), FollowerStage::Usable), Tally::default());
