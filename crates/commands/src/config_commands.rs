@@ -54,7 +54,7 @@ const SUBCOMMANDS: &[Command] = &[
         complexity: "O(N) when N is the number of configuration parameters provided",
         summary: "Sets configuration parameters in-flight.",
         tips: ALL_NODES_SUCCEED,
-        is_secret: is_credential,
+        is_secret: crate::secrets::in_config_set,
         feature_level: |args| if sets_newer_events(args) { 5 } else { 1 },
         properties: Properties::SETS_CONFIG,
         run: Run::Session(set),
@@ -169,11 +169,6 @@ fn sets_newer_events(args: Args<'_>) -> bool {
         pair[0].eq_ignore_ascii_case(b"notify-keyspace-events")
             && pair[1].iter().any(|letter| b"ocaSTIV".contains(letter))
     })
-}
-
-/// Whether an argument of CONFIG SET is the value of a directive that holds credentials.
-fn is_credential(args: Args<'_>, index: usize) -> bool {
-    index >= 3 && ["requirepass", "masterauth", "masteruser"].iter().any(|name| args.is(index - 1, name))
 }
 
 /// Parses bytes in Redis's units: `1k` is 1000, `1kb` is 1024, and so on for m and g; case does not matter.

@@ -40,7 +40,7 @@ pub const COMMANDS: &[Command] = &[
         flags: OPEN,
         since: "6.0.0",
         summary: "Handshakes with the Redis server.",
-        is_secret: is_hello_secret,
+        is_secret: crate::secrets::in_hello,
         properties: Properties::CHANGES_CLIENT_INFO,
         run: Run::Session(hello),
         ..BASE
@@ -325,9 +325,4 @@ fn readwrite(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
 fn asking(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     ctx.session.asking = true;
     reply.ok();
-}
-
-/// Whether an argument of HELLO is the user name or the password after AUTH.
-fn is_hello_secret(args: Args<'_>, index: usize) -> bool {
-    (2..args.len()).any(|at| args.is(at, "auth") && (at + 1..=at + 2).contains(&index))
 }

@@ -44,6 +44,7 @@ pub mod other_nodes;
 pub mod pubsub;
 mod sample;
 pub mod scripting;
+pub mod secrets;
 pub mod server;
 pub mod session;
 pub mod set;

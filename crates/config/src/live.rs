@@ -418,10 +418,10 @@ fn changed(current: &Settings, pairs: &[(&str, &str)]) -> Result<Settings, SetEr
 }
 
 fn shown(name: &str, value: &Value) -> String {
+    // Redis shows `requirepass` to those who may change it, and tools read it.
+    let is_hidden = name != "requirepass" && table::Directive::find(name).is_some_and(|it| it.is_secret());
     match value {
-        Value::Secret(secret) if !matches!(name, "requirepass" | "store") && !secret.is_empty() => {
-            HIDDEN.to_string()
-        }
+        Value::Secret(secret) if is_hidden && !secret.is_empty() => HIDDEN.to_string(),
         value => value.to_string(),
     }
 }

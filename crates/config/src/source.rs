@@ -207,8 +207,9 @@ impl Settings {
             let name = rest.to_ascii_lowercase().replace('_', "-");
             let place = Place::Environment(variable.clone());
             if text.starts_with("tcp://") || text.starts_with("udp://") {
-                warnings
-                    .push(format!("{variable}={text} looks like a Kubernetes service link and is ignored"));
+                let is_secret = Directive::find(&name).is_some_and(Directive::is_secret);
+                let shown = if is_secret { variable.clone() } else { format!("{variable}={text}") };
+                warnings.push(format!("{shown} looks like a Kubernetes service link and is ignored"));
                 continue;
             }
             let secret = name.strip_suffix("-file").and_then(table::find);
@@ -359,8 +360,10 @@ fn overlaps(
 
 /// The text of a TOML value, if its type suits the directive.
 fn text_of(directive: &Directive, value: &DeValue<'_>) -> Result<String, String> {
-    let wrong =
-        |expected: &str| Err(format!("{} expects {expected}, got {}", directive.name, described(value)));
+    let wrong = |expected: &str| match directive.is_secret() {
+        true => Err(format!("{} expects {expected}", directive.name)),
+        false => Err(format!("{} expects {expected}, got {}", directive.name, described(value))),
+    };
     match (directive.kind, value) {
         (_, DeValue::String(text)) => Ok(text.to_string()),
         (_, DeValue::Integer(number)) if directive.name == "unixsocketperm" && number.radix() == 8 => {

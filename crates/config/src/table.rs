@@ -159,7 +159,7 @@ pub(super) const fn index_of(name: &str) -> usize {
     panic!("no such directive")
 }
 
-const fn same(left: &[u8], right: &[u8]) -> bool {
+pub(super) const fn same(left: &[u8], right: &[u8]) -> bool {
     if left.len() != right.len() {
         return false;
     }

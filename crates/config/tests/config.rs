@@ -185,7 +185,7 @@ fn unknown_names_and_wrong_types_are_explained_with_their_place() {
         "timeout = 1.5",
         &["1:11: timeout expects a whole number from 0 to 2147483647, got the fraction 1.5"],
     );
-    check("requirepass = 12", &["1:15: requirepass expects a string in quotes, got the number 12"]);
+    check("requirepass = 12", &["1:15: requirepass expects a string in quotes"]);
     check("join = [1]", &["1:8: join expects only strings in its array, got an array"]);
     check("config = \"x\"", &["1:1: config cannot be set in a file, only as a flag or in the environment"]);
 }

@@ -64,6 +64,8 @@ fn mistakes_name_their_cause_and_no_secret() {
         (&b"requirepass = 'hush\xfc'"[..], "not UTF-8"),
         (b"\nrequirepass \"hush", "a.conf:2:1: unbalanced quotes"),
         (b"requirepass hush # mine", "takes one value"),
+        (b"requirepass = 271828", "a string in quotes"),
+        (b"cluster-secret = 3.271828", "a string in quotes"),
         (b"requirepass", "needs a value"),
         (b"hz 1\nrequirepass=hush", "without `=`"),
         (b"user a \">hush nopass\"", "a rule with a space"),

@@ -47,6 +47,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Atomically transfers a key from one instance to another.",
         tips: &["nondeterministic_output"],
         properties: Properties::KEY_OR_KEY_LIST,
+        is_secret: crate::secrets::in_migrate,
         run: Run::Session(|_, _, reply| reply.error(NO_MIGRATE)),
         ..ROW
     },

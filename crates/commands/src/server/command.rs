@@ -55,6 +55,7 @@ const SUBCOMMANDS: &[Command] = &[
         since: "2.8.13",
         complexity: "O(N) where N is the number of arguments to the command",
         summary: "Extracts the key names from an arbitrary command.",
+        is_secret: |args, index| crate::secrets::in_quoted_command(args, index, 2),
         run: Run::Session(|ctx, args, reply| keys(ctx.host.dialect(), args, false, reply)),
         ..BASE
     },
@@ -64,6 +65,7 @@ const SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         complexity: "O(N) where N is the number of arguments to the command",
         summary: "Extracts the key names and access flags for an arbitrary command.",
+        is_secret: |args, index| crate::secrets::in_quoted_command(args, index, 2),
         run: Run::Session(|ctx, args, reply| keys(ctx.host.dialect(), args, true, reply)),
         ..BASE
     },

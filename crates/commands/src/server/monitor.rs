@@ -1,6 +1,7 @@
 //! MONITOR: the lines sent to monitoring clients. The `node` crate keeps track of those clients.
 
 use super::rows::{ADMIN, EMPTY};
+use crate::secrets::REDACTED;
 use crate::{Args, Command, ConnectionOp, Flags, Properties, Run};
 use std::io::Write;
 use stdx::Wall;
@@ -12,9 +13,6 @@ pub const NO_KEYS: &str = "ERR Replica can't interact with the keyspace";
 
 /// The source shown for commands that scripts call.
 pub const SCRIPT: &str = "lua";
-
-/// Shown in place of a secret argument.
-const REDACTED: &[u8] = b"(redacted)";
 
 /// The row.
 pub(super) const MONITOR: Command = Command {
@@ -41,22 +39,15 @@ pub fn allows(command: &Command) -> bool {
 pub fn line(now: Wall, db: u8, addr: &str, args: Args<'_>) -> Vec<u8> {
     let (seconds, micros) = (now.0 / 1_000, now.0 % 1_000 * 1_000);
     let mut line = format!("+{seconds}.{micros:06} [{db} {addr}]").into_bytes();
+    let command = crate::find(args).ok();
     for (at, arg) in args.iter().enumerate() {
+        let is_secret = command.is_some_and(|command| (command.is_secret)(args, at));
         line.extend_from_slice(b" \"");
-        escape(if is_secret(args, at) { REDACTED } else { arg }, &mut line);
+        escape(if is_secret { REDACTED } else { arg }, &mut line);
         line.push(b'"');
     }
     line.extend_from_slice(b"\r\n");
     line
-}
-
-/// Passwords, and the names that go with them.
-fn is_secret(args: Args<'_>, at: usize) -> bool {
-    if args.is(0, "auth") {
-        return at > 0;
-    }
-    let behind = |back: usize| at >= 2 + back && args.is(at - back, "auth");
-    args.is(0, "hello") && (behind(1) || behind(2))
 }
 
 /// As Redis's `sdscatrepr`.
@@ -94,6 +85,10 @@ mod tests {
         check(
             &[b"HELLO", b"2", b"AUTH", b"user", b"secret", b"SETNAME", b"y"],
             r#""HELLO" "2" "AUTH" "(redacted)" "(redacted)" "SETNAME" "y""#,
+        );
+        check(
+            &[b"MIGRATE", b"h", b"1", b"k", b"0", b"5", b"AUTH", b"secret"],
+            r#""MIGRATE" "h" "1" "k" "0" "5" "AUTH" "(redacted)""#,
         );
         check(&[b"HELLO", b"auth"], r#""HELLO" "auth""#);
         check(&[b"GET", b"auth", b"x"], r#""GET" "auth" "x""#);
