@@ -14,6 +14,7 @@ use config::{BufferLimit, Directives, SetError, acl_file, redis_names};
 use control::Control;
 use durability::Persistence;
 use net::io::{self, Backend};
+use net::tls::Tls;
 use node::{Ended, Fragmentation, Limits, Platform, ProposalAnswer, ProposalOutcome, SoftLimit};
 use process::{logging, memory_limit};
 use std::path::PathBuf;
@@ -88,6 +89,7 @@ pub struct ServerPlatform {
     io: OnceLock<(Backend, io::Handle)>,
     persistence: OnceLock<Arc<Persistence>>,
     redis_data: OnceLock<Option<Arc<redis_data::Load>>>,
+    tls: OnceLock<Option<Arc<Tls>>>,
     allocator: Allocator,
     memory_peak: AtomicU64,
     /// The allocator slot of the thread whose memory is not counted, or [`NOBODY`]. Every write reads it.
@@ -142,6 +144,7 @@ impl ServerPlatform {
             io: OnceLock::new(),
             persistence: OnceLock::new(),
             redis_data: OnceLock::new(),
+            tls: OnceLock::new(),
             memory_peak: AtomicU64::new(0),
             apart: AtomicUsize::new(NOBODY),
             apart_before: AtomicI64::new(0),
@@ -168,6 +171,23 @@ impl ServerPlatform {
     /// Sets the load of Redis's files that INFO reports.
     pub(crate) fn set_redis_data(&self, load: Option<Arc<redis_data::Load>>) {
         self.redis_data.get_or_init(|| load);
+    }
+
+    /// Sets the certificates that CONFIG SET reloads.
+    pub(crate) fn set_tls(&self, tls: Option<Arc<Tls>>) {
+        self.tls.get_or_init(|| tls);
+    }
+
+    /// Renewal hooks written for Redis set a TLS file to the path that it has, to have it read again.
+    fn reload_tls(&self, pairs: &[(&str, &str)]) -> Result<(), ConfigError> {
+        let is_file = |name: &str| matches!(name, "tls-cert-file" | "tls-key-file" | "tls-ca-cert-file");
+        match (self.tls.get(), pairs.iter().find(|(name, _)| is_file(name))) {
+            (Some(Some(tls)), Some((name, _))) => tls.reload().map_err(|error| ConfigError::Refused {
+                name: (*name).to_owned(),
+                reason: format!("Unable to update TLS configuration: {error}"),
+            }),
+            _ => Ok(()),
+        }
     }
 
     /// Sets the I/O threads' backend and handle, once they run.
@@ -217,6 +237,7 @@ impl Platform for ServerPlatform {
                 }
             }
         }
+        self.reload_tls(&texts)?;
         self.directives.apply(&texts).map_err(refusal)?;
         if let Some(warning) = self.directives.note_ignored(&ignored) {
             tracing::warn!("{warning}");

@@ -85,6 +85,7 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     let tls = Tls::load(&config, &clock)?;
     let shutdown = Arc::new(Shutdown::default());
     let platform = Arc::new(ServerPlatform::new(&config, ports, Arc::clone(&shutdown), allocator)?);
+    platform.set_tls(tls.clone());
     let node_config = NodeConfig {
         node: node_id,
         name: config.node_id.clone(),

@@ -180,6 +180,25 @@ fn a_new_certificate_is_noticed() {
 }
 
 #[test]
+fn config_set_loads_a_key_that_could_not_be_read_before() {
+    let server = Server::start("no", LOOPS[0]);
+    let certificate = || {
+        let mut client = server.connect(server.resp, false).expect("it listens");
+        client.conn.complete_io(&mut client.sock).expect("a handshake");
+        client.conn.peer_certificates().expect("a chain")[0].to_vec()
+    };
+    let reload = || server.ask(server.resp, false, b"CONFIG SET tls-key-file node.key\r\n", 4);
+    let old = certificate();
+    certify(server.dir.path(), "node");
+    let [key, away] = ["node.key", "away.key"].map(|name| server.dir.path().join(name));
+    std::fs::rename(&key, &away).expect("a file");
+    assert_eq!(reload(), Some(b"-ERR".to_vec()));
+    std::fs::rename(&away, &key).expect("a file");
+    assert_eq!(reload(), Some(b"+OK\r".to_vec()));
+    assert_ne!(certificate(), old);
+}
+
+#[test]
 fn import_speaks_it_to_both_ends() {
     let (source, target) = (Server::start("yes", LOOPS[0]), Server::start("no", LOOPS[1]));
     assert_eq!(source.ask(source.resp, true, b"SET moved over\r\n", 5), Some(b"+OK\r\n".to_vec()));

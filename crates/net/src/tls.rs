@@ -60,6 +60,11 @@ impl Tls {
         self.certificates.watch().await;
     }
 
+    /// Reads the certificates again now. After an error the old ones stay.
+    pub fn reload(&self) -> Result<(), TlsError> {
+        self.certificates.reload()
+    }
+
     /// Accepts until `stop` is true or its sender is dropped; `hand_over` gets each established connection.
     pub async fn serve(
         self: Arc<Tls>,

@@ -11,7 +11,7 @@ use rustls::{RootCertStore, ServerConfig};
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 /// How often the files are checked for changes.
 const LOOK_PERIOD: Duration = Duration::from_secs(10);
@@ -43,54 +43,58 @@ fn invalid(what: &'static str, path: &Path, cause: impl Into<Box<dyn Error + Sen
 pub(crate) struct Certificates {
     files: TlsFiles,
     current: Mutex<Arc<ServerConfig>>,
+    /// The files that `current` was made from. Locked for a whole reload, which handshakes do not wait for.
+    loaded: Mutex<Contents>,
 }
 
-/// When each file was changed last and its length; `None` where there is none.
-type Versions = Vec<Option<(SystemTime, u64)>>;
+/// The bytes of each file; `None` for one that cannot be read. Times and lengths would miss a change of
+/// permissions, and a copy that keeps the time.
+type Contents = Vec<Option<Vec<u8>>>;
 
 impl Certificates {
     /// Reads the files; the error names the one that is wrong.
     pub(crate) fn load(files: TlsFiles) -> Result<Certificates, TlsError> {
+        let loaded = Mutex::new(contents(&files));
         let current = Mutex::new(Arc::new(read(&files)?));
-        Ok(Certificates { files, current })
+        Ok(Certificates { files, current, loaded })
     }
 
     pub(crate) fn current(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.current.lock())
     }
 
-    /// Reloads the files whenever one changes, while it is polled. If they are invalid, the old ones stay.
-    pub(crate) async fn watch(&self) {
-        let mut seen = self.versions();
-        loop {
-            tokio::time::sleep(LOOK_PERIOD).await;
-            let now = self.versions();
-            if now == seen {
-                continue;
-            }
-            match read(&self.files) {
-                Ok(config) => {
-                    *self.current.lock() = Arc::new(config);
-                    tracing::info!("new TLS connections get the changed certificates");
-                }
-                Err(error) => tracing::warn!("the changed certificates cannot be used: {error}"),
-            }
-            seen = now;
+    /// Loads the files unless they are those in use. After an error the old ones stay, and the next call
+    /// tries again.
+    pub(crate) fn reload(&self) -> Result<(), TlsError> {
+        let mut loaded = self.loaded.lock();
+        // Taken first, so that a file that changes during `read` counts as changed at the next call.
+        let found = contents(&self.files);
+        if found != *loaded {
+            let config = Arc::new(read(&self.files)?);
+            *self.current.lock() = config;
+            *loaded = found;
+            tracing::info!("new TLS connections get the changed certificates");
         }
+        Ok(())
     }
 
-    fn versions(&self) -> Versions {
-        let TlsFiles { certificates, key, authorities, .. } = &self.files;
-        let version = |path: &Path| {
-            let file = path.metadata().ok()?;
-            Some((file.modified().ok()?, file.len()))
-        };
-        [Some(certificates), Some(key), authorities.as_ref()]
-            .into_iter()
-            .flatten()
-            .map(|path| version(path))
-            .collect()
+    /// Reloads the files whenever one changes, while it is polled.
+    pub(crate) async fn watch(&self) {
+        let mut reported = None;
+        loop {
+            tokio::time::sleep(LOOK_PERIOD).await;
+            let failure = self.reload().err().map(|error| error.to_string());
+            if let Some(error) = failure.as_ref().filter(|_| failure != reported) {
+                tracing::warn!("the changed certificates cannot be used: {error}");
+            }
+            reported = failure;
+        }
     }
+}
+
+fn contents(files: &TlsFiles) -> Contents {
+    let paths = [Some(&files.certificates), Some(&files.key), files.authorities.as_ref()];
+    paths.into_iter().flatten().map(|path| std::fs::read(path).ok()).collect()
 }
 
 fn read(files: &TlsFiles) -> Result<ServerConfig, TlsError> {
