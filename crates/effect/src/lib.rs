@@ -39,3 +39,7 @@ pub use transaction::TransactionRecord;
 /// The id of an [`Effect::Transaction`] that belongs to no transaction. Its record is a little-endian `u64`:
 /// the version of the cluster's stores up to which the partition has deleted the keys of emptied databases.
 pub const STORES_VERSION_ID: [u8; 16] = [0; 16];
+
+/// Another such id. Its record is a little-endian `u64`: the latest `TIME`, in microseconds, of a script that
+/// has written to the partition.
+pub const SCRIPT_TIME_ID: [u8; 16] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];

@@ -5,7 +5,7 @@
 
 use super::Partition;
 use crate::memory::allocation_bytes;
-use effect::STORES_VERSION_ID;
+use effect::{SCRIPT_TIME_ID, STORES_VERSION_ID};
 use std::collections::BTreeMap;
 
 /// Tree overhead per entry, besides its record: 32 bytes in B-tree nodes at least two-thirds full.
@@ -18,6 +18,8 @@ pub(super) struct Transactions {
     bytes: usize,
     /// The record of [`STORES_VERSION_ID`].
     stores_version: Option<[u8; 8]>,
+    /// The record of [`SCRIPT_TIME_ID`].
+    script_time: Option<[u8; 8]>,
 }
 
 impl Transactions {
@@ -26,6 +28,10 @@ impl Transactions {
     pub(super) fn set(&mut self, id: [u8; 16], record: &[u8]) {
         if id == STORES_VERSION_ID {
             self.stores_version = record.try_into().ok();
+            return;
+        }
+        if id == SCRIPT_TIME_ID {
+            self.script_time = record.try_into().ok();
             return;
         }
         let bytes_of = |record: &[u8]| ENTRY_BYTES + allocation_bytes(record.len());
@@ -45,10 +51,16 @@ impl Partition {
         self.transactions.records.iter().map(|(id, record)| (*id, &**record))
     }
 
-    /// The records that a copy of the partition needs: those of transactions, and the stores' version.
+    /// The records that a copy of the partition needs: those of transactions, and the two of fixed ids.
     pub fn records(&self) -> impl Iterator<Item = ([u8; 16], &[u8])> {
         let version = self.transactions.stores_version.iter().map(|it| (STORES_VERSION_ID, &it[..]));
-        version.chain(self.transactions())
+        let time = self.transactions.script_time.iter().map(|it| (SCRIPT_TIME_ID, &it[..]));
+        version.chain(time).chain(self.transactions())
+    }
+
+    /// See [`SCRIPT_TIME_ID`]; 0 if no script has.
+    pub fn script_time_us(&self) -> u64 {
+        self.transactions.script_time.map_or(0, u64::from_le_bytes)
     }
 
     /// See [`STORES_VERSION_ID`].
@@ -104,6 +116,17 @@ mod tests {
         );
         set(&mut partition, 2, b"");
         assert_eq!(partition.transaction_bytes(), 0);
+    }
+
+    #[test]
+    fn the_time_of_scripts_is_copied_with_the_records_but_is_no_transaction() {
+        let (mut partition, stored) =
+            (Partition::new(1), b"\x18\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\x08\x01\x02\0\0\0\0\0\0");
+        for effect in effect::decode(stored) {
+            assert!(partition.apply(&effect.expect("these bytes stay readable"), 0, Wall(1)));
+        }
+        assert_eq!((partition.script_time_us(), partition.transactions().count()), (513, 0));
+        assert!(partition.records().eq([(SCRIPT_TIME_ID, &stored[19..])]));
     }
 
     #[test]
