@@ -9,6 +9,10 @@ use crate::{Args, Command, ReadCtx, WriteCtx};
 use effect::{Effect, RecordBuilder};
 use protocol::Reply;
 use std::collections::BTreeMap;
+use stdx::Wall;
+
+/// In the effects for [`apply`], an expiry time that stands for the store's TTL by the primary's clock.
+pub const DEFAULT_DEADLINE: Wall = Wall(1);
 
 /// How a command runs when its keys have several primaries, unless its [`crate::Run`] splits it.
 #[derive(Clone, Copy, Debug)]
@@ -17,7 +21,8 @@ pub enum CrossShard {
     Copies,
     /// On copies; the function gives the destination's database, if the arguments name one.
     CopiesToDb(fn(Args<'_>) -> Option<u8>),
-    /// On copies; the function says whether it keeps the TTLs of the keys that it overwrites.
+    /// On copies, and then on each primary's [`share`] of its pairs, for the sake of their TTL. The function
+    /// says whether it keeps the TTLs of the keys that it overwrites.
     CopiesKeepingTtl(fn(Args<'_>) -> bool),
     /// As this blocking command, key by key: see [`waiting_form`].
     AsBlocking(&'static str),
@@ -47,6 +52,15 @@ pub struct Operand<'a> {
     pub is_overwritten: bool,
     /// The command reads it through an argument that it does not write to: a hit or a miss.
     pub is_source: bool,
+}
+
+/// See [`share`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Share<'a> {
+    /// Keys, each followed by its value.
+    pub pairs: Vec<&'a [u8]>,
+    /// The arguments after the last value.
+    pub options: &'a [&'a [u8]],
 }
 
 /// The parsed reply of [`fetch`].
@@ -87,6 +101,19 @@ pub fn operands<'a>(command: &Command, args: Args<'a>, db: u8) -> Vec<Operand<'a
         operand.is_source |= flags.has(KeyFlags::RO);
     }
     all.into_values().collect()
+}
+
+/// The keys and values of a [`CrossShard::CopiesKeepingTtl`] command whose keys are wanted, and its options.
+/// With its name and their count they make the same command for those keys. `None` for another command.
+pub fn share<'a>(
+    command: &Command,
+    args: Args<'a>,
+    mut is_wanted: impl FnMut(&[u8]) -> bool,
+) -> Option<Share<'a>> {
+    let CrossShard::CopiesKeepingTtl(_) = command.cross_shard else { return None };
+    let (pairs, options) = args.tail(2).split_at_checked(2 * command.key_positions(args).count())?;
+    let pairs = pairs.chunks_exact(2).filter(|pair| is_wanted(pair[0])).flatten().copied().collect();
+    Some(Share { pairs, options })
 }
 
 /// The blocking variant of this command, whose timeout is argument 1. Unlike this command, it can run on a
@@ -164,8 +191,24 @@ pub fn apply(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         return reply.error("ERR a node sent effects on another key");
     }
     ctx.bury_expired(key);
-    effects.into_iter().for_each(|effect| ctx.emit_exactly(key, effect));
+    let default = ctx.default_deadline(key);
+    for effect in effects {
+        ctx.emit_exactly(key, replace_deadline(effect, DEFAULT_DEADLINE, default));
+    }
     reply.ok();
+}
+
+/// The effect with the expiry time `to`, if it gives its key the expiry time `from`.
+pub fn replace_deadline(mut effect: Effect<'_>, from: Wall, to: Option<Wall>) -> Effect<'_> {
+    if let Effect::SetString { expire_at, .. }
+    | Effect::SetCollection { expire_at, .. }
+    | Effect::SetFilter { expire_at, .. }
+    | Effect::ExpireAt { at: expire_at, .. } = &mut effect
+        && *expire_at == Some(from)
+    {
+        *expire_at = to;
+    }
+    effect
 }
 
 /// The command that produced the effects given to [`apply`], for keyspace events. Argument 3 names it.

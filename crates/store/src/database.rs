@@ -323,6 +323,12 @@ impl Database {
         })
     }
 
+    /// The earliest expiry time of any hash field.
+    #[inline]
+    pub(crate) fn next_field_deadline(&self) -> Option<Wall> {
+        self.field_deadlines.first()
+    }
+
     fn insert(&mut self, mark: u32, record: KeyRecord) {
         let hash_seed = self.hash_seed;
         let expire_at = record.expire_at();

@@ -59,6 +59,12 @@ impl FieldDeadlines {
         self.keys.iter().take_while(move |(at, _)| *at <= now).map(|(_, key)| &**key)
     }
 
+    /// The earliest expiry time of any field.
+    #[inline]
+    pub(crate) fn first(&self) -> Option<Wall> {
+        self.keys.first().map(|(at, _)| *at)
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }

@@ -31,6 +31,7 @@ pub mod cuckoo;
 mod database;
 mod deadlines;
 mod defrag;
+mod due;
 mod entry;
 pub mod eviction;
 mod eviction_hooks;

@@ -39,6 +39,11 @@ impl Access<'_> {
 }
 
 impl WriteCtx<'_> {
+    /// When `key` expires if it is written now without a TTL.
+    pub(crate) fn default_deadline(&self, key: &[u8]) -> Option<Wall> {
+        self.set.of_ref(key).0.store.default_deadline(self.db, self.now)
+    }
+
     /// As [`WriteCtx::set_string`], where `expire_at` is what the key has now.
     #[inline]
     pub(crate) fn set_string_keeping_ttl(&mut self, key: &[u8], value: &[u8], expire_at: Option<Wall>) {

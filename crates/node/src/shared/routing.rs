@@ -42,6 +42,12 @@ pub(crate) struct Routing {
 }
 
 impl Routing {
+    /// Whether all nodes keep the time of transactions in their serial order (`transaction::time`).
+    #[inline]
+    pub(crate) fn orders_time(&self) -> bool {
+        self.map.feature_level() >= cluster::FeatureLevel::V0_2
+    }
+
     pub(crate) fn new(map: Arc<ClusterMap>, me: NodeId) -> Routing {
         let alive =
             |node: &NodeId| map.members.get(node).is_some_and(|member| member.state != MemberState::Down);

@@ -2,8 +2,12 @@
 //!
 //! A copy is the effect that would set the key ([`commands::cross_shard::fetch`]), taken under a lock that the
 //! transaction still holds. A command's changes to the copies go back to their primaries as effects.
+//!
+//! Only a key's primary decides whether it has expired. So the command runs at a time at which every copy
+//! is alive, and leaves it to the primaries to count a store's TTL from their own clocks.
 
 use commands::context::Touched;
+use commands::cross_shard::{DEFAULT_DEADLINE, replace_deadline};
 use commands::{Access, Args, Command, ReadCtx, Run, WriteCtx};
 use effect::RecordBuilder;
 use protocol::Reply;
@@ -51,6 +55,27 @@ impl Scratch {
     pub(crate) fn access(&mut self) -> Access<'_> {
         let Scratch { id, store, record, touched } = self;
         Access { id: *id, store, record, touched, log: true }
+    }
+
+    /// `now`, or the last moment before that at which none of its copies had expired.
+    pub(crate) fn time_before_expiry(&self, now: Wall) -> Wall {
+        let deadlines = self.store.used_databases().filter_map(|db| self.store.next_due(db));
+        deadlines.map(|at| Wall(at.0.saturating_sub(1))).fold(now, Wall::min)
+    }
+
+    /// Marks the expiry times that a command which ran at `now` has taken from a store's TTL.
+    pub(crate) fn mark_default_deadlines(&mut self, now: Wall) {
+        if !self.store.has_default_ttls() {
+            return;
+        }
+        let effects = self.record.take();
+        for effect in effect::decode(&effects) {
+            let effect = effect.expect("it was encoded a moment ago");
+            self.record.push(&match self.store.default_deadline(effect.db(), now) {
+                Some(default) => replace_deadline(effect, default, Some(DEFAULT_DEADLINE)),
+                None => effect,
+            });
+        }
     }
 
     /// What has been changed in it.

@@ -3,7 +3,7 @@
 //! Everything below the sockets is real: [`node::Worker`], [`node::Shared`], [`node::Coordinator`], and the
 //! map, planner and leases of `cluster`. The harness plays the rest: the bytes between nodes ([`net`]), the
 //! Raft group and its leader ([`control`]) and the clients ([`client`]). All nodes read one clock, which only
-//! a step moves. Left out: threads (a step runs one worker to the end of its turn) and clock skew.
+//! a step moves, unless a test skews them. Left out: threads (a step runs one worker to the end of its turn).
 
 mod book;
 pub(crate) mod client;
@@ -126,6 +126,8 @@ pub(crate) struct Node {
 pub(crate) struct Cluster {
     pub(crate) setup: Setup,
     pub(crate) clock: Clock,
+    /// The clock of each node if they are skewed; rounds move them along.
+    pub(crate) own_clocks: Vec<Clock>,
     pub(crate) random: Random,
     /// Longest time between two rounds.
     pub(crate) round_max: Duration,
@@ -182,6 +184,7 @@ impl Cluster {
             random: Random::seeded(setup.seed),
             round_max: Duration::from_micros(220),
             clients: Vec::new(),
+            own_clocks: Vec::new(),
             clock,
             nodes,
             setup,
@@ -202,13 +205,27 @@ impl Cluster {
 
     /// A cluster in which every partition is where the ring wants it, on every node's map.
     pub(crate) fn settled(setup: Setup) -> Cluster {
+        Cluster::empty(setup).settle()
+    }
+
+    /// Like [`Cluster::settled`], with the wall clock of each node ahead by that many milliseconds.
+    pub(crate) fn skewed(setup: Setup, ahead_ms: &[u64]) -> Cluster {
         let mut cluster = Cluster::empty(setup);
-        cluster.control.plans = true;
-        cluster.control.coordinates = true;
-        cluster.until_settled();
-        cluster.control.plans = false;
-        cluster.control.coordinates = false;
-        cluster
+        for (index, ahead_ms) in ahead_ms.iter().enumerate() {
+            let (clock, book) =
+                (Clock::manual(Wall(cluster.clock.wall().0 + ahead_ms)), cluster.nodes[index].book.take());
+            cluster.nodes[index] = new_node(&setup, &clock, index, book);
+            cluster.own_clocks.push(clock);
+            cluster.send_map(index);
+        }
+        cluster.settle()
+    }
+
+    fn settle(mut self) -> Cluster {
+        (self.control.plans, self.control.coordinates) = (true, true);
+        self.until_settled();
+        (self.control.plans, self.control.coordinates) = (false, false);
+        self
     }
 
     pub(crate) fn now(&self) -> Mono {
@@ -243,7 +260,8 @@ impl Cluster {
         self.net.vanish(index, now, &mut self.random);
         self.clients.iter_mut().for_each(|client| client.lose(index));
         let book = self.nodes[index].book.take();
-        self.nodes[index] = new_node(&self.setup, &self.clock, index, book);
+        self.nodes[index] =
+            new_node(&self.setup, self.own_clocks.get(index).unwrap_or(&self.clock), index, book);
         self.send_map(index);
     }
 
@@ -259,6 +277,7 @@ impl Cluster {
     pub(crate) fn round(&mut self) {
         self.clock
             .advance(Duration::from_nanos(20_000 + self.random.below(self.round_max.as_nanos() as u64)));
+        self.own_clocks.iter().for_each(|own| own.advance(self.now().since(own.mono())));
         self.control_round();
         for _ in 0..self.setup.nodes * self.setup.workers {
             let node = self.random.below(self.setup.nodes as u64) as usize;

@@ -6,6 +6,7 @@ mod blocking;
 mod cache_leases;
 mod chaos;
 mod clients;
+mod clocks;
 mod cluster_scan;
 mod command_log;
 mod commit;

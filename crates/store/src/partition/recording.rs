@@ -82,7 +82,8 @@ impl Partition {
         }
     }
 
-    pub(crate) fn is_recording(&self) -> bool {
+    /// Whether changes leave their inverses in an undo log.
+    pub fn is_recording(&self) -> bool {
         self.is_recording
     }
 

@@ -109,7 +109,8 @@ impl Copies {
     fn add_derived(&mut self, planner: &mut Planner<'_>) -> Result<(), &'static str> {
         let (db, source) = (planner.operation.db, planner.args.at(1));
         let scratch = Scratch::single(&self.copies(), planner.hash_seed, planner.wall).ok_or(CORRUPT)?;
-        let entry = scratch.store.peek(db, source, scratch.store.hash(source), planner.wall);
+        let now = scratch.time_before_expiry(planner.wall);
+        let entry = scratch.store.peek(db, source, scratch.store.hash(source), now);
         let mut derived: BTreeSet<Vec<u8>> = sort::derived_keys(planner.args, entry).into_iter().collect();
         if derived.len() > DERIVED_KEYS_MAX {
             return Err(TOO_MANY_KEYS);
@@ -160,12 +161,19 @@ impl Copies {
             return planner.error(CORRUPT);
         };
         scratch.store.set_default_ttls(planner.routing.map.stores());
-        let at = (planner.operation.db, planner.wall);
+        let now = scratch.time_before_expiry(planner.wall);
+        let at = (planner.operation.db, now);
         let reply = planner.reply(|reply| scratch.run(planner.command, planner.args, at, reply));
         let reply = match planner.command.run {
             Run::Blocking(blocking) if reply.is_empty() => planner.nothing(blocking),
             _ => reply,
         };
+        if !scratch.effects().is_empty() && run_shares(planner).is_some() {
+            return Next::Done(Answer::Known(reply));
+        }
+        if planner.routing.orders_time() {
+            scratch.mark_default_deadlines(now);
+        }
         finish(planner, reply, scratch.effects())
     }
 }
@@ -190,6 +198,26 @@ fn fetch(
 ) -> Value {
     let operation = Operation { action: Action::Fetch, db, is_uncounted: !is_counted, ..planner.operation };
     Value::Asked(planner.rounds.push(participant, operation, &[b"FETCH", key, &bytes_max.to_le_bytes()]))
+}
+
+/// Has each primary run the command on its own keys, so that their TTL counts from its clock. A condition that
+/// holds for all keys holds for each share. `None` if the command cannot be split.
+fn run_shares(planner: &mut Planner<'_>) -> Option<()> {
+    let (command, args) = (planner.command, planner.args);
+    for participant in 0..planner.rounds.participants.len() {
+        let share = cross_shard::share(command, args, |key| planner.participant_of(key) == participant)?;
+        if !share.pairs.is_empty() {
+            let count = (share.pairs.len() / 2).to_string();
+            let argv = [&[args.name(), count.as_bytes()], &share.pairs[..], share.options].concat();
+            planner.rounds.push_blind(
+                participant,
+                Operation { action: Action::Run, ..planner.operation },
+                &argv,
+            );
+            planner.rounds.has_writes = true;
+        }
+    }
+    Some(())
 }
 
 /// Makes the primaries apply the command's changes to the copies.

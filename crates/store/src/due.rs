@@ -1,0 +1,54 @@
+//! What has expired but is still stored: a command that meets it has it removed.
+
+use crate::{DueFields, Locator, Partition};
+use effect::INVALIDATED;
+use stdx::Wall;
+
+impl Partition {
+    /// A lower bound on the expiry times of a database's keys and hash fields; `None` if none has one.
+    #[inline]
+    pub fn next_due(&self, db: u8) -> Option<Wall> {
+        let database = self.database(db)?;
+        match (database.deadlines().bound(), database.next_field_deadline()) {
+            (Some(keys), Some(fields)) => Some(keys.min(fields)),
+            (keys, fields) => keys.or(fields),
+        }
+    }
+
+    /// False if no key or hash field of a database is due. It costs no look-up.
+    #[inline]
+    pub fn may_have_due(&self, db: u8, now: Wall) -> bool {
+        self.next_due(db).is_some_and(|at| at <= now)
+    }
+
+    /// When a key, its stale window or the first of its fields expired, if that was by `now`.
+    #[inline]
+    pub fn due_since(&self, db: u8, key: &[u8], at: impl Into<Locator>, now: Wall) -> Option<Wall> {
+        if self.may_have_due(db, now) {
+            self.deadline_of(db, key, at.into()).filter(|at| *at <= now)
+        } else {
+            None
+        }
+    }
+
+    #[inline(never)]
+    fn deadline_of(&self, db: u8, key: &[u8], at: Locator) -> Option<Wall> {
+        let database = self.database(db)?;
+        let record = database.table().find(at, key)?;
+        match database.lifetime(record) {
+            // No clock has hidden it, so no clock brings it back.
+            (Some(INVALIDATED), 0) => None,
+            (Some(INVALIDATED), stale_until) => Some(Wall(stale_until)),
+            (own, _) => own.into_iter().chain(record.next_field_deadline()).min(),
+        }
+    }
+
+    /// As [`Partition::expired_fields`], for one hash.
+    pub fn expired_fields_of(&self, db: u8, key: &[u8], now: Wall, budget: usize) -> Option<DueFields> {
+        let hash = self.hash(key);
+        let fields = self.database(db)?.table().find(hash.into(), key)?.expiring_hash()?;
+        let due: Vec<Vec<u8>> = fields.due(now).take(budget).map(<[u8]>::to_vec).collect();
+        let is_all = due.len() == fields.fields().len();
+        (!due.is_empty()).then(|| DueFields { db, key: key.to_vec(), hash, fields: due, is_all })
+    }
+}
