@@ -209,7 +209,7 @@ impl Worker {
                 Flush::Link(key) => self.process_link(key),
             }
         }
-        self.sender().publish_events();
+        self.sender().send_messages();
         self.settle();
         if !self.backups.is_empty() {
             self.advance_backups();
@@ -218,7 +218,7 @@ impl Worker {
             self.cron.keep_store_limits(&self.env, &mut self.queues);
         }
         // Deliveries and resumed connections may have raised more events.
-        self.sender().publish_events();
+        self.sender().send_messages();
         self.settle();
         self.peers.replicate(&self.env, &mut self.queues, &mut self.notify, false);
         self.notifier().spread_changes();
@@ -359,9 +359,10 @@ impl Worker {
                     self.resume_calls();
                 }
                 Mail::Monitor(key, line) => self.clients.show_line(&self.env, &mut self.queues, key, &line),
-                Mail::Publish(outgoing) => outgoing
-                    .iter()
-                    .for_each(|message| self.clients.show(&self.env, &mut self.queues, message)),
+                Mail::Publish(outgoing) => {
+                    self.queues.outgoing.extend(outgoing);
+                    self.clients.show_messages(&self.env, &mut self.queues);
+                }
                 Mail::Changes(link, changes) => self.notifier().take_changes(link, &changes),
                 Mail::Invalidation(key, invalidated) => {
                     self.clients.send_invalidation(&self.env, &mut self.queues, key, &invalidated, true);

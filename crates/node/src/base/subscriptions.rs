@@ -6,7 +6,7 @@
 use crate::base::{Argv, SlabId};
 use commands::glob;
 use commands::session::ChannelKind;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -63,6 +63,8 @@ pub(crate) struct Registry {
     channels: RwLock<Names>,
     patterns: RwLock<Names>,
     shards: RwLock<Names>,
+    /// By worker: the messages for its subscribers. One lock for all gives them one order.
+    undelivered: Mutex<Vec<Vec<Outgoing>>>,
 }
 
 impl Registry {
@@ -115,6 +117,28 @@ impl Registry {
             }
         }
         out
+    }
+
+    /// Queues messages for the workers of their subscribers, and takes all that are queued for `worker`. Adds
+    /// to `idle` the other workers that had none before, and so have to be woken.
+    pub(crate) fn exchange(
+        &self,
+        worker: u16,
+        messages: Vec<Outgoing>,
+        idle: &mut Vec<u16>,
+    ) -> Vec<Outgoing> {
+        let mut undelivered = self.undelivered.lock();
+        for message in messages {
+            let at = usize::from(message.to.worker);
+            if undelivered.len() <= at {
+                undelivered.resize_with(at + 1, Vec::new);
+            }
+            if undelivered[at].is_empty() && message.to.worker != worker {
+                idle.push(message.to.worker);
+            }
+            undelivered[at].push(message);
+        }
+        undelivered.get_mut(usize::from(worker)).map(std::mem::take).unwrap_or_default()
     }
 
     /// All subscribers, once for each subscription.

@@ -21,6 +21,16 @@ type Sender = (NodeId, u16);
 struct Counts([HashMap<Arc<[u8]>, u64>; 3]);
 
 impl Counts {
+    fn count(&self, kind: ChannelKind, name: &[u8]) -> u64 {
+        self.0[kind as usize].get(name).copied().unwrap_or(0)
+    }
+
+    fn receivers(&self, kind: ChannelKind, channel: &[u8]) -> u64 {
+        let patterns = self.0[ChannelKind::Pattern as usize].iter();
+        let matching = patterns.filter(|(it, _)| kind == ChannelKind::Channel && glob::matches(it, channel));
+        self.count(kind, channel) + matching.map(|(_, count)| count).sum::<u64>()
+    }
+
     fn add(&mut self, kind: usize, name: &Arc<[u8]>) {
         *self.0[kind].entry(Arc::clone(name)).or_default() += 1;
     }
@@ -75,7 +85,7 @@ impl RemoteSubscriptions {
     }
 
     pub(crate) fn count(&self, kind: ChannelKind, name: &[u8]) -> u64 {
-        self.total.0[kind as usize].get(name).copied().unwrap_or(0)
+        self.total.count(kind, name)
     }
 
     pub(crate) fn names(&self, kind: ChannelKind) -> impl Iterator<Item = Vec<u8>> {
@@ -84,9 +94,13 @@ impl RemoteSubscriptions {
 
     /// How many get a message that is published on `channel`.
     pub(crate) fn receivers(&self, kind: ChannelKind, channel: &[u8]) -> u64 {
-        let patterns = self.total.0[ChannelKind::Pattern as usize].iter();
-        let matching = patterns.filter(|(it, _)| kind == ChannelKind::Channel && glob::matches(it, channel));
-        self.count(kind, channel) + matching.map(|(_, count)| count).sum::<u64>()
+        self.total.receivers(kind, channel)
+    }
+
+    /// The nodes that have such subscribers, with repeats.
+    pub(crate) fn nodes_of(&self, kind: ChannelKind, channel: &[u8]) -> impl Iterator<Item = NodeId> {
+        let links = self.by_link.values().filter(move |(_, counts)| counts.receivers(kind, channel) > 0);
+        links.map(|((node, _), _)| *node)
     }
 }
 

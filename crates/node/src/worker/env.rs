@@ -33,6 +33,8 @@ pub(crate) struct Env {
     pub(super) may_lack_replicas: bool,
     /// Clients have read keys of this node's replicas lately, so prefetching those pays.
     pub(super) reads_replicas: bool,
+    /// Until then, a reply of this worker may wait for the messages of its script or MULTI.
+    pub(super) awaits_messages_until: Mono,
     /// Commands on keys wait for the stores of this node's configuration.
     pub(super) is_configuring: bool,
     /// By a connection's index: whether the node is one shard to it, where `redirect` does not decide that.
@@ -57,6 +59,7 @@ impl Env {
             pressure_due_at: 0,
             may_lack_replicas: false,
             reads_replicas: false,
+            awaits_messages_until: Mono::default(),
             is_configuring: shared.store_progress.is_configuring.load(Ordering::Acquire),
             shard_views: Vec::new(),
             shared,

@@ -2,10 +2,12 @@
 
 mod invalidation;
 mod keyspace;
+mod messages;
 mod monitor;
 pub(crate) mod tracking;
 mod tracking_table;
 
+use self::messages::HeldReplies;
 use self::tracking::Trackers;
 use crate::base::invalidation::Change;
 use crate::base::{Published, SlabId};
@@ -20,6 +22,7 @@ pub(crate) struct Notifications {
     events: Vec<Event>,
     /// Keyspace events and messages published by scripts, for subscribers on other nodes.
     published: Published,
+    held: HeldReplies,
     /// Clients with CLIENT TRACKING, and key changes to send to the tracking clients of all nodes.
     trackers: Trackers,
     changes: Vec<Change>,

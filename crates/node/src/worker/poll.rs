@@ -7,7 +7,7 @@ mod finish;
 mod serve;
 
 use super::multi_node::scatter_gather::Kind;
-use crate::base::{Argv, Invalidation, Owner, ReplyTo, Slab, SlabId};
+use crate::base::{Argv, Delivery, Invalidation, Owner, ReplyTo, Slab, SlabId};
 use crate::wire::query::{Query, Topic};
 use crate::wire::{Request, Scope};
 use crate::worker::{Env, Routes, Worker};
@@ -17,7 +17,7 @@ use std::time::Duration;
 use stdx::{Mono, NodeId};
 
 /// How long a command waits for a node that it can do without: INFO must answer while one hangs.
-const PATIENCE: Duration = Duration::from_millis(500);
+pub(super) const PATIENCE: Duration = Duration::from_millis(500);
 
 /// The polls of a worker, and the queries that it cannot answer yet.
 #[derive(Default)]
@@ -59,8 +59,8 @@ pub(crate) enum Then {
     Script { request: Request, reply_to: ReplyTo, deadline: Mono },
     /// The EXEC of this connection goes on.
     Exec(SlabId),
-    /// The confirmation of a subscription is sent.
-    Release(ReplyTo),
+    /// Replies go out: the confirmation of a subscription, or those of requests that have published.
+    Deliver(Vec<(ReplyTo, Delivery)>),
     /// A tracking client learns if an invalidation has not reached the connection that it redirects to.
     Invalidated { client: SlabId, target: u64 },
     /// A WAIT or WAITAOF goes on.
@@ -93,9 +93,14 @@ impl Poll {
         Poll::new(env, partners(env), query.argv, deadline, then)
     }
 
-    /// Waits until these nodes have the changes of subscriptions sent so far: an empty change follows them.
+    /// Waits until these nodes have the changes of subscriptions sent so far.
     pub(crate) fn of_confirmation(env: &Env, nodes: Vec<NodeId>, reply_to: ReplyTo) -> Poll {
-        Poll::new(env, nodes, Topic::Subscriptions.query(&[]), env.now + PATIENCE, Then::Release(reply_to))
+        Poll::of_receipt(env, nodes, Then::Deliver(vec![(reply_to, Delivery::Released)]))
+    }
+
+    /// Waits until these nodes have what this worker has sent them: an empty change of subscriptions follows.
+    pub(crate) fn of_receipt(env: &Env, nodes: impl IntoIterator<Item = NodeId>, then: Then) -> Poll {
+        Poll::new(env, nodes, Topic::Subscriptions.query(&[]), env.now + PATIENCE, then)
     }
 
     /// Sends an invalidation for `client` to a connection of another node.

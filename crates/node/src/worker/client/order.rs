@@ -166,13 +166,21 @@ impl PeerLinks {
             env.stat(Counter::ReplicaReadWaits, 1);
             return true;
         }
-        if connection.in_flight == 0 || !(is_exec || is_routed || command.is(ConnectionOp::Watch)) {
-            return false;
-        }
         let path = || match is_exec {
             true => self.path_of_multi(env, connection),
             false => self.path_of(env, connection.session.db, command, args),
         };
+        // The messages of a script that has run here may still be on their way to other nodes.
+        if connection.gated > 0
+            && env.now < env.awaits_messages_until
+            && (is_exec || is_routed && matches!(command.run, Run::Script(_)))
+            && matches!(path(), Path::Link(_))
+        {
+            return true;
+        }
+        if connection.in_flight == 0 || !(is_exec || is_routed || command.is(ConnectionOp::Watch)) {
+            return false;
+        }
         !connection.pending().admits(is_exec || env.is_ordered(command, args), path)
     }
 

@@ -59,7 +59,7 @@ impl LocalRunner<'_> {
         let has_scripts = plan.has_scripts();
         let is_full = has_scripts && self.cron.is_out_of_memory(self.env, self.queues);
         let is_atomic = routes.len() == 1 || !plan.writes() || !self.env.shared.needs_prepare();
-        self.executor(meta, reply_to, |executor| {
+        let mut executed = self.executor(meta, reply_to, |executor| {
             executor.together(routes, has_scripts, &mut |executor, reached| {
                 (is_atomic && is_unlocked(executor, reached, &plan)).then_some(())?;
                 let mut reply = Reply::new(out, meta.version);
@@ -90,7 +90,9 @@ impl LocalRunner<'_> {
                 }
                 Some(keys)
             })
-        })
+        })?;
+        executed.gates += self.notify.gate_on_messages(self.env, reply_to);
+        Ok(executed)
     }
 }
 

@@ -146,6 +146,10 @@ impl Worker {
             local(&mut host, args, &mut Reply::new(out, meta.version));
             return Outcome::Ready;
         }
+        if self.notify.has_unsent_messages() {
+            // A PUBLISH must not overtake the messages of its client's earlier scripts.
+            self.sender().send_messages();
+        }
         let partners = self.env.routing.map.partners_of(self.env.routing.me);
         let others: Vec<NodeId> = partners.map(|member| member.node).collect();
         let meta = Meta { scope: Scope::Node, ..*meta };

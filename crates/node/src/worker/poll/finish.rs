@@ -41,7 +41,7 @@ impl Worker {
                     self.queues.ready.push(conn_id);
                 }
             }
-            Then::Release(reply_to) => self.queues.deliveries.push_back((reply_to, Delivery::Released)),
+            Then::Deliver(deliveries) => self.queues.deliveries.extend(deliveries),
             Then::Invalidated { client, target } => match answers.replies[..] {
                 [(_, Value::Integer(1))] => {}
                 [(_, Value::Integer(0))] => {

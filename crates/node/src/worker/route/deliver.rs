@@ -11,9 +11,7 @@ impl Worker {
             if let Some((reply_to, delivery)) = self.queues.deliveries.pop_front() {
                 self.deliver(reply_to, delivery);
             } else if !self.queues.outgoing.is_empty() {
-                for message in std::mem::take(&mut self.queues.outgoing) {
-                    self.clients.show(&self.env, &mut self.queues, &message);
-                }
+                self.clients.show_messages(&self.env, &mut self.queues);
             } else if let Some(key) = self.queues.killed.pop() {
                 self.sender().cancel_scripts_of(key);
             } else if !self.queues.denials.is_empty() {
@@ -26,7 +24,11 @@ impl Worker {
                 // This runs before connections resume and take the same locks again.
             } else if let Some(key) = self.queues.ready.pop() {
                 self.process(key);
-            } else if !self.transaction_runner().start_ready() {
+            } else if self.transaction_runner().start_ready() {
+                // Its replies and messages may be ready at once.
+            } else if self.notify.has_unsent_messages() {
+                self.sender().send_messages();
+            } else {
                 return;
             }
         }

@@ -72,7 +72,10 @@ impl LocalRunner<'_> {
         let has_keys = !meta.locations.is_empty() || command.key_positions(Args::new(argv)).next().is_some();
         let routes = if has_keys { routes } else { &[] };
         let mut reply = Reply::new(out, meta.version);
-        self.executor(meta, reply_to, |executor| executor.script(&call, routes, &mut reply))
+        let mut executed =
+            self.executor(meta, reply_to, |executor| executor.script(&call, routes, &mut reply))?;
+        executed.gates += self.notify.gate_on_messages(self.env, reply_to);
+        Ok(executed)
     }
 
     /// The libraries as each command of a MULTI will see them, if it changes any and then calls a function.

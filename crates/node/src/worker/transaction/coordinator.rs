@@ -237,7 +237,7 @@ impl TransactionRunner<'_> {
             self.send_commit(group);
         }
         self.queues.outgoing.append(&mut group.attempt.outgoing);
-        self.notify.buffers().1.append(&group.attempt.published);
+        let first_reply = self.queues.deliveries.len();
         for member in &mut group.members {
             let stats = self.env.shared.stats.of(self.env.index);
             let reply = member.reply(&mut group.attempt.rounds, |statement, reply| {
@@ -247,6 +247,9 @@ impl TransactionRunner<'_> {
             self.peers.report_calls(self.env, self.queues, member.reply_to);
             self.env.note_script_outcome(member, &group.attempt, is_prepared);
             self.answer_member(member, reply);
+        }
+        if !group.attempt.published.is_empty() {
+            self.notify.publish_committed(self.env, self.queues, &group.attempt.published, first_reply);
         }
         Turn::Ended
     }
