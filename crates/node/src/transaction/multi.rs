@@ -72,10 +72,21 @@ impl WirePlan<'_> {
             .any(|queued| queued.command.as_ref().is_ok_and(|it| Mode::of(it) == Mode::Exclusive))
     }
 
+    pub(crate) fn has_messages(&self) -> bool {
+        self.commands.iter().any(|queued| queued.command.as_ref().is_ok_and(|it| is_publish(it)))
+    }
+
     pub(crate) fn has_scripts(&self) -> bool {
         let mut found = self.commands.iter().filter_map(|queued| queued.command.as_ref().ok());
         found.any(|command| matches!(command.run, Run::Script(_)))
     }
+}
+
+/// Whether it is PUBLISH or SPUBLISH: the only commands without keys that run among the keyed ones. They are
+/// sent to other nodes that way only from feature level 8.
+#[inline]
+pub(crate) fn is_publish(command: &Command) -> bool {
+    command.flags.has(Flags::PUBSUB.with(Flags::MAY_REPLICATE))
 }
 
 pub(crate) fn decode_transaction(args: Args<'_>) -> Option<WirePlan<'_>> {

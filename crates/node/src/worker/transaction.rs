@@ -3,6 +3,7 @@
 mod coordinator;
 mod execution;
 mod group;
+mod keyless;
 mod member;
 mod participant;
 mod recovery;
@@ -16,7 +17,7 @@ pub(super) use self::scheduling::Hints;
 use self::group::Group;
 use self::participant::WaitingStep;
 use self::split_read::SplitRead;
-use crate::base::{IdHasher, Slab, SlabId, TransactionId};
+use crate::base::{IdHasher, ReplyTo, Slab, SlabId, TransactionId};
 use crate::execute::script::Interpreters;
 use crate::shared::Shared;
 use crate::worker::{
@@ -40,6 +41,8 @@ pub(crate) struct Transactions {
     ready: VecDeque<SlabId>,
     /// Those whose scripts wait for a time slice.
     yielded: VecDeque<SlabId>,
+    /// Those that have just paused for commands without keys, by the recipient of their EXEC.
+    paused: HashMap<ReplyTo, SlabId>,
     /// The newest one that names a key, by the key's hash.
     by_key: HashMap<u64, SlabId, BuildHasherDefault<IdHasher>>,
     /// The one that the next requests of a connection's pipeline may join, and how many have joined.
@@ -97,6 +100,7 @@ impl Transactions {
             split_reads: Slab::new(),
             ready: VecDeque::new(),
             yielded: VecDeque::new(),
+            paused: HashMap::new(),
             by_key: HashMap::default(),
             by_connection: HashMap::new(),
             interpreters: Interpreters::default(),

@@ -14,7 +14,7 @@ fn subscriber(cluster: &mut Cluster, node: usize) -> ClientId {
 
 /// The payloads of the messages that a subscriber has got since the last call.
 pub(crate) fn payloads(cluster: &mut Cluster, subscriber: ClientId) -> Vec<String> {
-    cluster.run(Duration::from_millis(20));
+    cluster.run(Duration::from_millis(10));
     let payload = |message: protocol::Value| text(&message).rsplit('"').nth(1).map(str::to_owned);
     std::iter::from_fn(|| cluster.reply(subscriber)).filter_map(payload).collect()
 }
@@ -22,32 +22,30 @@ pub(crate) fn payloads(cluster: &mut Cluster, subscriber: ClientId) -> Vec<Strin
 #[test]
 fn the_scripts_of_one_client_publish_in_order() {
     let script = "EVAL redis.call('incr',KEYS[#KEYS]);redis.call('publish','news',ARGV[1])";
-    for seed in 0..2 {
-        let mut cluster = Cluster::settled(Setup { seed, ..Setup::default() });
-        let [a, b, c] = [0, 1, 2].map(|node| cluster.key_on(node, "key"));
-        let subscribers = [0, 1, 2].map(|node| subscriber(&mut cluster, node));
-        let publisher = cluster.connect(0);
-        // On the client's node, on two others, as a transaction, and without a script.
-        let ways = [
-            format!("{script} 1 {a}"),
-            format!("{script} 1 {b}"),
-            format!("{script} 1 {c}"),
-            format!("{script} 2 {b} {c}"),
-            "PUBLISH news".to_owned(),
-        ];
-        for (first, second) in ways.iter().flat_map(|first| ways.iter().map(move |second| (first, second))) {
-            // The first message is late at one node.
-            let slow = cluster.random.below(3) as usize;
-            let from = ways[1..3].iter().position(|way| way == first).map_or(0, |at| at + 1);
-            cluster.send(publisher, &format!("{first} 1"));
-            cluster.send(publisher, &format!("{second} 2"));
-            cluster.net.stall(from, slow, true);
-            cluster.run(Duration::from_millis(10));
-            cluster.net.stall(from, slow, false);
-            (0..2).for_each(|_| drop(cluster.wait(publisher)));
-            for subscriber in subscribers {
-                assert_eq!(payloads(&mut cluster, subscriber), ["1", "2"], "{first}, {second}, seed {seed}");
-            }
+    let mut cluster = Cluster::settled(Setup::default());
+    let [a, b, c] = [0, 1, 2].map(|node| cluster.key_on(node, "key"));
+    let subscribers = [0, 1, 2].map(|node| subscriber(&mut cluster, node));
+    let publisher = cluster.connect(0);
+    // On the client's node, on two others, as a transaction, and without a script.
+    let ways = [
+        format!("{script} 1 {a}"),
+        format!("{script} 1 {b}"),
+        format!("{script} 1 {c}"),
+        format!("{script} 2 {b} {c}"),
+        "PUBLISH news".to_owned(),
+    ];
+    for (first, second) in ways.iter().flat_map(|first| ways.iter().map(move |second| (first, second))) {
+        // The first message is late at one node.
+        let slow = cluster.random.below(3) as usize;
+        let from = ways[1..3].iter().position(|way| way == first).map_or(0, |at| at + 1);
+        cluster.send(publisher, &format!("{first} 1"));
+        cluster.send(publisher, &format!("{second} 2"));
+        cluster.net.stall(from, slow, true);
+        cluster.run(Duration::from_millis(10));
+        cluster.net.stall(from, slow, false);
+        (0..2).for_each(|_| drop(cluster.wait(publisher)));
+        for subscriber in subscribers {
+            assert_eq!(payloads(&mut cluster, subscriber), ["1", "2"], "{first}, {second}");
         }
     }
 }

@@ -74,23 +74,34 @@ fn what_a_script_reads_is_remembered_though_it_is_not_declared() {
 }
 
 #[test]
-fn what_a_multi_reads_behind_its_own_client_tracking_is_not_kept() {
+fn client_tracking_and_caching_in_a_multi_apply_to_the_reads_after_them() {
     let mut cluster = Cluster::settled(Setup::default());
-    let (before, after) = (cluster.key_on(1, "before"), cluster.key_on(2, "after"));
-    for (client, command) in
-        [(cluster.connect(0), "TRACKING ON"), (tracker(&mut cluster, 0, " OPTIN"), "CACHING YES")]
-    {
+    let keys = [cluster.key_on(1, "before"), cluster.key_on(2, "after"), cluster.key_on(0, "later")];
+    let [before, after, later] = &keys;
+    let writer = cluster.connect(1);
+    for (client, command, tracked) in [
+        (cluster.connect(0), "TRACKING ON", &[after, later][..]),
+        (tracker(&mut cluster, 0, " OPTIN"), "CACHING YES", &[after]),
+        (tracker(&mut cluster, 0, " OPTOUT"), "CACHING NO", &[before, later]),
+    ] {
         for line in [
             "HELLO 3",
             "MULTI",
-            &format!("GET {before}"),
+            &format!("EXISTS {before}"),
             &format!("CLIENT {command}"),
-            &format!("GET {after}"),
+            &format!("EXISTS {after}"),
+            "EXEC",
+            &format!("EXISTS {later}"),
         ] {
             cluster.call(client, line);
         }
-        cluster.check(client, "EXEC", "[nil OK nil]");
-        assert_eq!(told(&mut cluster, client), [format!("[\"{after}\"]")], "{command}");
+        assert_eq!(told(&mut cluster, client), Vec::<String>::new(), "{command}");
+        for key in &keys {
+            cluster.check(writer, &format!("SET {key} v"), "OK");
+            let expected: Vec<_> =
+                tracked.contains(&key).then(|| format!("[\"{key}\"]")).into_iter().collect();
+            assert_eq!(told(&mut cluster, client), expected, "{command}");
+        }
     }
 }
 

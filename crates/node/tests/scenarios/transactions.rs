@@ -1,5 +1,7 @@
 //! Transactions whose keys have different primaries are atomic for every client, on any node.
 
+mod keyless;
+
 use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup, id};
 use cluster::map::{MapCommand, PartitionOp};

@@ -4,6 +4,7 @@ use crate::base::Published;
 use crate::base::script_caller::Caller;
 use crate::execute::{NodeHost, Prepared};
 use crate::shared::Shared;
+use crate::transaction::multi::is_publish;
 use commands::acl::{LogContext, Refused, User, check_command};
 use commands::host::Host;
 use commands::session::{Session, SessionCtx};
@@ -97,16 +98,7 @@ impl Rules {
                 run(&mut SessionCtx { session: &mut session, host }, args, reply);
                 *db = session.db;
             }
-            Run::Nodes { local, .. } => {
-                // As outside scripts, a cluster client gets PUBSUB of one node.
-                host.counts_all_subscribers = !(command.has(Properties::PER_SHARD) && host.cluster_enabled());
-                local(host, args, reply);
-                if let [_, channel, message] = args.as_slice()
-                    && command.flags.has(Flags::PUBSUB.with(Flags::MAY_REPLICATE))
-                {
-                    published.add(command.has(Properties::PUBLISHES_TO_SHARD), channel, message);
-                }
-            }
+            Run::Nodes { .. } => host.run_for_all_nodes(command, args, published, reply),
             // WAIT does not block in a script.
             Run::Connection(ConnectionOp::Wait) => {
                 match args.tail(1).iter().all(|arg| protocol::parse_i64(arg).is_some()) {
@@ -125,6 +117,28 @@ impl Rules {
                 reply.integer(0);
             }
             _ => reply.error(Refusal::NotFromScript.text()),
+        }
+    }
+}
+
+impl NodeHost<'_> {
+    /// Runs a command for all nodes, within a script or MULTI, from what this node knows of the others. A
+    /// message for them is added to `published`.
+    pub(crate) fn run_for_all_nodes(
+        &mut self,
+        command: &Command,
+        args: Args<'_>,
+        published: &mut Published,
+        reply: &mut Reply<'_>,
+    ) {
+        let Run::Nodes { local, .. } = command.run else { unreachable!("the caller has checked its kind") };
+        // As outside scripts, a cluster client gets PUBSUB of one node.
+        self.counts_all_subscribers = !(command.has(Properties::PER_SHARD) && self.cluster_enabled());
+        local(self, args, reply);
+        if let [_, channel, message] = args.as_slice()
+            && is_publish(command)
+        {
+            published.add(command.has(Properties::PUBLISHES_TO_SHARD), channel, message);
         }
     }
 }

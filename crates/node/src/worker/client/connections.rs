@@ -443,11 +443,6 @@ impl Clients {
 
     /// Writes a published message to its subscriber.
     pub(crate) fn show(&mut self, env: &Env, queues: &mut Queues, message: &Outgoing) {
-        if usize::from(message.to.worker) != env.index {
-            let mail = crate::shared::mail::Mail::Publish(vec![message.clone()]);
-            env.shared.post(usize::from(message.to.worker), mail);
-            return;
-        }
         let key = message.to.connection;
         if message.is_remote_event && env.is_shard_for(Some(key)) {
             return;

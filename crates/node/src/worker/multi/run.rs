@@ -3,10 +3,10 @@
 use crate::base::script_caller::{self, Caller};
 use crate::base::transaction_id::Mode;
 use crate::base::{OUT_OF_MEMORY, Owner};
-use crate::execute::{Executed, Executor, LockSet, ScriptCall};
+use crate::execute::{Executed, Executor, LockSet, NodeHost, ScriptCall};
 use crate::partition::Refusal;
 use crate::transaction::decode_transaction;
-use crate::transaction::multi::{WireCommand, WirePlan};
+use crate::transaction::multi::{WireCommand, WirePlan, is_publish};
 use crate::wire::Route;
 use crate::worker::{Invocation, LocalRunner};
 use commands::transaction::EXEC_REFUSED;
@@ -59,8 +59,10 @@ impl LocalRunner<'_> {
         let has_scripts = plan.has_scripts();
         let is_full = has_scripts && self.cron.is_out_of_memory(self.env, self.queues);
         let is_atomic = routes.len() == 1 || !plan.writes() || !self.env.shared.needs_prepare();
+        // A message may have to wait for the replicas, which takes a transaction.
+        let is_undoable = has_scripts || plan.has_messages();
         let mut executed = self.executor(meta, reply_to, |executor| {
-            executor.together(routes, has_scripts, &mut |executor, reached| {
+            executor.together(routes, is_undoable, &mut |executor, reached| {
                 (is_atomic && is_unlocked(executor, reached, &plan)).then_some(())?;
                 let mut reply = Reply::new(out, meta.version);
                 let intact = plan.watches.iter().all(|(db, key, token)| {
@@ -155,7 +157,13 @@ fn run_queued<'a>(
         executor.log_if_slow(command, args, nanos);
         return Some(ran.databases().map(|db| (db, None)).collect());
     }
-    executor.run_on_held(command, reached, args, reply);
+    if is_publish(command) {
+        let mut host =
+            NodeHost::new(executor.shared, executor.reply_to.worker, executor.outgoing, executor.now);
+        host.run_for_all_nodes(command, args, executor.published, reply);
+    } else {
+        executor.run_on_held(command, reached, args, reply);
+    }
     let answered = &reply.buffer()[before..];
     let nanos = executor.count(command, *started, answered);
     started.0 += nanos;

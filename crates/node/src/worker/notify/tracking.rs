@@ -119,7 +119,9 @@ impl Notifier<'_> {
         };
         match &connection.transaction {
             Some(transaction) if command.is(ConnectionOp::Exec) => {
-                for queued in &transaction.queue {
+                // The reads after a CLIENT TRACKING or CACHING are noted once that has run.
+                let is_before = |queued: &&Queued| !queued.command.has(Properties::CHANGES_TRACKING);
+                for queued in transaction.queue.iter().take_while(is_before) {
                     let argv: Vec<&[u8]> = queued.argv.iter().collect();
                     note(queued.command, Args::new(&argv));
                 }
@@ -165,8 +167,8 @@ impl Notifier<'_> {
     }
 }
 
-/// The keys that a MULTI reads after a queued CLIENT TRACKING or CACHING. That command takes effect only
-/// after the reads, so these keys are invalidated at once.
+/// The keys that a MULTI reads after a queued CLIENT TRACKING or CACHING. They are invalidated at once where
+/// that command cannot keep its place, and so takes effect only after the reads.
 pub(crate) fn unremembered_reads(queue: &[Queued]) -> Vec<Vec<u8>> {
     let is_before = |queued: &&Queued| !queued.command.has(Properties::CHANGES_TRACKING);
     let mut keys = Vec::new();

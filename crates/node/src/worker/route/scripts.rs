@@ -83,7 +83,7 @@ impl LocalRunner<'_> {
         let (mut changed, mut all) = (None::<Arc<Libraries>>, Vec::new());
         for entry in entries {
             match entry {
-                Entry::Keyed { is_function } => all.push(changed.clone().filter(|_| *is_function)),
+                Entry::Keyed { is_function, .. } => all.push(changed.clone().filter(|_| *is_function)),
                 Entry::Here {
                     command: Command { run: Run::Agree(plan), group: Group::Scripting, .. },
                     argv,
@@ -208,7 +208,7 @@ impl ScriptRuns {
     ) -> bool {
         let (mut caller, mut loaded, mut is_flushed) = (None, Vec::<Script>::new(), false);
         for queued in queue {
-            // These run after the keyed commands, which must nevertheless see their effects.
+            // These may run after the keyed commands, which must nevertheless see their effects.
             let body_at = match queued.command.run {
                 Run::Script(it) if is_flushed && !it.is_function() && !it.is_by_digest() => Some(1),
                 _ => queued.command.has(Properties::LOADS_SCRIPT).then_some(2),

@@ -23,7 +23,7 @@ use std::time::Duration;
 use stdx::{Mono, NodeId, PartitionId, planted};
 
 /// How long scripts run at a time when their transaction starts, or a round has ended.
-const SLICE: Duration = Duration::from_millis(1);
+pub(super) const SLICE: Duration = Duration::from_millis(1);
 /// Longest that the requests of several clients wait for a lock together, or for the scripts among them.
 const SHARED_TIMEOUT: Duration = Duration::from_millis(100);
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
@@ -83,7 +83,7 @@ impl TransactionRunner<'_> {
         self.drive(key, group, Turn::Responses(end, responses), self.env.now + SLICE);
     }
 
-    /// Lets a script that has yielded run until `until`.
+    /// Continues a transaction that has yielded or paused; its scripts run until `until`.
     pub(crate) fn resume(&mut self, key: SlabId, until: Mono) {
         if let Some(group) = self.transactions.take_group(key) {
             self.drive(key, group, Turn::Plan, until);
@@ -123,6 +123,10 @@ impl TransactionRunner<'_> {
             Err(Pause::Failed(reply)) => return Turn::Fail(reply),
             _ if self.env.has_lost_database(&group.attempt) => return Turn::Retry(Refused::Unavailable),
             Err(Pause::Yield) => return Turn::Wait(Phase::Yielded),
+            Err(Pause::Keyless) => {
+                self.begin_pause(key, group);
+                return Turn::Wait(Phase::Paused);
+            }
             Ok(()) if rounds.participants.is_empty() => return self.succeed(group, false),
             Ok(()) if *is_unlocked && rounds.sent > 0 && rounds.queued_bytes() == 0 => {
                 return self.succeed(group, false);
@@ -391,7 +395,7 @@ impl Env {
 }
 
 impl Transactions {
-    fn take_group(&mut self, key: SlabId) -> Option<Box<Group>> {
+    pub(super) fn take_group(&mut self, key: SlabId) -> Option<Box<Group>> {
         self.groups.get_mut(key)?.take()
     }
 

@@ -1,7 +1,7 @@
 //! A coordinator turns the requests of a transaction into operations, as far as it can without results.
 
 use super::group::{Attempt, Group};
-use super::member::Member;
+use super::member::{Member, Statement};
 use crate::base::transaction_id::Mode;
 use crate::base::{OUT_OF_MEMORY, ReplyTo};
 use crate::transaction::message::Action;
@@ -20,6 +20,8 @@ pub(crate) enum Pause {
     Round,
     /// A script has used up its time slice.
     Yield,
+    /// Commands without keys come next.
+    Keyless,
     /// A script was killed, or cannot run: the request is rolled back and gets this reply.
     Failed(Vec<u8>),
 }
@@ -86,8 +88,13 @@ impl TransactionRunner<'_> {
         while let Some(statement) =
             member.statements.get(progress.answers.len()).filter(|_| progress.refusal.is_none())
         {
+            if let Some(answer) = self.env.plan_without_keys(statement, attempt)? {
+                progress.answers.push(answer);
+                continue;
+            }
+            let Statement { db, version, touch, .. } = *statement;
             let context =
-                Context { operation: Operation { db: statement.db, ..context.operation }, ..context };
+                Context { operation: Operation { db, version, touch, ..context.operation }, ..context };
             if statement.is_script() {
                 let answer = self.run_suspended(statement, &mut progress.script, attempt, context)?;
                 progress.answers.push(answer);
@@ -124,6 +131,9 @@ impl Env {
             return Ok(());
         }
         rounds.needs_room |= member.needs_room();
+        if member.has_pauses {
+            self.lock_named_keys(member, rounds, context);
+        }
         if member.watches.is_empty() {
             return Ok(());
         }

@@ -33,6 +33,8 @@ pub(crate) enum Phase {
     Round(End),
     /// The next time slice for its script.
     Yielded,
+    /// Commands without keys that its worker runs.
+    Paused,
 }
 
 /// One attempt.

@@ -7,7 +7,7 @@ use crate::transaction::plan::{Answer, Plan};
 use crate::transaction::round::Slot;
 use crate::transaction::{Rounds, Watched, decode_transaction};
 use crate::wire::Scope;
-use crate::worker::{Env, Invocation};
+use crate::worker::{Env, Invocation, Meta};
 use commands::{Args, Command, ConnectionOp, Flags, Merge, Properties, Run};
 use protocol::{Reply, Version};
 use scripting::Libraries;
@@ -24,6 +24,13 @@ pub(crate) struct Statement {
     pub(crate) has_caller: bool,
     /// The functions as earlier commands of its MULTI will leave them, if they change any.
     pub(crate) libraries: Option<Arc<Libraries>>,
+    /// These follow what the commands without keys before it have done to its connection.
+    pub(crate) version: Version,
+    pub(crate) touch: bool,
+    /// Its error, if it is no longer allowed.
+    pub(crate) refusal: Option<Box<str>>,
+    /// Those commands have not run yet.
+    pub(crate) follows_pause: bool,
 }
 
 /// A request.
@@ -39,6 +46,8 @@ pub(crate) struct Member {
     pub(crate) statements: Vec<Statement>,
     /// A participant is at `maxmemory`: the request is treated as a full Redis would treat it.
     pub(crate) is_full: bool,
+    /// Commands without keys run between its statements ([`super::keyless`]).
+    pub(crate) has_pauses: bool,
     pub(crate) progress: Progress,
 }
 
@@ -74,14 +83,19 @@ impl Statement {
 fn statements_of(
     command: &'static Command,
     args: Args<'_>,
-    (scope, db): (Scope, u8),
+    meta: &Meta<'_>,
 ) -> Option<(Vec<Watched>, Vec<Statement>)> {
+    let Meta { scope, db, version, touch, .. } = *meta;
     let statement = |command, db, argv: &[&[u8]], has_caller| Statement {
         command,
         db,
         argv: Argv::copy_of(argv),
         has_caller,
         libraries: None,
+        version,
+        touch,
+        refusal: None,
+        follows_pause: false,
     };
     if scope != Scope::Transaction {
         return Some((Vec::new(), vec![statement(command, db, args.as_slice(), scope.has_caller())]));
@@ -100,7 +114,7 @@ impl Member {
     /// A request that arrives now; `None` if it is malformed.
     pub(crate) fn new(env: &Env, call: &Invocation<'_>) -> Option<Member> {
         let Invocation { command, args, meta, reply_to } = *call;
-        let (watches, statements) = statements_of(command, args, (meta.scope, meta.db))?;
+        let (watches, statements) = statements_of(command, args, meta)?;
         Some(Member {
             reply_to,
             arrived_at: env.now,
@@ -112,6 +126,7 @@ impl Member {
             watches,
             statements,
             is_full: false,
+            has_pauses: false,
             progress: Progress::default(),
         })
     }
@@ -141,13 +156,13 @@ impl Member {
             Run::Script(_) | Run::Scan | Run::Connection(ConnectionOp::Sync) => false,
             _ => true,
         };
-        self.watches.is_empty() && !self.writes() && self.statements.iter().all(is_cheap)
+        self.watches.is_empty() && !self.has_pauses && !self.writes() && self.statements.iter().all(is_cheap)
     }
 
     /// Whether it may share a transaction with other requests. A WATCH would miss their changes.
     pub(crate) fn may_share(&self) -> bool {
         let locks_all = |it: &Statement| it.command.run.is_everywhere() || it.command.is(ConnectionOp::Sync);
-        self.watches.is_empty() && !self.statements.iter().any(locks_all)
+        self.watches.is_empty() && !self.has_pauses && !self.statements.iter().any(locks_all)
     }
 
     /// Whether it is one LMOVE or RPOPLPUSH that will run.
@@ -181,7 +196,7 @@ impl Member {
         let mut reply = Reply::new(&mut bytes, self.version);
         reply.array(answers.len());
         for (statement, answer) in self.statements.iter().zip(answers) {
-            let part = answer.resolve(rounds, self.version);
+            let part = answer.resolve(rounds, statement.version);
             count(statement, &part);
             reply.raw(&part);
         }

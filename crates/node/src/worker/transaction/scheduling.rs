@@ -27,6 +27,8 @@ pub(crate) struct Hints {
     pub(crate) refusal: Option<Refusal>,
     /// One [`crate::worker::transaction::member::Statement::libraries`] for each command, or empty.
     pub(crate) libraries: Vec<Option<Arc<Libraries>>>,
+    /// The indices of the commands before which it pauses.
+    pub(crate) pauses: Vec<usize>,
 }
 
 impl TransactionRunner<'_> {
@@ -49,6 +51,8 @@ impl TransactionRunner<'_> {
             .iter_mut()
             .zip(hints.libraries)
             .for_each(|(it, libraries)| it.libraries = libraries);
+        member.has_pauses = !hints.pauses.is_empty();
+        hints.pauses.into_iter().for_each(|at| member.statements[at].follows_pause = true);
         member.is_full = member.has_scripts() && self.cron.is_out_of_memory(self.env, self.queues);
         self.env.stat(Counter::Transactions, 1);
         self.transactions.enqueue(self.env, member, hints.refusal.is_some());
@@ -164,7 +168,7 @@ impl Transactions {
             let is_due = |group: &Group| match group.phase {
                 Phase::BackingOff => true,
                 Phase::Collecting => env.now.since(group.members[0].arrived_at) >= QUEUE_TIME_MAX,
-                Phase::Round(_) | Phase::Yielded => false,
+                Phase::Round(_) | Phase::Yielded | Phase::Paused => false,
             };
             if self.group(key).is_some_and(is_due) {
                 self.ready.push_back(key);

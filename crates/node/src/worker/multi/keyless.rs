@@ -1,0 +1,151 @@
+//! Runs the commands of a MULTI that have no keys, one by one, on the client's node.
+
+use super::ExecPlan;
+use crate::base::{Argv, Delivery, Owner, ReplyTo, SlabId};
+use crate::wire::query::Query;
+use crate::wire::{Request, Scope};
+use crate::worker::multi_node::scatter_gather::Kind;
+use crate::worker::poll::{Poll, Then};
+use crate::worker::{Queued, Worker};
+use commands::other_nodes::Answers;
+use commands::{Args, Command, ConnectionOp, Properties, Run};
+use protocol::{Reply, Version};
+use smallvec::SmallVec;
+
+impl Worker {
+    /// Handles the reply to one part of an EXEC: that of all keyed commands, or of one of the others.
+    pub(in crate::worker) fn finish_exec(
+        &mut self,
+        mut plan: ExecPlan,
+        reply_to: ReplyTo,
+        version: Version,
+        parts: Vec<Vec<u8>>,
+    ) {
+        let answer = parts.into_iter().next().unwrap_or_default();
+        if !plan.awaits_keyed() {
+            plan.rest.push(answer);
+        } else if let Some(transaction) = self.transactions.take_paused(reply_to) {
+            plan.paused = Some(transaction);
+        } else if !plan.take_keyed(&answer) {
+            return self.end_exec(plan.connection, reply_to, answer);
+        }
+        if std::mem::take(&mut plan.is_caching)
+            && let Some(tracking) =
+                self.clients.get_mut(plan.connection).and_then(|it| it.session.tracking.as_mut())
+        {
+            tracking.caching = true;
+        }
+        self.run_rest(plan, reply_to, version);
+    }
+
+    /// Runs commands until one has to wait. Then ends the pause of the keyed commands, or replies.
+    fn run_rest(&mut self, mut plan: ExecPlan, reply_to: ReplyTo, version: Version) {
+        while let Some(queued) = plan.next() {
+            let (connection, started) = (plan.connection, self.env.shared.clock.mono());
+            if let Some(error) = self.late_refusal(connection, &queued) {
+                plan.rest.push(format!("-{error}\r\n").into_bytes());
+                continue;
+            }
+            let Queued { command, db, argv } = queued;
+            if matches!(command.run, Run::Session(_) | Run::Connection(_) | Run::Container) {
+                let (reply, query) = self.run_late(connection, command, &argv, None);
+                let nanos = self.env.shared.clock.mono().0 - started.0;
+                self.clients.account_late(&self.env, connection, (command, &argv), nanos, &reply);
+                if let Some(query) = query {
+                    let op = self.multi_node_ops.begin(reply_to, version, Kind::Exec(plan), 1);
+                    let reply_to = self.env.reply_to(Owner::MultiNodeOp(op), 0);
+                    let then = Then::Rerun { conn_id: connection, command, argv, reply_to };
+                    return self.queues.polls.push(Poll::of_question(&self.env, query, then));
+                }
+                // An error nested in the EXEC reply would not be counted otherwise.
+                self.env.note_late_error(&reply);
+                plan.rest.push(reply);
+                continue;
+            }
+            // An earlier HELLO may have changed it.
+            let version = self.clients.get(connection).map_or(version, |it| it.session.version);
+            let op = self.multi_node_ops.begin(reply_to, version, Kind::Exec(plan), 1);
+            let request =
+                Request { scope: Scope::Keys, db, version, touch: true, partitions: Vec::new(), argv };
+            let deferred = self.start_part(op, 0, command, request, self.env.deadline());
+            if deferred && let Some(connection) = self.clients.get_mut(connection) {
+                connection.set_deferred(reply_to.slot, true);
+            }
+            let nanos = self.env.shared.clock.mono().0 - started.0;
+            self.env.shared.stats.of(self.env.index).ran(command.index(), 1, nanos, 0);
+            return;
+        }
+        let conn_id = plan.connection;
+        let Some(transaction) = plan.paused.take() else {
+            return self.end_exec(conn_id, reply_to, plan.reply(version));
+        };
+        if let Some(mut connection) = self.clients.take(conn_id) {
+            self.blocking.refresh_user(&self.env, conn_id, &mut connection);
+            self.transaction_runner().follow_client(transaction, conn_id, &mut connection);
+            self.clients.put_back(conn_id, connection);
+        }
+        let op = self.multi_node_ops.begin(reply_to, version, Kind::Exec(plan), 1);
+        let part = self.env.reply_to(Owner::MultiNodeOp(op), 0);
+        self.transaction_runner().end_pause(transaction, part);
+    }
+
+    fn end_exec(&mut self, conn_id: SlabId, reply_to: ReplyTo, reply: Vec<u8>) {
+        if let Some(connection) = self.clients.get_mut(conn_id) {
+            connection.session.end_caching();
+        }
+        self.queues.deliveries.push_back((reply_to, Delivery::Bytes(reply)));
+    }
+
+    /// The error of a command that is not allowed after an earlier AUTH or ACL command of its MULTI.
+    fn late_refusal(&mut self, conn_id: SlabId, queued: &Queued) -> Option<String> {
+        let connection = self.clients.get_mut(conn_id)?;
+        self.blocking.refresh_user(&self.env, conn_id, connection);
+        let argv: SmallVec<[&[u8]; 16]> = queued.argv.iter().collect();
+        self.env.refusal_in_exec(connection, queued.db, queued.command, Args::new(&argv))
+    }
+
+    /// Runs a session command when its turn in a transaction has come, or the `answers` that it asked for.
+    /// Returns its reply, which is empty if it has a query for the other nodes.
+    pub(in crate::worker) fn run_late(
+        &mut self,
+        conn_id: SlabId,
+        command: &'static Command,
+        argv: &Argv,
+        answers: Option<Answers>,
+    ) -> (Vec<u8>, Option<Query>) {
+        let Some(mut connection) = self.clients.take(conn_id) else {
+            return (Vec::new(), None);
+        };
+        let list: SmallVec<[&[u8]; 16]> = argv.iter().collect();
+        let (mut bytes, mut query) = (Vec::new(), None);
+        let mut reply = Reply::new(&mut bytes, connection.session.version);
+        match command.run {
+            Run::Session(run) => {
+                let mut host = self.queues.host(&self.env, Some(conn_id));
+                host.answers = answers;
+                let mut ctx =
+                    commands::session::SessionCtx { session: &mut connection.session, host: &mut host };
+                run(&mut ctx, Args::new(&list), &mut reply);
+                query = host.query;
+            }
+            Run::Connection(ConnectionOp::Unwatch) => reply.ok(),
+            Run::Connection(ConnectionOp::Monitor) => reply.error(commands::server::monitor::DENIED),
+            // WAIT cannot block in a MULTI: reply with the current state.
+            _ => match self.env.wanted(command.is(ConnectionOp::Wait), Args::new(&list)) {
+                Ok((wanted, _)) => self.env.reply_wait(wanted, &mut reply),
+                Err(error) => reply.error(&error),
+            },
+        }
+        connection.closing |= connection.session.close_after_reply;
+        self.notify.follow_tracking(&self.env, &mut self.queues, &mut self.peers, conn_id, &connection);
+        if command.has(Properties::SETS_CONFIG) {
+            // The commands that follow see the change; other workers apply it on their next tick.
+            self.env.refresh_limits();
+        }
+        if command.has(Properties::CHANGES_CLIENT_INFO) {
+            self.env.refresh_record(&mut connection);
+        }
+        self.clients.put_back(conn_id, connection);
+        (bytes, query)
+    }
+}
