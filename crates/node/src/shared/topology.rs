@@ -165,13 +165,14 @@ impl Shared {
         }
     }
 
-    /// Complete data that this node keeps without a role: partition, epoch of birth, and last record.
+    /// Complete data that this node has without being in sync: partition, epoch of birth, and last record.
     pub fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
-        let cells = self.cells();
+        let (cells, map) = (self.cells(), self.map());
         let copy = |cell: crate::partition::locks::Cell<'_>| {
             let state = cell.state.lock();
-            let is_kept =
-                matches!(state.role, crate::partition::Role::None) && state.last() != Seq::default();
+            let is_behind = matches!(state.role, crate::partition::Role::None)
+                || map.role_of(self.me(), cell.id) == cluster::Role::Learner;
+            let is_kept = is_behind && state.is_whole() == Some(true) && state.last() != Seq::default();
             is_kept.then(|| (cell.id, state.born(), state.last()))
         };
         cells.iter().filter_map(copy).collect()
@@ -272,12 +273,14 @@ impl Shared {
 }
 
 /// Whether this node is likely to regain a role in a partition, so that its data is worth keeping: the ring
-/// wants it there or is not known yet, it is marked down and will register again, or the partition is lost.
+/// wants it there or is not known yet, it is marked down and will register again, or the partition is lost
+/// or may be: its primary is down, and nothing has taken over.
 fn may_be_wanted(map: &ClusterMap, me: NodeId, partition: PartitionId) -> bool {
     match map.member(me).map(|member| member.state) {
         None | Some(MemberState::Down) => true,
         Some(MemberState::Up | MemberState::Leaving) => {
-            map.assignment(partition).is_some_and(|assignment| assignment.is_lost)
+            let is_down = |primary| !map.is_alive(primary);
+            map.assignment(partition).is_some_and(|held| held.is_lost || held.primary.is_some_and(is_down))
                 || map.known_desired().is_none_or(|owners| owners[usize::from(partition.0)].contains(&me))
         }
     }
