@@ -40,6 +40,8 @@ pub(crate) struct Deadlines {
     /// Marks by the least ticket that a leaf may hold; the first leaf begins at [`FIRST`].
     leaves: BTreeMap<Ticket, Vec<u32>>,
     keys: u64,
+    /// Of all expiry times, in milliseconds.
+    sum: u128,
     /// What the leaves' allocations take.
     ticket_bytes: usize,
     /// No expiry time is earlier.
@@ -55,6 +57,7 @@ impl Default for Deadlines {
         Deadlines {
             leaves: BTreeMap::new(),
             keys: 0,
+            sum: 0,
             ticket_bytes: 0,
             earliest: Wall(u64::MAX),
             greatest: FIRST,
@@ -67,6 +70,11 @@ impl Deadlines {
     /// Keys with a TTL.
     pub(crate) fn len(&self) -> u64 {
         self.keys
+    }
+
+    /// The sum of their expiry times, in milliseconds.
+    pub(crate) fn sum(&self) -> u128 {
+        self.sum
     }
 
     /// A lower bound on all expiry times; at most the earliest seen since the last search for due keys.
@@ -152,6 +160,7 @@ impl Deadlines {
 
     fn add(&mut self, ticket: Ticket, keys: Keys<'_>) {
         self.keys += 1;
+        self.sum += u128::from(ticket.0.0);
         self.earliest = self.earliest.min(ticket.0);
         let rises = ticket > self.greatest;
         self.greatest = self.greatest.max(ticket);
@@ -198,6 +207,7 @@ impl Deadlines {
             leaf.swap_remove(index);
         }
         self.keys -= 1;
+        self.sum -= u128::from(ticket.0.0);
         if leaf.len() <= LEAF_TICKETS_FEW {
             self.tidy(start);
         }
@@ -307,6 +317,7 @@ impl Deadlines {
         expected.sort_unstable();
         let met: Vec<Ticket> = self.leaves.keys().flat_map(|&start| self.tickets_of(start, keys)).collect();
         assert_eq!(met, expected);
+        assert_eq!(self.sum, expected.iter().map(|(at, _)| u128::from(at.0)).sum::<u128>());
         assert!(expected.first().is_none_or(|first| self.earliest <= first.0));
         assert!(expected.last().is_none_or(|last| self.greatest >= *last));
         if let Some(first) = self.leaves.get(&FIRST)

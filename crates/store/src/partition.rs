@@ -373,6 +373,11 @@ impl Partition {
         self.database(db).map_or(0, |database| database.deadlines().len())
     }
 
+    /// The sum of the expiry times of the keys that [`Partition::expires_len`] counts, in milliseconds.
+    pub fn expiry_time_sum(&self, db: u8) -> u128 {
+        self.database(db).map_or(0, |database| database.deadlines().sum())
+    }
+
     /// The databases that were ever written, in ascending order.
     pub fn used_databases(&self) -> impl Iterator<Item = u8> + Clone + use<> {
         self.databases.used().iter()

@@ -49,7 +49,9 @@ impl Shared {
         info.replication = self.replication(&figures);
         for (&db, &(keys, expires)) in &figures.keys {
             if keys > 0 {
-                info.keyspace.push(KeyspaceInfo { db, keys, expires, avg_ttl_ms: 0, cluster_keys: None });
+                let mean = figures.expiry_time_sums.get(&db).and_then(|sum| sum.checked_div(expires.into()));
+                let avg_ttl_ms = mean.map_or(0, |mean| (mean as u64).saturating_sub(info.server.now.0));
+                info.keyspace.push(KeyspaceInfo { db, keys, expires, avg_ttl_ms, cluster_keys: None });
             }
         }
         self.add_cluster_keys(&mut info.keyspace, &figures, &routing);

@@ -80,6 +80,8 @@ fn add_lag(lags: &mut Lags, state: &mut State) {
 pub(crate) struct Totals {
     /// Per database: the keys that this node is primary of, and those of them with a TTL.
     pub(crate) keys: BTreeMap<u8, (u64, u64)>,
+    /// Per database: the sum of their expiry times, in milliseconds.
+    pub(crate) expiry_time_sums: BTreeMap<u8, u128>,
     /// Per database: the bytes of those keys.
     pub(crate) primary_bytes: BTreeMap<u8, u64>,
     /// Bytes of keys, values and tables, whatever the role.
@@ -122,6 +124,7 @@ impl Totals {
             for (db, keys, expires) in state.store.lens() {
                 let total = self.keys.entry(db).or_default();
                 *total = (total.0 + keys, total.1 + expires);
+                *self.expiry_time_sums.entry(db).or_default() += state.store.expiry_time_sum(db);
                 *self.primary_bytes.entry(db).or_default() += state.store.data_bytes(db);
             }
         }

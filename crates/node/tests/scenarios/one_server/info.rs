@@ -1,4 +1,4 @@
-//! INFO keyspace and MEMORY STATS.
+//! INFO and MEMORY STATS.
 
 use super::{ask, multi, raise_level, start};
 use crate::harness::Setup;
@@ -39,4 +39,23 @@ fn memory_stats_measures_databases_and_scripts() {
     let stats = ask(&mut cluster, a, "MEMORY STATS");
     assert!(stats.contains("\"lua.caches\" (9)") && stats.contains("\"db.0\" [\"overhead.hash"), "{stats}");
     assert!(!stats.contains(".main\" (0)") && !stats.contains(".expires\" (0)"), "{stats}");
+}
+
+#[test]
+fn avg_ttl_is_the_mean_of_the_keys_that_have_one() {
+    let (mut cluster, [a, ..]) = start(Setup::default());
+    let [x, y, z] = ["x", "y", "z"].map(|name| cluster.key_on(0, name));
+    for (command, seconds) in [
+        (format!("SET {x} 1 EX 100"), 100),
+        (format!("SET {y} 1"), 100),
+        (format!("SET {z} 1 EX 300"), 200),
+        (format!("EXPIRE {x} 500"), 400),
+        (format!("DEL {z}"), 500),
+        (format!("PERSIST {x}"), 0),
+    ] {
+        cluster.call(a, &command);
+        let info = ask(&mut cluster, a, "INFO keyspace");
+        let avg_ttl = info.split(',').find_map(|field| field.strip_prefix("avg_ttl=")?.parse::<u64>().ok());
+        assert_eq!(avg_ttl.map(|ms| ms.div_ceil(1_000)), Some(seconds), "{command}: {info}");
+    }
 }
