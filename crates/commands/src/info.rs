@@ -152,6 +152,8 @@ pub struct PersistenceInfo {
     pub last_save: Option<Wall>,
     /// Keys found at the start.
     pub keys_loaded: u64,
+    /// The counter of each partition's last record, from which a node without a log derives its changes.
+    pub record_counters: Vec<u64>,
 }
 
 /// A load in progress.

@@ -454,7 +454,7 @@ impl Persistence {
         });
         info.keys_loaded = self.keys_loaded.load(Ordering::Relaxed);
         let Some(running) = self.running.get() else { return };
-        (info.saving, info.last_save) = running.saver.info();
+        (info.saving, info.last_save) = running.saver.info(&info.record_counters);
         let Some(journal) = &running.journal else { return };
         let (bytes, base_bytes) = running.saver.log_bytes();
         info.log = Some(LogInfo {

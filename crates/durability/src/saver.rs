@@ -62,6 +62,10 @@ pub(crate) trait Destination: Send + Sync {
     fn written(&self) -> (u64, u64);
     /// Brings [`Destination::written`] up to date.
     fn refresh(&self) {}
+    /// The records of [`Destination::written`], had it been refreshed when the partitions had these counters.
+    fn records_at(&self, _record_counters: &[u64]) -> u64 {
+        self.written().0
+    }
     /// Whether there are files that a save would replace.
     fn has_files(&self) -> bool {
         true
@@ -174,8 +178,9 @@ impl Saver {
         self.changed.notify_all();
     }
 
-    /// The save fields of INFO, and when the last save was.
-    pub(crate) fn info(&self) -> (SavingInfo, Option<Wall>) {
+    /// The save fields of INFO, and when the last save was. The caller reads the partitions' counters: it may
+    /// be a script that holds their locks.
+    pub(crate) fn info(&self, record_counters: &[u64]) -> (SavingInfo, Option<Wall>) {
         let desk = self.desk.lock();
         let info = SavingInfo {
             since: desk.running.map(|began| self.now().since(began)),
@@ -184,7 +189,7 @@ impl Saver {
             took: desk.took,
             failed: desk.failure.is_some(),
             saves: desk.saves,
-            changes: self.destination.written().0 - desk.records,
+            changes: self.destination.records_at(record_counters) - desk.records,
         };
         (info, desk.saved_at.map(|(_, wall)| wall))
     }

@@ -64,6 +64,14 @@ impl Destination for Standalone {
         *before = now;
     }
 
+    fn records_at(&self, record_counters: &[u64]) -> u64 {
+        let before = self.counters.lock();
+        let before_each = before.iter().chain(std::iter::repeat(&0));
+        // A refresh may have come since they were read.
+        let later = record_counters.iter().zip(before_each).map(|(now, before)| now.saturating_sub(*before));
+        self.records.load(Ordering::Relaxed) + later.sum::<u64>()
+    }
+
     fn save(&self, saver: &Saver) -> Result<SnapshotSummary, SaveFailure> {
         self.dir.replace(|dir| self.write(saver, dir))
     }

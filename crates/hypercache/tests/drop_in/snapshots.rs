@@ -16,6 +16,7 @@ fn data_is_saved_when_redis_would_save_it() {
     ready(&node).check(&[("SET k unsaved", "OK")]);
     node.terminate();
     again(&mut node).check(&[("DBSIZE", "0"), ("SET k 1", "OK"), ("SAVE", "OK"), ("INCR k", "2")]);
+    assert!(shows(&node, "rdb_changes_since_last_save:1\r"));
     node.terminate();
     again(&mut node).check(&[("INCR k", "2"), ("SHUTDOWN SAVE", "-closed")]);
     node.exits(0);

@@ -56,6 +56,7 @@ impl Shared {
         }
         self.add_cluster_keys(&mut info.keyspace, &figures, &routing);
         info.stores = self.store_infos(&figures);
+        info.persistence.record_counters = figures.record_counters;
         self.platform.complete_info(&mut info);
         info
     }

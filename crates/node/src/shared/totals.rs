@@ -90,6 +90,8 @@ pub(crate) struct Totals {
     pub(crate) index_bytes: BTreeMap<u8, (u64, u64)>,
     /// Records written (as primary) or applied (as follower).
     pub(crate) offset: u64,
+    /// By partition, as [`Shared::record_counters`].
+    pub(crate) record_counters: Vec<u64>,
     pub(crate) lags: Lags,
     /// By partition: whether this node is its primary.
     pub(crate) is_primary: Vec<bool>,
@@ -108,6 +110,7 @@ impl Totals {
             *total = (total.0 + main, total.1 + expires);
         }
         add_lag(&mut self.lags, state);
+        self.record_counters.push(state.last().counter);
         self.is_primary.push(matches!(state.role, Role::Primary(_)));
         self.transactions.locks += state.branches.locks.len() as u64;
         self.transactions.prepared +=
