@@ -28,6 +28,8 @@ pub struct InfoData {
     pub replication: ReplicationInfo,
     /// `# CPU`
     pub cpu: CpuInfo,
+    /// `# Hotkeys`, from `HOTKEYS START` until `HOTKEYS RESET`.
+    pub hot_keys: Option<HotKeysInfo>,
     /// `# Keyspace`: databases with at least one key in the cluster.
     pub keyspace: Vec<KeyspaceInfo>,
     /// `# HyperCache`
@@ -36,6 +38,15 @@ pub struct InfoData {
     pub transactions: TransactionsInfo,
     /// `# Stores`
     pub stores: Vec<StoreInfo>,
+}
+
+/// The state of `HOTKEYS START`.
+#[derive(Clone, Copy, Debug)]
+pub struct HotKeysInfo {
+    /// Whether it is still measuring.
+    pub is_active: bool,
+    /// The time that the measuring itself has taken.
+    pub overhead: Duration,
 }
 
 /// A store on one node.

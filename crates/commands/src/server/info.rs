@@ -23,6 +23,7 @@ enum Section {
     Stats,
     Replication,
     Cpu,
+    HotKeys,
     Modules,
     CommandStats,
     ErrorStats,
@@ -43,6 +44,7 @@ const SECTIONS: &[(Section, &str, &str, bool)] = &[
     (Section::Stats, "stats", "Stats", true),
     (Section::Replication, "replication", "Replication", true),
     (Section::Cpu, "cpu", "CPU", true),
+    (Section::HotKeys, "hotkeys", "Hotkeys", true),
     (Section::Modules, "modules", "Modules", true),
     (Section::CommandStats, "commandstats", "Commandstats", false),
     (Section::ErrorStats, "errorstats", "Errorstats", true),
@@ -155,6 +157,12 @@ fn write_section(out: &mut Text, section: Section, host: &dyn Host, data: &InfoD
         Section::Stats => stats(out, data),
         Section::Replication => replication(out, data),
         Section::Cpu => cpu(out, data),
+        Section::HotKeys => {
+            if let Some(tracking) = data.hot_keys {
+                out.field("hotkeys-tracking-active", u8::from(tracking.is_active));
+                out.field("hotkeys-cmd-cpu-time", tracking.overhead.as_millis());
+            }
+        }
         Section::Stores => stores(out, data),
         // There are no modules.
         Section::Modules => {}

@@ -63,7 +63,7 @@ fn info_sections() {
         text.split("\r\n").filter_map(|line| line.strip_prefix("# ")).map(str::to_owned).collect()
     };
     assert_eq!(headings(client.text("INFO keyspace CLIENTS")), ["Clients", "Keyspace"]);
-    assert_eq!(headings(client.text("INFO default commandstats")).len(), 14);
+    assert_eq!(headings(client.text("INFO default commandstats")).len(), 15);
     let all = headings(client.text("INFO all"));
     assert_eq!(all, headings(client.text("INFO everything")));
     assert_eq!(
@@ -76,6 +76,7 @@ fn info_sections() {
             "Stats",
             "Replication",
             "CPU",
+            "Hotkeys",
             "Modules",
             "Commandstats",
             "Errorstats",

@@ -4,10 +4,11 @@
 
 use crate::shared::Shared;
 use crate::shared::hot_keys::HotKeys;
-use commands::info::{CpuInfo, InfoData};
+use commands::info::{CpuInfo, HotKeysInfo, InfoData};
 use commands::top_keys::tracking::{Cost, Options, Report};
 use commands::{Args, Command};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use stdx::crc16::slot_of;
 use stdx::{Mono, Random, Wall};
 
@@ -21,6 +22,8 @@ pub(super) struct Tracking {
     costs: [Cost; 3],
     by_time: HotKeys,
     by_bytes: HotKeys,
+    /// The time spent on counting.
+    overhead: Duration,
 }
 
 impl Tracking {
@@ -59,10 +62,12 @@ impl Shared {
         started: Mono,
         reply_bytes: usize,
     ) {
-        let nanos = self.clock.mono().0 - started.0;
+        let ended = self.clock.mono();
+        let nanos = ended.0 - started.0;
         let keys: Vec<&[u8]> = command.key_positions(args).filter_map(|at| args.get(at)).collect();
         if let Some(tracking) = self.telemetry.tracking.lock().as_mut().filter(|it| it.stopped.is_none()) {
             tracking.add(&keys, Cost { nanos, bytes: (request_bytes(args) + reply_bytes) as u64 });
+            tracking.overhead += self.clock.mono().since(ended);
         }
     }
 
@@ -82,6 +87,7 @@ impl Shared {
             costs: Default::default(),
             by_time: HotKeys::default(),
             by_bytes: HotKeys::default(),
+            overhead: Duration::ZERO,
         });
         self.telemetry.is_tracking.store(tracking.is_some(), Ordering::Relaxed);
         true
@@ -103,6 +109,11 @@ impl Shared {
         if self.is_tracking_hot_keys() && self.telemetry.tracking.lock().as_ref().is_some_and(is_over) {
             self.stop_hot_key_tracking();
         }
+    }
+
+    pub(super) fn hot_keys_info(&self) -> Option<HotKeysInfo> {
+        let tracking = self.telemetry.tracking.lock();
+        tracking.as_ref().map(|it| HotKeysInfo { is_active: it.stopped.is_none(), overhead: it.overhead })
     }
 
     /// The results so far.

@@ -45,6 +45,7 @@ impl Shared {
             recoveries: self.stats.total(Counter::TransactionRecoveries),
             ..figures.transactions
         };
+        info.hot_keys = self.hot_keys_info();
         self.fill_hypercache(&mut info, &routing, now);
         info.replication = self.replication(&figures);
         for (&db, &(keys, expires)) in &figures.keys {

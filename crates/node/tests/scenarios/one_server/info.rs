@@ -59,3 +59,15 @@ fn avg_ttl_is_the_mean_of_the_keys_that_have_one() {
         assert_eq!(avg_ttl.map(|ms| ms.div_ceil(1_000)), Some(seconds), "{command}: {info}");
     }
 }
+
+#[test]
+fn the_section_hotkeys_follows_the_tracking() {
+    let (mut cluster, [a, b, _]) = start(Setup::default());
+    let active = |flag| format!("hotkeys-tracking-active:{flag}\r\nhotkeys-cmd-cpu-time:0\r\n");
+    for (command, lines) in
+        [("START METRICS 1 CPU", active(1)), ("STOP", active(0)), ("RESET", String::new())]
+    {
+        cluster.check(a, &format!("HOTKEYS {command}"), "OK");
+        assert_eq!(ask(&mut cluster, b, "INFO hotkeys"), format!("\"# Hotkeys\r\n{lines}\""));
+    }
+}
