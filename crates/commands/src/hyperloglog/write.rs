@@ -77,8 +77,7 @@ fn pfmerge(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 fn merge(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
     let (mut union, mut dense, mut former) = (Union::new(), false, None);
     for (index, key) in args.tail(1).iter().enumerate() {
-        let entry = if index == 0 { ctx.get(key) } else { ctx.read(key) };
-        let Some(entry) = entry else { continue };
+        let Some(entry) = ctx.read(key) else { continue };
         let mut scratch = [0; INTEGER_TEXT_BYTES_MAX];
         let bytes = sketch_of(&entry, &mut scratch)?;
         dense |= encoding_of(bytes)? == Encoding::Dense;

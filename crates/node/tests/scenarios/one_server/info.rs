@@ -71,3 +71,13 @@ fn the_section_hotkeys_follows_the_tracking() {
         assert_eq!(ask(&mut cluster, b, "INFO hotkeys"), format!("\"# Hotkeys\r\n{lines}\""));
     }
 }
+
+#[test]
+fn pfmerge_reads_its_destination_too() {
+    let (mut cluster, clients) = start(Setup::default());
+    let client = clients[cluster.primary_of("{h}")];
+    cluster.check(client, "PFADD {h}source a", "(1)");
+    cluster.check(client, "PFMERGE {h}union {h}source", "OK");
+    let info = ask(&mut cluster, client, "INFO stats");
+    assert!(info.contains("keyspace_hits:1\r\nkeyspace_misses:1\r\n"), "{info}");
+}
