@@ -14,11 +14,18 @@ pub struct Settings {
     pub memory_bytes_max: usize,
     /// `redis.REDIS_VERSION`: three numbers between points.
     pub version: &'static str,
+    /// Where `math.random` begins in each interpreter. The default is Redis's fixed state, with which
+    /// several interpreters would all give the same numbers.
+    pub first_random_state: fn() -> u64,
 }
 
 impl Default for Settings {
     fn default() -> Settings {
-        Settings { memory_bytes_max: MEMORY_BYTES_MAX, version: protocol::REDIS_VERSION }
+        Settings {
+            memory_bytes_max: MEMORY_BYTES_MAX,
+            version: protocol::REDIS_VERSION,
+            first_random_state: || crate::random::REDIS_FIRST_STATE,
+        }
     }
 }
 

@@ -30,7 +30,7 @@ impl Interpreter {
     pub(crate) fn new(settings: &Settings, kind: Kind) -> Result<Interpreter> {
         let libraries = StdLib::STRING | StdLib::TABLE | StdLib::MATH;
         let lua = Lua::new_with(libraries, LuaOptions::new())?;
-        lua.set_app_data(Session::new(settings.memory_bytes_max));
+        lua.set_app_data(Session::new(settings));
         let line = Line::install(&lua, settings.memory_bytes_max);
         let sandbox = Sandbox::new(&lua, settings, kind)?;
         let functions = lua.create_table()?;

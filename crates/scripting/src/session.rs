@@ -2,7 +2,7 @@
 
 use crate::random::Random;
 use crate::stack::Position;
-use crate::{FunctionInfo, ScriptError};
+use crate::{FunctionInfo, ScriptError, Settings};
 use mlua::{AppDataRefMut, Lua, Table};
 use smallvec::SmallVec;
 use std::collections::HashMap;
@@ -127,16 +127,16 @@ pub(crate) struct Guarded {
 }
 
 impl Session {
-    pub(crate) fn new(memory_bytes_max: usize) -> Session {
+    pub(crate) fn new(settings: &Settings) -> Session {
         Session {
-            random: Random::new(),
+            random: Random::new(settings.first_random_state),
             failure: None,
             raised_at: None,
             loading: None,
             guarded: HashMap::new(),
             string_metatable: None,
             collector: Collector::default(),
-            memory_bytes_max,
+            memory_bytes_max: settings.memory_bytes_max,
             collected_at_bytes: 0,
             looks: 0,
         }

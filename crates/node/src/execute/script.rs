@@ -44,7 +44,8 @@ pub(crate) struct Runner {
 
 impl Runner {
     pub(crate) fn new() -> Runner {
-        Runner { engine: Engine::new(Settings::default()), libraries: Arc::default() }
+        let settings = Settings { first_random_state: stdx::random::entropy_u64, ..Settings::default() };
+        Runner { engine: Engine::new(settings), libraries: Arc::default() }
     }
 
     /// Runs a script, or a function of these libraries, and answers.

@@ -36,6 +36,27 @@ fn a_script_runs_through_any_node() {
 }
 
 #[test]
+fn interpreters_do_not_repeat_each_others_random_numbers() {
+    const DRAW: &str = "return {math.random(2000000000), math.random(2000000000)}";
+    let mut cluster = Cluster::settled(Setup::default());
+    let client = cluster.connect(0);
+    let mut drawn = std::collections::HashSet::new();
+    for number in 0..150 {
+        // One key runs at its primary, two run as a transaction, and a flush makes new interpreters.
+        let keys = [format!("a{number}"), format!("b{number}")];
+        let keys: Vec<&str> = keys.iter().take(1 + number % 2).map(String::as_str).collect();
+        assert!(drawn.insert(eval(&mut cluster, client, DRAW, &keys)), "script {number}");
+        if number % 50 == 0 {
+            cluster.check(client, "SCRIPT FLUSH", "OK");
+        }
+    }
+    let seeded = "math.randomseed(42) return math.random(1000000)";
+    for key in ["a", "b", "c"] {
+        assert_eq!(eval(&mut cluster, client, seeded, &[key]), "(744526)");
+    }
+}
+
+#[test]
 fn replicas_have_what_scripts_did() {
     let mut cluster = Cluster::settled(Setup::default());
     let key = cluster.key_on(0, "k");
