@@ -18,7 +18,7 @@ const COMMANDS: usize = 4_000;
 /// With a declared key, with one that may not be, in another database, and failing after a write.
 const SCRIPTS: [&str; 4] = [
     "return redis.call('GET', KEYS[1])",
-    "return {redis.pcall('INCR', KEYS[2] or ARGV[1]), redis.call('TYPE', KEYS[1])}",
+    "return {redis.pcall('INCR', KEYS[2] or '{tag}1'), redis.call('TYPE', KEYS[1])}",
     "redis.call('SELECT', 1) return redis.call('INCR', KEYS[1])",
     "redis.call('SET', KEYS[1], 'text') return redis.call('LPOP', KEYS[1])",
 ];
@@ -59,7 +59,8 @@ fn replies(workers: usize, input: &[u8], mut next_len: impl FnMut() -> usize) ->
 
 /// The replies of three nodes, and how many keys they hold in the end, replicas included.
 fn replies_of_three(input: &[u8], mut next_len: impl FnMut() -> usize) -> (Vec<u8>, u64) {
-    let mut nodes = Linked::new(Clock::manual(Wall(1_700_000_000_000)), 3, 2);
+    let clock = Clock::manual(Wall(1_700_000_000_000));
+    let mut nodes = Linked::new(clock.clone(), 3, 2);
     let key = nodes.workers[0].accept(String::new(), String::new(), 0).expect("there is room");
     let (mut rest, mut replies) = (input, Vec::new());
     while !rest.is_empty() {
@@ -76,6 +77,16 @@ fn replies_of_three(input: &[u8], mut next_len: impl FnMut() -> usize) -> (Vec<u
             nodes.turn(0, |worker| worker.trim(key));
             nodes.until_quiet();
         }
+    }
+    // Replicas are told on a timer that a transaction has ended. Keys must not expire meanwhile.
+    for _ in 0..10 {
+        let wall = clock.wall();
+        clock.advance(std::time::Duration::from_millis(20));
+        clock.set_wall(wall);
+        for node in 0..3 {
+            nodes.turn(node, Worker::tick);
+        }
+        nodes.until_quiet();
     }
     (replies, nodes.keys_held())
 }
@@ -129,9 +140,7 @@ fn program(random: &mut Random) -> Vec<Vec<u8>> {
                 33 => spaced("HSET", key, &format!("f v{}", " g 1".repeat(random.below(9) as usize))),
                 34 => spaced("ZADD", key, &format!("CH {} a {} b", random.below(3), random.below(3))),
                 35..39 => {
-                    // In one slot: replicas hear of a transaction's end on a timer, which never fires here.
-                    let other = if key.starts_with('{') { format!("{key}0") } else { format!("{{{key}}}") };
-                    let script = SCRIPTS[name as usize - 35];
+                    let (script, other) = (SCRIPTS[name as usize - 35], format!("key:{}", random.below(200)));
                     vec!["EVAL".into(), script.into(), (1 + random.below(2)).to_string(), key, other]
                 }
                 _ => vec!["TTL".into(), key],
