@@ -82,10 +82,11 @@ fn rule_4_a_pause_between_the_value_and_the_reply_is_noticed() {
 
 #[test]
 fn rule_4_a_pause_is_noticed_by_what_other_nodes_sent() {
-    // A request for a read lease would split the batch.
-    let mut cluster = Cluster::settled(Setup { workers: 1, replica_reads: false, ..Setup::default() });
+    let mut cluster = Cluster::settled(Setup { workers: 1, ..Setup::default() });
     cluster.net.delay_max = Duration::from_nanos(1);
-    let key = cluster.key_on(0, "k");
+    // Node 1 has no copy of the key, so it forwards reads too.
+    let mut keys = (0..100).map(|number| cluster.key_on(0, &format!("k{number}")));
+    let key = keys.find(|key| !cluster.replicas_of(key).contains(&1)).expect("half of all keys");
     let client = cluster.connect(1);
     for (command, expected) in [(format!("GET {key}"), "TRYAGAIN"), (format!("SET {key} v"), "INDOUBT")] {
         cluster.until("a lease", |cluster| cluster.nodes[0].shared.lease().holds(cluster.now()));
