@@ -25,6 +25,7 @@ mod plan;
 mod rule;
 mod selector;
 mod show;
+mod token;
 mod user;
 mod users;
 
@@ -35,5 +36,6 @@ pub use log::{AclLog, LogContext, Refused};
 pub use password::Digest;
 pub use rule::RuleError;
 pub use selector::Reason;
+pub use token::without_token;
 pub use user::{DEFAULT_USER, User};
 pub use users::{Users, described, line};

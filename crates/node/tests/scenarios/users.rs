@@ -1,6 +1,7 @@
 //! Users: changed on one node and in force on all of them, checked wherever a command can run.
 
 mod databases;
+mod tokens;
 
 use crate::harness::client::{code, text};
 use crate::harness::{Cluster, Setup};

@@ -7,7 +7,7 @@ use super::Ran;
 use crate::base::KeyLocation;
 use crate::base::transaction_id::Mode;
 use crate::execute::{Executor, INLINE_MAX, LockSet, NodeHost, Rules};
-use commands::acl::check_command;
+use commands::acl::{check_command, without_token};
 use commands::{Args, Command, Flags, Placed};
 use protocol::Reply;
 use scripting::{Host, Level, Refusal, Tick};
@@ -120,6 +120,9 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
             Some(command) => self.rules.check(shared, *db, (command, args), refused)?,
             None => self.rules.find(shared, *db, args, refused)?,
         };
+        let reduced =
+            self.rules.caller.as_ref().and_then(|caller| without_token(&caller.user, *db, command, args));
+        let args = reduced.as_deref().map_or(args, Args::new);
         let (started, before) = (self.executor.shared.clock.mono(), reply.len());
         let has_run = if command.run.is_keyed() {
             self.run_on_keys(command, args, reply).is_some()

@@ -14,6 +14,7 @@ use crate::worker::poll::{Poll, Then};
 use crate::worker::{
     Env, Invocation, Meta, Outcome, ParsedBatch, PeerLinks, Queues, Transactions, Worker, multi,
 };
+use commands::acl::without_token;
 use commands::session::{ReplyMode, SessionCtx};
 use commands::table::SessionFn;
 use commands::{Args, Command, Properties, Run, transaction as texts};
@@ -223,6 +224,8 @@ impl Worker {
         {
             return Next::Wait;
         }
+        let reduced = without_token(&connection.session.user, connection.next_db(), command, args);
+        let args = reduced.as_deref().map_or(args, Args::new);
         if connection.transaction.is_some() && !command.has(Properties::NOT_QUEUED) {
             return self.env.queue(connection, command, args, mode);
         }

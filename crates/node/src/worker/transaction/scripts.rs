@@ -157,6 +157,12 @@ impl TransactionRunner<'_> {
                 return Ok(());
             }
         };
+        if let Some(caller) = &script.rules.caller
+            && let Some(reduced) = commands::acl::without_token(&caller.user, script.db, command, args)
+        {
+            let called = Called { argv: crate::base::Argv::copy_of(&reduced), version: called.version };
+            return self.begin_call(script, called, attempt, context);
+        }
         attempt.rounds.needs_room |= script.rules.needs_room(command) && !context.is_full;
         self.notifier().remember_call(context.reply_to, command, args);
         script.rules.has_written |= command.flags.has(Flags::WRITE);

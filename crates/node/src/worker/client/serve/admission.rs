@@ -18,6 +18,13 @@ use commands::{
 };
 use protocol::Reply;
 
+impl Connection {
+    /// The database of the next command, which inside MULTI follows the queued SELECTs.
+    pub(super) fn next_db(&self) -> u8 {
+        self.transaction.as_ref().map_or(self.session.db, |transaction| transaction.db)
+    }
+}
+
 impl Env {
     /// Applies `rename-command` and `databases`. If the name is hidden, answers and returns false.
     pub(super) fn translate(&self, connection: &mut Connection, argv: &mut parsed_batch::Argv<'_>) -> bool {
@@ -177,7 +184,7 @@ impl Cron {
         };
         connection.session.last_command = command.name;
         let session = &connection.session;
-        let db = connection.transaction.as_ref().map_or(session.db, |transaction| transaction.db);
+        let db = connection.next_db();
         let refusal = if !session.authenticated && !command.flags.has(Flags::NO_AUTH) {
             Some("NOAUTH Authentication required.".to_owned())
         } else if connection.transaction.is_some() && command.flags.has(Flags::NO_MULTI) {

@@ -4,6 +4,7 @@ use crate::base::{Counter, Delivery, OUT_OF_MEMORY, Owner, SlabId, unconfirmed};
 use crate::shared::LARGE_BYTES;
 use crate::wire::Request;
 use crate::worker::{Caller, Clients, Env, Invocation, Outcome, Worker, only_reads};
+use commands::acl::without_token;
 use commands::{Args, Command, Flags, Run};
 use protocol::Reply;
 
@@ -25,6 +26,8 @@ impl Worker {
             self.clients.paused_calls.push(call);
             return;
         }
+        let reduced = call.user.as_ref().and_then(|user| without_token(user, call.db, command, args));
+        let args = reduced.as_deref().map_or(args, Args::new);
         self.sampler.sample_command(&mut self.env, command, args);
         let caller = Caller {
             reply: Vec::new(),

@@ -66,7 +66,8 @@ fn fits(batch: &ParsedBatch, step: &Step) -> bool {
     step.fast_op == FastOp::Ping || step.is_single_key_fast && !batch.locations(step).is_empty()
 }
 
-/// The first of `steps` that `user` may not run, or that writes while command events are on; else their end.
+/// The first of `steps` that `user` may not run as it is, or that writes while command events are on; else
+/// their end.
 #[inline(never)]
 fn first_left_out(
     (user, db): (&User, u8),
@@ -83,7 +84,10 @@ fn first_left_out(
         };
         if !user.is_unrestricted() {
             batch.argv(index, input, &mut argv);
-            if check_command(user, db, command, Args::new(&argv)).is_err() {
+            let args = Args::new(&argv);
+            if check_command(user, db, command, args).is_err()
+                || commands::acl::without_token(user, db, command, args).is_some()
+            {
                 return index;
             }
         }
