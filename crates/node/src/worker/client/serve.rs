@@ -29,6 +29,28 @@ enum Next {
     Wait,
 }
 
+impl Env {
+    /// Answers a command that was not admitted. That spoils an open transaction, and a refused EXEC ends it.
+    fn refuse(&self, connection: &mut Connection, args: Args<'_>, mut error: String) -> Next {
+        let ends = args.is(0, "exec") && connection.transaction.is_some();
+        if ends && !error.starts_with(texts::EXEC_REFUSED) {
+            error.insert_str(0, texts::EXEC_REFUSED);
+        }
+        if error.starts_with(texts::EXEC_REFUSED) {
+            // Tokens of a pipelined WATCH that come later would outlive it.
+            if connection.watches_to_come > 0 {
+                return Next::Wait;
+            }
+            multi::end_transaction(connection);
+        } else if let Some(transaction) = &mut connection.transaction {
+            transaction.spoiled = true;
+        }
+        let mode = connection.session.reply_mode;
+        self.answer_error(connection, &error, mode);
+        Next::Continue
+    }
+}
+
 impl Worker {
     /// Runs the commands that have arrived on a connection, as far as they can be run now.
     pub fn process(&mut self, conn_id: SlabId) {
@@ -199,23 +221,7 @@ impl Worker {
         }
         let command = match self.cron.admit(&mut self.env, &mut self.queues, connection, args, command) {
             Ok(command) => command,
-            Err(mut error) => {
-                let ends = args.is(0, "exec") && connection.transaction.is_some();
-                if ends && !error.starts_with(texts::EXEC_REFUSED) {
-                    error.insert_str(0, texts::EXEC_REFUSED);
-                }
-                if error.starts_with(texts::EXEC_REFUSED) {
-                    // Tokens of a pipelined WATCH that come later would outlive it.
-                    if connection.watches_to_come > 0 {
-                        return Next::Wait;
-                    }
-                    multi::end_transaction(connection);
-                } else if let Some(transaction) = &mut connection.transaction {
-                    transaction.spoiled = true;
-                }
-                self.env.answer_error(connection, &error, mode);
-                return Next::Continue;
-            }
+            Err(error) => return self.env.refuse(connection, args, error),
         };
         if self.env.paused(command, args, Some((conn_id, connection)))
             || follows_replies(command, connection)
