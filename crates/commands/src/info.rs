@@ -378,6 +378,8 @@ pub struct ReplicationInfo {
     pub offset: u64,
     /// Nodes that replicate at least one of them.
     pub replicas: Vec<ReplicaInfo>,
+    /// The in-sync replicas of the partition that has the fewest: as many as WAIT can count.
+    pub replicas_per_write: usize,
     /// With `min-replicas-to-write`, the fewest good replicas that any partition has.
     pub good_replicas: Option<usize>,
     /// How lagging replicas caught up.

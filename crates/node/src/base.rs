@@ -15,6 +15,7 @@ pub(crate) mod slab;
 pub mod stats;
 pub(crate) mod subscriptions;
 pub(crate) mod transaction_id;
+pub(crate) mod wait;
 
 pub(crate) use self::argv::{Argv, ArgvIter};
 pub(crate) use self::errors::{

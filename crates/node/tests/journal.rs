@@ -226,9 +226,11 @@ fn waitaof_waits_for_the_log_of_this_node() {
     let mut node = Node::start(&Book::new(false), &BTreeMap::new());
     let none = "*2\r\n:0\r\n:0\r\n";
     let own = "*2\r\n:1\r\n:0\r\n";
-    assert_eq!(node.run(&["WAITAOF 1 0 0"]), own, "nothing was written");
+    let in_script = "EVAL return(redis.call('WAITAOF',1,0,0)) 0";
+    assert_eq!(node.run(&["WAITAOF 1 0 0", in_script]), own.repeat(2), "nothing was written");
     assert_eq!(node.run(&["SET k 1", "SET l 2", "WAITAOF 0 0 0"]), format!("+OK\r\n+OK\r\n{none}"));
     assert_eq!(node.run(&["MULTI", "WAITAOF 1 0 0", "EXEC"]), format!("+OK\r\n+QUEUED\r\n*1\r\n{none}"));
+    assert_eq!(node.run(&[in_script]), none);
     assert_eq!(node.run(&["WAITAOF 1 0 0"]), "");
     let after = |node: &mut Node, position, millis: u64| {
         node.shared.journal_is_durable(position);

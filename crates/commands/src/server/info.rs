@@ -356,7 +356,8 @@ fn stats(out: &mut Text, data: &InfoData) {
 fn replication(out: &mut Text, data: &InfoData) {
     let replication = &data.replication;
     out.field("role", "master");
-    out.field("connected_slaves", replication.replicas.len());
+    // Clients pass this number to WAIT. Each listed node replicates only some partitions, so it can be lower.
+    out.field("connected_slaves", replication.replicas_per_write.min(replication.replicas.len()));
     if let Some(count) = replication.good_replicas {
         out.field("min_slaves_good_slaves", count);
     }

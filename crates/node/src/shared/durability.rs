@@ -1,5 +1,7 @@
 //! Releases the replies and acknowledgements that wait for the disk.
 
+mod wait;
+
 use crate::partition::journal::Awaiting;
 use crate::partition::{HeldAnswer, Journal, Kept};
 use crate::shared::{Mail, Shared};

@@ -48,6 +48,7 @@ impl Shared {
         info.hot_keys = self.hot_keys_info();
         self.fill_hypercache(&mut info, &routing, now);
         info.replication = self.replication(&figures);
+        info.replication.replicas_per_write = self.fewest_replicas() as usize;
         for (&db, &(keys, expires)) in &figures.keys {
             if keys > 0 {
                 let mean = figures.expiry_time_sums.get(&db).and_then(|sum| sum.checked_div(expires.into()));

@@ -33,9 +33,11 @@ pub(crate) enum Topic {
     /// From level 6: a database, as one byte. Answered with little-endian words: its four counters, then for
     /// each whole copy 1 at the primary, the partition, keys, keys with a TTL and bytes.
     StoreFigures = 10,
+    /// From level 8: answered at once with a [`crate::base::wait::Confirmed`] for all that the node has written.
+    Confirmed = 11,
 }
 
-const TOPICS: [Topic; 11] = [
+const TOPICS: [Topic; 12] = [
     Topic::Client,
     Topic::KeyCounts,
     Topic::Scripts,
@@ -47,6 +49,7 @@ const TOPICS: [Topic; 11] = [
     Topic::Durable,
     Topic::StoreUsage,
     Topic::StoreFigures,
+    Topic::Confirmed,
 ];
 
 impl Topic {

@@ -99,22 +99,12 @@ impl Rules {
                 *db = session.db;
             }
             Run::Nodes { .. } => host.run_for_all_nodes(command, args, published, reply),
-            // WAIT does not block in a script.
-            Run::Connection(ConnectionOp::Wait) => {
-                match args.tail(1).iter().all(|arg| protocol::parse_i64(arg).is_some()) {
-                    true => reply.integer(host.shared.replicas_in_sync(|| host.figures().lags)),
-                    false => reply.error(commands::transaction::NOT_AN_INTEGER),
+            // A script can neither wait nor ask other nodes.
+            Run::Connection(op @ (ConnectionOp::Wait | ConnectionOp::WaitAof)) => {
+                match host.shared.parse_wait(op, args) {
+                    Ok((wanted, _)) => wanted.reply(host.shared.confirmed_for_certain(wanted), reply),
+                    Err(error) => reply.error(&error),
                 }
-            }
-            // Nothing that a script writes is in any log before it ends.
-            Run::Connection(ConnectionOp::WaitAof) => {
-                let has_log = host.shared.durability.journal.read().is_some();
-                if let Err(error) = commands::transaction::parse_waitaof(args, has_log) {
-                    return reply.error(&error);
-                }
-                reply.array(2);
-                reply.integer(0);
-                reply.integer(0);
             }
             _ => reply.error(Refusal::NotFromScript.text()),
         }

@@ -1,16 +1,19 @@
 //! WAIT and WAITAOF: how far replicas and on-disk logs have confirmed a connection's writes.
 //!
 //! Those writes may have run on any node. Where their replies do not prove enough (`acks primary`, or a log
-//! that is synced later), every node is asked to confirm all that it has written so far.
+//! that is synced later), every node is asked to confirm all that it has written so far. A command
+//! that must not wait asks only how far each node has come.
 
 use super::connection::Connection;
-use crate::base::{Delivery, Owner, ReplyTo, SlabId};
-use crate::wire::query::Topic;
-use crate::worker::poll::Poll;
+use crate::base::wait::{Confirmed, Wanted};
+use crate::base::{Argv, Delivery, Owner, ReplyTo, SlabId};
+use crate::wire::query::{Query, Topic};
+use crate::worker::poll::{Poll, Then};
 use crate::worker::{Clients, Env, Queues};
-use commands::blocking::milliseconds;
+use cluster::FeatureLevel;
+use commands::other_nodes::Answers;
 use commands::session::ReplyMode;
-use commands::{Args, ConnectionOp, transaction as texts};
+use commands::{Args, ConnectionOp};
 use protocol::{Reply, Version};
 use std::cell::OnceCell;
 use std::time::Duration;
@@ -38,12 +41,12 @@ enum Progress {
 }
 
 impl Wait {
-    /// As [`Env::confirmed`], for all nodes.
-    fn confirmed(&self, env: &Env, known: &OnceCell<i64>) -> (bool, i64) {
+    /// As [`Env::confirmed_here`], for all nodes.
+    fn confirmed(&self, env: &Env, known: &OnceCell<i64>) -> Confirmed {
         match self.progress {
-            Progress::Local => env.confirmed(self.wanted, known),
-            Progress::Asking(_) | Progress::Failed => (false, 0),
-            Progress::Confirmed => (true, env.shared.fewest_replicas()),
+            Progress::Local => env.confirmed_here(self.wanted, known),
+            Progress::Asking(_) | Progress::Failed => Confirmed::default(),
+            Progress::Confirmed => Confirmed { is_on_disk: true, replicas: env.shared.fewest_replicas() },
         }
     }
 
@@ -52,66 +55,57 @@ impl Wait {
     }
 }
 
-/// What a WAIT waits for.
-#[derive(Clone, Copy)]
-pub(crate) enum Wanted {
-    /// WAIT: the number of replicas.
-    Replicas(i64),
-    /// WAITAOF: whether this node's log must be durable up to `position`, and how many replicas' logs.
-    Logs { own: bool, position: u64, replicas: i64 },
-}
-
 impl Env {
-    /// Parses the arguments of WAIT or WAITAOF: the condition, and the timeout in milliseconds.
-    pub(crate) fn wanted(&self, is_wait: bool, args: Args<'_>) -> Result<(Wanted, u64), String> {
-        let number = |at: usize| args.get(at).and_then(protocol::parse_i64).ok_or(texts::NOT_AN_INTEGER);
-        let timeout = |at: usize| milliseconds(args.at(at)).map_err(|error| error.to_string());
-        if is_wait {
-            return Ok((Wanted::Replicas(number(1)?), timeout(2)?));
-        }
-        let position = self.shared.durability.journal.read().as_ref().map(|journal| journal.position());
-        let (own, replicas, timeout) = texts::parse_waitaof(args, position.is_some())?;
-        Ok((Wanted::Logs { own, position: position.unwrap_or(u64::MAX), replicas }, timeout))
+    /// Answers a WAIT or WAITAOF that does not wait: one in a MULTI, or one that asks for nothing. Where the
+    /// other nodes must be asked, the first call returns the query, and a second takes their `answers`.
+    pub(crate) fn answer_wait(
+        &self,
+        op: ConnectionOp,
+        args: Args<'_>,
+        answers: Option<Answers>,
+        reply: &mut Reply<'_>,
+    ) -> Option<Query> {
+        let wanted = match self.shared.parse_wait(op, args) {
+            Ok((wanted, _)) => wanted,
+            Err(error) => {
+                reply.error(&error);
+                return None;
+            }
+        };
+        let confirmed = match answers {
+            None if self.asks_for_counts(wanted) => {
+                return Some(Query { argv: Topic::Confirmed.query(&[]), is_change: false });
+            }
+            Some(Answers { replies, silent }) if silent.is_empty() => {
+                let others = replies.iter().map(|(_, value)| Confirmed::decode(value).unwrap_or_default());
+                others.fold(self.confirmed_here(wanted, &OnceCell::new()), Confirmed::and)
+            }
+            _ => self.shared.confirmed_for_certain(wanted),
+        };
+        wanted.reply(confirmed, reply);
+        None
     }
 
-    pub(crate) fn reply_wait(&self, wanted: Wanted, reply: &mut Reply<'_>) {
-        reply_confirmed(wanted, self.confirmed(wanted, &OnceCell::new()), reply);
+    fn asks_for_counts(&self, wanted: Wanted) -> bool {
+        self.routing.map.feature_level() >= FeatureLevel::V0_2 && self.shared.depends_on_other_nodes(wanted)
     }
 
     /// What the nodes must confirm first, if anything.
     fn first_to_confirm(&self, wanted: Wanted) -> Option<Topic> {
-        let syncs_later = || self.shared.durability.journal.read().as_ref().is_some_and(|it| !it.confirms());
         match wanted {
-            _ if !self.routing.can_query() => None,
-            Wanted::Replicas(..=0) | Wanted::Logs { own: false, replicas: 0, .. } => None,
-            Wanted::Logs { .. } if !syncs_later() => None,
-            _ if !self.shared.config.wait_for_in_sync => Some(Topic::Replicated),
-            Wanted::Logs { .. } => Some(Topic::Durable),
-            Wanted::Replicas(_) => None,
+            _ if !self.routing.has_queries() || !self.shared.depends_on_other_nodes(wanted) => None,
+            // Without a log there is nothing to confirm, and with one that is synced at once only replicas.
+            Wanted::Logs { position: u64::MAX, .. } => None,
+            Wanted::Logs { replicas: 0, .. } if !self.shared.syncs_later() => None,
+            _ if self.shared.config.wait_for_in_sync => Some(Topic::Durable),
+            _ => Some(Topic::Replicated),
         }
     }
 
-    /// How many replicas end a wait for `wanted`. Each node that INFO lists replicates only some partitions,
-    /// so a client that asks for as many is answered once its writes have all the copies they will ever get.
-    fn enough_replicas(&self, wanted: i64) -> i64 {
-        let is_listed = wanted <= self.routing.followers.len() as i64;
-        if is_listed { wanted.min(i64::from(self.routing.map.replication_factor) - 1) } else { wanted }
-    }
-
-    /// Whether the local log is durable far enough, and the in-sync replica count (a scan, unless `known`).
-    fn confirmed(&self, wanted: Wanted, known: &OnceCell<i64>) -> (bool, i64) {
-        let in_sync =
-            || *known.get_or_init(|| self.shared.replicas_in_sync(|| self.shared.replication_lag()));
-        match wanted {
-            Wanted::Replicas(_) => (false, in_sync()),
-            Wanted::Logs { position, .. } => {
-                let durable = self.shared.durability.durable_up_to.load(std::sync::atomic::Ordering::Acquire);
-                // Only with `appendfsync always` does a replica's confirmation say that its log is on disk.
-                let confirms =
-                    self.shared.durability.journal.read().as_ref().is_some_and(|journal| journal.confirms());
-                (position <= durable, if confirms { in_sync() } else { 0 })
-            }
-        }
+    /// Counting the replicas that do not lag takes a scan, unless it is `known`.
+    fn confirmed_here(&self, wanted: Wanted, known: &OnceCell<i64>) -> Confirmed {
+        let count = || self.shared.replicas_in_sync(|| self.shared.replication_lag());
+        self.shared.confirmed_here(wanted, || *known.get_or_init(count))
     }
 }
 
@@ -135,18 +129,12 @@ impl Clients {
         }
     }
 
-    fn end_wait(
-        &mut self,
-        env: &Env,
-        queues: &mut Queues,
-        wait: &Wait,
-        confirmed: Result<(bool, i64), &str>,
-    ) {
+    fn end_wait(&mut self, env: &Env, queues: &mut Queues, wait: &Wait, confirmed: Result<Confirmed, &str>) {
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, wait.version);
         match confirmed {
             Err(error) => reply.error(error),
-            Ok(confirmed) => reply_confirmed(wait.wanted, confirmed, &mut reply),
+            Ok(confirmed) => wait.wanted.reply(confirmed, &mut reply),
         }
         let reply_to = env.reply_to(Owner::Connection(wait.connection), wait.slot);
         self.note_blocked(env, reply_to, false);
@@ -184,18 +172,12 @@ impl Clients {
         }
         let (now, in_sync) = (env.now, OnceCell::new());
         for wait in std::mem::take(&mut self.waits) {
-            let (own, replicas) = wait.confirmed(env, &in_sync);
-            let is_enough = match wait.wanted {
-                Wanted::Replicas(wanted) => replicas >= env.enough_replicas(wanted),
-                Wanted::Logs { own: wanted, replicas: others, .. } => {
-                    own >= wanted && replicas >= env.enough_replicas(others)
-                }
-            };
-            if is_enough
+            let confirmed = wait.confirmed(env, &in_sync);
+            if wait.wanted.is_met_by(confirmed)
                 || wait.progress == Progress::Failed
                 || wait.deadline.is_some_and(|deadline| deadline <= now)
             {
-                self.end_wait(env, queues, &wait, Ok((own, replicas)));
+                self.end_wait(env, queues, &wait, Ok(confirmed));
             } else {
                 self.waits.push(wait);
             }
@@ -211,22 +193,33 @@ impl Clients {
         (op, args): (ConnectionOp, Args<'_>),
         mode: ReplyMode,
     ) -> Option<bool> {
-        let timeout = match env.wanted(op == ConnectionOp::Wait, args) {
-            Ok((_, timeout)) => timeout,
+        let (wanted, timeout) = match env.shared.parse_wait(op, args) {
+            Ok(parsed) => parsed,
             Err(error) => return env.answer(connection, Err(&error), mode),
         };
-        // Replies of earlier writes come first; once they are out, those writes are committed.
+        // Replies of earlier writes come first; once they are out, those writes are committed, and the log
+        // position covers them.
         if connection.open_replies() > 0 {
             return None;
         }
-        // Only now does the log position cover all of those writes.
-        let Ok((wanted, _)) = env.wanted(op == ConnectionOp::Wait, args) else { return None };
-        let slot = connection.next_slot();
+        let (slot, version) = (connection.next_slot(), connection.session.version);
+        let reply_to = env.reply_to(Owner::Connection(key), slot);
         let discard = connection.discards(mode);
         connection.await_reply(true, discard);
+        if wanted.is_met_by(Confirmed::default()) {
+            let mut bytes = Vec::new();
+            if let Some(query) = env.answer_wait(op, args, None, &mut Reply::new(&mut bytes, version)) {
+                let command = commands::find(args).expect("it has been found before");
+                let argv = Argv::copy_of(args.as_slice());
+                let then = Then::Rerun { conn_id: key, command, argv, reply_to };
+                queues.polls.push(Poll::of_question(env, query, then));
+            } else {
+                queues.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
+            }
+            return Some(false);
+        }
         let deadline = (timeout > 0).then(|| env.now + Duration::from_millis(timeout));
-        let version = connection.session.version;
-        let (reply_to, topic) = (env.reply_to(Owner::Connection(key), slot), env.first_to_confirm(wanted));
+        let topic = env.first_to_confirm(wanted);
         queues.polls.extend(topic.map(|topic| Poll::of_wait(env, topic, reply_to)));
         let progress = topic.map_or(Progress::Local, Progress::Asking);
         self.waits.push(Wait { connection: key, slot, version, wanted, deadline, progress });
@@ -236,12 +229,4 @@ impl Clients {
         connection.session.blocked = self.waits.iter().any(|wait| wait.connection == key);
         Some(false)
     }
-}
-
-fn reply_confirmed(wanted: Wanted, (own, replicas): (bool, i64), reply: &mut Reply<'_>) {
-    if matches!(wanted, Wanted::Logs { .. }) {
-        reply.array(2);
-        reply.integer(i64::from(own));
-    }
-    reply.integer(replicas);
 }

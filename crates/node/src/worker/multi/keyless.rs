@@ -131,10 +131,11 @@ impl Worker {
             Run::Connection(ConnectionOp::Unwatch) => reply.ok(),
             Run::Connection(ConnectionOp::Monitor) => reply.error(commands::server::monitor::DENIED),
             // WAIT cannot block in a MULTI: reply with the current state.
-            _ => match self.env.wanted(command.is(ConnectionOp::Wait), Args::new(&list)) {
-                Ok((wanted, _)) => self.env.reply_wait(wanted, &mut reply),
-                Err(error) => reply.error(&error),
-            },
+            _ => {
+                let op =
+                    if command.is(ConnectionOp::Wait) { ConnectionOp::Wait } else { ConnectionOp::WaitAof };
+                query = self.env.answer_wait(op, Args::new(&list), answers, &mut reply);
+            }
         }
         connection.closing |= connection.session.close_after_reply;
         self.notify.follow_tracking(&self.env, &mut self.queues, &mut self.peers, conn_id, &connection);

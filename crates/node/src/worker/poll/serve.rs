@@ -30,6 +30,10 @@ impl Worker {
                 self.env.shared.count_keys().encode(&mut reply);
                 Some(())
             }
+            Some(Topic::Confirmed) => {
+                self.env.shared.confirmed_so_far().encode(&mut reply);
+                Some(())
+            }
             Some(Topic::StoreUsage) => arguments
                 .first()
                 .and_then(|it| self.env.shared.exchange_usage(it))

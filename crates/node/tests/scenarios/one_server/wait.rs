@@ -1,22 +1,51 @@
 //! WAIT and WAITAOF, for writes that ran on other nodes.
 
-use super::{MOMENT, ask, block, start};
-use crate::harness::client::text;
+use super::{MOMENT, ask, block, multi, start};
+use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup};
 use node::Journal;
 
+/// The replies to a command that asks for nothing: on its own, in a MULTI, and in a script.
+fn without_waiting(cluster: &mut Cluster, client: ClientId, command: &str) -> [String; 3] {
+    let (alone, all) = (ask(cluster, client, command), multi(cluster, client, &[command]));
+    let in_script = ask(cluster, client, &format!("EVAL return(redis.call(unpack(ARGV))) 0 {command}"));
+    [alone, all[1..all.len() - 1].to_owned(), in_script]
+}
+
 #[test]
-fn waiting_for_the_listed_replicas_ends_with_the_true_number_of_copies() {
+fn connected_slaves_is_the_most_that_a_wait_gets() {
     for (copies, waits_for_in_sync) in [(2, true), (2, false), (3, true)] {
         let (mut cluster, [a, ..]) =
             start(Setup { copies, waits_for_in_sync, partitions: 64, ..Setup::default() });
-        assert!(ask(&mut cluster, a, "INFO replication").contains("connected_slaves:2\r\n"));
+        let (replicas, info) = (copies - 1, ask(&mut cluster, a, "INFO replication"));
+        assert!(info.contains(&format!("connected_slaves:{replicas}\r\n")) && info.contains("slave1:"));
         cluster.check(a, "SET k v", "OK");
-        let replicas = format!("({})", copies - 1);
-        cluster.check(a, "WAIT 2 0", &replicas);
-        block(&mut cluster, a, "WAIT 3 200");
-        assert_eq!(text(&cluster.wait(a)), replicas);
+        cluster.check(a, &format!("WAIT {replicas} 0"), &format!("({replicas})"));
+        block(&mut cluster, a, &format!("WAIT {copies} 200"));
+        assert_eq!(text(&cluster.wait(a)), format!("({replicas})"));
     }
+}
+
+#[test]
+fn a_wait_that_does_not_block_sees_the_lag_of_other_nodes() {
+    let (mut cluster, clients) = start(Setup { waits_for_in_sync: false, ..Setup::default() });
+    let key = cluster.key_on(0, "k");
+    let replica = cluster.replicas_of(&key)[0];
+    let client = clients[3 - replica];
+    cluster.net.stall(0, replica, true);
+    cluster.check(client, &format!("SET {key} v"), "OK");
+    assert_eq!(without_waiting(&mut cluster, client, "WAIT 0 0"), ["(0)"; 3]);
+    assert_eq!(multi(&mut cluster, client, &["WAIT 1 0"]), "[(0)]");
+    cluster.net.stall(0, replica, false);
+    cluster.run(MOMENT);
+    assert_eq!(without_waiting(&mut cluster, client, "WAIT 0 0")[..2], ["(1)"; 2]);
+}
+
+#[test]
+fn with_acks_insync_the_replies_have_confirmed_the_replicas() {
+    let (mut cluster, [a, ..]) = start(Setup::default());
+    cluster.check(a, "SET k v", "OK");
+    assert_eq!(without_waiting(&mut cluster, a, "WAIT 0 0"), ["(1)"; 3]);
 }
 
 #[test]
@@ -63,9 +92,11 @@ fn waitaof_waits_for_the_log_that_has_the_write() {
         cluster.run(MOMENT);
         [0, 2].into_iter().for_each(|node| sync(&cluster, node));
         cluster.check(a, "WAITAOF 1 0 50", "[(0) (0)]");
-        block(&mut cluster, a, "WAITAOF 1 2 0");
+        assert_eq!(without_waiting(&mut cluster, a, "WAITAOF 0 0 0"), ["[(0) (0)]"; 3]);
+        block(&mut cluster, a, "WAITAOF 1 1 0");
         cluster.run(cluster.setup.forward_timeout);
         sync(&cluster, 1);
         assert_eq!(text(&cluster.wait(a)), "[(1) (1)]");
+        assert_eq!(without_waiting(&mut cluster, a, "WAITAOF 0 0 0")[..2], ["[(1) (0)]"; 2]);
     }
 }
