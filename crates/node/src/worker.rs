@@ -351,6 +351,7 @@ impl Worker {
                 }
                 Mail::Changed => {
                     self.refresh_routing();
+                    self.ask_for_pause();
                     self.advance_stores();
                     self.clients.refresh_users(&self.env, &mut self.queues, &self.blocking);
                     self.retry_deferred();

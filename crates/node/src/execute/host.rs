@@ -4,6 +4,7 @@ use crate::base::platform::Ended;
 use crate::base::{Argv, Delivery, Outgoing, ReplyTo, SlabId, Subscriber, denied};
 use crate::partition::locks::LockedStates;
 use crate::partition::{Role, State};
+use crate::shared::clients::pause::PauseScope;
 use crate::shared::remote_subscriptions::RemoteSubscriptions;
 use crate::shared::totals::Totals;
 use crate::shared::{ClientRecord, Mail, Shared, libraries};
@@ -107,6 +108,10 @@ impl NodeHost<'_> {
             self.is_late = ended.is_some();
             self.shared.propose_settings(changes, ended.unwrap_or_else(|| Box::new(drop)));
         }
+    }
+
+    fn pause_scope(&self) -> PauseScope {
+        if self.cluster_enabled() { PauseScope::Node } else { PauseScope::Cluster }
     }
 
     pub(crate) fn figures(&self) -> Totals {
@@ -317,11 +322,11 @@ impl Host for NodeHost<'_> {
     }
 
     fn pause_clients(&mut self, until: Mono, what: Pause) {
-        self.shared.pause(until, what, self.now);
+        self.shared.pause(self.pause_scope(), until, what, self.now);
     }
 
     fn unpause_clients(&mut self) {
-        self.shared.unpause();
+        self.shared.unpause(self.pause_scope(), self.now);
     }
 
     fn unblock_client(&mut self, id: u64, how: Unblock) -> bool {

@@ -1,8 +1,11 @@
 //! The clients of all workers: their records, MONITOR and `CLIENT PAUSE`.
 
+pub(crate) mod pause;
+
+use self::pause::Pauses;
 use crate::base::{SlabId, Subscriber};
 use crate::shared::{Mail, Shared};
-use commands::host::{ClientInfo, Pause};
+use commands::host::ClientInfo;
 use commands::server::monitor;
 use commands::{Args, Command};
 use parking_lot::Mutex;
@@ -25,15 +28,6 @@ pub(crate) struct ClientRecord {
     pub(crate) described: Mono,
 }
 
-/// A `CLIENT PAUSE` in force.
-#[derive(Debug)]
-pub(crate) struct Paused {
-    pub(crate) until: Mono,
-    pub(crate) what: Pause,
-    /// Connections whose commands it holds back, by worker.
-    pub(crate) clients: HashSet<(u16, SlabId)>,
-}
-
 /// The clients of all workers.
 #[derive(Default)]
 pub(crate) struct ClientRegistry {
@@ -43,7 +37,7 @@ pub(crate) struct ClientRegistry {
     pub(crate) blocked: Mutex<HashSet<(u16, SlabId)>>,
     /// Whether any partition may have blocked clients.
     pub(crate) has_blocked: AtomicBool,
-    pub(crate) paused: Mutex<Option<Paused>>,
+    pub(crate) pauses: Mutex<Pauses>,
     is_paused: AtomicBool,
     /// MONITOR clients, and whether there are any.
     pub(crate) monitors: Mutex<Vec<Subscriber>>,
@@ -66,12 +60,6 @@ impl Shared {
         self.clients.is_monitored.load(Ordering::Acquire)
     }
 
-    /// Whether a `CLIENT PAUSE` is in force.
-    #[inline]
-    pub(crate) fn is_paused(&self) -> bool {
-        self.clients.is_paused.load(Ordering::Acquire)
-    }
-
     /// Sends a command to all MONITOR clients; `from` is its origin as MONITOR prints it.
     #[inline]
     pub(crate) fn show_command(&self, now: Wall, db: u8, from: &str, (command, args): (&Command, Args<'_>)) {
@@ -90,46 +78,11 @@ impl Shared {
         }
     }
 
-    /// Begins a `CLIENT PAUSE`, or extends the time or scope of the current one.
-    pub(crate) fn pause(&self, until: Mono, what: Pause, now: Mono) {
-        let mut paused = self.clients.paused.lock();
-        match paused.as_mut().filter(|present| present.until > now) {
-            Some(present) => {
-                (present.until, present.what) = (present.until.max(until), present.what.max(what));
-            }
-            None => *paused = Some(Paused { until, what, clients: HashSet::new() }),
-        }
-        self.clients.is_paused.store(true, Ordering::Release);
-        drop(paused);
-        self.changed();
-    }
-
-    /// Ends a `CLIENT PAUSE`.
-    pub(crate) fn unpause(&self) {
-        let mut paused = self.clients.paused.lock();
-        *paused = None;
-        self.clients.is_paused.store(false, Ordering::Release);
-        drop(paused);
-        self.changed();
-    }
-
     /// Clients whose commands wait: for data, for replicas, or for the end of a `CLIENT PAUSE`.
     pub(crate) fn waiting_clients(&self) -> HashSet<(u16, SlabId)> {
         let mut waiting = self.clients.blocked.lock().clone();
-        if let Some(paused) = &*self.clients.paused.lock() {
-            waiting.extend(&paused.clients);
-        }
+        waiting.extend(&self.clients.pauses.lock().clients);
         waiting
-    }
-
-    /// Ends a pause that has expired.
-    pub(crate) fn end_pause(&self, now: Mono) {
-        let mut present = self.clients.paused.lock();
-        if present.take_if(|paused| paused.until <= now).is_some() {
-            self.clients.is_paused.store(false, Ordering::Release);
-            drop(present);
-            self.changed();
-        }
     }
 
     pub(crate) fn next_client_id(&self) -> u64 {

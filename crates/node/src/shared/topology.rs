@@ -58,6 +58,7 @@ impl Shared {
         self.make_cells(map.cluster_id, map.partitions);
         self.follow_stores(&map);
         let before = self.map();
+        self.note_return(&before, &map);
         let mut mail: Vec<Vec<(ReplyTo, Delivery)>> = self.mailboxes.iter().map(|_| Vec::new()).collect();
         // A lease is needed as soon as there is another node that could take over.
         let is_sole = map.is_sole_member(self.me());

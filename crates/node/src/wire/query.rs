@@ -35,9 +35,11 @@ pub(crate) enum Topic {
     StoreFigures = 10,
     /// From level 8: answered at once with a [`crate::base::wait::Confirmed`] for all that the node has written.
     Confirmed = 11,
+    /// From level 8: answered with [`crate::shared::clients::pause::Pauses::report`].
+    Pause = 12,
 }
 
-const TOPICS: [Topic; 12] = [
+const TOPICS: [Topic; 13] = [
     Topic::Client,
     Topic::KeyCounts,
     Topic::Scripts,
@@ -50,6 +52,7 @@ const TOPICS: [Topic; 12] = [
     Topic::StoreUsage,
     Topic::StoreFigures,
     Topic::Confirmed,
+    Topic::Pause,
 ];
 
 impl Topic {

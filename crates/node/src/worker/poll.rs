@@ -4,8 +4,10 @@
 //! every node has answered or has been declared failed, or at its deadline.
 
 mod finish;
+mod pause;
 mod serve;
 
+use self::pause::PauseRounds;
 use super::multi_node::scatter_gather::Kind;
 use crate::base::{Argv, Delivery, Invalidation, Owner, ReplyTo, Slab, SlabId};
 use crate::wire::query::{Query, Topic};
@@ -25,6 +27,7 @@ pub(crate) struct Polls {
     open: Slab<Poll>,
     /// Queries that wait until the log is on disk up to a position, each with when its sender gives up.
     awaiting_disk: Vec<(u64, ReplyTo, Mono)>,
+    pause_rounds: PauseRounds,
 }
 
 /// One poll.
@@ -67,6 +70,8 @@ pub(crate) enum Then {
     Wait(ReplyTo),
     /// A round of [`crate::shared::store_limits`] ends.
     Usage,
+    /// The other nodes have reported their `CLIENT PAUSE`.
+    Pause { requested_at: Mono },
 }
 
 impl Polls {
@@ -143,6 +148,7 @@ impl Worker {
 
     /// Resends what was lost, and ends what is overdue.
     pub(super) fn advance_polls(&mut self) {
+        self.ask_for_pause();
         if self.polls.is_busy() {
             self.answer_durable();
             self.polls.open.keys().into_iter().for_each(|key| self.advance_poll(key));
@@ -167,6 +173,8 @@ impl Worker {
         // Without a quorum, a node that cannot be reached will not be declared failed either.
         let is_futile = self.env.shared.is_cut_off() && targets.iter().all(|it| it.state != State::Sent);
         let poll = self.polls.open.get_mut(key).expect("sending ends no poll");
+        // A node that returns is about to get its links and its lease.
+        let is_futile = is_futile && !matches!(poll.then, Then::Pause { .. });
         (poll.targets, poll.query) = (targets, query);
         if is_futile || poll.is_complete() {
             self.finish_poll(key);

@@ -2,6 +2,7 @@
 
 mod clients;
 mod info;
+mod pause;
 mod scripts;
 mod wait;
 

@@ -170,9 +170,7 @@ impl Worker {
         self.notify.stop_tracking(&self.env, &mut self.queues, &mut self.peers, conn_id);
         self.clients.waits.retain(|wait| wait.connection != conn_id);
         self.env.shared.clients.blocked.lock().remove(&(who.worker, conn_id));
-        if let Some(paused) = &mut *self.env.shared.clients.paused.lock() {
-            paused.clients.remove(&(who.worker, conn_id));
-        }
+        self.env.shared.clients.pauses.lock().clients.remove(&(who.worker, conn_id));
         self.forget_blocked(conn_id);
     }
 

@@ -54,6 +54,7 @@ impl Worker {
                 let reports = answers.replies.iter().filter_map(|(_, value)| value.as_bytes());
                 self.env.shared.end_usage_round(reports, !answers.silent.is_empty());
             }
+            Then::Pause { requested_at } => self.end_pause_round(requested_at, &answers),
             Then::Wait(reply_to) => {
                 self.clients.advance_wait(&self.env, &mut self.queues, reply_to, answers.sum() == asked);
             }

@@ -34,6 +34,10 @@ impl Worker {
                 self.env.shared.confirmed_so_far().encode(&mut reply);
                 Some(())
             }
+            Some(Topic::Pause) => {
+                self.env.shared.clients.pauses.lock().report(self.env.now).encode(&mut reply);
+                Some(())
+            }
             Some(Topic::StoreUsage) => arguments
                 .first()
                 .and_then(|it| self.env.shared.exchange_usage(it))

@@ -64,6 +64,7 @@ impl Worker {
         }
     }
 
+    // long function: one list of what can become of a deferred command
     fn retry(&mut self, deferred: Deferred) -> Option<Deferred> {
         if let Owner::Link(link) = deferred.reply_to.owner {
             return self.retry_for_link(link, deferred);
@@ -72,6 +73,13 @@ impl Worker {
         self.env.route_again(&mut request);
         let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
         let (args, meta) = (Args::new(&argv), meta_of(&request, deadline));
+        if request.scope == Scope::Keys
+            && self.env.shared.is_paused()
+            && find(request.scope, args).is_some_and(|it| self.env.pauses_deferred(it, args, reply_to))
+        {
+            drop(argv);
+            return Some(Deferred { request, reply_to, deadline: self.env.deadline(), blocker: None });
+        }
         let mut out = Vec::new();
         let outcome = if self.env.now >= deadline {
             self.peers.note_missed_part(&self.env, &self.multi_node_ops, reply_to, &request);

@@ -1,7 +1,7 @@
 //! Whether a command may run now: it may be refused, paused, or queued in a transaction instead.
 
 use super::Next;
-use crate::base::{OUT_OF_MEMORY, SlabId};
+use crate::base::{OUT_OF_MEMORY, Owner, ReplyTo, SlabId};
 use crate::partition::NO_REPLICAS;
 use crate::wire::frame::Argv;
 use crate::worker::client::connection::Connection;
@@ -113,13 +113,28 @@ impl Env {
         let queue = transaction.filter(|_| command.is(ConnectionOp::Exec));
         let writes = is_write(command, args)
             || queue.is_some_and(|transaction| transaction.queue.iter().any(is_queued_write));
-        let mut paused = self.shared.clients.paused.lock();
-        let Some(paused) = paused.as_mut().filter(|paused| paused.until > self.now) else { return false };
-        let holds = (paused.what == Pause::All || writes) && !command.has(Properties::ENDS_PAUSE);
+        let mut pauses = self.shared.clients.pauses.lock();
+        let holds = match pauses.in_force(self.now) {
+            _ if command.has(Properties::ENDS_PAUSE) => false,
+            Some(Pause::All) => true,
+            // Health checks and handshakes need not wait until the node has learned of the cluster's pause.
+            _ if pauses.unknown_since().is_some() => writes || command.uses_database() || queue.is_some(),
+            Some(Pause::Write) => writes,
+            None => false,
+        };
         if holds && let Some((key, _)) = connection {
-            paused.clients.insert((self.worker(), key));
+            pauses.clients.insert((self.worker(), key));
         }
         holds
+    }
+
+    /// Whether a client's deferred command must wait for a pause that this node had missed when it came.
+    pub(crate) fn pauses_deferred(&self, command: &Command, args: Args<'_>, reply_to: ReplyTo) -> bool {
+        if !matches!(reply_to.owner, Owner::Connection(_) | Owner::Call(_)) {
+            return false;
+        }
+        let was_missed = self.shared.clients.pauses.lock().was_missed();
+        was_missed && self.paused(command, args, None)
     }
 
     pub(super) fn queue(
