@@ -249,19 +249,29 @@ impl Stats {
 
     /// Notes that a command was refused before it ran.
     pub fn rejected(&self, command: usize) {
+        self.rejected_times(command, 1);
+    }
+
+    /// Like [`Stats::rejected`], for several calls.
+    pub fn rejected_times(&self, command: usize, count: u64) {
         let cell = &self.commands[command];
-        cell.rejected.store(cell.rejected.load(Relaxed) + 1, Relaxed);
+        cell.rejected.store(cell.rejected.load(Relaxed) + count, Relaxed);
     }
 
     /// Notes an error reply by its prefix.
     #[cold]
     pub fn error(&self, reply: &[u8]) {
-        self.add(Counter::Errors, 1);
+        self.error_times(reply, 1);
+    }
+
+    /// Like [`Stats::error`], for several equal replies.
+    pub fn error_times(&self, reply: &[u8], count: u64) {
+        self.add(Counter::Errors, count);
         let prefix = reply.split(|&b| b == b' ' || b == b'\r').next().unwrap_or_default();
         let prefix = String::from_utf8_lossy(prefix.get(..ERROR_PREFIX_MAX).unwrap_or(prefix)).into_owned();
         let mut errors = self.errors.lock();
         if errors.len() < ERROR_PREFIXES_MAX || errors.contains_key(&prefix) {
-            *errors.entry(prefix).or_insert(0) += 1;
+            *errors.entry(prefix).or_insert(0) += count;
         }
     }
 }

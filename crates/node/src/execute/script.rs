@@ -199,8 +199,9 @@ impl<'a> Executor<'a> {
         let mut host =
             ScriptHost::new(self, reached, Rules::new(&prepared, call.caller.cloned(), call.is_full));
         host.declared = (db, prepared.keys, call.locations);
+        let before = reply.len();
         runner.run(&prepared, libraries, &mut host, reply);
-        let ran = host.ran;
+        let ran = host.end(&reply.buffer()[before..]);
         *self.engine = Some(runner);
         self.db = db;
         ran

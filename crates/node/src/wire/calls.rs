@@ -1,11 +1,13 @@
 //! The commands that a script or MULTI has run, for the statistics and MONITOR clients of its client's node.
 //!
 //! Encoded as pairs of arguments: a command's name and `calls u64 | nanoseconds u64 | failed u64`, or an
-//! empty name and a line for MONITOR.
+//! empty name and a line for MONITOR. From feature level 8 also `!` before a command's name and `refusals u64`,
+//! or `-` before an error's code and `count u64`.
 
 use crate::base::{Argv, ArgvIter};
 use commands::server::monitor;
-use commands::{Args, Command};
+use commands::{Args, Command, FindError};
+use std::collections::BTreeMap;
 use stdx::Wall;
 
 /// The calls of one command.
@@ -16,23 +18,59 @@ pub(crate) struct Tally {
     pub(crate) failed: u64,
 }
 
+/// What has gone wrong inside scripts, and does not show in their replies.
+#[derive(Default)]
+pub(crate) struct Failures {
+    /// Calls that were refused before they ran, by [`Command::index`].
+    pub(crate) refusals: BTreeMap<usize, u64>,
+    /// Errors that the scripts caught, by their first word.
+    pub(crate) errors: BTreeMap<Vec<u8>, u64>,
+}
+
+/// The latest error of a script's calls. It counts as caught once another follows or the script ends without
+/// it: one that becomes the script's reply is counted as that.
+#[derive(Default)]
+pub(crate) struct LastError(Option<Vec<u8>>);
+
+impl LastError {
+    /// Takes the reply to a call.
+    #[inline]
+    pub(crate) fn note(&mut self, calls: &mut Calls, reply: &[u8]) {
+        if reply.starts_with(b"-")
+            && let Some(earlier) = self.0.replace(reply.trim_ascii_end().to_vec())
+        {
+            calls.count_error(&earlier);
+        }
+    }
+
+    /// Takes the script's own reply.
+    #[inline]
+    pub(crate) fn end(&mut self, calls: &mut Calls, reply: &[u8]) {
+        if let Some(error) = self.0.take().filter(|error| !reply.starts_with(error)) {
+            calls.count_error(&error);
+        }
+    }
+}
+
 /// Calls that have not been reported yet.
 #[derive(Default)]
 pub(crate) struct Calls {
     pub(crate) tallies: Vec<Tally>,
     pub(crate) lines: Vec<Vec<u8>>,
+    pub(crate) failures: Option<Box<Failures>>,
     /// Whether the client's node has MONITOR clients.
     pub(crate) is_monitored: bool,
 }
 
 impl Calls {
     pub(crate) fn is_empty(&self) -> bool {
-        self.tallies.is_empty() && self.lines.is_empty()
+        self.tallies.is_empty() && self.lines.is_empty() && self.failures.is_none()
     }
 
     pub(crate) fn clear(&mut self) {
         self.tallies.clear();
         self.lines = Vec::new();
+        self.failures = None;
     }
 
     /// Counts a call that gave `reply`.
@@ -44,6 +82,25 @@ impl Calls {
             }
             None => self.tallies.push(Tally { command, calls: 1, nanos, failed }),
         }
+    }
+
+    /// Counts a script's call that was refused before it ran, if it names a command.
+    #[cold]
+    pub(crate) fn count_refusal(&mut self, args: Args<'_>) {
+        let command = match commands::find(args) {
+            Ok(command) => Some(command),
+            Err(FindError::Arity(name) | FindError::Uneven(name)) => row_of(name.as_bytes()),
+            Err(FindError::UnknownCommand(_) | FindError::UnknownSubcommand(_)) => None,
+        };
+        if let Some(command) = command {
+            *self.failures.get_or_insert_default().refusals.entry(command.index()).or_default() += 1;
+        }
+    }
+
+    #[cold]
+    fn count_error(&mut self, reply: &[u8]) {
+        let code = reply[1..].split(|byte| *byte == b' ').next().unwrap_or_default();
+        *self.failures.get_or_insert_default().errors.entry(code.to_vec()).or_default() += 1;
     }
 
     /// Notes a script's call for MONITOR.
@@ -63,6 +120,15 @@ impl Calls {
             argv.push(b"");
             argv.push(line);
         }
+        if let Some(Failures { refusals, errors }) = self.failures.as_deref() {
+            let name_of = |index: usize| commands::table::all()[index].name.as_bytes();
+            let refusals = refusals.iter().map(|(index, count)| ([b"!", name_of(*index)].concat(), count));
+            let errors = errors.iter().map(|(code, count)| ([b"-", &code[..]].concat(), count));
+            for (name, count) in refusals.chain(errors) {
+                argv.push(&name);
+                argv.push(&count.to_le_bytes());
+            }
+        }
         argv
     }
 
@@ -72,6 +138,13 @@ impl Calls {
         while let (Some(name), Some(value)) = (arguments.next(), arguments.next()) {
             if name.is_empty() {
                 self.lines.push(value.to_vec());
+            } else if let Ok(count) = value.try_into().map(u64::from_le_bytes) {
+                let failures = self.failures.get_or_insert_default();
+                if let Some(code) = name.strip_prefix(b"-") {
+                    failures.errors.insert(code.to_vec(), count);
+                } else if let Some(command) = name.strip_prefix(b"!").and_then(row_of) {
+                    failures.refusals.insert(command.index(), count);
+                }
             } else if let (Some(command), &[calls, nanos, failed]) = (row_of(name), value.as_chunks().0) {
                 let [calls, nanos, failed] = [calls, nanos, failed].map(u64::from_le_bytes);
                 self.tallies.push(Tally { command, calls, nanos, failed });

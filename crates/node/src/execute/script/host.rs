@@ -7,6 +7,7 @@ use super::Ran;
 use crate::base::KeyLocation;
 use crate::base::transaction_id::Mode;
 use crate::execute::{Executor, INLINE_MAX, LockSet, NodeHost, Rules};
+use crate::wire::calls::LastError;
 use commands::acl::{check_command, without_token};
 use commands::{Args, Command, Flags, Placed};
 use protocol::Reply;
@@ -34,7 +35,8 @@ pub(super) struct ScriptHost<'h, 'a> {
     ticked_at: Mono,
     /// What TIME answers, once it was asked.
     time_us: Option<u64>,
-    pub(super) ran: Ran,
+    last_error: LastError,
+    ran: Ran,
 }
 
 impl Host for ScriptHost<'_, '_> {
@@ -52,6 +54,7 @@ impl Host for ScriptHost<'_, '_> {
             reply.truncate(before);
             reply.error(&refused);
         }
+        self.last_error.note(self.executor.calls, &reply.buffer()[before..]);
     }
 
     fn acl_check(&mut self, argv: &[&[u8]]) -> Option<bool> {
@@ -101,8 +104,15 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
             started: now,
             ticked_at: now,
             time_us: None,
+            last_error: LastError::default(),
             ran,
         }
+    }
+
+    /// The script has ended with this reply.
+    pub(super) fn end(mut self, reply: &[u8]) -> Ran {
+        self.last_error.end(self.executor.calls, reply);
+        self.ran
     }
 
     /// Runs a command of the script; the error is the whole reply.
@@ -115,11 +125,12 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         if self.ran.is_given_up {
             return Err(GIVEN_UP.to_owned());
         }
-        let Executor { shared, db, refused, .. } = &mut *self.executor;
+        let Executor { shared, db, refused, calls, .. } = &mut *self.executor;
         let command = match found {
-            Some(command) => self.rules.check(shared, *db, (command, args), refused)?,
-            None => self.rules.find(shared, *db, args, refused)?,
+            Some(command) => self.rules.check(shared, *db, (command, args), refused),
+            None => self.rules.find(shared, *db, args, refused),
         };
+        let command = command.inspect_err(|_| calls.count_refusal(args))?;
         let reduced =
             self.rules.caller.as_ref().and_then(|caller| without_token(&caller.user, *db, command, args));
         let args = reduced.as_deref().map_or(args, Args::new);

@@ -5,6 +5,7 @@ use crate::base::Argv;
 use crate::execute::{Prepared, Rules, Runner};
 use crate::shared::running_scripts::RunningScripts;
 use crate::transaction::plan::Next;
+use crate::wire::calls::LastError;
 use commands::acl::{User, check_command};
 use commands::dialect::Dialect;
 use commands::{Args, Command};
@@ -94,6 +95,7 @@ pub(crate) struct Suspended {
     /// The call that waits for a round: its command, arguments, first result slot and progress.
     pub(crate) call: Option<((&'static Command, Called, usize), Next)>,
     pub(crate) rules: Rules,
+    pub(crate) last_error: LastError,
     /// The database that it has selected.
     pub(crate) db: u8,
     pub(crate) began_at: Mono,
@@ -136,6 +138,7 @@ impl Suspended {
             answer,
             call,
             rules,
+            last_error: LastError::default(),
             db,
             began_at,
             verdict: Tick::Continue,

@@ -7,6 +7,7 @@ use crate::wire::calls::{Calls, Tally};
 use crate::wire::query::Topic;
 use crate::wire::{Scope, Status};
 use crate::worker::{Env, PeerLinks, Queues, Sender};
+use cluster::FeatureLevel;
 
 impl Sender<'_> {
     /// Tells a peer, ahead of the next request, that this node has got or lost its MONITOR clients.
@@ -36,6 +37,9 @@ impl PeerLinks {
         }
         match link_to_client(env, reply_to) {
             Some(link) => {
+                if queues.calls.failures.is_some() && env.routing.map.feature_level() < FeatureLevel::V0_2 {
+                    queues.calls.failures = None;
+                }
                 let encoded = queues.calls.encode();
                 self.respond(env, queues, link, reply_to.slot, Status::Calls, &encoded.bytes);
             }
@@ -63,6 +67,11 @@ fn link_to_client(env: &Env, reply_to: ReplyTo) -> Option<SlabId> {
 fn record(env: &Env, reported: &mut Calls) {
     for Tally { command, calls, nanos, failed } in &reported.tallies {
         env.shared.stats.of(env.index).ran(command.index(), *calls, nanos / calls.max(&1), *failed);
+    }
+    if let Some(failures) = reported.failures.take() {
+        let stats = env.shared.stats.of(env.index);
+        failures.refusals.into_iter().for_each(|(command, count)| stats.rejected_times(command, count));
+        failures.errors.into_iter().for_each(|(code, count)| stats.error_times(&code, count));
     }
     reported.lines.drain(..).for_each(|line| env.shared.show_to_all(line));
 }

@@ -110,7 +110,10 @@ impl TransactionRunner<'_> {
         loop {
             self.env.go_on_with_call(&mut self.queues.calls, script, attempt, context)?;
             let question = match script.resume(&mut self.transactions.interpreters) {
-                Step::Ended(reply) => return Ok(reply),
+                Step::Ended(reply) => {
+                    script.last_error.end(&mut self.queues.calls, &reply);
+                    return Ok(reply);
+                }
                 Step::Asks(question) => question,
             };
             self.env.now = self.env.shared.clock.mono();
@@ -153,6 +156,8 @@ impl TransactionRunner<'_> {
             Ok(command) => command,
             Err(text) => {
                 reply.error(&text);
+                self.queues.calls.count_refusal(args);
+                script.last_error.note(&mut self.queues.calls, &bytes);
                 script.answer(bytes);
                 return Ok(());
             }
@@ -285,6 +290,7 @@ fn take_next(
     };
     attempt.rounds.free_from(call.2);
     calls.count(call.0, 0, &reply);
+    script.last_error.note(calls, &reply);
     script.answer(reply);
     if attempt.rounds.queued_bytes() > BLIND_BYTES_MAX { Err(Pause::Round) } else { Ok(()) }
 }

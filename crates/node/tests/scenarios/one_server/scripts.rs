@@ -139,3 +139,32 @@ fn calls_are_shown_and_counted_once_on_the_node_of_the_client() {
         assert!(!there.contains("cmdstat_incr"), "{there}");
     }
 }
+
+#[test]
+fn refusals_and_caught_errors_are_counted_on_the_clients_node() {
+    // On the client's node, as one step on another, and as a transaction.
+    for nodes in [[0, 0], [1, 1], [1, 2]] {
+        let (mut cluster, [a, b, _]) = start(Setup::default());
+        let [x, y] = nodes.map(|node| cluster.key_on(node, "k"));
+        cluster.check(a, &format!("SET {x} v"), "OK");
+        let caught = "redis.pcall('get');redis.pcall('nosuch');redis.pcall('lpush',KEYS[1],1);\
+                      redis.pcall('subscribe','c');";
+        cluster.check(a, &format!("EVAL {caught}return(1) 2 {x} {y}"), "(1)");
+        for call in ["call", "pcall"] {
+            let script = format!("EVAL return(redis.{call}('lpush',KEYS[1],1)) 2 {x} {y}");
+            assert!(ask(&mut cluster, a, &script).starts_with("-WRONGTYPE"));
+        }
+        // As Redis 8.8 counts them: an error that reaches the client counts once.
+        let info = ask(&mut cluster, a, "INFO stats commandstats errorstats");
+        for part in [
+            "total_error_replies:6\r",
+            "errorstat_ERR:count=3\r",
+            "errorstat_WRONGTYPE:count=3\r",
+            "cmdstat_get:calls=0,usec=0,usec_per_call=0.00,rejected_calls=1,",
+            "cmdstat_subscribe:calls=0,usec=0,usec_per_call=0.00,rejected_calls=1,",
+        ] {
+            assert!(info.contains(part), "{nodes:?}: no {part} in {info}");
+        }
+        assert!(!ask(&mut cluster, b, "INFO errorstats").contains("errorstat_"), "{nodes:?}");
+    }
+}
