@@ -1,7 +1,7 @@
 //! The data of `INFO`, typed, so that the command, the metrics endpoint and the dashboard read one source.
 //!
 //! Only values that vary by node or over time are here. Redis's fields for mechanisms that do not exist here
-//! (forks, Lua, AOF rewriting) are constants in the renderer, `server::info`.
+//! (forks, AOF rewriting) are constants in the renderer, `server::info`.
 
 use std::time::Duration;
 use stdx::Wall;
@@ -250,6 +250,12 @@ pub struct MemoryInfo {
     pub dataset: u64,
     /// Buffers of clients.
     pub clients: u64,
+    /// Buffers of the links to other nodes.
+    pub links: u64,
+    /// The Lua interpreters of EVAL.
+    pub lua_of_scripts: u64,
+    /// The Lua interpreters of functions.
+    pub lua_of_functions: u64,
     /// Memory in transit, for which no key is evicted.
     pub in_transit: u64,
     /// Replication logs kept for replicas.

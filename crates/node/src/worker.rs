@@ -421,6 +421,12 @@ impl Worker {
         let mut bytes = self.clients.survey(&self.env, &mut self.queues);
         bytes += self.peers.survey(&self.env, &mut self.queues);
         bytes += self.deferred.iter().map(|deferred| deferred.request.argv.len_bytes()).sum::<usize>();
+        let runners = self.scripts.engine().as_deref().into_iter().chain(self.transactions.idle_runners());
+        self.env
+            .shared
+            .memory
+            .of_worker(self.env.index)
+            .note_interpreters(runners.map(crate::execute::Runner::engine));
         let is_unknown = self.transactions.has_any_since(self.env.now - LONG_TRANSACTION);
         self.env
             .shared

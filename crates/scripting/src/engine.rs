@@ -125,7 +125,12 @@ impl Engine {
     /// Memory that Lua holds, in bytes.
     pub fn used_memory(&self) -> usize {
         let scripts = self.scripts.as_ref().map_or(0, |scripts| scripts.interpreter().used_memory());
-        scripts + self.loaded.as_ref().map_or(0, |loaded| loaded.interpreter().used_memory())
+        scripts + self.used_memory_of_functions()
+    }
+
+    /// The part of [`Engine::used_memory`] that the interpreter of functions holds.
+    pub fn used_memory_of_functions(&self) -> usize {
+        self.loaded.as_ref().map_or(0, |loaded| loaded.interpreter().used_memory())
     }
 
     fn scripts(&mut self) -> Result<&mut Scripts, ScriptError> {

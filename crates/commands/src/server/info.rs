@@ -1,7 +1,7 @@
 //! INFO: the facts of a node as the text that clients, exporters and dashboards parse.
 //!
 //! The order of sections and the names of fields are Redis 7.2's. Fields of mechanisms that do not exist here
-//! (forks, Lua memory) are printed with the value Redis has when they are idle, because readers such as
+//! (forks) are printed with the value Redis has when they are idle, because readers such as
 //! redis_exporter take their absence for an error. What only HyperCache has stands in a section of its own.
 
 use crate::Args;
@@ -152,7 +152,7 @@ fn write_section(out: &mut Text, section: Section, host: &dyn Host, data: &InfoD
     match section {
         Section::Server => server(out, host, data),
         Section::Clients => clients(out, data),
-        Section::Memory => memory(out, data),
+        Section::Memory => memory(out, data, super::memory::library_bytes(host)),
         Section::Persistence => super::persistence::section(out, data),
         Section::Stats => stats(out, data),
         Section::Replication => replication(out, data),
@@ -249,7 +249,7 @@ pub(super) fn ratio(part: u64, whole: u64) -> f64 {
     percent(part, whole) / 100.0
 }
 
-fn memory(out: &mut Text, data: &InfoData) {
+fn memory(out: &mut Text, data: &InfoData, library_bytes: u64) {
     let memory = &data.memory;
     let peak = memory.peak.max(memory.used);
     out.bytes("used_memory", memory.used);
@@ -265,15 +265,16 @@ fn memory(out: &mut Text, data: &InfoData) {
     out.field("allocator_active", memory.rss);
     out.field("allocator_resident", memory.rss);
     out.bytes("total_system_memory", memory.total_system);
-    out.bytes("used_memory_lua", 0);
-    out.zeros(&["used_memory_vm_eval", "used_memory_scripts_eval"]);
+    out.bytes("used_memory_lua", memory.lua_of_scripts);
+    out.field("used_memory_vm_eval", memory.lua_of_scripts);
+    out.field("used_memory_scripts_eval", memory.script_bytes);
     out.field("number_of_cached_scripts", memory.scripts);
     out.field("number_of_functions", memory.functions);
     out.field("number_of_libraries", memory.libraries);
-    out.field("used_memory_vm_functions", 0);
-    out.bytes("used_memory_vm_total", 0);
-    out.field("used_memory_functions", 0);
-    out.bytes("used_memory_scripts", 0);
+    out.field("used_memory_vm_functions", memory.lua_of_functions);
+    out.bytes("used_memory_vm_total", memory.lua_of_scripts + memory.lua_of_functions);
+    out.field("used_memory_functions", library_bytes);
+    out.bytes("used_memory_scripts", memory.script_bytes + library_bytes);
     out.bytes("maxmemory", memory.maxmemory);
     out.field("maxmemory_policy", &memory.maxmemory_policy);
     out.field("allocator_frag_ratio", "1.00");
@@ -289,7 +290,7 @@ fn memory(out: &mut Text, data: &InfoData) {
     out.field("mem_total_replication_buffers", memory.replication_log);
     out.field("mem_clients_slaves", 0);
     out.field("mem_clients_normal", memory.clients);
-    out.field("mem_cluster_links", 0);
+    out.field("mem_cluster_links", memory.links);
     out.field("mem_aof_buffer", memory.aof_buffer);
     out.field("mem_allocator", &data.server.mem_allocator);
     out.field("active_defrag_running", u8::from(memory.is_defragmenting));

@@ -2,6 +2,7 @@
 
 use super::info::ratio;
 use super::rows::{ALL_SHARDS_SPECIAL, EMPTY, reply_help};
+use crate::host::Host;
 use crate::session::SessionCtx;
 use crate::{Args, Command, Run};
 use protocol::{Reply, Value};
@@ -123,6 +124,11 @@ fn purge(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     reply.ok();
 }
 
+/// The size of the code of all function libraries.
+pub(super) fn library_bytes(host: &dyn Host) -> u64 {
+    host.libraries().iter().map(|it| it.code.len() as u64).sum()
+}
+
 /// `MEMORY STATS`: every field of Redis 8.8, in its order, because clients expect them. Those of mechanisms
 /// that do not exist here have the values of `INFO memory`: no bytes, and a ratio of 1.
 fn stats(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
@@ -143,11 +149,11 @@ fn stats(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
         integer("clients.normal", memory.clients),
         integer("clients.normal.shared", 0),
         integer("clients.normal.unshared", 0),
-        integer("cluster.links", 0),
+        integer("cluster.links", memory.links),
         integer("aof.buffer", memory.aof_buffer),
         integer("lua.caches", memory.script_bytes),
-        integer("functions.caches", ctx.host.libraries().iter().map(|it| it.code.len() as u64).sum()),
-        integer("script.VMs", 0),
+        integer("functions.caches", library_bytes(ctx.host)),
+        integer("script.VMs", memory.lua_of_scripts + memory.lua_of_functions),
     ];
     fields.extend(memory.index_bytes.iter().map(|(db, &(main, expires))| {
         let sizes =

@@ -48,6 +48,10 @@ impl Runner {
         Runner { engine: Engine::new(settings), libraries: Arc::default() }
     }
 
+    pub(crate) fn engine(&self) -> &Engine {
+        &self.engine
+    }
+
     /// Runs a script, or a function of these libraries, and answers.
     pub(crate) fn run(
         &mut self,

@@ -32,6 +32,7 @@ impl Shared {
         info.memory.scripts = self.scripts.lock().len() as u64;
         info.memory.script_bytes = self.scripts.lock().bytes;
         info.memory.index_bytes.clone_from(&figures.index_bytes);
+        (0..self.config.workers).for_each(|worker| self.memory.of_worker(worker).add_to(&mut info.memory));
         let (libraries, functions) = self.libraries.current().counts();
         (info.memory.libraries, info.memory.functions) = (libraries as u64, functions as u64);
         self.fill_clients(&mut info);

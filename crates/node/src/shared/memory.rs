@@ -7,9 +7,11 @@
 
 mod reservations;
 mod steps;
+mod workers;
 
 pub use self::reservations::Reservation;
 use self::reservations::Reservations;
+use self::workers::WorkerMemory;
 use crate::base::Limits;
 use crate::partition::data_meter::DataMeter;
 use crate::shared::{Shared, Waker};
@@ -51,6 +53,7 @@ pub(crate) struct Memory {
     samples: Mutex<VecDeque<(Mono, u64)>>,
     /// Bytes in each worker's buffers; `u64::MAX` if unknown.
     buffered_bytes: Box<[AtomicU64]>,
+    workers: Box<[WorkerMemory]>,
     /// `maxmemory` and `maxmemory-clients`.
     limit: AtomicU64,
     transit_limit: AtomicU64,
@@ -67,6 +70,7 @@ impl Memory {
             evictor_bytes: AtomicU64::new(0),
             overhead_bytes: AtomicU64::new(0),
             samples: Mutex::default(),
+            workers: (0..workers).map(|_| WorkerMemory::default()).collect(),
             buffered_bytes: (0..workers).map(|_| AtomicU64::new(0)).collect(),
             limit: AtomicU64::new(0),
             transit_limit: AtomicU64::new(0),
@@ -77,6 +81,10 @@ impl Memory {
 
     fn reserved_bytes(&self) -> u64 {
         self.client_reservations.granted_bytes() + self.peer_reservations.granted_bytes()
+    }
+
+    pub(crate) fn of_worker(&self, worker: usize) -> &WorkerMemory {
+        &self.workers[worker]
     }
 
     pub(crate) fn note_buffered(&self, worker: usize, bytes: u64) {

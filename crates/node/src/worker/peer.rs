@@ -71,15 +71,19 @@ impl PeerLinks {
     pub(super) fn survey(&mut self, env: &Env, queues: &mut Queues) -> usize {
         let forwards = self.forwards.keys().into_iter().filter_map(|key| self.forwards.get(key));
         let mut bytes = forwards.map(|forward| forward.request.argv.len_bytes()).sum();
+        let mut allocated_bytes = 0;
         self.batching.age();
         for key in self.links.keys() {
             if let Some(link) = self.links.get_mut(key) {
-                bytes += link.buffered_bytes();
+                let buffered = link.buffered_bytes();
+                bytes += buffered;
+                allocated_bytes += buffered.max(link.input.capacity() + link.output.capacity());
                 link.batching.age();
             }
             self.link_has_sent(env, queues, key);
             self.release_stalled_request(env, key);
         }
+        env.shared.memory.of_worker(env.index).note_links(allocated_bytes);
         bytes
     }
 }

@@ -18,6 +18,7 @@ use self::group::Group;
 use self::participant::WaitingStep;
 use self::split_read::SplitRead;
 use crate::base::{IdHasher, ReplyTo, Slab, SlabId, TransactionId};
+use crate::execute::Runner;
 use crate::execute::script::Interpreters;
 use crate::shared::Shared;
 use crate::worker::{
@@ -139,4 +140,11 @@ pub(crate) struct TransactionRunner<'w> {
     pub(super) notify: &'w mut Notifications,
     pub(super) scripts: &'w mut ScriptRuns,
     pub(super) cron: &'w mut Cron,
+}
+
+impl Transactions {
+    /// The interpreters that are kept for scripts which run as transactions.
+    pub(super) fn idle_runners(&self) -> impl Iterator<Item = &Runner> {
+        self.interpreters.idle()
+    }
 }

@@ -65,6 +65,10 @@ impl Interpreters {
         self.in_use < SUSPENDED_MAX
     }
 
+    pub(crate) fn idle(&self) -> impl Iterator<Item = &Runner> {
+        self.idle.iter().map(|(_, runner)| &**runner)
+    }
+
     /// To be called at intervals: drops what has not been needed for long.
     pub(crate) fn shrink(&mut self) {
         self.calls += 1;

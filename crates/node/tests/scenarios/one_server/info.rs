@@ -1,6 +1,6 @@
 //! INFO and MEMORY STATS.
 
-use super::{ask, multi, raise_level, start};
+use super::{MOMENT, ask, multi, raise_level, start};
 use crate::harness::Setup;
 use cluster::FeatureLevel;
 
@@ -80,4 +80,21 @@ fn pfmerge_reads_its_destination_too() {
     cluster.check(client, "PFMERGE {h}union {h}source", "OK");
     let info = ask(&mut cluster, client, "INFO stats");
     assert!(info.contains("keyspace_hits:1\r\nkeyspace_misses:1\r\n"), "{info}");
+}
+
+#[test]
+fn lua_and_links_show_in_info_memory() {
+    let (mut cluster, [a, ..]) = start(Setup::default());
+    let field = |cluster: &mut crate::harness::Cluster, name: &str| -> u64 {
+        cluster.run(MOMENT);
+        let info = ask(cluster, a, "INFO memory");
+        info.lines().find_map(|line| line.strip_prefix(name)?.parse().ok()).expect(name)
+    };
+    assert_eq!(field(&mut cluster, "used_memory_vm_total:"), 0);
+    cluster.check(a, "EVAL return(1) 0", "(1)");
+    let lua = field(&mut cluster, "used_memory_lua:");
+    assert!(lua > 10_000 && field(&mut cluster, "used_memory_vm_functions:") == 0, "{lua}");
+    assert_eq!(field(&mut cluster, "used_memory_scripts:"), "return(1)".len() as u64);
+    assert!(ask(&mut cluster, a, "MEMORY STATS").contains(&format!("\"script.VMs\" ({lua})")));
+    assert!(field(&mut cluster, "mem_cluster_links:") > 0);
 }
