@@ -1,5 +1,5 @@
 //! Events that cannot be derived from effects, which record only the new state: new and overwritten keys, new
-//! stream consumers, the last fields of a hash, and an LTRIM that removes nothing.
+//! stream consumers, and the last fields of a hash.
 
 use super::{Event, Events, derive};
 use crate::cross_shard::operands;
@@ -21,8 +21,6 @@ pub struct Before<'a> {
     last_fields: Option<Vec<&'a [u8]>>,
     /// Its streams, with the number of their consumers, if it may add one.
     consumers: SmallVec<[(&'a [u8], usize); 1]>,
-    /// The list that it trims.
-    trimmed: Option<&'a [u8]>,
 }
 
 impl<'a> Before<'a> {
@@ -43,7 +41,6 @@ impl<'a> Before<'a> {
         if command.event.adds_consumer {
             before.consumers = keys.iter().map(|key| (*key, consumers_len(ctx, key))).collect();
         }
-        before.trimmed = keys.first().copied().filter(|key| command.event.trims && ctx.peek(key).is_some());
         before
     }
 
@@ -60,9 +57,6 @@ impl<'a> Before<'a> {
         });
         for (key, _) in self.consumers.iter().filter(|(key, len)| consumers_len(ctx, key) > *len) {
             events.push(Event::new(ctx.db, key, "xgroup-createconsumer", Events::STREAM));
-        }
-        if let Some(key) = self.trimmed.filter(|_| events.is_empty()) {
-            events.push(Event::new(ctx.db, key, "ltrim", Events::LIST));
         }
         if let Some(last_fields) = self.last_fields {
             name_last_fields(&last_fields, events);

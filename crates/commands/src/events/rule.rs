@@ -22,8 +22,6 @@ pub struct EventRule {
     pub(crate) changes_tags: bool,
     /// It may create a stream consumer.
     pub(crate) adds_consumer: bool,
-    /// It publishes `ltrim` for an existing list even if it removes nothing.
-    pub(crate) trims: bool,
     /// The event when it writes a consumer group's position.
     pub(crate) on_put_group: Option<&'static str>,
     /// The event when it deletes stream entries by id.
@@ -56,7 +54,6 @@ impl EventRule {
         follows_expire: false,
         changes_tags: false,
         adds_consumer: false,
-        trims: false,
         on_put_group: None,
         on_delete_entries: "xdel",
         on_set_id: Some("xsetid"),

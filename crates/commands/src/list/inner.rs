@@ -53,7 +53,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(N) where N is the number of elements to be removed by the operation.",
         summary: "Removes elements from both ends a list. Deletes the list if all elements were trimmed.",
-        event: EventRule { trims: true, ..EventRule::TAKES },
+        event: EventRule::TAKES,
         run: Run::Write(ltrim),
         ..ROW
     },
@@ -144,6 +144,10 @@ fn trim(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
         return Ok(());
     }
     let behind = found.len - kept.end;
+    if behind == 0 && kept.start == 0 {
+        // In Redis this is a change all the same: for WATCH, tracking clients and keyspace events.
+        found.splice(ctx, key, (0, 0), &[]);
+    }
     for cut in [(kept.end, behind), (0, kept.start)] {
         if cut.1 > 0 {
             found.splice(ctx, key, cut, &[]);
