@@ -1,6 +1,7 @@
 //! Plain types that every layer uses.
 
 pub(crate) mod argv;
+pub(crate) mod channels;
 pub(crate) mod errors;
 pub(crate) mod invalidation;
 pub(crate) mod key_location;

@@ -32,7 +32,8 @@
 //!
 //! # Left out
 //!
-//! Deadlock detection (wait-die needs none), and keyspace events of a transaction that a new primary commits.
+//! Deadlock detection (wait-die needs none), and keyspace events of a transaction that a new primary commits:
+//! their subscribers are disconnected instead (`worker::peer::messages_at_risk`).
 
 pub(crate) mod message;
 pub(crate) mod multi;

@@ -312,6 +312,7 @@ impl Worker {
             self.notifier().limit_tracked_keys();
             self.transaction_runner().maintain_transactions();
             self.peers.tell_working(&self.env, &mut self.queues, &mut self.deferred);
+            self.review_messages_at_risk();
             self.sender().tell_missed();
             self.sender().tell_subscriptions();
             self.local().sweep_blocked();
@@ -395,6 +396,7 @@ impl Worker {
             let before = std::mem::replace(&mut self.env.routing, self.env.shared.routing());
             self.env.cells = self.env.shared.cells();
             self.notifier().invalidate_moved(&before);
+            self.env.report_lost_events(&before);
             self.cron.note_down(&self.env, &before.map);
             self.env.note_missing_replicas();
             self.follow_stores(&before);

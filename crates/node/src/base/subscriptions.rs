@@ -43,6 +43,12 @@ impl Published {
         self.channels.bytes.is_empty() && self.shards.bytes.is_empty()
     }
 
+    /// The channel of each message.
+    pub(crate) fn names(&self) -> impl Iterator<Item = (ChannelKind, &[u8])> {
+        let channels = self.channels.iter().step_by(2).map(|name| (ChannelKind::Channel, name));
+        channels.chain(self.shards.iter().step_by(2).map(|name| (ChannelKind::Shard, name)))
+    }
+
     pub(crate) fn append(&mut self, other: &Published) {
         self.channels.append(&other.channels);
         self.shards.append(&other.shards);
@@ -146,6 +152,20 @@ impl Registry {
         let of =
             |names: &RwLock<Names>| -> Vec<Subscriber> { names.read().values().flatten().copied().collect() };
         [&self.channels, &self.patterns, &self.shards].into_iter().flat_map(of).collect()
+    }
+
+    /// The subscribers of channels that begin with one of these prefixes, and of patterns that may match one.
+    pub(crate) fn subscribers_under(&self, prefixes: &[&[u8]]) -> Vec<Subscriber> {
+        let mut all = Vec::new();
+        for (name, subscribers) in self.channels.read().iter() {
+            all.extend(subscribers.iter().filter(|_| prefixes.iter().any(|prefix| name.starts_with(prefix))));
+        }
+        for (pattern, subscribers) in self.patterns.read().iter() {
+            let literal = pattern.split(|byte| b"*?[\\".contains(byte)).next().unwrap_or_default();
+            let may_match = |prefix: &&[u8]| literal.starts_with(prefix) || prefix.starts_with(literal);
+            all.extend(subscribers.iter().filter(|_| prefixes.iter().any(may_match)));
+        }
+        all
     }
 
     /// The subscriptions of one worker's clients; a name appears once for each.

@@ -5,9 +5,10 @@
 //! as long as that link lasts.
 
 use crate::base::SlabId;
+use crate::base::channels::AtRisk;
 use commands::glob;
 use commands::session::ChannelKind;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use stdx::NodeId;
 
@@ -51,6 +52,9 @@ impl Counts {
 pub(crate) struct RemoteSubscriptions {
     by_link: HashMap<Link, (Sender, Counts)>,
     total: Counts,
+    /// What each worker, of a node in some incarnation, has yet to deliver (`worker::peer::messages_at_risk`).
+    /// This outlasts its link.
+    pub(crate) at_risk: BTreeMap<(Sender, u64), AtRisk>,
 }
 
 impl RemoteSubscriptions {

@@ -37,9 +37,12 @@ pub(crate) enum Topic {
     Confirmed = 11,
     /// From level 8: answered with [`crate::shared::clients::pause::Pauses::report`].
     Pause = 12,
+    /// From level 8: the index of the sending worker, one byte that says whether this replaces what it has
+    /// sent before, and [`crate::base::channels::AtRisk`].
+    AtRisk = 13,
 }
 
-const TOPICS: [Topic; 13] = [
+const TOPICS: [Topic; 14] = [
     Topic::Client,
     Topic::KeyCounts,
     Topic::Scripts,
@@ -53,6 +56,7 @@ const TOPICS: [Topic; 13] = [
     Topic::StoreFigures,
     Topic::Confirmed,
     Topic::Pause,
+    Topic::AtRisk,
 ];
 
 impl Topic {

@@ -8,6 +8,7 @@ pub(crate) mod forwarder;
 mod forwards;
 mod inbox;
 pub(crate) mod links;
+mod messages_at_risk;
 pub(crate) mod missed_messages;
 pub(crate) mod outbox;
 pub(crate) mod read_leases;
@@ -21,6 +22,7 @@ mod waiting_clients;
 
 use self::batching::Batching;
 use self::links::Link;
+use self::messages_at_risk::Announcements;
 use self::missed_messages::Missed;
 use self::relay::Relay;
 use crate::base::{Slab, SlabId};
@@ -42,6 +44,7 @@ pub(crate) struct PeerLinks {
     parts_sent: HashMap<SlabId, u32>,
     /// Channels whose messages may not have reached other nodes.
     missed: BTreeMap<NodeId, Missed>,
+    announcements: Announcements,
     working_at: Mono,
 }
 

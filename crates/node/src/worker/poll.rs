@@ -64,6 +64,8 @@ pub(crate) enum Then {
     Exec(SlabId),
     /// Replies go out: the confirmation of a subscription, or those of requests that have published.
     Deliver(Vec<(ReplyTo, Delivery)>),
+    /// A PUBLISH that has reached no other node is answered, or is in doubt.
+    Publish { reply_to: ReplyTo, reply: Vec<u8> },
     /// A tracking client learns if an invalidation has not reached the connection that it redirects to.
     Invalidated { client: SlabId, target: u64 },
     /// A WAIT or WAITAOF goes on.
@@ -106,6 +108,11 @@ impl Poll {
     /// Waits until these nodes have what this worker has sent them: an empty change of subscriptions follows.
     pub(crate) fn of_receipt(env: &Env, nodes: impl IntoIterator<Item = NodeId>, then: Then) -> Poll {
         Poll::new(env, nodes, Topic::Subscriptions.query(&[]), env.now + PATIENCE, then)
+    }
+
+    /// Like [`Poll::of_receipt`], for as long as a failover may take.
+    pub(crate) fn of_any_receipt(env: &Env, nodes: Vec<NodeId>, reply_to: ReplyTo, reply: Vec<u8>) -> Poll {
+        Poll { deadline: env.deadline(), ..Poll::of_receipt(env, nodes, Then::Publish { reply_to, reply }) }
     }
 
     /// Sends an invalidation for `client` to a connection of another node.

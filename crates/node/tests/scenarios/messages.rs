@@ -100,3 +100,92 @@ fn a_subscriber_whose_node_has_missed_a_message_is_disconnected() {
     test();
     assert!(fails_with("keep-who-has-missed-messages", test));
 }
+
+/// A node stops for good, and the others learn that.
+fn fail(cluster: &mut Cluster, node: usize) {
+    cluster.nodes[node].paused = true;
+    let round_max = std::mem::replace(&mut cluster.round_max, Duration::from_millis(10));
+    cluster.fail_over(node);
+    cluster.run(A_WHILE);
+    cluster.round_max = round_max;
+}
+
+fn subscribers<const N: usize>(cluster: &mut Cluster, node: usize, commands: [&str; N]) -> [ClientId; N] {
+    commands.map(|command| {
+        let client = cluster.connect(node);
+        cluster.call(client, command);
+        client
+    })
+}
+
+#[test]
+fn a_gap_is_reported_although_the_publishers_node_fails() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let [missed, other] = subscribers(&mut cluster, 2, ["SUBSCRIBE news", "SUBSCRIBE other"]);
+    let (served, publisher) = (subscriber(&mut cluster, 1), cluster.connect(0));
+    cluster.check(publisher, "PUBLISH other arrives", "(1)");
+    let now = cluster.now();
+    cluster.net.sever(0, 2, now, &mut cluster.random);
+    cluster.check(publisher, "PUBLISH news missed", "(1)");
+    fail(&mut cluster, 0);
+    assert_eq!([missed, other, served].map(|client| cluster.is_closed(client)), [true, false, false]);
+}
+
+#[test]
+fn a_message_that_no_other_node_knows_of_is_in_doubt() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let (publisher, now) = (cluster.connect(0), cluster.now());
+    (1..3).for_each(|node| cluster.net.sever(0, node, now, &mut cluster.random));
+    cluster.round_max = Duration::from_millis(10);
+    let reply = text(&cluster.call(publisher, "PUBLISH news lost"));
+    assert!(reply.starts_with("-INDOUBT "), "{reply}");
+}
+
+#[test]
+fn subscribers_are_disconnected_if_a_committed_message_is_lost() {
+    for is_transaction in [false, true] {
+        let mut cluster = Cluster::settled(Setup::default());
+        let on = |cluster: &Cluster, primary, replica| {
+            let mut keys = (0..).map(|number| format!("key{number}"));
+            keys.find(|key| cluster.primary_of(key) == primary && cluster.replicas_of(key) == [replica])
+        };
+        let [missed, other] = subscribers(&mut cluster, 2, ["SUBSCRIBE news", "SUBSCRIBE other"]);
+        let (publisher, reader) = (cluster.connect(0), cluster.connect(1));
+        cluster.check(publisher, "EVAL return(redis.call('publish','other','arrives')) 0", "(1)");
+        cluster.run(A_WHILE / 2);
+        let keys = match is_transaction {
+            true => [cluster.key_on(1, "a"), cluster.key_on(2, "b")],
+            false => [0; 2].map(|_| on(&cluster, 0, 1).expect("the ring has such a partition")),
+        };
+        if is_transaction {
+            // Both participants prepare, and the coordinator never hears of it.
+            cluster.net.stall(1, 0, true);
+        } else {
+            cluster.net.stall(0, 2, true);
+        }
+        let script = "redis.call('set',KEYS[1],1);redis.call('set',KEYS[2],1);redis.call('publish','news',1)";
+        cluster.send(publisher, &format!("EVAL {script} 2 {} {}", keys[0], keys[1]));
+        cluster.run(A_WHILE / 2);
+        fail(&mut cluster, 0);
+        cluster.check(reader, &format!("MGET {} {}", keys[0], keys[1]), "[\"1\" \"1\"]");
+        assert!(payloads(&mut cluster, missed).is_empty());
+        assert_eq!([missed, other].map(|client| cluster.is_closed(client)), [true, false]);
+    }
+}
+
+#[test]
+fn the_failure_of_a_primary_disconnects_the_subscribers_of_events() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let operator = cluster.connect(1);
+    cluster.check(operator, "CONFIG SET notify-keyspace-events KEA", "OK");
+    let commands = [
+        "SUBSCRIBE __keyevent@0__:set",
+        "PSUBSCRIBE __key*",
+        "PSUBSCRIBE *",
+        "SUBSCRIBE news",
+        "PSUBSCRIBE n*",
+    ];
+    let clients = subscribers(&mut cluster, 1, commands);
+    fail(&mut cluster, 0);
+    assert_eq!(clients.map(|client| cluster.is_closed(client)), [true, true, true, false, false]);
+}

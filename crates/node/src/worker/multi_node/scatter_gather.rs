@@ -7,6 +7,7 @@ use crate::base::{
 use crate::shared::{Answered, Destination};
 use crate::transaction::Watched;
 use crate::transaction::message::Response;
+use crate::transaction::multi::is_publish;
 use crate::wire::frame::Argv;
 use crate::wire::{Request, Scope};
 use crate::worker::multi::ExecPlan;
@@ -15,6 +16,7 @@ use crate::worker::multi_node::metadata::name_of;
 use crate::worker::notify::tracking;
 use crate::worker::transaction::Recovery;
 use crate::worker::{Clients, Env, Invocation, Meta, MultiNodeOps, Outcome, Routes, Sender, Worker, refuse};
+use cluster::FeatureLevel;
 use commands::agree::Subject;
 use commands::generic::scan;
 use commands::top_keys::count_asked;
@@ -30,7 +32,7 @@ pub(crate) enum Kind {
     /// Parts hold partitions.
     Partitions { merge: Merge, writes: bool },
     /// Parts are this node and the others; a node that does not answer counts as empty.
-    Nodes { merge: Merge, others: Vec<NodeId> },
+    Nodes { merge: Merge, others: Vec<NodeId>, is_publish: bool },
     /// Parts are nodes that apply a change of users or libraries; `reply` is sent once all have answered.
     Followers { reply: Vec<u8> },
     /// Tokens of watched keys, in the order of the parts.
@@ -155,12 +157,14 @@ impl Worker {
         let meta = Meta { scope: Scope::Node, ..*meta };
         if self.env.routing.has_absent {
             self.peers.note_missed_by_absent(&self.env, Scope::Node, args.as_slice());
+            self.sender().announce_new_channels();
         }
         if others.is_empty() {
             return self.run_here(&Invocation { meta: &meta, ..*call }, &[], out).unwrap_or(Outcome::Ready);
         }
         let kind = Kind::Nodes {
             others: others.clone(),
+            is_publish: is_publish(call.command),
             merge: match merge {
                 Merge::Greatest(_) => Merge::Greatest(count_asked(args)),
                 other => other,
@@ -263,6 +267,15 @@ impl Worker {
             }
             Kind::Keys { merge, places, .. } => merge_parts(merge, &parts, &places, false, &mut reply),
             Kind::Partitions { merge, .. } => merge_parts(merge, &parts, &[], false, &mut reply),
+            Kind::Nodes { merge, others, is_publish: true }
+                if parts.iter().any(|part| part.starts_with(b"-"))
+                    && self.env.routing.map.feature_level() >= FeatureLevel::V0_2 =>
+            {
+                merge_parts(merge, &parts, &[], true, &mut reply);
+                let reached = others.iter().zip(&parts[1..]).filter(|(_, part)| !part.starts_with(b"-"));
+                let reached = reached.map(|(node, _)| *node).collect();
+                return self.sender().answer_partial_publish(others, reached, reply_to, bytes);
+            }
             Kind::Nodes { merge, .. } => {
                 // Prefer the replies of nodes that are running a script to NOTBUSY.
                 parts.sort_by_key(|part| part.starts_with(b"-NOTBUSY"));

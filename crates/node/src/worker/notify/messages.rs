@@ -81,10 +81,20 @@ impl Sender<'_> {
     /// Sends the pending events and messages, then asks for the confirmations that replies wait for.
     #[inline]
     pub(crate) fn send_messages(&mut self) {
-        self.publish_events();
-        if self.notify.held.examined == [0; 2] {
-            return;
+        if self.notify.has_unsent_messages() {
+            self.send_script_messages();
+        } else {
+            self.publish_events();
         }
+        self.announce_new_channels();
+    }
+
+    #[inline(never)]
+    fn send_script_messages(&mut self) {
+        let messages = std::mem::take(&mut self.notify.published);
+        self.announce_messages(&messages);
+        self.notify.published = messages;
+        self.publish_events();
         let HeldReplies { deliveries, nodes, .. } = std::mem::take(&mut self.notify.held);
         if !deliveries.is_empty() {
             self.queues.polls.push(Poll::of_receipt(self.env, nodes, Then::Deliver(deliveries)));

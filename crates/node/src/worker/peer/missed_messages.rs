@@ -2,39 +2,23 @@
 //! Redis restart, so that they notice.
 //!
 //! The publisher's node records the channels, and notifies the other node as soon as it is reachable.
+//! If it fails before that, a third node does ([`super::messages_at_risk`]).
 
-use crate::base::ReplyTo;
+use crate::base::channels::Channels;
+use crate::base::{ReplyTo, Subscriber};
 use crate::shared::Mail;
 use crate::wire::frame::Argv;
 use crate::wire::{Notice, Request, Scope};
 use crate::worker::{Env, MultiNodeOps, PeerLinks, Sender};
 use commands::Args;
 use commands::session::ChannelKind;
-use std::collections::BTreeSet;
 use stdx::{NodeId, planted};
-
-/// Most bytes of channel names that are remembered for one node. Beyond that, all channels count as missed.
-const NAMES_BYTES_MAX: usize = 64 * 1024;
 
 /// What one process may have missed.
 #[derive(Default)]
 pub(crate) struct Missed {
     incarnation: u64,
-    channels: BTreeSet<Vec<u8>>,
-    names_bytes: usize,
-}
-
-impl Missed {
-    fn is_all(&self) -> bool {
-        self.names_bytes > NAMES_BYTES_MAX
-    }
-
-    fn add(&mut self, channel: &[u8]) {
-        if !self.is_all() && !self.channels.contains(channel) {
-            self.names_bytes += channel.len() + size_of::<Vec<u8>>();
-            self.channels.insert(channel.to_vec());
-        }
-    }
+    channels: Channels,
 }
 
 impl Sender<'_> {
@@ -50,9 +34,10 @@ impl Sender<'_> {
                 continue;
             };
             let mut argv = Argv::copy_of(&[&missed.incarnation.to_le_bytes()]);
-            missed.channels.iter().filter(|_| !missed.is_all()).for_each(|channel| argv.push(channel));
+            missed.channels.iter().flatten().for_each(|channel| argv.push(channel));
             self.tell(hop, Scope::Notice(Notice::Missed), argv);
         }
+        self.announce_on_new_links();
     }
 }
 
@@ -63,16 +48,23 @@ impl Env {
         if own.is_none_or(|own| own != args.name()) || planted("keep-who-has-missed-messages") {
             return;
         }
-        let registry = &self.shared.registry;
-        let mut subscribers = if args.len() == 1 { registry.subscribers() } else { Vec::new() };
-        for (kind, channel) in args
-            .tail(1)
-            .iter()
-            .flat_map(|channel| [(ChannelKind::Channel, channel), (ChannelKind::Shard, channel)])
-        {
-            subscribers
-                .extend(registry.receivers(kind, channel, &[]).into_iter().map(|outgoing| outgoing.to));
+        let all = (args.len() == 1).then_some(None);
+        self.disconnect_subscribers_of(args.tail(1).iter().copied().map(Some).chain(all));
+    }
+
+    /// Disconnects the subscribers of these channels, where `None` stands for all.
+    pub(super) fn disconnect_subscribers_of<'a>(&self, channels: impl Iterator<Item = Option<&'a [u8]>>) {
+        let (registry, mut subscribers) = (&self.shared.registry, Vec::new());
+        for channel in channels {
+            let Some(channel) = channel else { return self.disconnect_subscribers(registry.subscribers()) };
+            for kind in [ChannelKind::Channel, ChannelKind::Shard] {
+                subscribers.extend(registry.receivers(kind, channel, &[]).into_iter().map(|it| it.to));
+            }
         }
+        self.disconnect_subscribers(subscribers);
+    }
+
+    pub(super) fn disconnect_subscribers(&self, mut subscribers: Vec<Subscriber>) {
         subscribers.sort_unstable_by_key(|it| (it.worker, it.connection.index, it.connection.generation));
         subscribers.dedup();
         if !subscribers.is_empty() {
@@ -103,6 +95,17 @@ impl PeerLinks {
             (Scope::Notice(Notice::Missed), [_, rest @ ..]) => (rest, 1),
             _ => return,
         };
+        let all = channels.is_empty().then_some(None);
+        self.note_missed_channels(env, node, channels.iter().copied().step_by(step).map(Some).chain(all));
+    }
+
+    /// Records that `node` may have missed messages on these channels, where `None` stands for all.
+    pub(super) fn note_missed_channels<'a>(
+        &mut self,
+        env: &Env,
+        node: NodeId,
+        channels: impl Iterator<Item = Option<&'a [u8]>>,
+    ) {
         let Some(member) = env.routing.map.member(node).filter(|_| env.shared.has_flow_control()) else {
             return;
         };
@@ -110,9 +113,10 @@ impl PeerLinks {
         if missed.incarnation != member.incarnation {
             *missed = Missed { incarnation: member.incarnation, ..Missed::default() };
         }
-        channels.iter().step_by(step).for_each(|channel| missed.add(channel));
-        if channels.is_empty() {
-            missed.names_bytes = usize::MAX;
+        for channel in channels {
+            if missed.channels.add(channel) {
+                self.announcements.add(Some(node), channel);
+            }
         }
     }
 

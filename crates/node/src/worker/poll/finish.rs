@@ -11,6 +11,9 @@ use commands::other_nodes::Answers;
 use protocol::{Reply, Value};
 use stdx::Mono;
 
+const PUBLISH_IN_DOUBT: &[u8] =
+    b"-INDOUBT No other node answers, so their subscribers may not get the message\r\n";
+
 impl Worker {
     pub(super) fn finish_poll(&mut self, key: SlabId) {
         let Some(Poll { query, targets, then, .. }) = self.polls.open.remove(key) else { return };
@@ -42,6 +45,12 @@ impl Worker {
                 }
             }
             Then::Deliver(deliveries) => self.queues.deliveries.extend(deliveries),
+            Then::Publish { reply_to, reply } => {
+                // Nobody could report the gap if this node failed.
+                let is_alone = answers.replies.is_empty() && !answers.silent.is_empty();
+                let reply = if is_alone { PUBLISH_IN_DOUBT.to_vec() } else { reply };
+                self.queues.deliveries.push_back((reply_to, Delivery::Bytes(reply)));
+            }
             Then::Invalidated { client, target } => match answers.replies[..] {
                 [(_, Value::Integer(1))] => {}
                 [(_, Value::Integer(0))] => {

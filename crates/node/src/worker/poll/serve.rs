@@ -54,7 +54,7 @@ impl Worker {
                 found.into_iter().for_each(|body| reply.bulk(body));
                 Some(())
             }
-            Some(topic @ (Topic::Subscriber | Topic::Subscriptions | Topic::Monitored)) => {
+            Some(topic @ (Topic::Subscriber | Topic::Subscriptions | Topic::Monitored | Topic::AtRisk)) => {
                 self.note_on_link(topic, &arguments, reply_to).map(|()| reply.ok())
             }
             None => None,
@@ -92,7 +92,7 @@ impl Worker {
         Some(())
     }
 
-    /// Takes what holds for as long as the query's link lasts.
+    /// Takes what the worker at the other end of the query's link says about itself.
     fn note_on_link(&mut self, topic: Topic, arguments: &[&[u8]], reply_to: ReplyTo) -> Option<()> {
         let Owner::Link(link_id) = reply_to.owner else { return None };
         let (link, place) = (self.peers.link_mut(link_id)?, (reply_to.worker, link_id));
@@ -105,6 +105,16 @@ impl Worker {
             (Topic::Subscriptions, changes) => {
                 for [code, name] in changes.as_chunks().0 {
                     subscriptions.change(place, decode_change(code)?, name);
+                }
+            }
+            (Topic::AtRisk, [worker, [is_whole], channels @ ..]) => {
+                let sender =
+                    ((link.peer.node, u16::from_le_bytes(*worker.first_chunk()?)), link.peer.incarnation);
+                if *is_whole == 1 {
+                    subscriptions.at_risk.remove(&sender);
+                }
+                if !channels.is_empty() {
+                    subscriptions.at_risk.entry(sender).or_default().add_encoded(channels);
                 }
             }
             _ => return None,

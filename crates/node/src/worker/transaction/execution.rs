@@ -66,6 +66,10 @@ impl TransactionRunner<'_> {
             )?;
             attempt.at += 1;
         }
+        if !attempt.published.is_empty() {
+            // After the last round it may commit without this node.
+            self.sender().announce_messages(&attempt.published);
+        }
         Ok(())
     }
 

@@ -8,7 +8,7 @@ use super::execution::{Context, Pause};
 use super::group::{Attempt, Group};
 use super::member::{Member, Statement};
 use crate::base::transaction_id::Mode;
-use crate::base::{Argv, Delivery, ReplyTo, SlabId};
+use crate::base::{Argv, Delivery, Published, ReplyTo, SlabId};
 use crate::execute::NodeHost;
 use crate::transaction::message::Action;
 use crate::transaction::plan::Answer;
@@ -22,6 +22,11 @@ impl Transactions {
     /// The transaction that pauses for the EXEC with this recipient, if one does.
     pub(crate) fn take_paused(&mut self, exec: ReplyTo) -> Option<SlabId> {
         self.paused.remove(&exec)
+    }
+
+    /// The messages that are to be sent if their transactions commit.
+    pub(crate) fn uncommitted_messages(&self) -> impl Iterator<Item = &Published> {
+        self.groups.keys().into_iter().filter_map(|key| Some(&self.group(key)?.attempt.published))
     }
 }
 
