@@ -5,6 +5,7 @@ use persistence::{Damage, Plan, Recovered, RecoverySink, Share};
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::Path;
+use stdx::limits::PARTITIONS_MAX;
 use stdx::{Epoch, PartitionId, Seq, Wall};
 
 use super::state::PartitionState;
@@ -101,6 +102,11 @@ pub(super) fn load(
     (threads, is_only_here): (usize, OnlyHere<'_>),
 ) -> Result<Loaded, AnyError> {
     if let Some((_, damage)) = plan.refused().iter().find(|(partition, _)| is_only_here(**partition)) {
+        return Err(damage_alone(dir, damage));
+    }
+    if let Some(damage) = plan.lost_end()
+        && (0..PARTITIONS_MAX).map(PartitionId).any(is_only_here)
+    {
         return Err(damage_alone(dir, damage));
     }
     let of = u16::try_from(threads.max(1)).unwrap_or(u16::MAX);

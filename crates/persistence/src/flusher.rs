@@ -10,6 +10,7 @@
 //! clean, so a second sync that succeeds proves nothing.
 
 use crate::frame::{Header, Seed};
+use crate::last_segment;
 use crate::log::Shared;
 use crate::segment::{self, Ending};
 use crate::{AppendFile, Disk, FRAME_HEADER_BYTES, Failure, IoError, Kind, Position, SyncFile, names};
@@ -102,7 +103,8 @@ impl BackgroundSync {
 /// A [`BackgroundSync`] that has succeeded.
 pub struct Synced(BackgroundSync);
 
-/// Creates segment `number` after one that ended like `before`; its name and header are durable on return.
+/// Creates segment `number` after one that ended like `before`. Its name, header and marker are durable on
+/// return.
 pub(crate) fn create_segment(
     disk: &dyn Disk,
     (seed, log_id): (Seed, u64),
@@ -115,6 +117,7 @@ pub(crate) fn create_segment(
     file.append(&header).map_err(IoError::of("writing", &name))?;
     file.sync().map_err(IoError::of("syncing", &name))?;
     disk.sync_directory().map_err(IoError::of("syncing", ""))?;
+    last_segment::mark(disk, number)?;
     Ok((file, Ending::default().after(&header)))
 }
 

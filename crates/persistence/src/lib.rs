@@ -29,6 +29,7 @@ mod error;
 mod fields;
 mod flusher;
 mod frame;
+mod last_segment;
 mod log;
 mod manifest;
 mod names;

@@ -15,6 +15,16 @@ pub(crate) fn snapshot(number: u64) -> String {
     format!("snapshot-{number:010}.snap")
 }
 
+/// `last-segment-0000000001`.
+pub(crate) fn marker(number: u64) -> String {
+    format!("last-segment-{number:010}")
+}
+
+/// The number of a marker's name.
+pub(crate) fn marker_number(name: &str) -> Option<u64> {
+    number(name, "last-segment-", "").filter(|number| marker(*number) == name)
+}
+
 /// The number of a segment's name.
 pub(crate) fn segment_number(name: &str) -> Option<u64> {
     number(name, "aof-", ".log").filter(|number| segment(*number) == name)

@@ -239,6 +239,12 @@ impl Plan {
         &self.damage
     }
 
+    /// The damage that says that the last segments are gone, if they are. They may have had partitions that
+    /// nothing else in the log mentions.
+    pub fn lost_end(&self) -> Option<&Damage> {
+        self.scan.lost_end.as_ref().map(|(_, damage)| damage)
+    }
+
     /// The torn end of the log, if it has one.
     pub fn tail(&self) -> Option<&Tail> {
         self.scan.tail.as_ref()

@@ -8,8 +8,8 @@ use persistence::sim::SimDisk;
 use persistence::sim::model::{Model, encode_chunk};
 use std::path::PathBuf;
 
-/// The one that is written.
-const FORMAT: u8 = 2;
+/// The one that is written. It has the files of format 2, and the marker of the last segment.
+const FORMAT: u8 = 3;
 
 fn dir(format: u8) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/format-{format}"))

@@ -130,6 +130,26 @@ fn segments_cannot_be_missing_cut_or_exchanged() {
 }
 
 #[test]
+fn missing_last_segments_are_noticed() {
+    let disk = three_segments();
+    let (first, second, third) = ("aof-0000000001.log", "aof-0000000002.log", "aof-0000000003.log");
+    let one_left = without(&without(&disk, third), second);
+    check_refused(&without(&disk, third), &[1, 2], third, "missing");
+    check_refused(&one_left, &[1, 2], third, "last-segment-0000000003");
+    check_refused(&without(&one_left, first), &[], third, "missing");
+    check_refused(&changed(&disk, third, Vec::clear), &[1, 2], third, "cut short");
+    assert!(plan(&one_left).lost_end().is_some() && plan(&disk).lost_end().is_none());
+
+    // A process that ends before its first write does not make the rest look sound.
+    drop(plan(&one_left).begin(&[], OPTIONS).expect("a disk that works"));
+    assert_eq!(plan(&one_left).refused().len(), 2);
+
+    // Without the marker, an operator can go on with what is left.
+    let accepted = without(&without(&disk, third), "last-segment-0000000003");
+    assert_eq!(texts(&recover(&accepted).0, 1).concat(), "ab");
+}
+
+#[test]
 fn a_torn_tail_is_cut_and_told() {
     let disk = three_segments();
     let name = "aof-0000000003.log";

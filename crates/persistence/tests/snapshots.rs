@@ -35,14 +35,20 @@ fn a_snapshot_frees_the_log_before_it() {
     log.flusher.rotate().expect("a disk that works");
     let summary = snapshot(&mut log, &model, &[1, 2]);
     assert_eq!((summary.number, summary.partitions, summary.removed), (1, 2, 1));
-    assert_eq!(names(&disk), ["aof-0000000002.log", "manifest", "snapshot-0000000001.snap"]);
+    assert_eq!(
+        names(&disk),
+        ["aof-0000000002.log", "last-segment-0000000002", "manifest", "snapshot-0000000001.snap"]
+    );
     append(&log, 2, 3, &["four"]);
     flush(&mut log);
     let (model, _) = recover(&disk);
     assert_eq!((texts(&model, 1).len(), texts(&model, 2).len()), (3, 4));
     log.flusher.rotate().expect("a disk that works");
     assert_eq!(snapshot(&mut log, &model, &[1, 2]).removed, 2);
-    assert_eq!(names(&disk), ["aof-0000000003.log", "manifest", "snapshot-0000000002.snap"]);
+    assert_eq!(
+        names(&disk),
+        ["aof-0000000003.log", "last-segment-0000000003", "manifest", "snapshot-0000000002.snap"]
+    );
 }
 
 #[test]
@@ -52,9 +58,12 @@ fn what_was_never_finished_makes_room() {
     writer.begin_partition(partition(1), b"").and_then(|()| writer.mark()).expect("held");
     writer.chunk(&[1; 1_000]).expect("room");
     drop((writer, log));
-    assert_eq!(names(&disk), ["aof-0000000001.log", "manifest", "snapshot-0000000001.snap"]);
+    assert_eq!(
+        names(&disk),
+        ["aof-0000000001.log", "last-segment-0000000001", "manifest", "snapshot-0000000001.snap"]
+    );
     assert_eq!(make_room(&disk).expect("a sound manifest"), 1);
-    assert_eq!(names(&disk), ["aof-0000000001.log", "manifest"]);
+    assert_eq!(names(&disk), ["aof-0000000001.log", "last-segment-0000000001", "manifest"]);
     assert_eq!(texts(&recover(&disk).0, 1).len(), 3);
     assert_eq!(make_room(&SimDisk::default()).expect("there is nothing"), 0);
 }

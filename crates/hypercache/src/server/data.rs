@@ -45,8 +45,10 @@ pub(super) fn load(
     last_map: &ClusterMap,
     me: NodeId,
 ) -> Result<Vec<(PartitionId, Epoch)>, AnyError> {
-    let is_only_here =
-        |partition| last_map.assignment(partition).is_none_or(|assignment| assignment.in_sync == [me]);
+    let is_only_here = |partition| match last_map.assignment(partition) {
+        Some(assignment) => assignment.in_sync == [me],
+        None => !last_map.is_bootstrapped(),
+    };
     let loaded = persistence.start(&is_only_here, !last_map.is_bootstrapped())?;
     // An old snapshot must not displace a replica that is merely out of reach. The leader turns to it once
     // no in-sync copy is left.

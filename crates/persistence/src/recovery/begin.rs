@@ -7,6 +7,7 @@
 use super::Plan;
 use crate::flusher::create_segment;
 use crate::frame::Seed;
+use crate::last_segment;
 use crate::log::Shared;
 use crate::manifest::{Manifest, WriteError};
 use crate::segment::Ending;
@@ -55,7 +56,10 @@ impl Plan {
         };
         let before = self.repair(&manifest)?;
         let number = self.scan.unused.or(self.scan.segments.last().map(|last| last.number + 1));
-        let number = number.unwrap_or(manifest.first_segment);
+        // The numbers of lost segments are skipped. The gap keeps the damage visible if this process ends
+        // before it has logged the refused partitions as dropped.
+        let after_lost = self.scan.lost_end.as_ref().map(|(marked, _)| marked.saturating_add(1));
+        let number = number.max(after_lost).unwrap_or(manifest.first_segment);
         let seed = Seed::of_log(manifest.log_id);
         let (file, ending) = create_segment(&**disk, (seed, manifest.log_id), number, before)?;
         let shared = Shared::new(seed, number, &self.tracks());
@@ -91,6 +95,7 @@ impl Plan {
         disk.sync_directory().map_err(IoError::of("syncing", ""))?;
         remove_unneeded(disk, manifest);
         if let Some(unused) = self.scan.unused {
+            last_segment::unmark(disk, unused)?;
             let name = names::segment(unused);
             disk.remove(&name).map_err(IoError::of("removing", &name))?;
         }

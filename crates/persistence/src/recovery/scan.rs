@@ -10,7 +10,9 @@ use crate::manifest::Manifest;
 use crate::reader::{FrameReader, Item};
 use crate::segment::{self, Ending};
 use crate::snapshot::Snapshot;
-use crate::{Damage, Disk, IoError, Kind, ReadFile, RecoveryError, SEGMENT_HEADER_BYTES, names};
+use crate::{
+    Damage, Disk, IoError, Kind, ReadFile, RecoveryError, SEGMENT_HEADER_BYTES, last_segment, names,
+};
 
 /// Bytes read at once for the checksum of a damaged segment.
 const BLOCK_BYTES: u64 = 256 * 1024;
@@ -36,6 +38,8 @@ pub(crate) struct Scan {
     pub(crate) tail: Option<Tail>,
     /// A last segment in which there is nothing yet, to be made anew.
     pub(crate) unused: Option<u64>,
+    /// The segment that was the last and is gone, with the damage that says so.
+    pub(crate) lost_end: Option<(u64, Damage)>,
 }
 
 /// A segment before its frames are read.
@@ -59,12 +63,20 @@ pub(super) fn scan(
         damage: Vec::new(),
         tail: None,
         unused: None,
+        lost_end: None,
     };
     let seed = Seed::of_log(manifest.log_id);
     let mut candidates = candidates(disk, seed, manifest, names)?;
     progress.expect(candidates.iter().map(|candidate| candidate.length).sum());
     let needed = |number| manifest.snapshots.iter().any(|entry| entry.first_segment == number);
+    let marked = last_segment::marked(names);
     let unused = candidates.pop_if(|last| {
+        // The header of a marked segment was durable, so no crash explains damage to it.
+        if marked
+            .is_some_and(|marked| marked > last.number || (marked == last.number && last.before.is_err()))
+        {
+            return false;
+        }
         // A snapshot's first segment stays even if empty: it must never be missing.
         last.length <= SEGMENT_HEADER_BYTES as u64 && (last.before.is_err() || !needed(last.number))
     });
@@ -77,6 +89,14 @@ pub(super) fn scan(
         let after = candidates.get(index + 1).or(unused.as_ref().filter(|unused| unused.before.is_ok()));
         let mut reading = Reading { disk, seed, snapshots, scan: &mut scan, progress };
         reading.segment(candidate, after)?;
+    }
+    let is_readable = |segment: &&Candidate| segment.before.is_ok();
+    let found = unused.as_ref().filter(is_readable).or(candidates.last()).filter(is_readable);
+    if let Some(marked) = marked.filter(|marked| *marked >= manifest.first_segment)
+        && found.is_none_or(|last| last.number < marked)
+    {
+        scan.lose_end(marked);
+        return Ok(scan);
     }
     match unused {
         // The header is durable before anything is appended, so nothing is lost with this segment.
@@ -133,6 +153,16 @@ impl Scan {
         let damage = Damage { file: file.to_owned(), offset, partition: None, what: what.to_owned() };
         self.traces.damaged(&damage);
         self.note(damage);
+    }
+
+    /// The log once went on to segment `marked`: any partition may have had more records.
+    fn lose_end(&mut self, marked: u64) {
+        let what =
+            format!("missing or unreadable, but {} says that the log ends there", names::marker(marked));
+        let damage = Damage { file: names::segment(marked), offset: 0, partition: None, what };
+        self.traces.damaged(&damage);
+        self.note(damage.clone());
+        self.lost_end = Some((marked, damage));
     }
 
     /// Every segment from the first needed one on is there, and its header is valid.
