@@ -20,6 +20,7 @@
 //! the others might need its vote. It resigns instead, and the next leader removes it.
 
 mod disk;
+mod first_election;
 mod journal;
 mod launch;
 mod machine;
@@ -46,6 +47,7 @@ use stdx::NodeId;
 use tokio::sync::watch;
 
 pub use disk::{LogDisk, MemoryDisk};
+pub use first_election::{LATE_START_MAX, LOADING_MAX};
 pub use journal::last_map;
 pub use network::RaftTransport;
 pub use types::{

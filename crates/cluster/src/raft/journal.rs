@@ -431,7 +431,11 @@ impl RaftLogStorage<TypeConfig> for Arc<Journal> {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
-        Ok(self.lock().vote)
+        // Read at the start only. A former leader has to be elected again: resuming its term on a log that
+        // was put back from an older copy, it would write other entries under ids that its followers have.
+        let mirror = self.lock();
+        let is_own = |vote: &Vote<u64>| Some(vote.leader_id.node_id) == mirror.node;
+        Ok(mirror.vote.map(|vote| Vote { committed: vote.committed && !is_own(&vote), ..vote }))
     }
 
     async fn save_committed(&mut self, committed: Option<LogId<u64>>) -> Result<(), StorageError<u64>> {

@@ -1,6 +1,7 @@
 //! Starts openraft on this node's log: at process start, and again when a new history begins.
 
 use super::disk::LogDisk;
+use super::first_election::FirstElection;
 use super::journal::Journal;
 use super::library_config;
 use super::machine::Machine;
@@ -44,6 +45,7 @@ pub(super) fn launcher<T: RaftTransport>(
         let (publish, leadership) = (publish.clone(), leadership.clone());
         let candidacy = Arc::<Candidacy>::default();
         let network = Network(Arc::clone(&transport), Arc::clone(&candidacy));
+        let to_voters = Network(Arc::clone(&transport), Arc::clone(&candidacy));
         Box::pin(async move {
             let journal = open(disk, config.node.0).await?;
             let map = publish.subscribe();
@@ -57,6 +59,7 @@ pub(super) fn launcher<T: RaftTransport>(
                 leadership.clone(),
                 map,
                 Arc::clone(&candidacy),
+                FirstElection::new(config.node.0, to_voters, Arc::clone(&journal)),
             ));
             let watched = monitor::watch(raft.clone(), config.clock.clone(), config.heartbeat, leadership);
             tokio::spawn(watched);

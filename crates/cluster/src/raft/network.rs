@@ -16,7 +16,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     SnapshotResponse, VoteRequest, VoteResponse,
 };
-use openraft::{OptionalSend, Snapshot, SnapshotMeta, Vote};
+use openraft::{LogId, OptionalSend, Snapshot, SnapshotMeta, Vote};
 use serde::{Deserialize, Serialize};
 use std::future::Future;
 use std::io::{self, Cursor};
@@ -34,6 +34,7 @@ const APPEND_BYTES_MAX: usize = 64 * 1024;
 /// Carries requests to other nodes; [`RaftHandle::serve`](super::RaftHandle::serve) answers them there.
 pub trait RaftTransport: Send + Sync + 'static {
     /// Sends `request` to node `to` and returns its answer. Dropped when it takes too long.
+    /// Fails with `ResourceBusy` while that node is loading its data.
     fn call(
         &self,
         to: u64,
@@ -129,6 +130,20 @@ pub(super) struct Client<T> {
 }
 
 impl<T: RaftTransport> Client<T> {
+    /// Where the other node's log ends. The request is one for a vote in term 0, which changes nothing there.
+    pub(super) async fn last_log_id(
+        &self,
+        own: Option<LogId<u64>>,
+        timeout: Duration,
+    ) -> io::Result<Option<LogId<u64>>> {
+        let request = Request { to: self.target, call: Call::Vote(VoteRequest::new(Vote::default(), own)) };
+        let asked = self.transport.call(self.target, &self.node, serde_json::to_vec(&request)?);
+        match serde_json::from_slice(&tokio::time::timeout(timeout, asked).await??)? {
+            Answer::Vote(Ok(answer)) => Ok(answer.last_log_id),
+            other => Err(io::Error::other(format!("unexpected answer: {other:?}"))),
+        }
+    }
+
     async fn call<E: std::error::Error>(
         &self,
         call: Call,

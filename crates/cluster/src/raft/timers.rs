@@ -14,7 +14,9 @@ use stdx::hash::mix64;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::first_election::FirstElection;
 use super::monitor::LeadershipCell;
+use super::network::RaftTransport;
 use super::types::{RaftConfig, TypeConfig};
 use crate::{ClusterMap, MemberState};
 
@@ -28,24 +30,28 @@ pub(super) struct Candidacy {
 }
 
 /// Runs until the group stops.
-pub(super) async fn run(
+pub(super) async fn run<T: RaftTransport>(
     raft: openraft::Raft<TypeConfig>,
     config: Arc<RaftConfig>,
     leadership: LeadershipCell,
     map: watch::Receiver<Arc<ClusterMap>>,
     candidacy: Arc<Candidacy>,
+    first_election: FirstElection<T>,
 ) -> Result<(), Fatal<u64>> {
+    let mut first_election = Some(first_election);
+    let loaded_at = raft.with_raft_state(|state| state.vote_last_modified()).await?;
     loop {
         let state = raft.with_raft_state(|state| {
-            let silence = state.vote_last_modified().map_or(Duration::MAX, |heard| heard.elapsed());
-            (
-                state.server_state,
-                *state.vote_ref(),
-                silence,
-                state.membership_state.effective().voter_ids().collect::<Vec<u64>>(),
-            )
+            let group = Arc::clone(state.membership_state.effective());
+            (state.server_state, *state.vote_ref(), state.vote_last_modified(), group)
         });
-        let (role, vote, silence, voters) = state.await?;
+        let (role, vote, heard_at, group) = state.await?;
+        let silence = heard_at.map_or(Duration::MAX, |heard| heard.elapsed());
+        let voters: Vec<u64> = group.voter_ids().collect();
+        if vote.is_committed() && heard_at != loaded_at {
+            // There has been a leader since this process started.
+            first_election = None;
+        }
         let term = vote.leader_id.term;
         // The leader's rounds of confirmation are heartbeats too, and make up the rest of the rate.
         let mut pause = config.heartbeat * 3 / 2;
@@ -62,8 +68,18 @@ pub(super) async fn run(
                 if silence < timeout {
                     pause = pause.min(timeout - silence);
                 } else {
-                    candidacy.has_shorter_log.store(false, Ordering::Relaxed);
-                    raft.trigger().elect().await?;
+                    let may_stand = match &mut first_election {
+                        // Asking takes time, in which another candidate may have been heard.
+                        Some(first) => {
+                            first.may_stand(group.membership(), config.election_max).await
+                                && raft.with_raft_state(|state| state.vote_last_modified()).await? == heard_at
+                        }
+                        None => true,
+                    };
+                    if may_stand {
+                        candidacy.has_shorter_log.store(false, Ordering::Relaxed);
+                        raft.trigger().elect().await?;
+                    }
                 }
             }
             _ => {}

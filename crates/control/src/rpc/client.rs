@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-use super::super::link::{Kind, Link, Links, Target, Version};
+use super::super::link::{Kind, Link, LinkError, Links, Target, Version};
 use super::{Answer, OUTBOX_FRAMES_MAX, REQUESTS_MAX, Request, malformed, read_frame};
 
 /// Pause after the first failed attempt to dial; doubled with each further one.
@@ -140,6 +140,10 @@ async fn attend(links: Arc<Links>, clock: Clock, target: Target, mut inbox: mpsc
                 backoff = BACKOFF_MIN;
                 converse(link, &clock, first, &mut inbox).await;
                 continue;
+            }
+            // The process is there and will answer soon: it is loading its data, or opening many links.
+            Ok(Err(error @ LinkError::Refused { status: 503, .. })) => {
+                io::Error::new(io::ErrorKind::ResourceBusy, error.to_string())
             }
             Ok(Err(error)) => io::Error::new(io::ErrorKind::NotConnected, error.to_string()),
             Err(_elapsed) => io::ErrorKind::TimedOut.into(),
