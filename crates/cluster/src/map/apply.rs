@@ -368,7 +368,9 @@ impl ClusterMap {
             return require(self.may_hold(primary), Refusal::NotServing);
         }
         if let PartitionOp::Adopt { primary, incarnation } = op {
-            require(assignment.is_lost, Refusal::WrongRole)?;
+            let is_given_up = self.feature_level >= FeatureLevel::V0_2
+                && assignment.primary.is_some_and(|holder| !self.is_alive(holder));
+            require(assignment.is_lost || is_given_up, Refusal::WrongRole)?;
             require(self.members[&primary].incarnation == incarnation, Refusal::StaleIncarnation)?;
             return require(self.is_alive(primary), Refusal::NotServing);
         }
@@ -456,7 +458,10 @@ impl Assignment {
     fn perform(&mut self, op: PartitionOp) {
         match op {
             PartitionOp::Assign { primary } => return self.begin_empty(Some(primary)),
-            PartitionOp::Adopt { primary, .. } => return self.continue_at(primary),
+            PartitionOp::Adopt { primary, .. } => {
+                self.learners.clear();
+                return self.continue_at(primary);
+            }
             PartitionOp::ReportReplica(slow) => self.slow = slow,
             PartitionOp::AddLearner(node) => self.learners.push(node),
             PartitionOp::RemoveLearner(node) => self.learners.retain(|other| *other != node),

@@ -197,7 +197,8 @@ pub enum PartitionOp {
         /// The first primary.
         primary: NodeId,
     },
-    /// A lost partition goes on with the older copy that a member has kept.
+    /// A lost partition goes on with the older copy that a member has kept. From [`FeatureLevel::V0_2`] on,
+    /// so may one whose in-sync members are all down.
     Adopt {
         /// That member.
         primary: NodeId,

@@ -61,6 +61,26 @@ fn refused(outcome: ChangeOutcome) -> Option<Refusal> {
 }
 
 #[test]
+fn an_older_copy_replaces_only_a_primary_that_is_down() {
+    let mut map = with_in_sync(2, &[]);
+    done(&mut map, 0, PartitionOp::AddLearner(NodeId(2)));
+    let adopt = PartitionOp::Adopt { primary: NodeId(2), incarnation: 1 };
+    assert_eq!(refused(change(&mut map, 0, adopt)), Some(Refusal::WrongRole));
+    map.apply(&MapCommand::NodesDown(vec![(NodeId(1), 1)]));
+
+    let mut mixed = map.clone();
+    mixed.feature_level = FeatureLevel::REPLICA_READS;
+    assert_eq!(refused(change(&mut mixed, 0, adopt)), Some(Refusal::WrongRole), "0.1.0 refuses it");
+
+    let born = map.assignments[0].born;
+    done(&mut map, 0, adopt);
+    assert!(map.apply(&MapCommand::Forget { node: NodeId(1) }).data_lost.is_empty());
+    let assignment = &map.assignments[0];
+    assert_eq!(assignment.in_sync, [NodeId(2)]);
+    assert_eq!(assignment.born, born);
+}
+
+#[test]
 fn a_cluster_is_created_once() {
     let mut map = ClusterMap::default();
     let early = map.apply(&MapCommand::Register { member: member(1, 1) });
