@@ -124,6 +124,8 @@ pub(super) struct Core {
     pub(super) placement_gate: Arc<Mutex<()>>,
     /// A graceful leave was accepted.
     pub(super) leaving: AtomicBool,
+    /// The leader has answered a request to stop with the news that the whole cluster is stopping.
+    pub(super) are_all_stopping: AtomicBool,
     /// The lease is given up and never extended again. A lock, so that no grant in flight can revive it.
     pub(super) retired: Mutex<bool>,
     /// Why this node is fenced, until it is restarted.
@@ -163,6 +165,7 @@ impl Core {
             #[cfg(test)]
             placement_gate: Arc::default(),
             leaving: false.into(),
+            are_all_stopping: false.into(),
             retired: false.into(),
             failure: std::sync::OnceLock::new(),
             exit,

@@ -1,7 +1,8 @@
 //! `on-last-copy-lost`: records each node's setting in the map; the leader finds older copies of lost data.
 
-use cluster::{ClusterMap, FeatureLevel, LastCopyPolicy, MapCommand, PartitionChange, PartitionOp};
+use cluster::{ClusterMap, FeatureLevel, LastCopyPolicy, MapCommand, Member, PartitionChange, PartitionOp};
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use stdx::{Epoch, MapVersion, Mono, NodeId, PartitionId};
@@ -17,6 +18,30 @@ const PERIOD: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How long a partition of which no living member has a copy waits for members that are down.
 const ABSENT_MAX: Duration = Duration::from_secs(30);
+
+/// The newest older copy of a partition, and the process that has it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct NewestCopy {
+    /// Epoch and counter of its last record. It comes first, to order copies by it.
+    last: (Epoch, u64),
+    pub(super) node: NodeId,
+    incarnation: u64,
+}
+
+impl NewestCopy {
+    /// The change that makes its partition continue with it.
+    pub(super) fn adoption(&self) -> PartitionOp {
+        PartitionOp::Adopt { primary: self.node, incarnation: self.incarnation }
+    }
+}
+
+/// What the living members have told of their older copies.
+#[derive(Default)]
+pub(super) struct Survey {
+    pub(super) newest: BTreeMap<PartitionId, NewestCopy>,
+    /// Why a member has not told its copies, if one has not.
+    pub(super) obstacle: Option<RoundError>,
+}
 
 /// The event for partitions that begin empty.
 pub(super) fn begin_empty(partitions: usize) -> String {
@@ -97,6 +122,45 @@ impl Core {
         Answer::OlderCopies { incarnation: self.me.incarnation, copies: copies.collect() }
     }
 
+    /// Asks a member, which may be this node.
+    pub(super) async fn ask_member(
+        self: &Arc<Self>,
+        member: &Member,
+        request: &Request,
+    ) -> io::Result<Answer> {
+        match member.node == self.me.node {
+            true => Ok(self.serve(self.myself(), request.clone()).await),
+            false => self.peers.ask(self.target_of(member.node, member.http), request, PATIENCE).await,
+        }
+    }
+
+    /// Asks all living members for their older copies.
+    pub(super) async fn survey_copies(self: &Arc<Self>, map: &ClusterMap) -> Survey {
+        let mut survey = Survey::default();
+        let request = Request::OlderCopies(map.version);
+        for member in map.members.values().filter(|member| member.is_alive() && !member.is_witness()) {
+            let (incarnation, copies) = match self.ask_member(member, &request).await {
+                Ok(Answer::OlderCopies { incarnation, copies }) => (incarnation, copies),
+                Ok(_) => {
+                    survey.obstacle = Some(RoundError::MapLags(member.name.clone()));
+                    continue;
+                }
+                Err(error) => {
+                    survey.obstacle = Some(RoundError::Unreachable(member.name.clone(), error));
+                    continue;
+                }
+            };
+            let is_current =
+                |copy: &&OlderCopy| map.assignment(copy.partition).is_some_and(|it| it.born == copy.born);
+            for copy in copies.iter().filter(is_current) {
+                let offer = NewestCopy { last: copy.last, node: member.node, incarnation };
+                let best = survey.newest.entry(copy.partition).or_insert(offer);
+                *best = offer.max(*best);
+            }
+        }
+        survey
+    }
+
     /// As the leader: gives each lost partition to the living member with its newest copy. If there is none
     /// it begins empty, once no member is down or the leader `has_waited` for them.
     async fn adopt_older_copies(
@@ -104,25 +168,9 @@ impl Core {
         map: &ClusterMap,
         has_waited: bool,
     ) -> Result<(), RoundError> {
-        let mut newest: BTreeMap<PartitionId, ((Epoch, u64), NodeId, u64)> = BTreeMap::new();
-        let request = Request::OlderCopies(map.version);
-        for member in map.members.values().filter(|member| member.is_alive() && !member.is_witness()) {
-            let answer = match member.node == self.me.node {
-                true => self.older_copies(map.version).await,
-                false => {
-                    let asked = self.peers.ask(self.target_of(member.node, member.http), &request, PATIENCE);
-                    asked.await.map_err(|error| RoundError::Unreachable(member.name.clone(), error))?
-                }
-            };
-            let Answer::OlderCopies { incarnation, copies } = answer else {
-                return Err(RoundError::MapLags(member.name.clone()));
-            };
-            let is_current =
-                |copy: &&OlderCopy| map.assignment(copy.partition).is_some_and(|it| it.born == copy.born);
-            for copy in copies.iter().filter(is_current) {
-                let offer = (copy.last, member.node, incarnation);
-                newest.entry(copy.partition).and_modify(|best| *best = offer.max(*best)).or_insert(offer);
-            }
+        let Survey { newest, obstacle } = self.survey_copies(map).await;
+        if let Some(obstacle) = obstacle {
+            return Err(obstacle);
         }
         let may_begin_empty =
             has_waited || map.members.values().all(|member| member.is_alive() || member.is_witness());
@@ -130,9 +178,7 @@ impl Core {
         for ((partition, assignment), owners) in
             map.iter().zip(desired.iter()).filter(|((_, assignment), _)| assignment.is_lost)
         {
-            let adopt = newest
-                .get(&partition)
-                .map(|&(_, primary, incarnation)| PartitionOp::Adopt { primary, incarnation });
+            let adopt = newest.get(&partition).map(NewestCopy::adoption);
             let assign =
                 owners.first().filter(|_| may_begin_empty).map(|&primary| PartitionOp::Assign { primary });
             changes.extend(adopt.or(assign).map(|op| PartitionChange {

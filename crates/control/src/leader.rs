@@ -3,12 +3,13 @@
 //! Decisions are made in [`LeaderTerm`], one per term; this carries them out. Everything it wants goes
 //! through Raft, so a leader that has been replaced without knowing can change nothing.
 
+mod admission;
 mod leader_term;
 mod returning;
 mod stopping;
 
 use cluster::raft::{Leadership, ProposeError, VoterStep};
-use cluster::{MapCommand, Member, MemberState};
+use cluster::{MapCommand, MemberState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +20,7 @@ use super::core::Core;
 use super::rpc::{Answer, Asker, Request};
 use leader_term::Action;
 pub(super) use leader_term::LeaderTerm;
+use stopping::{Presence, Stopping};
 
 /// Time between steps, unless there is a new map to plan for first.
 const STEP_PERIOD: Duration = Duration::from_millis(25);
@@ -184,24 +186,43 @@ async fn reconcile(core: &Arc<Core>, term: u64, down: &BTreeMap<NodeId, Duration
 }
 
 impl Core {
-    /// Whether a node may register now without giving up data that no other node has.
-    pub(super) fn may_register(&self, member: &Member) -> bool {
-        // A leader that may not act yet has seen no renewals. A non-leader refuses the request later.
-        let Some(leadership) = self.raft.leadership() else { return !self.raft.is_leader() };
-        let (now, map) = (self.clock.mono(), self.raft.map());
-        with_leader_term(self, leadership, |leader_term| leader_term.may_register(&map, member, now))
+    /// Answers a request to stop. Members already allowed to stop do not count as holders of its data.
+    pub(super) fn let_stop(&self, asker: Asker, keeps_data: bool) -> Answer {
+        let answer = self.with_stopping(|stopping, presence, now| {
+            let are_all_stopping = keeps_data && !stopping.leaves_a_quorum(presence, now);
+            let may_go = match keeps_data {
+                true => stopping.may_go_with_data(presence, asker.node, now),
+                false => stopping.may_go(presence.map, asker.node, now),
+            };
+            match (may_go, are_all_stopping) {
+                (true, true) => Answer::AllAreStopping,
+                (true, false) => Answer::Here,
+                (false, _) => Answer::Refused("it has the last copy of something".to_owned()),
+            }
+        });
+        answer.unwrap_or_else(|| self.not_leader())
     }
 
-    /// Answers a request to stop. Members already allowed to stop do not count as holders of its data.
-    pub(super) fn let_stop(&self, asker: Asker) -> Answer {
-        let Some(leadership) = self.raft.leadership() else { return self.not_leader() };
-        let (now, map) = (self.clock.mono(), self.raft.map());
-        match with_leader_term(self, leadership, |leader_term| {
-            leader_term.stopping.may_go(&map, asker.node, now)
-        }) {
-            true => Answer::Here,
-            false => Answer::Refused("it has the last copy of something".to_owned()),
+    /// Answers [`Request::Goodbye`]: the member is marked down, unless the quorum ends with it.
+    pub(super) async fn take_goodbye(self: &Arc<Self>, asker: Asker) -> Answer {
+        let goes_on =
+            self.with_stopping(|stopping, presence, now| stopping.goes_on_without(presence, asker.node, now));
+        let down = MapCommand::NodesDown(vec![(asker.node, asker.incarnation)]);
+        match goes_on {
+            None => self.not_leader(),
+            Some(true) => self.answer(self.raft.propose(down).await),
+            Some(false) => Answer::Here,
         }
+    }
+
+    /// Decides on a member that stops; `None` unless this node leads.
+    fn with_stopping<R>(&self, decide: impl FnOnce(&mut Stopping, &Presence<'_>, Mono) -> R) -> Option<R> {
+        let leadership = self.raft.leadership()?;
+        let (now, map, voters) = (self.clock.mono(), self.raft.map(), self.raft.status().voters);
+        Some(with_leader_term(self, leadership, |leader_term| {
+            let silent = leader_term.overdue(&map, now);
+            decide(&mut leader_term.stopping, &Presence { map: &map, voters: &voters, silent: &silent }, now)
+        }))
     }
 
     /// Answers a request for a lease.

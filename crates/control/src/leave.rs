@@ -1,7 +1,7 @@
-//! Removing members: leaving or drained ones hand everything over first, dead ones are forgotten.
+//! Removing members: leaving or drained ones hand everything over first. Dead ones: see `forget`.
 
 use cluster::planner::drained;
-use cluster::{ClusterMap, MapCommand, Member, Refusal};
+use cluster::{ChangeOutcome, ClusterMap, MapCommand, Member, Refusal};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -21,12 +21,6 @@ const QUORUM_LOOK_PERIOD: Duration = Duration::from_millis(50);
 const TELLS_EVERY: Duration = Duration::from_secs(30);
 /// Longest wait for the leave announcement to spread.
 const FAREWELL_MAX: Duration = Duration::from_secs(2);
-/// Longest wait of a stopping node for the others to take over.
-const GOODBYE_MAX: Duration = Duration::from_millis(700);
-/// Longest wait for the leader's permission to stop: another may have to be elected first.
-const LET_GO_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a stopping leader waits for its last commit to propagate: two heartbeats at the default rate.
-const LAST_NEWS_TIME: Duration = Duration::from_millis(100);
 
 impl Core {
     /// Begins to leave; the rest happens by itself.
@@ -63,49 +57,9 @@ impl Core {
         self.change_members(MapCommand::Drain { node: id, undo }).await
     }
 
-    /// Before this node stops: undrains members if no other node could take its last copies.
-    pub(super) async fn recall_drained(self: &Arc<Self>) {
-        let map = self.raft.map();
-        if self.settings.keeps_log || map.holders().iter().any(|member| member.node != self.me.node) {
-            return;
-        }
-        for node in map.draining.iter().filter(|node| map.is_alive(**node)) {
-            let name = self.name_of(&map, *node);
-            match self.change_members(MapCommand::Drain { node: *node, undo: true }).await {
-                Ok(()) => {
-                    self.events.warn(format!("{name} is no longer drained: no other node can take over"));
-                }
-                Err(obstacle) => tracing::warn!(
-                    obstacle = obstacle.to_string(),
-                    "{name} stays drained; no node can take over"
-                ),
-            }
-        }
-    }
-
-    /// Whether this process may exit without losing data that others count on. True if no leader answers.
-    pub(super) async fn may_stop(self: &Arc<Self>) -> bool {
-        self.last_copies() == 0
-            && !matches!(self.ask_leader(Request::Stop, LET_GO_TIMEOUT).await, Ok(Answer::Refused(_)))
-    }
-
-    /// Removes a member for good, by name or id.
-    pub(super) async fn forget(self: &Arc<Self>, node: &str) -> Result<(), MembershipError> {
-        self.needs_quorum().await?;
-        let map = self.raft.map();
-        let id = find_member(&map, node, false)?;
-        if map.is_alive(id) && !drained(&map, id) {
-            let name = self.name_of(&map, id);
-            return refused(format!(
-                "{name} is alive and holds partitions: it can leave, it cannot be forgotten"
-            ));
-        }
-        self.change_members(MapCommand::Forget { node: id }).await
-    }
-
     /// Without a quorum nothing about the members can change, and what this node knows of them may be out of
     /// date. An election may be in progress.
-    async fn needs_quorum(&self) -> Result<(), MembershipError> {
+    pub(super) async fn needs_quorum(&self) -> Result<(), MembershipError> {
         let deadline = self.clock.mono() + PATIENCE;
         while !self.plane.may_serve(self.clock.mono()) {
             if self.clock.mono() >= deadline {
@@ -116,9 +70,12 @@ impl Core {
         Ok(())
     }
 
-    async fn change_members(self: &Arc<Self>, command: MapCommand) -> Result<(), MembershipError> {
+    pub(super) async fn change_members(self: &Arc<Self>, command: MapCommand) -> Result<(), MembershipError> {
         match self.ask_leader(Request::Propose(command), PATIENCE).await? {
             Answer::Applied(applied) => match applied.refused {
+                None if applied.outcomes.iter().any(|it| matches!(it, ChangeOutcome::Refused { .. })) => {
+                    refused("the owners of some partitions have changed meanwhile: try again")
+                }
                 None => Ok(()),
                 Some(Refusal::NotServing) => refused("the node is down"),
                 Some(Refusal::StillHolds) => refused("the node still holds partitions"),
@@ -171,31 +128,11 @@ impl Core {
         }
         self.exit.notify_one();
     }
-
-    /// Announces that this process has stopped serving, so that failover need not wait for its lease.
-    pub(super) async fn say_goodbye(self: &Arc<Self>) {
-        self.retire();
-        let map = self.raft.map();
-        let has_left = self.leaving.load(Ordering::Acquire) && drained(&map, self.me.node);
-        if map.is_sole_member(self.me.node) || !self.is_registered(&map) || has_left {
-            return;
-        }
-        let down = MapCommand::NodesDown(vec![(self.me.node, self.me.incarnation)]);
-        match self.ask_leader(Request::Propose(down), GOODBYE_MAX + self.round_trip() * 4).await {
-            // Let the leader's last commit propagate: the next leader would deliver it half a second later,
-            // and until then writes would wait for this node's replicas.
-            Ok(_) if self.raft.is_leader() => sleep(LAST_NEWS_TIME).await,
-            Ok(_) => {}
-            Err(obstacle) => {
-                tracing::info!(%obstacle, "shutdown notice failed; peers will detect the failure");
-            }
-        }
-    }
 }
 
 /// The member with this name or hexadecimal id. If several share the name, prefers those whose liveness
 /// matches `is_alive`: a node that lost its disk comes back as another member.
-fn find_member(map: &ClusterMap, node: &str, is_alive: bool) -> Result<NodeId, MembershipError> {
+pub(super) fn find_member(map: &ClusterMap, node: &str, is_alive: bool) -> Result<NodeId, MembershipError> {
     let mut named: Vec<NodeId> =
         map.members.values().filter(|member| member.name == node).map(|member| member.node).collect();
     if named.iter().any(|id| map.is_alive(*id) == is_alive) {

@@ -24,6 +24,7 @@ mod core;
 pub mod disk;
 mod error;
 mod events;
+mod forget;
 mod gossip;
 pub mod hex;
 mod join;
@@ -47,6 +48,7 @@ pub mod simulated;
 mod split_brain;
 mod stats;
 mod status;
+mod stop;
 #[cfg(test)]
 mod tests;
 mod transport;
@@ -67,6 +69,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stdx::random::entropy_u64;
 use stdx::{Clock, Epoch, NodeId, PartitionId};
@@ -85,18 +88,16 @@ use transport::Transport;
 pub use cloned_dir::refuse_copy;
 pub use disk::{Disk, DiskError};
 pub use events::{ClusterEvent, EVENTS_CHANNEL, EVENTS_RECENT_MAX};
+pub use forget::OlderCopies;
 pub use link::LINK_PATH;
 pub use plane::{DataLinks, Plane, Sample};
 pub use settings::DifferingSettings;
 pub use stats::{NodeStats, Percentiles};
 pub use status::{MemberStatus, RingEntry, Status};
 
-/// How long an exiting process waits for the next of its last copies to be replicated.
-const LAST_COPIES_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a stopping node's hand-over of its primaries, and the polling interval.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 const HAND_OVER_PERIOD: Duration = Duration::from_millis(2);
-const LAST_COPIES_PERIOD: Duration = Duration::from_millis(20);
 /// Commands waiting for the gossip task.
 const GOSSIP_COMMANDS_MAX: usize = 4;
 /// Data links being opened at once.
@@ -289,9 +290,15 @@ impl Control {
         self.core.drain(node, undo).await.map_err(|error| error.to_string())
     }
 
-    /// Removes a member that is down, or drained, for good; by name or hexadecimal id.
+    /// Removes a member that is down, or drained, for good; by name or hexadecimal id. Fails if that would
+    /// discard keys in older copies on running members: see [`Control::forget_with`].
     pub async fn forget(&self, node: &str) -> Result<(), String> {
-        self.core.forget(node).await.map_err(|error| error.to_string())
+        self.forget_with(node, OlderCopies::Ask).await.map(drop)
+    }
+
+    /// Like [`Control::forget`], with a choice for those copies. Returns the consequences, in words.
+    pub async fn forget_with(&self, node: &str, choice: OlderCopies) -> Result<String, String> {
+        self.core.forget(node, choice).await.map_err(|error| error.to_string())
     }
 
     /// Makes this node the only voter, after a majority of the voters is lost for good; without `is_forced`
@@ -371,35 +378,7 @@ impl Control {
 
     /// Before exit: waits, while there is progress, until other nodes have what only this process holds.
     pub async fn hand_on_last_copies(&self) {
-        let (core, mut is_told, mut fewest) = (&self.core, false, usize::MAX);
-        let mut deadline = core.clock.mono() + LAST_COPIES_TIMEOUT;
-        if tokio::time::timeout(LAST_COPIES_TIMEOUT, core.recall_drained()).await.is_err() {
-            tracing::warn!("timed out asking drained nodes to take over partitions");
-        }
-        loop {
-            if core.may_stop().await {
-                return;
-            }
-            // If another is stopping too, copies are made once it is gone.
-            let left = core.last_copies();
-            if (1..fewest).contains(&left) {
-                (fewest, deadline) = (left, core.clock.mono() + LAST_COPIES_TIMEOUT);
-            }
-            if core.clock.mono() >= deadline {
-                let what = match core.settings.keeps_log {
-                    true => "cannot be served until this node is back",
-                    false => "are lost on exit",
-                };
-                return core.events.error(format!("{left} partitions {what}: no other node has them yet"));
-            }
-            if !std::mem::replace(&mut is_told, true) {
-                core.events.info("shutdown waits for partitions that only this node holds to move");
-            }
-            if fewest != usize::MAX {
-                core.plane.ask_for_copies();
-            }
-            tokio::time::sleep(LAST_COPIES_PERIOD).await;
-        }
+        self.core.hand_on_last_copies().await;
     }
 
     /// Before exit: hands each replicated partition over to another primary while this node keeps serving, so
@@ -407,6 +386,10 @@ impl Control {
     pub async fn hand_over_all(&self) {
         let core = &self.core;
         if core.raft.map().is_sole_member(core.me.node) || !core.plane.may_serve(core.clock.mono()) {
+            return;
+        }
+        // Two nodes that stop together would pass their partitions back and forth.
+        if core.are_all_stopping.load(Ordering::Relaxed) {
             return;
         }
         core.plane.hand_over_all();

@@ -71,8 +71,12 @@ pub trait Plane: Send + Sync + 'static {
     }
     /// Reports the round trip to the most distant node.
     fn set_round_trip(&self, _round_trip: Duration) {}
-    /// Complete copies kept without a role: partition, the epoch in which it began, and the last record.
+    /// Complete copies that are not in sync: partition, the epoch in which it began, and the last record.
     fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
+        Vec::new()
+    }
+    /// The number of keys in each complete copy, with or without a role.
+    fn key_counts(&self) -> Vec<(PartitionId, u64)> {
         Vec::new()
     }
     /// How many copies were dropped so far because their partitions began empty.
@@ -211,6 +215,10 @@ impl Plane for NodePlane {
 
     fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
         self.shared.older_copies()
+    }
+
+    fn key_counts(&self) -> Vec<(PartitionId, u64)> {
+        self.shared.keys_by_copy()
     }
 
     fn pending_settings(&self, map: &ClusterMap) -> ClusterSettings {

@@ -6,8 +6,9 @@
 
 use cluster::ClusterMap;
 use cluster::gossip::MemberState as Seen;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use stdx::NodeId;
+use stdx::{Epoch, NodeId, PartitionId};
 
 use super::core::Core;
 use super::error::{MembershipError, refused};
@@ -32,12 +33,11 @@ impl Core {
         }
         let name = &own.name;
         if !is_forced {
+            let holdings = self.holdings(&map).await;
             return Ok(format!(
-                "Nothing was changed. With --force {name} becomes the only voter, without {}, and keeps its replicas of about {} of {} \
-                 partitions. Its log ends at {}: where several nodes are left, choose the one with the highest number",
+                "Nothing was changed. With --force {name} becomes the only voter, without {}, and keeps its replicas of about \
+                 {holdings}. Its log ends at {}: where several nodes are left, choose the one with the highest number",
                 self.names(&map, &lost),
-                self.copies(&map),
-                map.partitions,
                 raft.last_log,
             ));
         }
@@ -47,12 +47,10 @@ impl Core {
         ));
         self.raft.begin_anew().await?;
         // After a restart the map lags behind the log until there is a leader; this one does not.
-        let map = self.raft.map();
+        let holdings = self.holdings(&self.raft.map()).await;
         Ok(format!(
-            "{name} is the only voter now and keeps its replicas of {} of {} partitions. Other surviving nodes \
-             rejoin automatically. Then forget the nodes that are permanently lost: partitions that only they held restart empty",
-            self.copies(&map),
-            map.partitions,
+            "{name} is the only voter now and keeps its replicas of {holdings}. Other surviving nodes rejoin \
+             automatically. Then forget the nodes that are permanently lost: partitions that only they held restart empty"
         ))
     }
 
@@ -64,13 +62,39 @@ impl Core {
         nodes.iter().map(|node| self.name_of(map, *node)).collect::<Vec<_>>().join(", ")
     }
 
-    /// How many partitions this process can go on with.
-    fn copies(&self, map: &ClusterMap) -> usize {
+    /// In words: the partitions and keys that this process can go on with, and what it lacks.
+    async fn holdings(&self, map: &ClusterMap) -> String {
+        let (older, counts) = self.off_thread(|plane| (plane.older_copies(), plane.key_counts())).await;
+        let counts: BTreeMap<PartitionId, u64> = counts.into_iter().collect();
+        let older: BTreeSet<(PartitionId, Epoch)> =
+            older.into_iter().map(|(id, born, _)| (id, born)).collect();
         let is_same = map.member(self.me.node).is_some_and(|own| own.incarnation == self.me.incarnation);
-        let has = |(partition, assignment): &(stdx::PartitionId, &cluster::Assignment)| {
-            assignment.in_sync.contains(&self.me.node)
-                && (is_same || self.me.recovered.contains(&(*partition, assignment.born)))
-        };
-        map.iter().filter(has).count()
+        let (mut in_sync, mut behind) = (Vec::new(), Vec::new());
+        for (partition, assignment) in map.iter() {
+            let copy = (partition, assignment.born);
+            let keys = counts.get(&partition).copied().unwrap_or(0);
+            if assignment.in_sync.contains(&self.me.node) && (is_same || self.me.recovered.contains(&copy)) {
+                in_sync.push(keys);
+            } else if older.contains(&copy) {
+                behind.push(keys);
+            }
+        }
+        let (kept_keys, older_keys) = (in_sync.iter().sum::<u64>(), behind.iter().sum::<u64>());
+        let mut said = format!("{} of {} partitions, with {kept_keys} keys", in_sync.len(), map.partitions);
+        if !behind.is_empty() {
+            said.push_str(&format!(
+                ". It has older copies of {} partitions with {older_keys} keys, which `cluster forget --keep-newest` keeps",
+                behind.len()
+            ));
+        }
+        let held = (in_sync.len() + behind.len()) as u64;
+        let lacking = u64::from(map.partitions) - held;
+        if lacking > 0 {
+            said.push_str(&format!(". It has no copy of {lacking} partitions"));
+            if let Some(keys) = ((kept_keys + older_keys) * lacking).checked_div(held) {
+                said.push_str(&format!(" (about {keys} keys, judging by the others)"));
+            }
+        }
+        said
     }
 }

@@ -56,7 +56,10 @@ impl Core {
             Request::Lease => self.grant(asker),
             Request::Register(member) => self.admit(asker, *member).await,
             Request::Propose(command) => self.propose(command).await,
-            Request::Stop => self.let_stop(asker),
+            Request::Stop => self.let_stop(asker, false),
+            Request::StopWithData => self.let_stop(asker, true),
+            Request::Goodbye => self.take_goodbye(asker).await,
+            Request::KeyCounts => Answer::KeyCounts(self.off_thread(|plane| plane.key_counts()).await),
             Request::Bootstrap => self.vote_on_bootstrap(asker.node).await,
             Request::OlderCopies(version) => self.older_copies(version).await,
             Request::FeatureLevel => Answer::FeatureLevel(FeatureLevel::LATEST),
@@ -82,9 +85,7 @@ impl Core {
                 "{name} needs port or tls-port beside unixsocket to share a cluster"
             ));
         }
-        if !self.may_register(&member) {
-            return Answer::Busy;
-        }
+        let Some(member) = self.admissible(member).await else { return Answer::Busy };
         match self.raft.admit_supporting(member, asker.version.feature_level()).await.transpose() {
             Some(admitted) => self.answer(admitted),
             None => self.refuse_outdated(asker),
@@ -100,7 +101,7 @@ impl Core {
         self.answer(self.raft.propose(command).await)
     }
 
-    fn answer(&self, result: Result<Applied, ProposeError>) -> Answer {
+    pub(super) fn answer(&self, result: Result<Applied, ProposeError>) -> Answer {
         match result {
             Ok(applied) => {
                 if !applied.data_lost.is_empty() {

@@ -58,11 +58,17 @@ pub(super) enum Request {
     Stats,
     /// To the leader: the asking node wants to stop, and may if others have what it has.
     Stop,
+    /// Like [`Request::Stop`], from a node that keeps its data on disk.
+    StopWithData,
+    /// To the leader: the asking node, which keeps its data on disk, has stopped serving.
+    Goodbye,
+    /// The number of keys in each complete copy that the node has.
+    KeyCounts,
     /// From the leader: the highest feature level that the node supports.
     FeatureLevel,
     /// From the leader: record that only a release that supports this level may run on the node's directory.
     RequireFeatureLevel(FeatureLevel),
-    /// From the leader: the copies that the node keeps without a role, once it has this map version.
+    /// The complete copies that the node has without being in sync, once it has this map version.
     OlderCopies(MapVersion),
     /// The asking node wants to create a cluster, and needs the vote of every node that it knows.
     Bootstrap,
@@ -97,9 +103,13 @@ pub(super) enum Answer {
     Here,
     /// The node's metrics.
     Stats(NodeStats),
+    /// The node may stop, and need not hand anything over: others have already ended the quorum by stopping.
+    AllAreStopping,
+    /// The number of keys in each of the node's complete copies.
+    KeyCounts(Vec<(PartitionId, u64)>),
     /// The highest feature level supported.
     FeatureLevel(FeatureLevel),
-    /// The copies that this process keeps without a role.
+    /// The complete copies that this process has without being in sync.
     OlderCopies { incarnation: u64, copies: Vec<OlderCopy> },
     /// The password, if the node has it.
     Password(Option<super::password::Password>),
@@ -204,6 +214,7 @@ impl Request {
         match self {
             Request::FeatureLevel | Request::RequireFeatureLevel(_) => Version::FEATURE_LEVELS,
             Request::OlderCopies(_) => Version::FLOW_CONTROL,
+            Request::StopWithData | Request::Goodbye | Request::KeyCounts => Version::V0_2,
             Request::Bootstrap => Version::BOOTSTRAP,
             Request::AwaitMap(_) => Version::OPERATIONS,
             Request::Password { .. } => Version::V0_2,

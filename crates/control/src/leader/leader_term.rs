@@ -5,7 +5,7 @@
 //! If it asks for a lease before that, it is pardoned. The proposal waits while a successor is silent too:
 //! that one may have restarted without its data, leaving the failed member with the last copy.
 
-use super::returning::Returning;
+use super::returning::{Admission, Returning};
 use super::stopping::Stopping;
 use cluster::lease::LeaseGranter;
 use cluster::planner::{PlanLimits, drained, has_new_homes, is_left_to_primary, plan};
@@ -91,7 +91,7 @@ pub(in super::super) struct LeaderTerm {
     /// Each live member's incarnation, and since when this term has seen it alive.
     alive_since: BTreeMap<NodeId, (u64, Mono)>,
     probes: BTreeMap<NodeId, Probe>,
-    returning: Returning,
+    pub(super) returning: Returning,
     pub(super) stopping: Stopping,
     /// The replica that a primary has given up: it is failed over although it asks for leases.
     given_up: Option<NodeId>,
@@ -212,8 +212,13 @@ impl LeaderTerm {
         pardoned
     }
 
+    /// Members that are not down, but whose renewal is overdue.
+    pub(super) fn overdue(&self, map: &ClusterMap, now: Mono) -> Vec<NodeId> {
+        self.silent(map, now, self.renew + CONDEMN_AFTER)
+    }
+
     /// Whether a process that asks to register may do so now.
-    pub(super) fn may_register(&mut self, map: &ClusterMap, member: &Member, now: Mono) -> bool {
+    pub(super) fn admission(&mut self, map: &ClusterMap, member: &Member, now: Mono) -> Admission {
         let is_heard = |node| self.granter.has_heard(node, now, self.renew + PROBE_AFTER);
         self.returning.ask(map, member, now, is_heard)
     }

@@ -1,124 +1,199 @@
 //! Processes that ask to be registered after a restart, with what they have on their disks.
 //!
-//! A member that registers again gives up its copies where others are in sync. But the map may list as alive
-//! members that died with it: after a power failure all of them, until that is detected. So a node that has
-//! kept its copies waits until another holder of each has renewed its lease, has also returned with it, or
-//! has been failed over. That preserves the last copy.
+//! A member that registers again gives up its copies where others are in sync, and continues with them where
+//! all others are down. But the map may list as alive members that died with it, and any disk may have come
+//! back with less than it had. So a node that has kept its copies waits until, for each of them:
+//!
+//! - another holder has renewed its lease; or
+//! - another holder is back with a copy that is as new, by epoch and sequence; or
+//! - all holders have been failed over, and the others are back with older copies or have had their time.
+//!
+//! It registers without the copies that another holder has newer. Only in-sync holders are compared: any
+//! other copy may have writes that were never acknowledged and that the cluster has decided against since.
 
-use cluster::{ClusterMap, Member};
-use std::collections::BTreeMap;
+#[cfg(test)]
+mod tests;
+
+use cluster::raft::{LATE_START_MAX, LOADING_MAX};
+use cluster::{Assignment, ClusterMap, Member};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use stdx::{Epoch, Mono, NodeId, PartitionId};
+use stdx::{Epoch, Mono, NodeId, PartitionId, Seq, planted};
 
 /// A waiting node repeats its request well within this time.
 const ASKS_WITHIN: Duration = Duration::from_secs(1);
 
+/// The last record of each copy that a process has loaded. A copy without any record is left out.
+pub(super) type Positions = BTreeMap<PartitionId, Seq>;
+
 /// The nodes that have asked to register.
 #[derive(Default)]
-pub(super) struct Returning(BTreeMap<NodeId, Asker>);
+pub(super) struct Returning {
+    askers: BTreeMap<NodeId, Asker>,
+    /// When each node last answered that it is loading its data.
+    loading_at: BTreeMap<NodeId, Mono>,
+}
+
+/// The answer to a request to register.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Admission {
+    /// It may register now, with these of its copies.
+    Granted(Vec<(PartitionId, Epoch)>),
+    /// It has to ask again.
+    Deferred {
+        /// The leader has yet to learn its [`Positions`].
+        needs_positions: bool,
+        /// Other holders of its partitions that are neither serving nor back.
+        absent: BTreeSet<NodeId>,
+    },
+}
 
 struct Asker {
-    member: Member,
-    /// When it asked last.
+    incarnation: u64,
+    copies: BTreeSet<(PartitionId, Epoch)>,
+    positions: Option<Positions>,
+    /// When it asked first, and last.
+    since: Mono,
     at: Mono,
     /// It has to wait.
     waits: bool,
 }
 
+/// What becomes of one copy of a returning node.
+enum Verdict {
+    /// The map decides: the node gives it up if another holder is alive, and else continues with it.
+    Offer,
+    /// Another holder has a newer one.
+    Withdraw,
+    Wait,
+}
+
+impl Asker {
+    fn position(&self, partition: PartitionId) -> Option<Seq> {
+        Some(self.positions.as_ref()?.get(&partition).copied().unwrap_or_default())
+    }
+}
+
 impl Returning {
     /// Whether a newer incarnation is waiting: the registered one has then ended and can be failed over.
     pub(super) fn has_successor(&self, known: &Member, now: Mono) -> bool {
-        let asker = self.0.get(&known.node).filter(|asker| asker.waits && now.since(asker.at) < ASKS_WITHIN);
-        asker.is_some_and(|asker| asker.member.incarnation > known.incarnation)
+        self.successor(known, now).is_some_and(|asker| asker.waits)
     }
 
-    /// Whether `member` may give up the copies it shares with others. `is_heard`: whether a node serves.
+    /// Notes where the copies of the process that `member` describes end.
+    pub(super) fn note_positions(&mut self, member: &Member, positions: Positions) {
+        let asker = self.askers.get_mut(&member.node);
+        if let Some(asker) = asker.filter(|asker| asker.incarnation == member.incarnation) {
+            asker.positions = Some(positions);
+        }
+    }
+
+    /// Notes that a node is loading its data, so that it will ask soon.
+    pub(super) fn note_loading(&mut self, node: NodeId, now: Mono) {
+        self.loading_at.insert(node, now);
+    }
+
+    /// Decides on a request of `member`. `is_heard`: whether a node has renewed its lease a moment ago.
     pub(super) fn ask(
         &mut self,
         map: &ClusterMap,
         member: &Member,
         now: Mono,
         is_heard: impl Fn(NodeId) -> bool,
-    ) -> bool {
-        let may_register = self.may_register(map, member, now, is_heard);
-        self.0.insert(member.node, Asker { member: member.clone(), at: now, waits: !may_register });
-        may_register
-    }
-
-    fn may_register(
-        &self,
-        map: &ClusterMap,
-        member: &Member,
-        now: Mono,
-        is_heard: impl Fn(NodeId) -> bool,
-    ) -> bool {
-        let is_new = |known: &Member| known.incarnation < member.incarnation;
-        if !map.member(member.node).is_some_and(|known| known.is_alive() && is_new(known)) {
-            return true;
+    ) -> Admission {
+        if map.member(member.node).is_none_or(|known| known.incarnation >= member.incarnation) {
+            return Admission::Granted(member.recovered.clone());
         }
-        let has = |member: &Member, partition: PartitionId, born: Epoch| {
-            member.recovered.contains(&(partition, born))
-        };
-        let mut kept = map.iter().filter(|(partition, assignment)| {
-            assignment.in_sync.contains(&member.node) && has(member, *partition, assignment.born)
+        let earlier =
+            self.askers.remove(&member.node).filter(|asker| asker.incarnation == member.incarnation);
+        let mut asker = earlier.unwrap_or_else(|| Asker {
+            incarnation: member.incarnation,
+            copies: member.recovered.iter().copied().collect(),
+            positions: None,
+            since: now,
+            at: now,
+            waits: false,
         });
-        kept.all(|(partition, assignment)| {
-            let is_alive = |node: &NodeId| map.member(*node).is_some_and(Member::is_alive);
-            let mut others =
-                assignment.in_sync.iter().filter(|node| **node != member.node && is_alive(node)).peekable();
-            let is_last = others.peek().is_none();
-            is_last
-                || others.any(|node| {
-                    let asker = self.0.get(node).filter(|asker| now.since(asker.at) < ASKS_WITHIN);
-                    is_heard(*node) || asker.is_some_and(|it| has(&it.member, partition, assignment.born))
-                })
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::leader::leader_term::tests::member;
-    use cluster::MapCommand;
-
-    #[test]
-    fn a_copy_is_given_up_once_another_holder_is_there() {
-        let [one, two] = [1, 2].map(|node| member(NodeId(node)));
-        let mut map = ClusterMap::default();
-        map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 1, replication_factor: 2 });
-        for member in [&one, &two] {
-            map.apply(&MapCommand::Register { member: member.clone() });
+        let (mut offered, mut absent) = (asker.copies.clone(), BTreeSet::new());
+        let mut waits = false;
+        for (partition, assignment) in map.iter() {
+            let copy = (partition, assignment.born);
+            if !assignment.in_sync.contains(&member.node) || !asker.copies.contains(&copy) {
+                continue;
+            }
+            let others = assignment.in_sync.iter().filter(|node| **node != member.node);
+            let others: Vec<&Member> = others.filter_map(|node| map.member(*node)).collect();
+            // A renewal proves nothing once the next process of that node has asked.
+            let serves = |other: &&Member| {
+                other.is_alive() && is_heard(other.node) && self.successor(other, now).is_none()
+            };
+            if others.iter().any(serves) {
+                continue;
+            }
+            match self.compare(&asker, partition, assignment, &others, now) {
+                Verdict::Offer => {}
+                Verdict::Withdraw => drop(offered.remove(&copy)),
+                Verdict::Wait => {
+                    waits = true;
+                    let away = others.iter().filter(|other| self.successor(other, now).is_none());
+                    absent.extend(away.map(|other| other.node));
+                }
+            }
         }
-        map.assignments[0].in_sync = vec![one.node, two.node];
-        let recovered = vec![(PartitionId(0), map.assignments[0].born)];
-        let back =
-            |member: &Member| Member { incarnation: 2, recovered: recovered.clone(), ..member.clone() };
-        let (mut returning, nobody, later) = (Returning::default(), |_| false, Mono::default() + ASKS_WITHIN);
-        let mut ask = |map: &ClusterMap, member: &Member, now, is_heard: fn(NodeId) -> bool| {
-            let may = returning.ask(map, member, now, is_heard);
-            (may, returning.has_successor(map.member(member.node).expect("registered"), now))
+        let needs_positions = asker.positions.is_none();
+        (asker.at, asker.waits) = (now, waits);
+        self.askers.insert(member.node, asker);
+        match waits {
+            true => Admission::Deferred { needs_positions, absent },
+            false => Admission::Granted(offered.into_iter().collect()),
+        }
+    }
+
+    /// Compares a copy with those of the `others` that are in sync, none of which serves.
+    fn compare(
+        &self,
+        asker: &Asker,
+        partition: PartitionId,
+        assignment: &Assignment,
+        others: &[&Member],
+        now: Mono,
+    ) -> Verdict {
+        let back = others.iter().filter_map(|other| self.successor(other, now));
+        let rivals: Vec<&Asker> =
+            back.filter(|it| it.copies.contains(&(partition, assignment.born))).collect();
+        let own = asker.position(partition);
+        let waited = now.since(asker.since);
+        // A node that does not tell its positions in time counts as equal.
+        let is_unknown = |rival: &&Asker| own.is_none() || rival.positions.is_none();
+        if rivals.iter().any(is_unknown) && waited < LATE_START_MAX {
+            return Verdict::Wait;
+        }
+        let order = |rival: &&Asker| match own.zip(rival.position(partition)) {
+            Some((own, theirs)) if !planted("trust-the-shorter-log") => theirs.cmp(&own),
+            _ => std::cmp::Ordering::Equal,
         };
-        assert_eq!(
-            ask(&map, &back(&one), Mono::default(), nobody),
-            (false, true),
-            "the other may never return"
-        );
-        assert_eq!(ask(&map, &back(&one), Mono::default(), |node| node == NodeId(2)), (true, false));
-        let forgetful = Member { recovered: Vec::new(), ..back(&one) };
-        assert_eq!(
-            ask(&map, &forgetful, Mono::default(), nobody),
-            (true, false),
-            "it has nothing to give up"
-        );
-        assert_eq!(
-            ask(&map, &back(&two), Mono::default(), nobody),
-            (false, true),
-            "nor would the other have it"
-        );
-        assert_eq!(ask(&map, &back(&one), Mono::default(), nobody), (true, false), "both are back");
-        assert_eq!(ask(&map, &back(&one), later, nobody), (false, true), "that was long ago");
-        map.apply(&MapCommand::NodesDown(vec![(one.node, 1), (two.node, 1)]));
-        assert_eq!(ask(&map, &back(&one), later, nobody), (true, false), "it goes on alone");
+        let best = rivals.iter().map(order).max();
+        if best.is_some_and(|best| best.is_gt()) {
+            return Verdict::Withdraw;
+        }
+        if others.iter().any(|other| other.is_alive()) {
+            // Registering gives the copy up. If it is the best, the others have to register or fail first.
+            return if best.is_some_and(|best| best.is_eq()) { Verdict::Offer } else { Verdict::Wait };
+        }
+        // Registering continues with this copy, and voids the others. Two that agree are proof enough.
+        let is_expected = |other: &&Member| {
+            let loading_at = self.loading_at.get(&other.node);
+            let is_loading = loading_at.is_some_and(|at| now.since(*at) < LATE_START_MAX);
+            self.successor(other, now).is_none()
+                && waited < if is_loading { LOADING_MAX } else { LATE_START_MAX }
+        };
+        let is_confirmed = best.is_some_and(|best| best.is_eq());
+        if !is_confirmed && others.iter().any(is_expected) { Verdict::Wait } else { Verdict::Offer }
+    }
+
+    /// The process that has replaced the registered one, if it has asked a moment ago.
+    fn successor(&self, known: &Member, now: Mono) -> Option<&Asker> {
+        let asker = self.askers.get(&known.node)?;
+        (asker.incarnation > known.incarnation && now.since(asker.at) < ASKS_WITHIN).then_some(asker)
     }
 }

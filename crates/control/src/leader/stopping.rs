@@ -2,11 +2,15 @@
 //!
 //! Each may go once others have a copy of all that it has. Two that hold the same partition would count on
 //! each other, and it would end with them: so the leader lets one go and the other wait for new copies.
+//!
+//! A stop that ends the quorum ends the service too. Taking that member out of the in-sync sets would gain
+//! nothing, and leave all data to one disk. So if it keeps its data it stays in sync, as after a power
+//! failure, and so do all that stop after it. It first waits until every partition has two copies.
 
 use cluster::{Assignment, ClusterMap, Member};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use stdx::{Mono, NodeId};
+use stdx::{Mono, NodeId, planted};
 
 /// A member that may stop but is still running after this long is assumed to stay.
 const GOES_WITHIN: Duration = Duration::from_secs(20);
@@ -15,10 +19,70 @@ const GOES_WITHIN: Duration = Duration::from_secs(20);
 #[derive(Default)]
 pub(super) struct Stopping(BTreeMap<NodeId, (u64, Mono)>);
 
+/// The members as the leader sees them.
+pub(super) struct Presence<'a> {
+    pub(super) map: &'a ClusterMap,
+    pub(super) voters: &'a [NodeId],
+    /// Members whose renewal is overdue.
+    pub(super) silent: &'a [NodeId],
+}
+
 impl Stopping {
+    /// Like [`Stopping::may_go`], for a member that keeps its data on disk.
+    pub(super) fn may_go_with_data(&mut self, presence: &Presence<'_>, node: NodeId, now: Mono) -> bool {
+        let map = presence.map;
+        let staying = self.staying(presence, now);
+        if has_quorum(presence.voters, |voter| *voter != node && staying.contains(voter)) {
+            return self.may_go(map, node, now);
+        }
+        let holders = map.holders().iter().filter(|member| staying.contains(&member.node)).count();
+        let wanted = holders.min(usize::from(map.replication_factor)).min(2);
+        let is_short = |held: &Assignment| {
+            let copies = held.in_sync.iter().filter(|holder| staying.contains(holder)).count();
+            // Nothing can be copied from members that are down.
+            copies < wanted && held.primary.is_some_and(|primary| map.is_alive(primary))
+        };
+        // Once the quorum is going, no copy can be completed.
+        let may_go = !self.leaves_a_quorum(presence, now) || !map.assignments.iter().any(is_short);
+        if may_go {
+            self.note(map, node, now);
+        }
+        may_go
+    }
+
+    /// Notes that a member has stopped serving. Returns whether the cluster goes on without it.
+    pub(super) fn goes_on_without(&mut self, presence: &Presence<'_>, node: NodeId, now: Mono) -> bool {
+        self.note(presence.map, node, now);
+        self.leaves_a_quorum(presence, now) || planted("leave-all-to-the-last-to-stop")
+    }
+
+    /// Whether a majority of the voters serves and has not been allowed to stop.
+    pub(super) fn leaves_a_quorum(&self, presence: &Presence<'_>, now: Mono) -> bool {
+        let staying = self.staying(presence, now);
+        has_quorum(presence.voters, |voter| staying.contains(voter))
+    }
+
+    fn note(&mut self, map: &ClusterMap, node: NodeId, now: Mono) {
+        self.0.extend(map.member(node).map(|member| (node, (member.incarnation, now))));
+    }
+
+    /// The members that serve and have not been allowed to stop.
+    fn staying(&self, presence: &Presence<'_>, now: Mono) -> BTreeSet<NodeId> {
+        let is_going = |member: &Member| {
+            let allowed = self.0.get(&member.node);
+            allowed.is_some_and(|(of, at)| *of == member.incarnation && now.since(*at) < GOES_WITHIN)
+        };
+        let stays = |member: &&Member| {
+            member.is_alive() && !is_going(member) && !presence.silent.contains(&member.node)
+        };
+        presence.map.members.values().filter(stays).map(|member| member.node).collect()
+    }
+
     /// Whether a member may stop now: it holds no last copy, or no other member could take one.
     pub(super) fn may_go(&mut self, map: &ClusterMap, node: NodeId, now: Mono) -> bool {
-        let Some(member) = map.member(node) else { return true };
+        if map.member(node).is_none() {
+            return true;
+        }
         self.0.retain(|_, (_, at)| now.since(*at) < GOES_WITHIN);
         let is_going =
             |other: &Member| self.0.get(&other.node).is_some_and(|(of, _)| *of == other.incarnation);
@@ -30,10 +94,14 @@ impl Stopping {
         let can_take = map.members.keys().any(takes);
         let may_go = !can_take || map.replication_factor < 2 || !map.assignments.iter().any(is_last);
         if may_go {
-            self.0.insert(node, (member.incarnation, now));
+            self.note(map, node, now);
         }
         may_go
     }
+}
+
+fn has_quorum(voters: &[NodeId], is_there: impl Fn(&NodeId) -> bool) -> bool {
+    2 * voters.iter().filter(|voter| is_there(voter)).count() > voters.len()
 }
 
 #[cfg(test)]
@@ -41,6 +109,33 @@ mod tests {
     use super::*;
     use crate::leader::leader_term::tests::member;
     use cluster::MapCommand;
+
+    #[test]
+    fn the_stop_that_ends_the_quorum_waits_for_two_copies_and_stays_in_sync() {
+        let mut map = ClusterMap::default();
+        map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 1, replication_factor: 2 });
+        let voters = [1, 2, 3, 4, 5].map(NodeId);
+        let [one, two, three, four, five] = voters;
+        for node in voters {
+            map.apply(&MapCommand::Register { member: member(node) });
+        }
+        (map.assignments[0].primary, map.assignments[0].in_sync) = (Some(four), vec![four, one]);
+        let (mut stopping, now) = (Stopping::default(), Mono::default());
+        let presence = Presence { map: &map, voters: &voters, silent: &[] };
+        for node in [one, two] {
+            assert!(stopping.may_go_with_data(&presence, node, now));
+            assert!(stopping.goes_on_without(&presence, node, now));
+        }
+        assert!(!stopping.may_go_with_data(&presence, three, now), "only one copy would be in sync");
+        map.assignments[0].in_sync = vec![four, five];
+        let presence = Presence { map: &map, voters: &voters, silent: &[] };
+        for node in [three, four, five] {
+            assert!(stopping.may_go_with_data(&presence, node, now));
+            assert!(!stopping.goes_on_without(&presence, node, now));
+        }
+        let presence = Presence { map: &map, voters: &voters, silent: &[four, five] };
+        assert!(!Stopping::default().goes_on_without(&presence, one, now), "two have crashed");
+    }
 
     #[test]
     fn two_that_count_on_each_other_do_not_go_together() {

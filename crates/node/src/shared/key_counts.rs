@@ -30,6 +30,18 @@ impl Shared {
         Value::Array(copies)
     }
 
+    /// The number of keys in each complete copy that this node has, with or without a role.
+    pub fn keys_by_copy(&self) -> Vec<(PartitionId, u64)> {
+        let mut copies = Vec::new();
+        for cell in self.cells().iter() {
+            let state = cell.state.lock();
+            if state.is_whole() == Some(true) {
+                copies.push((cell.id, state.store.lens().map(|(_, keys, _)| keys as u64).sum()));
+            }
+        }
+        copies
+    }
+
     /// Takes the answers of the other nodes.
     pub(crate) fn take_key_counts<'a>(&self, answers: impl Iterator<Item = &'a Value>) {
         let mut copies: Vec<Counted> = items(&self.count_keys()).iter().filter_map(Counted::decode).collect();

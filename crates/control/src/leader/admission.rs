@@ -1,0 +1,75 @@
+//! Whether and with which copies a process may register: finds out what `returning` needs to decide that.
+
+use cluster::Member;
+use std::collections::BTreeSet;
+use std::io;
+use std::time::Duration;
+use stdx::{MapVersion, NodeId, Seq};
+use tokio::task::JoinSet;
+
+use super::returning::Admission;
+use super::{PROBE_TIMEOUT, report, with_leader_term};
+use crate::core::Core;
+use crate::rpc::{Answer, Request};
+
+/// Longest wait for a returning node to tell where its copies end. It asks again well within a second.
+const POSITIONS_TIMEOUT: Duration = Duration::from_millis(400);
+
+impl Core {
+    /// The member as it may register now without displacing a better copy; `None` if it has to ask again.
+    pub(crate) async fn admissible(&self, member: Member) -> Option<Member> {
+        // A leader that may not act yet has seen no renewals. A non-leader refuses the request later.
+        let Some(leadership) = self.raft.leadership() else {
+            return (!self.raft.is_leader()).then_some(member);
+        };
+        let (now, map) = (self.clock.mono(), self.raft.map());
+        match with_leader_term(self, leadership, |leader_term| leader_term.admission(&map, &member, now)) {
+            Admission::Granted(recovered) => return Some(Member { recovered, ..member }),
+            Admission::Deferred { needs_positions, absent } => {
+                if needs_positions {
+                    self.ask_for_positions(leadership.term, &member).await;
+                }
+                self.look_for_loaders(leadership.term, absent).await;
+            }
+        }
+        None
+    }
+
+    async fn ask_for_positions(&self, term: u64, member: &Member) {
+        // A process has no roles before it is registered, so all that it has loaded counts as older copies.
+        let answer = if member.node == self.me.node {
+            Ok(self.older_copies(MapVersion(0)).await)
+        } else {
+            let target = self.target_of(member.node, member.http);
+            self.peers
+                .ask(target, &Request::OlderCopies(MapVersion(0)), POSITIONS_TIMEOUT + self.round_trip())
+                .await
+        };
+        match answer {
+            Ok(Answer::OlderCopies { incarnation, copies }) if incarnation == member.incarnation => {
+                let ends =
+                    copies.iter().map(|it| (it.partition, Seq { epoch: it.last.0, counter: it.last.1 }));
+                report(self, term, |leader_term| {
+                    leader_term.returning.note_positions(member, ends.collect())
+                });
+            }
+            other => tracing::debug!(name = member.name, ?other, "a returning node has not told its copies"),
+        }
+    }
+
+    /// Notes which of the `absent` members are loading their data.
+    async fn look_for_loaders(&self, term: u64, absent: BTreeSet<NodeId>) {
+        let (map, mut asked) = (self.raft.map(), JoinSet::new());
+        for member in absent.iter().filter(|node| **node != self.me.node).filter_map(|node| map.member(*node))
+        {
+            let (node, target) = (member.node, self.target_of(member.node, member.http));
+            let probe = self.peers.ask(target, &Request::Probe, PROBE_TIMEOUT + self.round_trip());
+            asked.spawn(async move { (node, probe.await) });
+        }
+        for (node, answer) in asked.join_all().await {
+            if answer.is_err_and(|error| error.kind() == io::ErrorKind::ResourceBusy) {
+                report(self, term, |leader_term| leader_term.returning.note_loading(node, self.clock.mono()));
+            }
+        }
+    }
+}
