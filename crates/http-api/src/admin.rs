@@ -1,10 +1,14 @@
 //! Health, and the administration of the cluster.
 
 use super::failure::Failure;
+use super::field::{Field, Kind};
 use super::figures::{GossipFigures, RaftFigures};
+use super::input::Input;
 use super::respond::{self, Body};
+use super::route::Call;
 use super::{Server, json};
 use bytes::Bytes;
+use control::OlderCopies;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
@@ -13,6 +17,13 @@ use serde::Serialize;
 use serde_json::Value;
 use std::pin::Pin;
 use tokio::sync::broadcast;
+
+/// The choice that forgetting a member needs if it had the last in-sync copy of a partition.
+pub(crate) const OLDER_COPIES: Field = Field::optional(
+    "older_copies",
+    Kind::Word(|| vec!["keep-newest", "discard"]),
+    "What becomes of older copies of partitions whose last in-sync copy is forgotten. Without it, 409 describes them.",
+);
 
 /// A result that takes a while.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -39,6 +50,16 @@ pub trait Admin: Send + Sync + 'static {
     fn drain<'a>(&'a self, node: &'a str, undo: bool) -> Pending<'a, Result<(), String>>;
     /// Removes a member that is gone for good, by name or hexadecimal id.
     fn forget<'a>(&'a self, node: &'a str) -> Pending<'a, Result<(), String>>;
+    /// Like [`Admin::forget`], with a choice for the older copies of its data; returns the consequences.
+    fn forget_with<'a>(&'a self, node: &'a str, choice: OlderCopies) -> Pending<'a, Result<String, String>> {
+        if choice != OlderCopies::Ask {
+            return Box::pin(std::future::ready(Err(
+                "this cluster offers no choice of older copies".to_owned()
+            )));
+        }
+        let forgotten = self.forget(node);
+        Box::pin(async move { forgotten.await.map(|()| format!("Forgot {node}")) })
+    }
     /// Makes this node the only voter, if `is_forced`; returns the consequences.
     fn recover(&self, is_forced: bool) -> Pending<'_, Result<String, String>>;
     /// Cluster events from now on.
@@ -164,10 +185,21 @@ pub(crate) async fn drain(server: &Server, encoded: &str, undo: bool) -> Result<
 }
 
 /// `POST /api/cluster/forget/{node}`.
-pub(crate) async fn forget(server: &Server, encoded: &str) -> Result<Response<Body>, Failure> {
-    let node = node_name(encoded)?;
-    server.admin.forget(&node).await.map_err(refused)?;
-    Ok(done(server, &format!("Forgot {node}")))
+pub(crate) async fn forget(call: Call<'_>) -> Result<Response<Body>, Failure> {
+    let node = node_name(call.parts[0])?;
+    // This route has always ignored other parameters. A misspelt choice is none, which discards nothing.
+    let pairs = call.request.uri().query().unwrap_or_default().split('&');
+    let query: Vec<&str> = pairs.filter(|pair| pair.split('=').next() == Some(OLDER_COPIES.name)).collect();
+    let choice = match Input::read((&[], &[]), (&query.join("&"), call.operation.query))?
+        .take(&OLDER_COPIES)
+        .as_deref()
+    {
+        None => OlderCopies::Ask,
+        Some(b"keep-newest") => OlderCopies::KeepNewest,
+        Some(_) => OlderCopies::Discard,
+    };
+    let message = call.server.admin.forget_with(&node, choice).await.map_err(refused)?;
+    Ok(done(call.server, &message))
 }
 
 /// `POST /api/cluster/recover`; `GET` only says what it would do.

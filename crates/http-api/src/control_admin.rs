@@ -5,7 +5,7 @@ use super::figures::{GossipFigures, RaftFigures};
 use bytes::Bytes;
 use cluster::FeatureLevel;
 use cluster::raft::RaftState;
-use control::{Control, DifferingSettings, Status};
+use control::{Control, DifferingSettings, OlderCopies, Status};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::{Request, Response};
@@ -71,6 +71,10 @@ impl Admin for Control {
 
     fn forget<'a>(&'a self, node: &'a str) -> Pending<'a, Result<(), String>> {
         Box::pin(Control::forget(self, node))
+    }
+
+    fn forget_with<'a>(&'a self, node: &'a str, choice: OlderCopies) -> Pending<'a, Result<String, String>> {
+        Box::pin(Control::forget_with(self, node, choice))
     }
 
     fn recover(&self, is_forced: bool) -> Pending<'_, Result<String, String>> {

@@ -384,9 +384,10 @@ pub(crate) static ROUTES: &[Route] = &[
         operations: &[Operation::new(
             &["POST"],
             ("forget", "Remove a member that is gone for good"),
-            Run::Call(|call| Box::pin(admin::forget(call.server, call.parts[0]))),
+            Run::Call(|call| Box::pin(admin::forget(call))),
             node::done,
         )
+        .query(&[admin::OLDER_COPIES])
         .needs(b"shutdown")],
     },
     Route {

@@ -48,6 +48,9 @@ fn what_operators_do() {
     let answer = client.ask("POST", "/api/cluster/forget/nobody", "", b"");
     assert_eq!((answer.status, &answer.json()["message"]), (409, &json!("no member is called nobody")));
     assert_eq!(client.ask("POST", "/api/cluster/forget/", "", b"").status, 400);
+    let answer = client.ask("POST", "/api/cluster/forget/node%202?older_copies=all", "", b"");
+    assert!(answer.status == 400 && answer.text().contains("keep-newest"), "{}", answer.text());
+    assert_eq!(client.ask("POST", "/api/cluster/forget/node%202?by=cron", "", b"").status, 200);
     for (method, drained) in [("POST", &["node 2"][..]), ("DELETE", &[])] {
         let answer = client.ask(method, "/api/cluster/drain/node%202", "", b"{}");
         assert_eq!((answer.status, &answer.json()["success"]), (200, &json!(true)));

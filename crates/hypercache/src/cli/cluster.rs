@@ -59,6 +59,12 @@ pub(super) fn command() -> Command {
         "Move all partitions off a node that stays a member and serves clients, and wait until that is done",
     );
     let forget = Command::new("forget").about("Remove a node that is down and will not come back");
+    let keep_newest = flag(
+        "keep-newest",
+        "Where it had the last in-sync copy, continue with the newest copy on another node",
+    );
+    let discard = flag("discard", "Forget it even if that discards older copies on other nodes")
+        .conflicts_with("keep-newest");
     let if_scaled_down = Arg::new("if-scaled-down").long("if-scaled-down").value_name("FILE").help(
         "For a pre-stop hook: FILE holds the wanted number of nodes. Leave only if the number that ends the node's name is at least that",
     );
@@ -80,7 +86,7 @@ pub(super) fn command() -> Command {
         .subcommand(Command::new("ready").about("Exit with 0 if the node at --http is ready: a health check"))
         .subcommand(drain.args([node.clone(), undo]))
         .subcommand(Command::new("leave").about("Hand over the partitions of the node at --http and stop it").arg(if_scaled_down))
-        .subcommand(forget.arg(node))
+        .subcommand(forget.args([node, keep_newest, discard]))
         .subcommand(recover.arg(force))
 }
 
@@ -120,7 +126,11 @@ fn run_action(action: &str, matches: &ArgMatches, client: &AdminClient) -> ExitC
                     tell(client.delete(&format!("/api/cluster/drain/{node}")))
                 }
                 "drain" => conclude(drain::run(client, node)),
-                _ => tell(client.post(&format!("/api/cluster/forget/{node}"), &nothing())),
+                _ => {
+                    let choice = ["keep-newest", "discard"].into_iter().find(|flag| matches.get_flag(flag));
+                    let query = choice.map(|choice| format!("?older_copies={choice}")).unwrap_or_default();
+                    tell(client.post(&format!("/api/cluster/forget/{node}{query}"), &nothing()))
+                }
             }
         }
     }
