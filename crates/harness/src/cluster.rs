@@ -396,8 +396,18 @@ impl Node {
 
     /// SIGTERM, and the exit status of the clean shutdown that must follow.
     pub fn terminate(&mut self) -> Result<ExitStatus> {
-        self.signal(Signal::TERM)?;
+        self.ask_to_stop()?;
         self.wait_exit(STOP_TIMEOUT)
+    }
+
+    /// SIGTERM, without waiting.
+    pub fn ask_to_stop(&self) -> Result<()> {
+        self.signal(Signal::TERM)
+    }
+
+    /// Its `dir`.
+    pub fn data_dir(&self) -> &Path {
+        &self.data
     }
 
     /// The resident memory of the process, in bytes.

@@ -5,9 +5,11 @@
 //! acknowledged; no read may ever be older than that (see `registers`). Other clients contend for a few keys,
 //! whose histories must be linearizable (see `contenders`). Still others run multi-key transactions, which
 //! must be atomic and strictly serializable, or use the cluster as a cache (see [`multi_key`]).
+//! Total outages follow, on a cluster with logs (see [`outage`]).
 
 mod faults;
 mod multi_key;
+mod outage;
 
 use crate::models::contenders::Contenders;
 use crate::models::registers::Registers;
@@ -105,6 +107,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     }
     report.at_least("reads answered by replicas", seen.replica_reads as f64, REPLICA_READS_MIN, "");
     report.note(format!("{} kinds of faults, {} pairs", seen.kinds.len(), seen.pairs.len()));
+    outage::run(context, &mut report, &mut random)?;
     Ok(report)
 }
 

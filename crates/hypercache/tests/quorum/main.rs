@@ -7,6 +7,7 @@ mod drain;
 mod encrypted;
 mod long_scripts;
 mod open_files;
+mod outage;
 mod process;
 mod recover;
 mod settings;

@@ -76,6 +76,11 @@ impl Process {
         self.words[place + 1] = value.to_owned();
     }
 
+    /// Its `dir`.
+    pub(crate) fn data_dir(&self) -> std::path::PathBuf {
+        self.dir.path().join("data")
+    }
+
     /// Writes a file beside its data, and gives the path.
     pub(crate) fn file(&self, name: &str, content: &str) -> String {
         let path = self.dir.path().join(name);

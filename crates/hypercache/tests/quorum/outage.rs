@@ -1,0 +1,174 @@
+//! All nodes end, and one disk comes back worse or not at all: the best copy of every partition wins.
+
+use crate::process::{Process, cluster, wait_formed, wait_until};
+use crate::support::Wait;
+use crate::with_witness_and;
+use std::fs;
+use std::ops::Range;
+use std::path::Path;
+
+const FLAGS: &[&str] = &["--appendonly", "yes", "--appendfsync", "always", "--partitions", "16"];
+const KEYS: usize = 120;
+const SEGMENT: &str = "appendonlydir/aof-0000000001.log";
+
+fn write(node: &Process, keys: Range<usize>) {
+    let mut client = node.client();
+    for number in keys {
+        assert_eq!(client.ask(&["SET", &format!("key:{number}"), &number.to_string()]), "OK");
+    }
+}
+
+/// Waits until every key is answered, and checks that it has its value.
+#[track_caller]
+fn check_all(node: &Process) {
+    wait_until(node, Process::has_clients_port);
+    let (wait, mut client) = (Wait::begin(), node.client());
+    for number in 0..KEYS {
+        let key = format!("key:{number}");
+        let mut reply = client.ask(&["GET", &key]);
+        while reply.starts_with('-') && wait.goes_on() {
+            reply = client.ask(&["GET", &key]);
+        }
+        assert_eq!(reply, number.to_string(), "{key}: {:#}\n{}", node.status(), node.log());
+    }
+}
+
+fn filled_cluster() -> Vec<Process> {
+    let nodes = cluster(&["one", "two", "three"], FLAGS);
+    write(&nodes[0], 0..KEYS);
+    nodes
+}
+
+/// Changes the frames of a node's first segment; `change` is told where they end.
+fn change_log(node: &Process, change: impl FnOnce(&mut Vec<u8>, usize)) {
+    let path = node.data_dir().join(SEGMENT);
+    let mut bytes = fs::read(&path).expect("it has a log");
+    let used = bytes.iter().rposition(|byte| *byte != 0).expect("it has frames");
+    change(&mut bytes, used);
+    fs::write(&path, bytes).expect("a writable directory");
+}
+
+fn copy_directory(from: &Path, to: &Path) {
+    fs::create_dir(to).expect("a writable directory");
+    for entry in fs::read_dir(from).expect("a directory").map(|entry| entry.expect("readable")) {
+        if entry.path().is_dir() {
+            copy_directory(&entry.path(), &to.join(entry.file_name()));
+        } else {
+            fs::copy(entry.path(), to.join(entry.file_name())).expect("a writable directory");
+        }
+    }
+}
+
+#[test]
+fn nothing_is_lost_if_the_last_to_stop_never_returns() {
+    let mut nodes = filled_cluster();
+    nodes.iter_mut().for_each(Process::terminate);
+    nodes[..2].iter_mut().for_each(Process::restart);
+    check_all(&nodes[0]);
+    assert_eq!(nodes[0].command(&["cluster", "forget", "three"]), "Forgot three\n");
+    check_all(&nodes[1]);
+}
+
+#[test]
+fn nothing_is_lost_if_the_last_to_stop_has_a_flipped_bit() {
+    let mut nodes = filled_cluster();
+    nodes.iter_mut().rev().for_each(Process::terminate);
+    change_log(&nodes[0], |bytes, used| bytes[used / 2] ^= 1);
+    nodes.iter_mut().for_each(Process::restart);
+    wait_formed(&nodes.iter().collect::<Vec<_>>());
+    check_all(&nodes[0]);
+}
+
+/// Whichever node registers last, one of the rounds gives it the short log.
+#[test]
+fn a_log_that_was_cut_short_loses_against_its_replicas() {
+    let mut nodes = filled_cluster();
+    for victim in 0..nodes.len() {
+        nodes.iter_mut().for_each(Process::kill);
+        let log = nodes[victim].data_dir().join("appendonlydir");
+        let last = log.join(format!("aof-{:010}.log", victim + 1));
+        let bytes = fs::read(&last).expect("each start begins a segment");
+        let used = bytes.iter().rposition(|byte| *byte != 0).expect("it has frames");
+        fs::write(&last, &bytes[..used / 2]).expect("a writable directory");
+        nodes.iter_mut().for_each(Process::restart);
+        wait_formed(&nodes.iter().collect::<Vec<_>>());
+        check_all(&nodes[victim]);
+        // The next segment has to be the only place for these keys.
+        nodes[0].client().check(&[("FLUSHALL", "OK")]);
+        write(&nodes[0], 0..KEYS);
+    }
+}
+
+/// The founder leads, so its directory also brings back an older Raft log of the present term.
+#[test]
+fn an_older_directory_loses_against_its_replicas() {
+    let mut nodes = cluster(&["one", "two", "three"], FLAGS);
+    write(&nodes[0], 0..KEYS / 2);
+    let (data, backup) = (nodes[0].data_dir(), nodes[0].data_dir().with_extension("old"));
+    nodes[0].pause();
+    copy_directory(&data, &backup);
+    nodes[0].resume();
+    write(&nodes[0], KEYS / 2..KEYS);
+    nodes[0].client().check(&[("ACL SETUSER later on nopass", "OK")]);
+    nodes.iter_mut().for_each(Process::kill);
+    fs::remove_dir_all(&data).and_then(|()| fs::rename(&backup, &data)).expect("a writable directory");
+    nodes.iter_mut().for_each(Process::restart);
+    wait_formed(&nodes.iter().collect::<Vec<_>>());
+    check_all(&nodes[0]);
+    nodes[0].client().check(&[("ACL USERS", "default later")]);
+}
+
+#[test]
+fn a_node_without_its_last_segment_does_not_start_alone() {
+    let mut node = Process::start("server", "one", None, FLAGS);
+    wait_formed(&[&node]);
+    write(&node, 0..1);
+    node.kill();
+    fs::remove_file(node.data_dir().join(SEGMENT)).expect("it has a log");
+    node.restart();
+    node.exits(1);
+    assert!(node.log().contains("last-segment-0000000001 says that the log ends there"), "{}", node.log());
+}
+
+/// With a witness the second node serves alone, so the first one's copies are older ones when it is lost.
+fn lose_the_only_node_in_sync() -> [Process; 2] {
+    let [mut first, mut second, witness] = with_witness_and(FLAGS);
+    write(&first, 0..KEYS);
+    first.terminate();
+    second.kill();
+    first.restart();
+    wait_until(&witness, |witness| {
+        witness.log().contains("two is down") && witness.log().contains("one is back")
+    });
+    let refusal = witness.refusal(&["cluster", "forget", "two"]);
+    let stakes = format!("older copies of 16 partitions with {KEYS} keys");
+    assert!(refusal.contains(&stakes) && refusal.contains("--keep-newest"), "{refusal}");
+    [first, witness]
+}
+
+#[test]
+fn forget_needs_no_choice_if_no_running_node_has_keys_to_keep() {
+    let flags = [FLAGS, &["--replication-factor", "1"]].concat();
+    let mut nodes = cluster(&["one", "two", "three"], &flags);
+    write(&nodes[0], 0..KEYS);
+    nodes[2].kill();
+    wait_until(&nodes[0], |node| node.log().contains("three is down"));
+    let said = nodes[0].command(&["cluster", "forget", "three"]);
+    assert!(said.contains("keys, judging by the others) have no known copy on a running node"), "{said}");
+}
+
+#[test]
+fn forget_offers_to_keep_the_newest_copies() {
+    let [first, witness] = lose_the_only_node_in_sync();
+    let said = witness.command(&["cluster", "forget", "two", "--keep-newest"]);
+    assert!(said.contains(&format!("16 partitions with {KEYS} keys continue")), "{said}");
+    check_all(&first);
+}
+
+#[test]
+fn forget_discards_older_copies_when_told_to() {
+    let [first, _witness] = lose_the_only_node_in_sync();
+    let said = first.command(&["cluster", "forget", "two", "--discard"]);
+    assert!(said.contains(&format!("with {KEYS} keys had older copies, which are discarded")), "{said}");
+    wait_until(&first, |first| first.client().ask(&["DBSIZE"]) == "0");
+}
