@@ -285,4 +285,19 @@ pub const BUGS: &[Bug] = &[
         what: "a replica answers a read ahead of its connection's forwarded write",
         seed: Some(0),
     },
+    Bug {
+        name: "trust-the-shorter-log",
+        what: "after a total outage the copies of a partition are not compared",
+        seed: Some(40),
+    },
+    Bug {
+        name: "leave-all-to-the-last-to-stop",
+        what: "a node leaves the in-sync sets although its stop ends the quorum",
+        seed: Some(19),
+    },
+    Bug {
+        name: "elect-the-first-to-return",
+        what: "a voter whose Raft log is an old copy helps to elect a leader that lacks entries",
+        seed: Some(2),
+    },
 ];

@@ -11,7 +11,8 @@
 //! A run has five parts. Three nodes form a cluster. Clients work for some seconds while nodes join and
 //! leave, processes are killed, stopped and started, the network is cut, links break, and clocks drift and
 //! jump. All is repaired: within a bound all nodes must be members again, every replica in place, every
-//! request answered. Every key ever used is read once more. Finally each key's history is checked for
+//! request answered. With data on disk, a total outage follows, which one disk does not survive intact.
+//! Every key ever used is read once more. Finally each key's history is checked for
 //! linearizability. Meanwhile other clients run the multi-key workloads of `workload`, which has its
 //! checkers.
 //!
@@ -42,6 +43,7 @@ mod links;
 mod machine;
 mod message_queue;
 mod multi_key;
+mod outage;
 mod platform;
 mod raft_disk;
 mod run;

@@ -57,7 +57,7 @@ pub(crate) struct Machine {
     rate_ppm: u64,
     pub(crate) raft_log: Arc<RaftDisk>,
     /// What is kept of the data, and what it was when the process started.
-    disk: SimDisk,
+    pub(crate) disk: SimDisk,
     disk_before: SimDisk,
     /// Disks that it has lost.
     disks_lost: u64,
@@ -310,6 +310,9 @@ impl Machine {
             ("weight", "1"),
             ("raft-election-max-ms", &limit),
         ];
+        if setup.keeps {
+            flags.push(("appendonly", "yes"));
+        }
         if setup.is_unattended {
             flags.push(("bootstrap-expect", &expected));
         }
@@ -390,7 +393,18 @@ impl Process {
             .map(|(at, _)| at)
     }
 
-    /// Whether it has left the cluster and ended.
+    /// Takes the steps of a server that gets SIGTERM, and then ends.
+    pub(crate) fn terminate(&self) {
+        let (control, exited) = (self.control.clone(), Arc::clone(&self.exited));
+        self.runtime.spawn(async move {
+            control.hand_on_last_copies().await;
+            control.hand_over_all().await;
+            control.shutdown().await;
+            exited.store(true, Ordering::Relaxed);
+        });
+    }
+
+    /// Whether it has left the cluster or was stopped, and has ended.
     pub(crate) fn has_exited(&self) -> bool {
         self.exited.load(Ordering::Relaxed)
     }

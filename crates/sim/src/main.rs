@@ -18,7 +18,7 @@ use workload::{Anomaly, Figures};
 static ALLOCATOR: Mimalloc = Mimalloc;
 
 const USAGE: &str = "usage: simulate [--seeds N] [--seed S | --trace S] [--nodes N] [--bug NAME|all]  \
-     [--one-slot PERCENT] | --scale N [--seed S]";
+     [--one-slot PERCENT] [--only outage] | --scale N [--seed S]";
 /// Violations that are printed in full.
 const SHOWN_MAX: usize = 3;
 /// One in this many seeds runs twice, to check the determinism that debugging a violation depends on.
@@ -34,11 +34,16 @@ struct Arguments {
     scale: Option<usize>,
     one_slot_share: Option<f64>,
     traces: bool,
+    /// Every run has logs, and its total outage is its only fault.
+    is_outage_only: bool,
 }
 
 impl Arguments {
     fn setup(&self, seed: u64) -> Setup {
-        let usual = Setup::of_seed(seed, self.nodes);
+        let mut usual = Setup::of_seed(seed, self.nodes);
+        if self.is_outage_only {
+            usual = Setup { keeps: true, trouble: Duration::ZERO, has_slow_nodes: false, ..usual };
+        }
         Setup {
             one_slot_share: self.one_slot_share.unwrap_or(usual.one_slot_share),
             traces: self.traces,
@@ -77,6 +82,7 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             "--seed" => arguments.seed = number()?,
             "--trace" => (arguments.seed, arguments.seeds, arguments.traces) = (number()?, 1, true),
             "--one-slot" => arguments.one_slot_share = Some(number()?.min(100) as f64 / 100.0),
+            "--only" if value == "outage" => arguments.is_outage_only = true,
             "--nodes" => arguments.nodes = number()?.clamp(3, 63) as usize,
             "--scale" => arguments.scale = Some(number()?.clamp(3, 1_000) as usize),
             "--bug" if value == "all" => arguments.bugs = BUGS.to_vec(),

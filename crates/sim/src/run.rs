@@ -1,6 +1,7 @@
 //! One run: a cluster forms, faults strike while clients work, all is repaired, and nothing may be lost.
 
 use crate::clients::{Clients, name};
+use crate::outage::Backup;
 use crate::world::World;
 use crate::{Bug, Report, Setup, counters, ttl_keys};
 use cluster::planner;
@@ -90,11 +91,30 @@ fn phases(world: &mut World) -> Result<(), String> {
     if world.setup.has_slow_nodes {
         world.kill_beside_a_busy_node(first_nodes);
     }
+    let backups: Vec<Option<Backup>> = world.machines.iter().map(Backup::of).collect();
     world.begin_faults();
     world.until(world.setup.trouble, |_| false);
     world.makes_faults = false;
     world.calm();
     world.start_missing(usize::MAX);
+    heal(world)?;
+    if world.setup.keeps {
+        world.outage(&backups)?;
+        heal(world)?;
+    }
+    world.await_no_locks(LOCKS_END_WITHIN)?;
+    world.read_all_groups(ANSWERS_WITHIN)?;
+    // Those reads were transactions too.
+    world.await_no_locks(LOCKS_END_WITHIN)?;
+    if !world.read_all(ANSWERS_WITHIN) {
+        return Err(format!("a key cannot be read: {}", state(world)));
+    }
+    world.compare_copies();
+    Ok(())
+}
+
+/// Lets the clients go on for a moment, then waits until they are done and the cluster is whole.
+fn heal(world: &mut World) -> Result<(), String> {
     world.until(AFTERMATH, |_| false);
     world.clients.are_idle = true;
     let nodes = world.setup.nodes;
@@ -107,14 +127,6 @@ fn phases(world: &mut World) -> Result<(), String> {
     if !world.until(HEALS_WITHIN, is_well) {
         return Err(format!("the cluster is not whole again: {}", state(world)));
     }
-    world.await_no_locks(LOCKS_END_WITHIN)?;
-    world.read_all_groups(ANSWERS_WITHIN)?;
-    // Those reads were transactions too.
-    world.await_no_locks(LOCKS_END_WITHIN)?;
-    if !world.read_all(ANSWERS_WITHIN) {
-        return Err(format!("a key cannot be read: {}", state(world)));
-    }
-    world.compare_copies();
     Ok(())
 }
 
