@@ -71,6 +71,7 @@ mod tests {
             "COMMAND GETKEYS MIGRATE h 1 k 0 5 AUTH *",
             "COMMAND GETKEYSANDFLAGS SET auth v",
             "COMMAND GETKEYS CONFIG * * *",
+            "ACL DRYRUN ann AUTH * *",
         ] {
             let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
             let args = Args::new(&words);

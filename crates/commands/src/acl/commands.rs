@@ -42,6 +42,7 @@ const SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         complexity: "O(1).",
         summary: "Simulates the execution of a command by a user, without executing the command.",
+        is_secret: |args, index| crate::secrets::in_quoted_command(args, index, 3),
         run: Run::Session(show::dry_run),
         ..OPERATOR
     },
