@@ -7,7 +7,7 @@ use super::{READ, READS, last_path, replying, root_of};
 use crate::error::{CommandError, Outcome};
 use crate::table::{KeySpec, Keys};
 use crate::{Args, Command, ReadCtx, Run};
-use protocol::Reply;
+use protocol::{Reply, Version};
 use std::collections::BTreeSet;
 use store::json::Json;
 
@@ -41,15 +41,49 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
 ];
 
+/// The option FORMAT of JSON.GET.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Format {
+    /// One JSON text.
+    String,
+    /// For each path a list of its matches, of which strings, arrays and objects are JSON text.
+    Expand1,
+    /// The same, with all values in the types of RESP3.
+    Expand,
+}
+
+impl Format {
+    fn parse(word: &[u8], version: Version) -> Outcome<Format> {
+        let format = match word.to_ascii_uppercase().as_slice() {
+            b"STRING" => return Ok(Format::String),
+            b"EXPAND1" => Format::Expand1,
+            b"EXPAND" => Format::Expand,
+            _ => return Err(CommandError::Other("wrong reply format: use STRING, EXPAND1 or EXPAND")),
+        };
+        match version {
+            Version::Resp2 => {
+                Err(CommandError::Other("FORMAT EXPAND and EXPAND1 are not supported on RESP2"))
+            }
+            Version::Resp3 => Ok(format),
+        }
+    }
+}
+
 fn get(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
     let (mut writer, mut paths, work) = (Writer::default(), Vec::new(), &mut Work::default());
+    let mut format = Format::String;
     let mut rest = args.tail(2).iter();
     while let Some(arg) = rest.next() {
+        let is_last = rest.len() == 0;
         let mut value = || rest.next().ok_or(CommandError::Arity("json.get"));
         match arg {
             _ if arg.eq_ignore_ascii_case(b"indent") => writer.indent = value()?,
             _ if arg.eq_ignore_ascii_case(b"newline") => writer.newline = value()?,
             _ if arg.eq_ignore_ascii_case(b"space") => writer.space = value()?,
+            // Without a value it is the legacy path to a member of that name.
+            _ if arg.eq_ignore_ascii_case(b"format") && !is_last => {
+                format = Format::parse(value()?, reply.version())?;
+            }
             // Clients of RedisJSON 1 ask for what is now always so.
             _ if arg.eq_ignore_ascii_case(b"noescape") => {}
             path => paths.push(Path::one_of_many(path, work)?),
@@ -59,6 +93,14 @@ fn get(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<
         reply.null();
         return Ok(());
     };
+    if format != Format::String {
+        if paths.is_empty() {
+            paths.push(Path::parse(b"$")?);
+        }
+        let mut expander = Expander { format, writer, start: reply.len() };
+        reply.array(paths.len());
+        return paths.iter().try_for_each(|path| expander.list(reply, &path.select(root, work)?));
+    }
     let is_legacy = paths.iter().all(Path::is_legacy);
     let mut write = |writer: &mut Writer<'_>, path: &Path<'_>| {
         let values = path.select(root, work)?;
@@ -79,6 +121,45 @@ fn get(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<
     }
     reply.bulk(&writer.out);
     Ok(())
+}
+
+/// Writes values in the types of RESP3.
+struct Expander<'a> {
+    format: Format,
+    writer: Writer<'a>,
+    /// Where the command's reply begins.
+    start: usize,
+}
+
+impl Expander<'_> {
+    fn list(&mut self, reply: &mut Reply<'_>, values: &[Json<'_>]) -> Outcome<()> {
+        reply.array(values.len());
+        values.iter().try_for_each(|value| self.value(reply, *value))
+    }
+
+    fn value(&mut self, reply: &mut Reply<'_>, value: Json<'_>) -> Outcome<()> {
+        match value {
+            Json::Bool(value) => reply.boolean(value),
+            Json::String(_) | Json::Array(_) | Json::Object(_) if self.format == Format::Expand1 => {
+                self.writer.out.clear();
+                self.writer.value(value)?;
+                reply.bulk(&self.writer.out);
+            }
+            Json::Array(elements) => {
+                reply.array(elements.len());
+                elements.iter().try_for_each(|(_, element)| self.value(reply, element))?;
+            }
+            Json::Object(members) => {
+                reply.map(members.len());
+                for (name, member) in members.iter() {
+                    reply.bulk(name);
+                    self.value(reply, member)?;
+                }
+            }
+            scalar => write_resp(reply, scalar),
+        }
+        check_output(reply.len() - self.start)
+    }
 }
 
 fn get_many(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {

@@ -166,11 +166,6 @@ impl Changes {
         usize::from(self.whole.is_some()) + self.splices.iter().map(|it| it.removed as usize).sum::<usize>()
     }
 
-    /// How many of them are entries of the root.
-    pub(super) fn replaced_in_root(&self) -> usize {
-        self.splices.iter().filter(|it| it.path().is_empty()).map(|it| it.removed as usize).sum()
-    }
-
     /// Makes the changes. The key keeps its TTL and attributes, even with a new root.
     pub(super) fn emit(&self, ctx: &mut WriteCtx<'_>, key: &[u8]) {
         let (db, entry) = (ctx.db, ctx.peek(key));

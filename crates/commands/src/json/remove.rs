@@ -13,7 +13,7 @@ const DEL: Command = Command {
     name: "json.del",
     arity: -2,
     flags: Flags::WRITE,
-    summary: "Deletes the JSON values at a path. Deletes the key if that leaves the root empty.",
+    summary: "Deletes the JSON values at a path. Deletes the key if that is the root.",
     event: EventRule { replaces_del: true, ..EventRule::OWN.named("json.del") },
     run: Run::Write(|ctx, args, reply| answer_integer(delete(ctx, args), reply)),
     ..WRITE
@@ -43,10 +43,7 @@ fn delete(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let mut plan = Plan::new(key, Some(root), work);
     path.locate(root, plan.work)?.iter().try_for_each(|found| plan.remove(found))?;
     let changes = plan.finish()?;
-    match (changes.replaced_in_root(), root.entries()) {
-        (removed @ 1.., Some(entries)) if removed == entries.len() => ctx.remove(key),
-        _ => changes.emit(ctx, key),
-    }
+    changes.emit(ctx, key);
     Ok(changes.replaced() as i64)
 }
 

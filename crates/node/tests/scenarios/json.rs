@@ -73,3 +73,20 @@ fn a_reply_that_is_too_deep_for_a_script_is_an_error() {
     let reply = text(&cluster.call(client, "EVAL return(redis.call('JSON.RESP',KEYS[1])) 1 k"));
     assert!(reply.starts_with("-ERR a script cannot take this reply"), "{reply}");
 }
+
+#[test]
+fn the_format_of_a_read_is_an_option() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let (client, key) = (cluster.connect(0), cluster.key_on(1, "k"));
+    cluster.check(client, &format!(r#"JSON.SET {key} $ {{"a":1,"l":[2,"x"],"format":3}}"#), "OK");
+    let get = |arguments: &str| format!("JSON.GET {key} {arguments}");
+    cluster.check(client, &get("FORMAT STRING $.a"), r#""[1]""#);
+    cluster.check(client, &get("format"), r#""3""#);
+    for wrong in ["FORMAT EXPAND $.a", "FORMAT XML $.a"] {
+        assert_eq!(code(&cluster.call(client, &get(wrong))), "ERR", "{wrong}");
+    }
+    cluster.call(client, "HELLO 3");
+    cluster.check(client, &get("$.a FORMAT STRING"), r#""[1]""#);
+    cluster.check(client, &get("FORMAT EXPAND $.l $.none .a"), r#"[[[(2) "x"]] [] [(1)]]"#);
+    cluster.check(client, &get("FORMAT EXPAND1 $.l $.a"), r#"[["[2,"x"]"] [(1)]]"#);
+}

@@ -94,7 +94,8 @@ impl<'a, 'w> Selection<'a, 'w> {
             }
             (Selector::Child(Child::Index(index)), Json::Array(_)) => {
                 let from = if *index < 0 { self.work.count(parent)? as i64 } else { 0 };
-                let Ok(position) = usize::try_from(from + index) else { return Ok(()) };
+                // Unlike RFC 9535, RedisJSON takes an index before the first element for the first.
+                let position = usize::try_from(from + index).unwrap_or(0);
                 (position..position + 1, 1)
             }
             (Selector::Slice { start, end, step }, Json::Array(_)) => {

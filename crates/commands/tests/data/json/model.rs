@@ -78,7 +78,8 @@ impl Tree {
         let is_chosen = |at: &usize| match step {
             Step::Name(name) | Step::Descend(name) => *is_object && entries[*at].0 == *name,
             Step::Index(index) => {
-                !is_object && [*index, index + entries.len() as i64].contains(&(*at as i64))
+                !is_object
+                    && *at as i64 == if *index < 0 { (index + entries.len() as i64).max(0) } else { *index }
             }
             Step::All | Step::DescendAll | Step::Twice => true,
             Step::EverySecond => !is_object && at % 2 == 1,
@@ -281,10 +282,6 @@ fn commands_do_what_a_plain_tree_does() {
                 let (words, expected) = step(&mut model, random);
                 let words: Vec<&str> = words.iter().map(String::as_str).collect();
                 assert_eq!(plain(&run(cluster, &words).0), expected, "seed {seed}: {words:?}");
-                if model.entries().is_empty() {
-                    assert_eq!(ask(cluster, &["JSON.GET", "k"]), "(nil)", "seed {seed}: {words:?}");
-                    break;
-                }
                 assert_eq!(ask(cluster, &["JSON.GET", "k"]), model.text(), "seed {seed}: {words:?}");
             }
             assert!(cluster.digest() == cluster.overlapped_digest(random), "seed {seed}: over a snapshot");
