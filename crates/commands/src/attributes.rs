@@ -3,7 +3,7 @@
 use crate::WriteCtx;
 use crate::distinct::distinct;
 use crate::error::{CommandError, Outcome, at_least};
-pub use effect::{Attributes, TAGS_MAX};
+pub use effect::{Attributes, OwnedAttributes, TAGS_MAX};
 use effect::{Effect, Elements};
 use std::slice::Iter;
 

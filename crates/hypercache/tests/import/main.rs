@@ -3,6 +3,7 @@
 #[path = "../quorum/process.rs"]
 #[allow(dead_code, reason = "shared with other tests")]
 mod process;
+mod scan;
 mod source;
 #[path = "../support/mod.rs"]
 mod support;
@@ -16,6 +17,14 @@ use support::{Client, Wait, program, wait};
 
 const EMPTY: &[u8] = b"REDIS0004\xff";
 
+fn start_node(flags: &[&str]) -> Process {
+    let (node, wait) = (Process::start("server", "n", None, flags), Wait::begin());
+    while Client::connect(node.ports[0]).is_none_or(|mut client| client.ask(&["DBSIZE"]) != "0") {
+        assert!(wait.goes_on(), "{}", node.log());
+    }
+    node
+}
+
 /// A running import and its target.
 struct Import {
     node: Process,
@@ -25,16 +34,15 @@ struct Import {
 
 impl Import {
     fn start(source: &Source, flags: &[&str]) -> Import {
-        let (node, wait) = (Process::start("server", "n", None, &[]), Wait::begin());
-        while Client::connect(node.ports[0]).is_none_or(|mut client| client.ask(&["DBSIZE"]) != "0") {
-            assert!(wait.goes_on(), "{}", node.log());
-        }
+        Import::between(&format!("redis://127.0.0.1:{}", source.port), start_node(&[]), flags)
+    }
+
+    fn between(from: &str, node: Process, flags: &[&str]) -> Import {
         let output = node.file("import", "");
         let file = || File::options().append(true).open(&output).expect("it was just created");
-        let (from, to) =
-            (format!("redis://127.0.0.1:{}", source.port), format!("127.0.0.1:{}", node.ports[0]));
+        let to = format!("127.0.0.1:{}", node.ports[0]);
         let mut command = program();
-        command.args(["import", &from, "--to", &to]).args(flags).env_remove("REDISCLI_AUTH");
+        command.args(["import", from, "--to", &to]).args(flags).env_remove("REDISCLI_AUTH");
         let child = command.stdout(file()).stderr(file()).spawn().expect("the binary runs");
         Import { node, child, output }
     }
@@ -79,7 +87,7 @@ fn field_ttls_of_valkey_arrive_and_late_renewals_count() {
     source.write("RENAME h moved");
     let mut import = Import::start(&source, &[]);
     import.says("caught up:");
-    let expected = [("HPEXPIRETIME moved FIELDS 3 kept lasting renewed", "-1 3000000002000 2900000002000")];
+    let expected = [("HPEXPIRETIME moved FIELDS 3 kept lasting renewed", "-1 3000000000000 2900000000000")];
     import.interrupt().exits(0).check(&expected);
 }
 
@@ -106,7 +114,7 @@ fn newer_commands_are_applied_and_a_refusal_takes_back_caught_up() {
     source.write("ARSET array 0 a");
     import.says("refused: ARSET array");
     import.says("incomplete:");
-    let expected = [("MGET m n", "5 2"), ("PEXPIRETIME n", "3000000002000"), ("XRANGE s - +", "7-0 a b")];
+    let expected = [("MGET m n", "5 2"), ("PEXPIRETIME n", "3000000000000"), ("XRANGE s - +", "7-0 a b")];
     import.interrupt().exits(1).check(&expected);
 }
 
@@ -189,4 +197,53 @@ fn a_write_to_a_database_that_the_target_lacks_is_named_and_the_rest_arrives() {
     import.says("refused: SET far: it is in database 20");
     import.says("incomplete:");
     import.interrupt().exits(1).check(&[("KEYS *", "after")]);
+}
+
+#[test]
+fn ttls_have_a_margin_while_it_follows_and_are_exact_afterwards() {
+    let source = Source::start(EMPTY);
+    source.write("SET theirs 1 PXAT 3000000000000");
+    let node = start_node(&[]);
+    node.client().check(&[("SET ours 1 PXAT 3000000000000", "OK")]);
+    let mut import = Import::between(&format!("redis://127.0.0.1:{}", source.port), node, &["--replace"]);
+    import.says("caught up:");
+    import.node.client().check(&[("PEXPIRETIME theirs", "3000000002000")]);
+    let expected = [("PEXPIRETIME theirs", "3000000000000"), ("PEXPIRETIME ours", "3000000000000")];
+    import.interrupt().exits(0).check(&expected);
+}
+
+const JSON_WRITES: [&str; 7] = [
+    r#"JSON.SET object $ {"a":1}"#,
+    "JSON.DEL object $.a",
+    "JSON.SET array $ [1]",
+    "JSON.FORGET array $[0]",
+    r#"JSON.SET list $ {"l":[1,2]}"#,
+    "JSON.DEL list $.l[-3]",
+    "JSON.DEL missing $.a",
+];
+
+#[test]
+fn an_emptied_document_stays_or_goes_as_at_the_source() {
+    for (version, expected) in [(20_804, r#"{} [] {"l":[2]}"#), (80_001, r#"(nil) (nil) {"l":[2]}"#)] {
+        let source = Source::start(EMPTY);
+        source.set_json_version(version);
+        JSON_WRITES.iter().for_each(|write| source.write(write));
+        let mut import = Import::start(&source, &[]);
+        import.says("caught up:");
+        import.interrupt().exits(0).check(&[("JSON.MGET object array list .", expected)]);
+    }
+}
+
+#[test]
+fn an_append_only_file_says_by_its_version_whether_an_emptied_document_stays() {
+    for (version, expected) in [("7.4.0", "2"), ("8.0.0", "0")] {
+        let mut bytes = [b"REDIS0004\xfa\x09redis-ver\x05", version.as_bytes(), b"\xff"].concat();
+        for write in JSON_WRITES {
+            protocol::encode_command(&mut bytes, &write.split(' ').collect::<Vec<_>>());
+        }
+        let node = start_node(&[]);
+        let file = node.file("old.aof", "");
+        std::fs::write(&file, bytes).expect("it was just created");
+        Import::between(&file, node, &[]).exits(0).check(&[("EXISTS object array", expected)]);
+    }
 }

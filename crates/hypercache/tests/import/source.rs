@@ -20,6 +20,8 @@ struct State {
     /// The reply to CLUSTER SLOTS; empty without a cluster.
     cluster: String,
     own_slots: String,
+    /// The version of its JSON module, as INFO shows it.
+    json_version: u32,
 }
 
 impl Source {
@@ -52,6 +54,10 @@ impl Source {
 
     pub(crate) fn set_slots(&self, slots: &str) {
         self.state.lock().own_slots = slots.to_owned();
+    }
+
+    pub(crate) fn set_json_version(&self, version: u32) {
+        self.state.lock().json_version = version;
     }
 
     /// Appends a command to the replication stream.
@@ -89,7 +95,8 @@ fn serve(mut connection: TcpStream, state: &Mutex<State>) -> io::Result<()> {
             [b"DBSIZE"] | [b"PTTL", _] => ":1".to_owned(),
             [b"SCAN", ..] => "*2\r\n$1\r\n0\r\n*1\r\n$4\r\nring".to_owned(),
             [b"DUMP", _] => bulk(format!("\x1c{}", "\0".repeat(12))),
-            [b"EXISTS", _] => ":0".to_owned(),
+            [b"EXISTS", key] => format!(":{}", u8::from(key == b"theirs")),
+            [b"INFO", b"modules"] => bulk(format!("module:name=ReJSON,ver={},api=1", state.json_version)),
             [b"INFO"] => bulk(format!("cluster_enabled:{}", u8::from(!state.cluster.is_empty()))),
             [b"INFO", _] => bulk(format!("master_repl_offset:{}", state.stream.len())),
             [b"CLUSTER", b"SLOTS"] => state.cluster.clone(),

@@ -17,7 +17,7 @@ the snapshot it replicates new writes and reports when it has caught up. On Ctrl
 Any node of a Redis Cluster stands for the whole cluster; the user then also needs CLUSTER SLOTS and CLUSTER NODES.
 If the import fails, run it again with --flush.
 
-Exit codes: 0 if everything was imported, 1 if something was rejected or the import failed, 2 for a usage error.
+Exit codes: 0 if everything was imported, 1 if something was left out or the import failed, 2 for a usage error.
 
 Examples:
   hypercache import redis://10.0.0.5:6379                       a snapshot, then live writes
@@ -40,6 +40,7 @@ pub fn command() -> Command {
         .args(node_arguments("to"))
         .args(loading_arguments())
         .arg(flag("cluster", "With --replace: import the whole Redis Cluster, not only the node named"))
+        .arg(flag("no-users", "Do not check that HyperCache has the source's ACL users"))
         .arg(flag("once", "End after the snapshot"))
         .arg(flag(
             "scan",
@@ -132,6 +133,7 @@ fn options(matches: &ArgMatches) -> Result<Options> {
         target: node_of(matches, "to")?,
         existing: existing_of(matches),
         whole_cluster: matches.get_flag("cluster") || !matches.get_flag("replace"),
+        checks_users: !matches.get_flag("no-users"),
         once: matches.get_flag("once"),
         connections: connections_of(matches),
     })

@@ -5,7 +5,7 @@
 use super::Import;
 use super::address::{Address, Local};
 use super::aof::{AofReader, Next};
-use super::follow::{Route, database, in_missing_database, push_write};
+use super::follow::{Route, database, in_missing_database};
 use super::link::arguments_of;
 use super::manifest::Manifest;
 use super::progress::Progress;
@@ -131,7 +131,7 @@ impl RedisFiles {
         }
         if let Some(delay) = import.delay {
             let route = Route { source: address, shard: None, target: address, databases: target.databases };
-            let mut scan = RestoreScan::begin(route, (delay, Delay::NONE), import.has_field_ttls)?;
+            let mut scan = RestoreScan::begin(route, (delay, Delay::NONE), import.replay.has_field_ttls)?;
             while !scan.step()? {}
         }
         Ok(warning)
@@ -202,7 +202,7 @@ impl Sender<'_> {
                     }
                     continue;
                 }
-                self.import.has_field_ttls |= push_write(&mut connection, delay, (&name, &words, &command));
+                self.import.replay.push(&mut connection, delay, &words, &command);
                 self.import.replayed += 1;
                 if connection.is_full() {
                     self.execute(&mut connection)?;

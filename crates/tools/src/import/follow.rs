@@ -15,10 +15,10 @@ use super::cluster::Shard;
 use super::link::{Link, LinkError, SILENCE_MAX, arguments_of};
 use super::primary::{Primary, offset_of};
 use super::progress::{Progress, bytes};
+use super::replay::Replay;
 use super::restore_scan::RestoreScan;
-use super::rewrite;
 use super::shared::Shared;
-use super::target::{Failed, NAMED_MAX, Refusals, TargetConnection, encoded, refusal_line};
+use super::target::{Failed, NAMED_MAX, Refusals, TargetConnection, refusal_line};
 use super::ttls::Delay;
 use anyhow::{Context, Result, bail};
 use std::collections::BTreeSet;
@@ -61,8 +61,7 @@ pub(super) struct Follower<'a> {
     route: Route<'a>,
     shared: &'a Shared,
     progress: Progress,
-    /// Whether the TTLs of any hash fields were suspended.
-    has_field_ttls: bool,
+    replay: Replay,
     /// The names of the commands that were refused.
     refused_names: BTreeSet<Vec<u8>>,
     refusals: &'a mut Refusals,
@@ -99,7 +98,7 @@ impl<'a> Follower<'a> {
             route,
             shared: &import.shared,
             progress: route.shard.map_or_else(Progress::begin, |shard| Progress::of(&shard.address)),
-            has_field_ttls: import.has_field_ttls,
+            replay: import.replay,
             refused_names: BTreeSet::new(),
             refusals,
             db: 0,
@@ -112,6 +111,7 @@ impl<'a> Follower<'a> {
             heard: clock.mono(),
             clock,
         };
+        follower.replay.note_modules(&follower.offset_link.ask_text(&["INFO", "modules"])?);
         follower.primary.link.set_read_timeout(READ_TIMEOUT)?;
         // A diskless source waits for this before it sends commands.
         follower.primary.acknowledge(offset)?;
@@ -142,6 +142,9 @@ impl<'a> Follower<'a> {
             }
             if end.is_some_and(|end| self.done >= end) {
                 self.primary.acknowledge(self.done)?;
+                if let Err(error) = self.make_ttls_exact() {
+                    self.refusals.add(&[b"exact TTLs"], error.context("some are still 2 s longer"));
+                }
                 return Ok(self.commands);
             }
             if let Some(rate) = self.progress.is_due(self.commands) {
@@ -157,6 +160,19 @@ impl<'a> Follower<'a> {
         }
     }
 
+    /// Takes the margin off all TTLs, once no command can arrive late any more.
+    fn make_ttls_exact(&mut self) -> Result<()> {
+        if !self.replay.has_ttls {
+            return Ok(());
+        }
+        self.progress
+            .warn("all writes have arrived; making TTLs exact (Ctrl-C again leaves the rest 2 s longer)");
+        let mut scan =
+            RestoreScan::of_margin(self.route, self.shared.keeps_keys, self.replay.has_field_ttls)?;
+        while !scan.step()? {}
+        Ok(())
+    }
+
     /// Acknowledges, and returns how many bytes the source is ahead.
     fn look_at_source(&mut self) -> Result<u64> {
         self.primary.acknowledge(self.done)?;
@@ -166,7 +182,7 @@ impl<'a> Follower<'a> {
         }
         let has_caught_up = self.source_before.replace(source).is_some_and(|before| self.done >= before);
         if let (true, Stage::Behind(delay)) = (has_caught_up, &self.stage) {
-            let scan = RestoreScan::begin(self.route, (*delay, Delay::MARGIN), self.has_field_ttls)?;
+            let scan = RestoreScan::begin(self.route, (*delay, Delay::MARGIN), self.replay.has_field_ttls)?;
             self.stage = Stage::Restoring(Box::new(scan));
             self.primary.link.set_read_timeout(READ_TIMEOUT_BUSY)?;
         }
@@ -221,7 +237,7 @@ impl<'a> Follower<'a> {
                 Stage::Restoring(scan) => scan.prepare_for(self.db, &name, &words).map(|()| Delay::MARGIN)?,
                 Stage::CaughtUp => Delay::MARGIN,
             };
-            self.has_field_ttls |= push_write(&mut self.connection, delay, (&name, &words, command));
+            self.replay.push(&mut self.connection, delay, &words, command);
             if self.connection.is_full() {
                 self.execute()?;
             }
@@ -266,30 +282,6 @@ impl<'a> Follower<'a> {
         self.shared.count_refused(1);
         Ok(())
     }
-}
-
-/// Adds a write of the source, given as its name in upper case, its words and its bytes, with its TTLs
-/// postponed. Returns whether it has TTLs of hash fields.
-pub(super) fn push_write(
-    connection: &mut TargetConnection,
-    delay: Delay,
-    (name, words, command): (&[u8], &[&[u8]], &[u8]),
-) -> bool {
-    let mut has_field_ttls = false;
-    let mut push = |words: &[&[u8]], command: &[u8]| match delay.of_command(words) {
-        Some(postponed) => {
-            has_field_ttls |= postponed.has_field_ttls;
-            connection.push(&postponed.command);
-        }
-        None => connection.push(command),
-    };
-    match rewrite::replacements(name, words) {
-        Some(commands) => commands.iter().for_each(|words| {
-            push(&words.iter().map(AsRef::as_ref).collect::<Vec<_>>(), &encoded(words));
-        }),
-        None => push(words, command),
-    }
-    has_field_ttls
 }
 
 /// The database that a SELECT of the source names.

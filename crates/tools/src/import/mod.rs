@@ -16,12 +16,15 @@ pub(crate) mod address;
 mod aof;
 mod cluster;
 pub mod command;
+mod databases;
 pub mod files;
 mod follow;
 pub(crate) mod link;
 mod manifest;
+mod margin;
 pub(crate) mod primary;
 pub(crate) mod progress;
+mod replay;
 mod restore_scan;
 mod rewrite;
 mod scan;
@@ -30,6 +33,7 @@ mod stores;
 mod stream;
 pub(crate) mod target;
 mod ttls;
+mod users;
 
 use address::Address;
 use anyhow::{Context, Result, anyhow, bail};
@@ -40,6 +44,7 @@ use follow::{Follower, Route};
 use link::Link;
 use primary::Primary;
 use progress::{Progress, bytes};
+use replay::Replay;
 use shared::Shared;
 use std::io::BufRead;
 use std::path::PathBuf;
@@ -48,6 +53,7 @@ use std::sync::atomic::AtomicBool;
 use stdx::Clock;
 use target::Target;
 use ttls::Delay;
+use users::Users;
 
 /// Where the data comes from.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -75,6 +81,8 @@ struct Options {
     source: Source,
     target: Address,
     existing: Existing,
+    /// Whether to name the source's users that the target lacks.
+    checks_users: bool,
     /// End after the snapshot.
     once: bool,
     /// Whether a node of a Redis Cluster stands for all its primaries.
@@ -103,6 +111,14 @@ fn run(options: &Options) -> Result<Outcome> {
     }
     let mut progress = Progress::begin();
     let shards = inspect_source(options, &mut target, &progress)?;
+    let users = match &options.source {
+        Source::Primary(source) | Source::Scan(source) if options.checks_users => Some(Users::of(source)?),
+        _ => None,
+    };
+    // Also now, so that there is time to create them before the switchover.
+    if let Some(users) = &users {
+        users.compare_with(&options.target)?.text.lines().for_each(|line| progress.warn(line));
+    }
     let shared = Arc::new(Shared::new(options, shards.len().max(1)));
     let mut import = Import::new(&shared);
     let followed = match shards.is_empty() {
@@ -111,7 +127,15 @@ fn run(options: &Options) -> Result<Outcome> {
     };
     progress.end_line();
     match followed {
-        Ok(followed) => Ok(import.outcome(&target, followed, &progress)),
+        Ok(followed) => {
+            let mut outcome = import.outcome(&target, followed, &progress);
+            if let Some(users) = &users {
+                let of_users = users.compare_with(&options.target)?;
+                outcome.text += &of_users.text;
+                outcome.is_complete &= of_users.is_complete;
+            }
+            Ok(outcome)
+        }
         Err(error) if target.keys == 0 && import.replayed == 0 => Err(error),
         Err(error) => {
             let flag = if options.existing == Existing::Replace { "--replace" } else { "--flush" };
@@ -164,8 +188,9 @@ fn stop_on_signals(stop: &Arc<AtomicBool>) -> Result<()> {
 #[derive(Default)]
 pub(crate) struct Import {
     shared: Arc<Shared>,
-    /// Whether the snapshot had fields whose TTLs were suspended.
-    has_field_ttls: bool,
+    replay: Replay,
+    /// Lines of the report that say where the keys of stores went.
+    notes: String,
     /// Keys that were skipped because they had expired.
     expired: u64,
     /// Commands of append-only files that were sent.
@@ -232,7 +257,7 @@ impl Import {
             Source::Scan(address) => {
                 let mut source = Link::connect(shard.map_or(address, |shard| &shard.address))?;
                 self.shared.flush_once(target)?;
-                scan::scan(&mut source, target, &self.shared, progress)?;
+                self.notes = scan::scan(&mut source, target, &self.shared, progress)?;
                 Ok(None)
             }
             Source::Primary(address) => {
@@ -279,7 +304,8 @@ impl Import {
                         (deadline, _) => deadline.unwrap_or_default(),
                     };
                     let postponed = self.delay.and_then(|delay| delay.of_value((code, value)));
-                    self.has_field_ttls |= postponed.is_some();
+                    self.replay.has_field_ttls |= postponed.is_some();
+                    self.replay.has_ttls |= postponed.is_some() || expire_at.is_some();
                     let value = postponed.as_deref().and_then(rdb_value).unwrap_or((code, value));
                     target.restore(db, key, deadline, value, attributes(key))?;
                 }
@@ -303,6 +329,7 @@ impl Import {
                 progress.say(&format!("{} keys, {}{share}, {rate}", target.keys, bytes(read)));
             }
         }
+        self.replay.note_redis_version(reader.redis_version());
         target.finish()?;
         Ok(reader.offset())
     }
@@ -317,6 +344,7 @@ impl Import {
         if self.expired > 0 {
             text += &format!("{} expired keys were skipped\n", self.expired);
         }
+        text += &self.notes;
         let refusals = &target.refusals;
         if refusals.count > 0 {
             text += &format!("\n{} could not be imported:\n", refusals.count);

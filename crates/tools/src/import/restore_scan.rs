@@ -1,7 +1,8 @@
-//! The scan of the target that restores the expiry times which [`super::ttls`] has suspended.
+//! The scan of the target that restores the expiry times which [`super::ttls`] has suspended or lengthened.
 
 use super::follow::Route;
 use super::link::{Link, Page};
+use super::margin::MarginFilter;
 use super::target::{BATCH_COMMANDS, encoded};
 use super::ttls::{Delay, count_at};
 use anyhow::{Result, anyhow};
@@ -24,6 +25,8 @@ pub(super) struct RestoreScan<'a> {
     margin: Delay,
     /// Whether hashes have to be scanned as well.
     has_field_ttls: bool,
+    /// Set if the delay is only the margin.
+    filter: Option<MarginFilter>,
     db: usize,
     cursor: Vec<u8>,
 }
@@ -36,7 +39,27 @@ impl<'a> RestoreScan<'a> {
         has_field_ttls: bool,
     ) -> Result<RestoreScan<'a>> {
         let link = Link::connect(route.target)?;
-        Ok(RestoreScan { link, route, delay, margin, has_field_ttls, db: 0, cursor: b"0".to_vec() })
+        Ok(RestoreScan {
+            link,
+            route,
+            delay,
+            margin,
+            has_field_ttls,
+            filter: None,
+            db: 0,
+            cursor: b"0".to_vec(),
+        })
+    }
+
+    /// The scan that takes the margin off. If the target `has_other_keys`, it asks the source for its own.
+    pub(super) fn of_margin(
+        route: Route<'a>,
+        has_other_keys: bool,
+        has_field_ttls: bool,
+    ) -> Result<RestoreScan<'a>> {
+        let filter = MarginFilter::new(has_other_keys.then_some(route.source))?;
+        let scan = RestoreScan::begin(route, (Delay::MARGIN, Delay::NONE), has_field_ttls)?;
+        Ok(RestoreScan { filter: Some(filter), ..scan })
     }
 
     /// Processes the next batch of keys; true when all are done.
@@ -47,7 +70,10 @@ impl<'a> RestoreScan<'a> {
         self.select(self.db)?;
         let page = self.link.scan(&self.cursor, SCAN_KEYS)?;
         let is_own = |key: &&[u8]| self.route.shard.is_none_or(|shard| shard.owns(key));
-        let keys: Vec<&[u8]> = page.items.iter().map(Vec::as_slice).filter(is_own).collect();
+        let mut keys: Vec<&[u8]> = page.items.iter().map(Vec::as_slice).filter(is_own).collect();
+        if let Some(filter) = &mut self.filter {
+            keys = filter.keys(self.db, keys)?;
+        }
         self.correct_keys(&keys)?;
         self.correct_hashes(&keys)?;
         self.db += usize::from(page.next.is_none());
@@ -121,6 +147,11 @@ impl<'a> RestoreScan<'a> {
     }
 
     fn correct_fields(&mut self, mut hashes: Vec<Fields<'_>>) -> Result<()> {
+        if let Some(filter) = &mut self.filter {
+            for (key, fields) in &mut hashes {
+                fields.retain(|field| filter.is_new_field(self.db, key, field));
+            }
+        }
         hashes.retain(|(_, fields)| !fields.is_empty());
         let questions = hashes.iter().map(|(key, fields)| {
             let count = fields.len().to_string();

@@ -14,6 +14,8 @@ pub(super) struct Shared {
     target: String,
     /// Whether the target still has to be flushed. That waits until a source has proved readable.
     must_flush: AtomicBool,
+    /// Whether the target may hold keys that are not this import's.
+    pub(super) keeps_keys: bool,
     has_failed: AtomicBool,
     stop: Arc<AtomicBool>,
     state: Mutex<State>,
@@ -38,6 +40,7 @@ impl Shared {
             source: if sources > 1 { format!("the cluster of {source}") } else { source },
             target: options.target.to_string(),
             must_flush: AtomicBool::new(options.existing == Existing::Flush),
+            keeps_keys: options.existing == Existing::Replace,
             state: Mutex::new(State { behind: sources, ..State::default() }),
             ..Shared::default()
         }

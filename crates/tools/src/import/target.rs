@@ -302,6 +302,13 @@ impl Target {
         Ok(Census::take(&mut connection.link)?.keys)
     }
 
+    /// Whether a database holds no keys.
+    pub(super) fn is_empty(&mut self, db: usize) -> Result<bool> {
+        let connection = self.connections.get_mut(self.current).context(NO_CONNECTION)?;
+        connection.select(db, &mut self.refusals)?;
+        Ok(self.ask(&[b"DBSIZE"])?.as_integer() == Some(0))
+    }
+
     /// Sends a command and waits for its reply.
     pub(crate) fn ask(&mut self, words: &[&[u8]]) -> Result<Value> {
         let connection = self.connections.get_mut(self.current).context(NO_CONNECTION)?;

@@ -6,7 +6,7 @@
 //! expiry time is written with an offset of a century or more, from which the real one can be recovered. Keys
 //! that expire at the source are deleted by its commands. Once the target has caught up, a scan of all keys
 //! restores the real expiry times. Commands still arrive slightly late, so every key lives two seconds longer
-//! than at the source.
+//! than at the source, until a last scan takes that [margin](super::margin) off after the last command.
 //!
 //! The TTLs of hash fields are treated likewise.
 

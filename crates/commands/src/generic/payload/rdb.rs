@@ -150,6 +150,7 @@ pub struct RdbReader<R> {
     input: Recorder<R>,
     /// Known once the header was read.
     version: Option<u32>,
+    redis_version: Vec<u8>,
     db: usize,
     key: Vec<u8>,
     is_backup: bool,
@@ -160,7 +161,20 @@ impl<R: BufRead> RdbReader<R> {
     /// A reader of the file that `input` begins with. What follows the file is left in it.
     pub fn new(input: R) -> RdbReader<R> {
         let input = Recorder { input, offset: 0, record: Vec::new(), is_kept: true, crc: 0, failed: None };
-        RdbReader { input, version: None, db: 0, key: Vec::new(), is_backup: false, unfinished: None }
+        RdbReader {
+            input,
+            version: None,
+            redis_version: Vec::new(),
+            db: 0,
+            key: Vec::new(),
+            is_backup: false,
+            unfinished: None,
+        }
+    }
+
+    /// The field `redis-ver`, once it was read; empty if the file has none, and in a backup.
+    pub fn redis_version(&self) -> &[u8] {
+        &self.redis_version
     }
 
     /// A reader of what [`super::backup`] writes. It demands a checksum.
@@ -203,6 +217,10 @@ impl<R: BufRead> RdbReader<R> {
                     name if name == FILTER_FIELD.as_bytes() => return self.filter(),
                     name if self.is_backup || name == ATTRIBUTES_FIELD.as_bytes() => {
                         return Ok(Record::Field(name, self.string("a field")?));
+                    }
+                    name if name == b"redis-ver" => {
+                        self.redis_version = self.string("a field")?;
+                        Some(())
                     }
                     _ => extent::pass_string(&mut self.input),
                 },
