@@ -1,5 +1,8 @@
 //! Users over HTTP: `Authorization: Basic` with a user and a password, so that a browser can ask for them, or
 //! `Bearer` with the default user's password or `user:password`.
+//!
+//! Credentials that name a user stand or fall with that user. Any others pass while the default user needs
+//! no password: SDKs insist on some token, and proxies pass on logins of their own.
 
 use super::Server;
 use super::backend::Reply;
@@ -13,15 +16,19 @@ use hyper::header::{AUTHORIZATION, HOST, HeaderMap};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-/// Longest credential that is looked at.
-const CREDENTIAL_LEN_MAX: usize = 8 * 1024;
+/// Longest password that is compared.
+const PASSWORD_LEN_MAX: usize = 8 * 1024;
 
 /// Authentication. Consulted for every request, since users can change while the server runs.
 pub trait Gate: Send + Sync + 'static {
-    /// The user for requests with missing or invalid credentials; `None` if they must authenticate.
+    /// The user for requests whose credentials are missing or name no user; `None` if they must authenticate.
     fn guest(&self) -> Option<Arc<User>>;
     /// Whether all requests from this address are refused, whatever their credentials.
     fn refuses(&self, _peer: IpAddr) -> bool {
+        false
+    }
+    /// Whether a user of this name exists, enabled or not.
+    fn knows(&self, _user: &[u8]) -> bool {
         false
     }
     /// Called after a wrong password.
@@ -48,18 +55,18 @@ impl Gate for OpenGate {
 #[inline]
 pub(crate) fn user_of(server: &Server, headers: &HeaderMap) -> Option<Arc<User>> {
     let gate = &*server.gate;
-    let named = headers.get(AUTHORIZATION).and_then(|given| presented(gate, given.as_bytes()));
-    let user = named.or_else(|| gate.guest());
+    let user = Credentials::of(headers).map_or_else(|| gate.guest(), |given| given.user(gate));
     // A user without a password takes any.
     user.filter(|user| !user.is_open() || !server.is_local || is_for_this_machine(headers))
 }
 
 /// Logs a wrong password, if one was given, where `AUTH` does.
 pub(crate) fn note_refusal(gate: &dyn Gate, headers: &HeaderMap, peer: IpAddr) {
-    let Some(given) = headers.get(AUTHORIZATION) else { return };
-    let pair =
-        given.as_bytes().split(|&byte| byte == b' ').next_back().and_then(|word| STANDARD.decode(word).ok());
-    let name = pair.as_deref().and_then(split).map_or(DEFAULT_USER, |(name, _)| name);
+    if !headers.contains_key(AUTHORIZATION) {
+        return;
+    }
+    let given = Credentials::of(headers);
+    let name = given.as_ref().and_then(|given| given.name(gate)).unwrap_or(DEFAULT_USER);
     gate.refused(Refused {
         reason: Reason::Auth,
         object: b"HTTP".to_vec(),
@@ -80,22 +87,62 @@ pub(crate) fn is_for_this_machine(headers: &HeaderMap) -> bool {
     host.starts_with('[') || name.parse::<Ipv4Addr>().is_ok() || is_local_name()
 }
 
-fn presented(gate: &dyn Gate, given: &[u8]) -> Option<Arc<User>> {
-    let space = given.iter().position(|&byte| byte == b' ').filter(|_| given.len() <= CREDENTIAL_LEN_MAX)?;
-    let (scheme, credential) = given.split_at(space);
-    let credential = credential.trim_ascii();
-    // RFC 9110, section 11.1: schemes are compared without case.
-    if scheme.eq_ignore_ascii_case(b"bearer") {
-        // Try the named user first: a default user without a password would accept anything.
-        let named = split(credential).and_then(|(user, password)| gate.admits(user, password));
-        return named.or_else(|| gate.admits(DEFAULT_USER, credential));
+/// The content of `Authorization`.
+enum Credentials<'a> {
+    /// `user:password`, decoded.
+    Basic(Vec<u8>),
+    /// `user:password`, or the default user's password, which may have a colon too.
+    Bearer(&'a [u8]),
+}
+
+impl Credentials<'_> {
+    /// `None` without the header, or if it has another scheme or is malformed.
+    fn of(headers: &HeaderMap) -> Option<Credentials<'_>> {
+        let given = headers.get(AUTHORIZATION)?.as_bytes();
+        let (scheme, rest) = given.split_at(given.iter().position(|&byte| byte == b' ')?);
+        // RFC 9110, section 11.1: schemes are compared without case.
+        if scheme.eq_ignore_ascii_case(b"bearer") {
+            Some(Credentials::Bearer(rest.trim_ascii()))
+        } else if scheme.eq_ignore_ascii_case(b"basic") {
+            STANDARD.decode(rest.trim_ascii()).ok().map(Credentials::Basic)
+        } else {
+            None
+        }
     }
-    if !scheme.eq_ignore_ascii_case(b"basic") {
-        return None;
+
+    /// The name and the password, if there is a colon.
+    fn pair(&self) -> Option<(&[u8], &[u8])> {
+        match self {
+            Credentials::Basic(pair) => split(pair)
+                .map(|(name, password)| (if name.is_empty() { DEFAULT_USER } else { name }, password)),
+            Credentials::Bearer(token) => split(token),
+        }
     }
-    let pair = STANDARD.decode(credential).ok()?;
-    let (user, password) = split(&pair)?;
-    gate.admits(if user.is_empty() { DEFAULT_USER } else { user }, password)
+
+    /// The name for ACL LOG. What a token has before a colon may be part of a password, unless it is a user.
+    fn name(&self, gate: &dyn Gate) -> Option<&[u8]> {
+        let (name, _) = self.pair()?;
+        (matches!(self, Credentials::Basic(_)) || gate.knows(name)).then_some(name)
+    }
+
+    /// The user that a request with them runs as; `None` if it is refused.
+    fn user(&self, gate: &dyn Gate) -> Option<Arc<User>> {
+        let admit = |name: &[u8], password: &[u8]| {
+            (password.len() <= PASSWORD_LEN_MAX).then(|| gate.admits(name, password)).flatten()
+        };
+        if let Some(user) = self.pair().and_then(|(name, password)| admit(name, password)) {
+            return Some(user);
+        }
+        let default = match self {
+            Credentials::Basic(_) => None,
+            Credentials::Bearer(token) => admit(DEFAULT_USER, token),
+        };
+        if self.pair().is_some_and(|(name, _)| gate.knows(name)) {
+            // A default user without a password accepts any token, which proves nothing.
+            return default.filter(|user| !user.needs_no_password());
+        }
+        default.or_else(|| gate.guest())
+    }
 }
 
 /// RFC 7617, section 2: the first colon ends the user.
@@ -148,7 +195,7 @@ mod tests {
         if let Some(header) = header {
             headers.insert(AUTHORIZATION, HeaderValue::from_str(header).expect("a legal header"));
         }
-        let given = headers.get(AUTHORIZATION).and_then(|given| presented(&Closed, given.as_bytes()));
+        let given = Credentials::of(&headers).and_then(|given| given.user(&Closed));
         assert_eq!(given.is_some(), expected, "{header:?}");
     }
 

@@ -173,6 +173,10 @@ impl Gate for UsersGate {
         Some(Arc::clone(self.0.users().default_user())).filter(|user| user.is_open())
     }
 
+    fn knows(&self, user: &[u8]) -> bool {
+        self.0.users().get(user).is_some()
+    }
+
     fn refused(&self, refused: Refused) {
         self.0.note_refused(refused);
     }

@@ -7,7 +7,7 @@ use super::room::Room;
 use super::route::{Call, Run};
 use super::{Server, admin, auth, body, cache, correlation, routes, upstash};
 use hyper::body::Incoming;
-use hyper::header::HeaderValue;
+use hyper::header::{HeaderMap, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode, Uri};
 use std::sync::Arc;
 use tracing::{debug, info};
@@ -106,7 +106,7 @@ async fn dispatch(
     }
     if !is_exempt && user.is_none() {
         auth::note_refusal(&*server.gate, request.headers(), activity.peer);
-        return Err(unauthorized(server));
+        return Err(unauthorized(server, request.headers()));
     }
     let (route, parts) = route
         .ok_or_else(|| Failure::new(StatusCode::NOT_FOUND, format!("no route matches {}", uri.path())))?;
@@ -131,13 +131,12 @@ async fn dispatch(
     }
 }
 
-fn unauthorized(server: &Server) -> Failure {
-    let message = match server.gate.guest() {
-        Some(_) => {
-            "a password is required for this host name, since a web page could point it at this machine \
-             (DNS rebinding): use localhost or an IP address"
-        }
-        None => "missing or invalid credentials: send a password with Authorization: Bearer or Basic",
+fn unauthorized(server: &Server, headers: &HeaderMap) -> Failure {
+    let message = if server.gate.guest().is_some() && server.is_local && !auth::is_for_this_machine(headers) {
+        "a password is required for this host name, since a web page could point it at this machine \
+         (DNS rebinding): use localhost or an IP address"
+    } else {
+        "missing or invalid credentials: send a password with Authorization: Bearer or Basic"
     };
     Failure::new(StatusCode::UNAUTHORIZED, message)
 }
