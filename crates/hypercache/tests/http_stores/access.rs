@@ -82,3 +82,74 @@ fn only_pages_of_listed_origins_read_and_write() {
         assert_eq!(read.header("access-control-allow-origin").is_some(), is_shared);
     }
 }
+
+#[test]
+fn a_named_user_never_falls_back_to_the_default_user() {
+    let api = Api::one_node(&[]);
+    api.redis(&[("ACL SETUSER reader on >pw ~* +@read", "OK"), ("ACL SETUSER gone off >pw ~* +@all", "OK")]);
+    let write = |status, credentials: &str| {
+        let header = format!("Authorization: {credentials}");
+        api.expect(status, "PUT /api/cache/k", &header, r#"{"value":1}"#);
+        api.expect(status, "PUT /api/stores/default/raw/k", &header, "1").json()
+    };
+    // The Basic ones are reader:wrong and gone:pw.
+    let long = format!("Bearer reader:{}", "x".repeat(9_000));
+    for refused in
+        ["Bearer reader:wrong", "Bearer gone:pw", "Basic cmVhZGVyOndyb25n", "Basic Z29uZTpwdw==", &long]
+    {
+        let answer = write(401, refused);
+        assert!(answer["message"].as_str().is_some_and(|it| it.contains("invalid credentials")), "{answer}");
+        api.expect(401, "GET /api/cache/k", &format!("Authorization: {refused}"), "");
+    }
+    api.expect(401, "POST /redis/set/k/1?_token=reader:wrong", "", "");
+    write(403, "Bearer reader:pw");
+    api.expect(404, "GET /api/cache/k", "", "");
+    // The Basic one is proxy:pw.
+    for no_user in ["Bearer any", "Bearer hush:any", "Bearer default:any", "Basic cHJveHk6cHc=", "Digest x"] {
+        write(200, no_user);
+    }
+
+    api.redis(&[("CONFIG SET requirepass reader:root", "OK")]);
+    write(200, "Bearer reader:root");
+    write(401, "Bearer hush:any");
+    let log =
+        api.expect(200, "POST /redis/acl/log", "Authorization: Bearer reader:root", "").json().to_string();
+    assert!(log.contains(r#""username","gone""#) && !log.contains("hush"), "{log}");
+}
+
+#[test]
+fn the_users_in_the_docs_can_change_only_their_stores() {
+    let api = Api::one_node(&[]);
+    api.redis(&[("STORE CREATE shop", "OK"), ("STORE CREATE pages", "OK")]);
+    let console = include_str!("../../../../docs/console.md");
+    let stores = include_str!("../../../../docs/stores.md");
+    for (page, store) in [(console, "shop"), (stores, "pages")] {
+        let example =
+            page.lines().find_map(|line| line.trim_start_matches("> ").strip_prefix("ACL SETUSER "));
+        let example = example.expect("an example");
+        api.redis(&[(&format!("ACL SETUSER {example} >test"), "OK")]);
+        let user = format!("Authorization: Bearer {}:test", example.split(' ').next().expect("a name"));
+        let run = |store: &str, command: &str| {
+            let words: Vec<_> = command.split(' ').collect();
+            api.ask(&format!("POST /redis/stores/{store}"), &user, json!(words).to_string())
+                .json()
+                .to_string()
+        };
+        assert_eq!(run(store, "SET k v"), r#"{"result":"OK"}"#);
+        assert!(run("s", "GET k").contains("NOPERM"), "{example}");
+        for command in [
+            "FUNCTION FLUSH",
+            "FUNCTION DELETE library",
+            "FUNCTION LOAD REPLACE code",
+            "FUNCTION RESTORE payload FLUSH",
+            "SCRIPT FLUSH",
+            "FLUSHALL",
+            "STORE DROP s",
+            "ACL SETUSER other on",
+            "CONFIG SET maxmemory 0",
+            "CLIENT KILL TYPE pubsub",
+        ] {
+            assert!(run(store, command).contains("NOPERM"), "{example}: {command}");
+        }
+    }
+}
