@@ -5,6 +5,7 @@ use super::failure::Failure;
 use super::respond::{self, Body};
 use super::room::Room;
 use super::route::{Answer, Call};
+use super::stores::entry;
 use super::{Server, auth, body, json, value};
 use commands::acl::User;
 use hyper::body::Incoming;
@@ -108,15 +109,14 @@ async fn set(
     // Before a body that may be long, and takes memory.
     auth::demand(server, user, &[b"SET", key, b""])?;
     let (body, _room) = body::read(server, request).await?;
-    let store = value::parse(&body, request.uri().query().unwrap_or_default(), server.backend.marks_json())?;
+    let query = request.uri().query().unwrap_or_default();
+    let store = value::parse(&body, query, request.headers(), server.backend.marks_json())?;
     drop(body);
     let place = server.backend.place_of(key);
     note(server, correlation, ("SET", key), &place);
-    let ttl = store.ttl_ms.map(|ms| ms.to_string());
+    let options = entry::options_of(store.ttl_ms, store.stale, store.tags);
     let mut words: Vec<&[u8]> = vec![b"SET", key, &store.value];
-    if let Some(ttl) = &ttl {
-        words.extend([&b"PX"[..], ttl.as_bytes()]);
-    }
+    words.extend(options.iter().map(Vec::as_slice));
     words.extend(condition.map(Condition::word));
     let reply = call(server, user, &words);
     drop(store.value);

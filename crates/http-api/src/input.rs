@@ -2,10 +2,12 @@
 
 use super::failure::Failure;
 use super::field::{Field, Kind};
+use super::ignored::Ignored;
 use super::ttl::{self, Ttl};
 use super::value;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use hyper::HeaderMap;
 use net::percent;
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
@@ -27,15 +29,17 @@ pub(crate) struct Input {
     pub(crate) ttl_ms: Option<u64>,
     /// Whether a TTL was given, be it 0.
     pub(crate) has_ttl: bool,
-    /// Names the TTLs that another one overrode.
+    /// Names the TTLs that another one overrode, and headers that were ignored.
     pub(crate) warning: Option<String>,
 }
 
 impl Input {
     /// Reads a body with these fields, and a query with these parameters. An empty body has no fields.
+    /// Only a write has `headers` that count.
     pub(crate) fn read(
         (body, fields): (&[u8], &[Field]),
         (query, parameters): (&str, &[Field]),
+        headers: Option<&HeaderMap>,
     ) -> Result<Input, Failure> {
         let body = value::as_utf8(body)?;
         let members = match body.trim_ascii_start().first() {
@@ -47,7 +51,23 @@ impl Input {
         let mut reader = Reader::default();
         reader.object("", &members, fields)?;
         reader.query(query, parameters)?;
+        if let Some(headers) = headers {
+            let takes_ttl = parameters.iter().any(|field| matches!(field.kind, Kind::Ttl));
+            if takes_ttl {
+                reader.ttl.offer_header(headers)?;
+            }
+            reader.ignored.add_headers(headers, takes_ttl);
+        }
         reader.finish()
+    }
+
+    /// Checks the JSON of one optional field, and gives its value or the elements of its list.
+    pub(crate) fn values_of(field: &Field, json: Option<&RawValue>) -> Result<Vec<Vec<u8>>, Failure> {
+        let mut reader = Reader::default();
+        if let Some(json) = json.map(RawValue::get).filter(|json| *json != "null") {
+            reader.value(field.name, field.name, field.kind, json)?;
+        }
+        Ok(reader.input.take_all(field))
     }
 
     /// Takes the value of an optional field.
@@ -71,13 +91,14 @@ impl Input {
 struct Reader {
     input: Input,
     ttl: Ttl,
+    ignored: Ignored,
 }
 
 impl Reader {
     fn finish(self) -> Result<Input, Failure> {
         let has_ttl = self.ttl.is_given();
         let (ttl_ms, warning) = self.ttl.finish()?;
-        Ok(Input { ttl_ms, has_ttl, warning, ..self.input })
+        Ok(Input { ttl_ms, has_ttl, warning: self.ignored.warning(warning), ..self.input })
     }
 
     /// `path` leads to the object, for messages.

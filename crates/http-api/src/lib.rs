@@ -35,6 +35,7 @@ mod field;
 mod figures;
 mod filters;
 mod hangup;
+mod ignored;
 mod input;
 mod json;
 pub mod loading;

@@ -4,7 +4,7 @@ pub(crate) mod node;
 pub(crate) mod store;
 pub(crate) mod upstash;
 
-use super::field::{Field, object_schema};
+use super::field::{Field, Kind, object_schema};
 use super::respond::{self, Body};
 use super::route::{Operation, Route, Run, Takes};
 use super::routes::ROUTES;
@@ -66,10 +66,12 @@ fn document() -> Value {
 
 fn describe(route: &Route, operation: &Operation, method: &str) -> Value {
     let placeholders = route.path.split('/').filter(|segment| segment.starts_with('{'));
+    let takes_ttl = operation.query.iter().any(|field| matches!(field.kind, Kind::Ttl));
     let parameters: Vec<_> = placeholders
         .map(|segment| path_parameter(segment.trim_matches(['{', '*', '}'])))
         .chain(operation.query.iter().map(|field| parameter(field, "query")))
         .chain(operation.headers.iter().map(|field| parameter(field, "header")))
+        .chain(takes_ttl.then(|| parameter(&crate::ttl::HEADER, "header")))
         .collect();
     let mut responses = (operation.answers)();
     // From hyper, without a body.

@@ -86,10 +86,11 @@ impl<'a> Exchange<'a> {
         let (body, room) = body::read(server, request).await?;
         session.take_over(room);
         let query = (request.uri().query().unwrap_or_default(), operation.query);
+        let headers = (!request.method().is_safe()).then(|| request.headers());
         let (input, raw) = match operation.body {
-            Takes::Nothing => (Input::read((&body, &[]), query)?, Vec::new()),
-            Takes::Fields(fields) => (Input::read((&body, fields), query)?, Vec::new()),
-            Takes::Other(_) => (Input::read((&[], &[]), query)?, body),
+            Takes::Nothing => (Input::read((&body, &[]), query, headers)?, Vec::new()),
+            Takes::Fields(fields) => (Input::read((&body, fields), query, headers)?, Vec::new()),
+            Takes::Other(_) => (Input::read((&[], &[]), query, headers)?, body),
         };
         Ok(Exchange { server, headers: request.headers(), store, session, input, raw })
     }

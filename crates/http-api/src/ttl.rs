@@ -1,13 +1,36 @@
-//! The TTL of a write, from its body or query. One that is misspelt is used or reported, never dropped.
+//! The TTL of a write, from its body, query or headers. One that is misspelt is used or reported.
 
 use super::failure::Failure;
+use super::field::{Field, Form, Kind};
+use super::ignored::Ignored;
 use super::value::TTL_SECONDS_MAX;
+use hyper::HeaderMap;
 use net::percent;
 
 /// Characters of a name or value that a message repeats.
 const SHOWN_CHARS_MAX: usize = 40;
 /// Ignored names that a warning lists.
 const IGNORED_MAX: usize = 8;
+
+/// Taken wherever the query takes a TTL, so that a client can write back what a read has told it.
+pub(crate) const HEADER: Field = Field::optional(
+    "X-TTL",
+    Kind::Text(DECIMAL),
+    "Seconds to live, unless the body or the query has a `ttl`.",
+);
+
+/// A header is text, so its schema has to spell out the range.
+const DECIMAL: Form = Form {
+    pattern: "^0*(?:(?:[12]?[0-9]{1,8}|30[0-9]{7}|31[0-4][0-9]{6}|315[0-4][0-9]{5}|3155[0-6][0-9]{4}|\
+              31557[0-5][0-9]{3})(?:[.][0-9]+)?|315576000(?:[.]0+)?)$",
+    expected: "a decimal number of seconds from 0 to 315576000",
+    parse: |text| {
+        let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+        let is_in_range = text.parse().is_ok_and(|seconds: f64| seconds <= TTL_SECONDS_MAX as f64);
+        (text.splitn(2, '.').all(is_digits) && is_in_range).then(|| text.to_owned())
+    },
+};
+const _: () = assert!(TTL_SECONDS_MAX == 315_576_000, "DECIMAL repeats it");
 
 /// Collects the fields and query parameters of a write that may give a TTL.
 #[derive(Default)]
@@ -53,17 +76,37 @@ impl Ttl {
         self.chosen.is_some()
     }
 
-    /// Considers every parameter of a query string.
-    pub(crate) fn offer_query(&mut self, query: &str) {
+    /// Considers the [`HEADER`], which counts only if nothing offered before it does.
+    pub(crate) fn offer_header(&mut self, headers: &HeaderMap) -> Result<(), Failure> {
+        for value in headers.get_all(HEADER.name) {
+            let refused = || Failure::bad_request(format!("{} must be {}", HEADER.name, DECIMAL.expected));
+            let seconds = value.to_str().ok().and_then(DECIMAL.parse).ok_or_else(refused)?;
+            let ms = milliseconds(HEADER.name, &seconds, 1_000)?;
+            match self.chosen {
+                Some(_) => self.ignore(HEADER.name.to_owned()),
+                None => self.chosen = Some((HEADER.name.to_owned(), Ok(ms))),
+            }
+        }
+        Ok(())
+    }
+
+    /// Considers every parameter of a query string, and adds those that are about no TTL to `others`.
+    pub(crate) fn offer_query(&mut self, query: &str, others: &mut Ignored) -> Result<(), Failure> {
         let decoded = |text: &str| match percent::decode(text) {
             Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-            // Not a number either, so it is refused if it counts.
+            // Not a number either, so it is refused as a TTL.
             Err(_) => text.to_owned(),
         };
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
             let (name, text) = parameter.split_once('=').unwrap_or((parameter, ""));
-            self.offer(&decoded(name), &decoded(text));
+            let name = decoded(name);
+            if is_about_ttl(&name) {
+                self.offer_valid(&shown(&name), &decoded(text))?;
+            } else {
+                others.add(&name);
+            }
         }
+        Ok(())
     }
 
     fn ignore(&mut self, name: String) {
@@ -88,6 +131,12 @@ pub(crate) fn shown(text: &str) -> String {
 /// Whether a name is a spelling of `ttl` with a clear unit.
 pub(crate) fn is_name(name: &str) -> bool {
     name.len() <= SHOWN_CHARS_MAX && unit_ms(name).is_some()
+}
+
+/// Whether [`Ttl::offer`] uses or reports a name.
+pub(crate) fn is_about_ttl(name: &str) -> bool {
+    let name = shown(name);
+    unit_ms(&name).is_some() || is_vague(&name)
 }
 
 fn letters(name: &str) -> String {

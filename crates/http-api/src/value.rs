@@ -10,10 +10,14 @@
 //! anything else is given in base64, and said to be so.
 
 use super::failure::Failure;
+use super::ignored::Ignored;
+use super::input::Input;
 use super::json;
-use super::ttl::Ttl;
+use super::stores::entry::{STALE, TAGS};
+use super::ttl::{self, Ttl};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use hyper::HeaderMap;
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
@@ -31,7 +35,10 @@ pub(crate) struct Store {
     pub(crate) value: Vec<u8>,
     /// Milliseconds to live, at least 1; `None`: for ever.
     pub(crate) ttl_ms: Option<u64>,
-    /// Names what looked like a TTL and was ignored.
+    /// The seconds of its stale window.
+    pub(crate) stale: Option<Vec<u8>>,
+    pub(crate) tags: Vec<Vec<u8>>,
+    /// Names what was ignored.
     pub(crate) warning: Option<String>,
 }
 
@@ -40,7 +47,10 @@ pub(crate) struct Store {
 struct Wire<'a> {
     value: Option<&'a RawValue>,
     encoding: Option<&'a RawValue>,
+    stale: Option<&'a RawValue>,
+    tags: Option<&'a RawValue>,
     ttl: Ttl,
+    ignored: Ignored,
 }
 
 impl<'a> Deserialize<'a> for Wire<'a> {
@@ -62,9 +72,17 @@ impl<'a> Visitor<'a> for Wire<'a> {
             let is_repeated = match name.as_str() {
                 "value" => self.value.replace(raw).is_some(),
                 "encoding" => self.encoding.replace(raw).is_some(),
-                _ => {
+                "stale" => self.stale.replace(raw).is_some(),
+                "tags" => self.tags.replace(raw).is_some(),
+                _ if ttl::is_about_ttl(&name) => {
                     self.ttl.offer(&name, raw.get());
                     name == "ttl" && std::mem::replace(&mut has_ttl, true)
+                }
+                _ => {
+                    if raw.get() != "null" {
+                        self.ignored.add(&name);
+                    }
+                    false
                 }
             };
             if is_repeated {
@@ -75,9 +93,14 @@ impl<'a> Visitor<'a> for Wire<'a> {
     }
 }
 
-/// Reads the body and query of a request to store something.
+/// Reads the body, query and headers of a request to store something.
 /// The error is a 400 that says what is wrong and, for syntax, where.
-pub(crate) fn parse(body: &[u8], query: &str, marks_json: bool) -> Result<Store, Failure> {
+pub(crate) fn parse(
+    body: &[u8],
+    query: &str,
+    headers: &HeaderMap,
+    marks_json: bool,
+) -> Result<Store, Failure> {
     let body = &*as_utf8(body)?;
     if body.trim_ascii_start().first().is_some_and(|&byte| byte != b'{') {
         return Err(Failure::bad_request("the body must be a JSON object with the field \"value\""));
@@ -85,8 +108,12 @@ pub(crate) fn parse(body: &[u8], query: &str, marks_json: bool) -> Result<Store,
     let mut wire: Wire<'_> = serde_json::from_slice(body)
         .map_err(|error| Failure::bad_request(format!("the body is not valid JSON: {error}")))?;
     let value = wire.value.ok_or_else(|| Failure::bad_request("the field \"value\" is missing"))?;
-    wire.ttl.offer_query(query);
+    wire.ttl.offer_query(query, &mut wire.ignored)?;
+    wire.ttl.offer_header(headers)?;
+    wire.ignored.add_headers(headers, true);
     let (ttl_ms, warning) = wire.ttl.finish()?;
+    let stale = Input::values_of(&STALE, wire.stale)?.pop();
+    let tags = Input::values_of(&TAGS, wire.tags)?;
     // With the mark, a number such as 1234 cannot pass for Base64.
     let value = stored(value.get(), marks_json || wire.encoding.is_some_and(|it| it.get() != "null"))?;
     let value = match wire.encoding.map(RawValue::get) {
@@ -96,7 +123,7 @@ pub(crate) fn parse(body: &[u8], query: &str, marks_json: bool) -> Result<Store,
         })?,
         Some(_) => return Err(Failure::bad_request("the field \"encoding\" can only be \"base64\"")),
     };
-    Ok(Store { value, ttl_ms, warning })
+    Ok(Store { value, ttl_ms, stale, tags, warning: wire.ignored.warning(warning) })
 }
 
 /// A body without its byte order mark. Windows tools write one, often with UTF-16.
@@ -169,7 +196,7 @@ mod tests {
     use serde_json::{Value, json};
 
     fn parse(body: &[u8]) -> Result<Store, Failure> {
-        super::parse(body, "", true)
+        super::parse(body, "", &HeaderMap::new(), true)
     }
 
     fn parsed(body: &str) -> Store {

@@ -2,7 +2,7 @@
 
 use super::{answer, array, error, json_body, object, ok};
 use crate::field::{Field, Kind, object_schema};
-use crate::stores::entry::{ENCODING, VALUE};
+use crate::stores::entry::{ENCODING, STALE, TAGS, VALUE};
 use serde_json::{Value, json};
 
 pub(crate) const TTL: Field = Field::optional("ttl", Kind::Ttl, "Seconds until the key expires.");
@@ -14,7 +14,7 @@ pub(crate) const CONDITIONS: &[Field] = &[
 ];
 
 pub(crate) fn write_body() -> Value {
-    let mut schema = object_schema(None, &[VALUE, ENCODING, TTL]);
+    let mut schema = object_schema(None, &[VALUE, ENCODING, TTL, STALE, TAGS]);
     schema["additionalProperties"] = true.into();
     json_body(&schema, true)
 }

@@ -40,9 +40,9 @@ pub(super) const CONTENT_TYPE: Field =
     Field::optional("content_type", Kind::Text(MEDIA_TYPE), "The media type of the value.");
 pub(crate) const TTL: Field =
     Field::optional("ttl", Kind::Ttl, "Seconds to live; if absent or 0, the store's default.");
-pub(super) const STALE: Field =
+pub(crate) const STALE: Field =
     Field::optional("stale", SECONDS, "Seconds for which leases still give the old value.");
-pub(super) const TAGS: Field =
+pub(crate) const TAGS: Field =
     Field::optional("tags", TAG_LIST, "Tags, by which the key can be invalidated.");
 
 /// The reply of PTTL; `None` if the user may not ask.
@@ -134,6 +134,22 @@ fn is_json(content_type: &[u8]) -> bool {
     essence == JSON || essence.ends_with(b"+json")
 }
 
+/// A TTL, the seconds of a stale window and tags, as options of SET and CACHE.FILL.
+pub(crate) fn options_of(ttl_ms: Option<u64>, stale: Option<Vec<u8>>, tags: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
+    let mut options = Vec::new();
+    if let Some(ms) = ttl_ms {
+        options.extend([b"PX".to_vec(), ms.to_string().into_bytes()]);
+    }
+    if let Some(seconds) = stale.filter(|seconds| seconds != b"0") {
+        options.extend([b"STALE".to_vec(), seconds]);
+    }
+    if !tags.is_empty() {
+        options.extend([b"TAGS".to_vec(), tags.len().to_string().into_bytes()]);
+        options.extend(tags);
+    }
+    options
+}
+
 /// A value to be written.
 pub(super) struct Write {
     value: Vec<u8>,
@@ -164,17 +180,7 @@ impl Write {
         tags: Vec<Vec<u8>>,
         input: &mut Input,
     ) -> Write {
-        let mut options = Vec::new();
-        if let Some(ms) = input.ttl_ms {
-            options.extend([b"PX".to_vec(), ms.to_string().into_bytes()]);
-        }
-        if let Some(seconds) = input.take(&STALE).filter(|seconds| seconds != b"0") {
-            options.extend([b"STALE".to_vec(), seconds]);
-        }
-        if !tags.is_empty() {
-            options.extend([b"TAGS".to_vec(), tags.len().to_string().into_bytes()]);
-            options.extend(tags);
-        }
+        let options = options_of(input.ttl_ms, input.take(&STALE), tags);
         Write { value, content_type, options }
     }
 

@@ -238,8 +238,8 @@ fn a_ttl_in_the_query_or_in_another_spelling_is_used_or_reported() {
     let server = Server::start();
     let mut client = server.client();
     for (query, field, ms, ignored) in [
-        ("ttl=60", r#""bottle":1"#, Some(60_000), None),
-        ("x=%&TTL=1%2E5", r#""ttl":null"#, Some(1_500), None),
+        ("ttl=60", r#""bottle":null"#, Some(60_000), None),
+        ("TTL=1%2E5", r#""ttl":null"#, Some(1_500), None),
         ("", r#""TTL":60"#, Some(60_000), None),
         ("", r#""ttl_seconds":60"#, Some(60_000), None),
         ("", r#""ttlMs":60"#, Some(60), None),
@@ -252,7 +252,11 @@ fn a_ttl_in_the_query_or_in_another_spelling_is_used_or_reported() {
         assert_eq!(server.store.values.lock()[&b"k"[..]].1, ms, "{query} {field}");
     }
     for query in ["ttl", "ttl=", "ttl=1m", "ttl=-1", "ttl=NaN", "ttl=inf", "ttl=%", "ttl_ms=1e99"] {
-        assert_eq!(client.put(&format!("/api/cache/no?{query}"), r#"{"value":1}"#).status, 400, "{query}");
+        for body in [r#"{"value":1}"#, r#"{"value":1,"ttl":60}"#] {
+            assert_eq!(client.put(&format!("/api/cache/no?{query}"), body).status, 400, "{query} {body}");
+        }
     }
     assert_eq!(client.get("/api/cache/no").status, 404);
+    let other = client.put("/api/cache/k?x=%&ttl=60", r#"{"value":1,"bottle":1}"#).json();
+    assert_eq!(other["warning"], "ignored: bottle, x. This route has no use for that");
 }

@@ -113,6 +113,50 @@ fn a_ttl_is_never_dropped() {
 }
 
 #[test]
+fn a_header_gives_the_ttl_or_is_reported() {
+    let api = Api::one_node(&[]);
+    let value = r#"{"value":1}"#;
+    for (request, body) in
+        [("PUT raw/k", "1"), ("PUT cache/k", value), ("POST counters/n", ""), ("PATCH keys/k", "")]
+    {
+        let answer = api.expect(200, request, "X-TTL: 600.5", body).json();
+        is_about(&answer["data"]["ttl"], 600.5);
+        assert_eq!(answer.get("warning"), None);
+        api.expect(400, request, "X-TTL: soon", body);
+        api.ok("PATCH keys/k?ttl=0", "");
+    }
+    api.expect(200, "PUT /api/cache/k", "X-TTL: 600", value);
+    is_about(&api.ok("GET /api/stores/default/keys/k", "")["data"]["ttl"], 600.0);
+    for (request, header, body, named) in [
+        ("PUT raw/k?ttl=600", "X-TTL: 5", "1", "X-TTL"),
+        ("PUT raw/k", "Expires: 0\nX-Tags: a", "1", "expires, x-tags"),
+        ("POST batch", "X-TTL: 5", r#"{"operations":[]}"#, "x-ttl"),
+        (
+            "PUT /api/cache/k?tag=a",
+            "X-TTL-Ms: 5",
+            r#"{"value":1,"content_type":"a/b"}"#,
+            "content_type, tag, x-ttl-ms",
+        ),
+    ] {
+        let answer = api.expect(200, request, header, body).json();
+        let expected = format!("ignored: {named}.");
+        assert!(answer["warning"].as_str().is_some_and(|it| it.starts_with(&expected)), "{answer}");
+    }
+}
+
+#[test]
+fn the_short_route_takes_tags_and_a_stale_window() {
+    let api = Api::one_node(&[]);
+    api.expect(200, "PUT /api/cache/k", "If-None-Match: *", r#"{"value":1,"ttl":600,"tags":["a","b"]}"#);
+    api.ok("POST /api/stores/default/invalidate", r#"{"tags":["b"]}"#);
+    api.expect(404, "GET /api/cache/k", "", "");
+    api.expect(400, "PUT /api/cache/k", "", r#"{"value":1,"tags":"a"}"#);
+    api.ok("PUT /api/cache/k", r#"{"value":1,"ttl":0.001,"stale":600}"#);
+    while api.ask("GET /api/cache/k", "", "").status == 200 {}
+    assert_eq!(api.ok("POST /api/stores/default/leases/k", "")["state"], "stale");
+}
+
+#[test]
 fn bad_input_is_refused_by_name_and_writes_nothing() {
     let api = Api::one_node(&["--http-max-body", "100kb"]);
     let set = json!({"op": "set", "key": "k", "value": 1});
