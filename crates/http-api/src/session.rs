@@ -17,6 +17,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::watch;
 
+/// The error of a transaction whose watched key has changed.
+pub(crate) const CONFLICT: &str = "CONFLICT";
+/// How often a write whose condition still holds is tried again, after others wrote the key.
+pub(crate) const ATTEMPTS_MAX: usize = 32;
+
 /// A request's connection to the node. Replies are those of RESP2.
 pub(crate) struct Session {
     pipe: Pipe,
@@ -116,7 +121,7 @@ impl Session {
         match checked(parse(&self.exec(commands.len()).await?)?)? {
             Value::Array(replies) => Ok(replies),
             _ => Err(Failure {
-                error: "CONFLICT".into(),
+                error: CONFLICT.into(),
                 ..Failure::new(StatusCode::CONFLICT, "another client has changed the key meanwhile")
             }),
         }
@@ -203,6 +208,11 @@ pub(crate) fn checked(reply: Value) -> Result<Value, Failure> {
         Value::Error(text) => Err(refusal(&String::from_utf8_lossy(&text))),
         other => Ok(other),
     }
+}
+
+/// The failure after [`ATTEMPTS_MAX`] conflicts.
+pub(crate) fn overtaken() -> Failure {
+    Failure::unavailable(format!("others wrote the key during each of {ATTEMPTS_MAX} attempts"))
 }
 
 /// Decodes a whole reply.

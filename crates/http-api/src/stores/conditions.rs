@@ -6,11 +6,9 @@
 use super::{Exchange, Replies, Words};
 use crate::failure::Failure;
 use crate::field::{Field, Form, Kind};
+use crate::session::{self, ATTEMPTS_MAX, CONFLICT};
 use hyper::StatusCode;
 use hyper::header::HeaderMap;
-
-/// How often a write whose condition still holds is tried again, after others wrote the key.
-const ATTEMPTS_MAX: usize = 32;
 
 const FORM: Form = Form {
     pattern: r#"^(?:[ \t]*\*[ \t]*|(?:[ \t,]|(?:W/)?"[^"]*")*)$"#,
@@ -133,11 +131,11 @@ impl Conditions {
         for _ in 0..ATTEMPTS_MAX {
             match self.attempt(exchange, key, commands).await {
                 Ok(Some(replies)) => return Ok(replies),
-                Err(failure) if failure.error != "CONFLICT" => return Err(failure),
+                Err(failure) if failure.error != CONFLICT => return Err(failure),
                 Ok(None) | Err(_) => {}
             }
         }
-        Err(Failure::unavailable(format!("others wrote the key during each of {ATTEMPTS_MAX} attempts")))
+        Err(session::overtaken())
     }
 
     /// `None` or a conflict if the key changed meanwhile.

@@ -6,7 +6,9 @@ use crate::failure::Failure;
 use crate::field::{Field, Form, Kind};
 use crate::json;
 use crate::route::{Answer, Call};
+use crate::session::CONFLICT;
 use commands::attributes::TAGS_MAX;
+use protocol::Value;
 
 const COUNT_DEFAULT: usize = 100;
 const COUNT_MAX: i64 = 1_000;
@@ -91,7 +93,11 @@ pub(crate) async fn describe(call: Call<'_>) -> Answer {
     let changes = commands.len();
     commands.extend(["TYPE", "TAG.LIST"].map(|name| vec![name.as_bytes(), &key]));
     commands.push(vec![b"OBJECT", b"PTTL", &key]);
-    let mut replies = exchange.atomically(&commands).await?;
+    let replies = match ttl_ms {
+        Some(_) => if_it_exists(&mut exchange, &key, &commands).await?,
+        None => Some(exchange.atomically(&commands).await?),
+    };
+    let Some(mut replies) = replies else { return Ok(exchange.not_found(&key)) };
     (0..changes).try_for_each(|_| replies.value().map(drop))?;
     let Some(kind) = replies.text()?.filter(|kind| kind != "none") else {
         return Ok(exchange.not_found(&key));
@@ -103,6 +109,26 @@ pub(crate) async fn describe(call: Call<'_>) -> Answer {
                 .list("tags", tags, |out, tag| json::bytes(out, &tag))
         })
     }))
+}
+
+/// Runs commands unless the key is missing. PEXPIRE removes a stale value, and a 404 must change nothing.
+async fn if_it_exists(
+    exchange: &mut Exchange<'_>,
+    key: &[u8],
+    commands: &[Words<'_>],
+) -> Result<Option<Replies>, Failure> {
+    exchange.run(&[b"WATCH", key]).await?;
+    let mut is_watched = true;
+    loop {
+        if exchange.run(&[b"TYPE", key]).await? == Value::Simple(b"none".to_vec()) {
+            return Ok(None);
+        }
+        match exchange.atomically(commands).await {
+            // The second try has no WATCH, or the TTL of a busy counter could never be changed.
+            Err(failure) if failure.error == CONFLICT && is_watched => is_watched = false,
+            other => return other.map(Some),
+        }
+    }
 }
 
 pub(crate) async fn invalidate(call: Call<'_>) -> Answer {

@@ -80,3 +80,14 @@ fn one_client_fills_and_the_others_wait_or_get_the_stale_value() {
     api.redis(&[("GET k", "new")]);
     acquire("hit");
 }
+
+#[test]
+fn a_patch_that_finds_no_key_leaves_its_stale_value() {
+    let api = Api::one_node(&[]);
+    api.ok("PUT raw/k?tag=t", "old");
+    api.ok("POST invalidate", r#"{"tags":["t"],"stale":600}"#);
+    for change in [r#"{"ttl":60}"#, r#"{"ttl":0}"#, r#"{"add_tags":["u"],"remove_tags":["t"]}"#] {
+        api.expect(404, "PATCH keys/k", "", change);
+        assert_eq!(api.ok("POST leases/k", r#"{"lease_ms":0}"#)["state"], "stale", "{change}");
+    }
+}
