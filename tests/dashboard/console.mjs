@@ -150,6 +150,39 @@ async function largeValues(user) {
   await user.look("paged");
 }
 
+/** Has another client run `rival` just before the page sends its next `command`. */
+function overtake(user, command, ...rival) {
+  const install = (encoded, body) => {
+    const { fetch: send } = window;
+    window.fetch = async (address, options) => {
+      if (options?.body?.includes(encoded)) {
+        window.fetch = send;
+        await send(`${location.origin}/redis/stores/shop`, { method: "POST", body });
+      }
+      return send(address, options);
+    };
+  };
+  return user.page.evaluate(install, btoa(command), JSON.stringify(rival));
+}
+
+async function overtakenEdits(user) {
+  await shop("RPUSH", "queue", "first", "second");
+  await open(user, "queue");
+  await user.press("Edit");
+  await overtake(user, "LSET", "LPOP", "queue");
+  await user.submit({ Value: "edited" }, "Save");
+  await user.sees("Another client has changed", "dialog");
+  await user.press("Cancel");
+  same(await shop("LRANGE", "queue", 0, -1), ["second"]);
+  await shop("JSON.SET", "cart", "$", '{"n":1}');
+  await open(user, "cart");
+  await overtake(user, "JSON.SET", "JSON.NUMINCRBY", "cart", "$.n", 1);
+  await user.submit({ Value: '{"n": 9}' }, "Save");
+  await user.sees("Another client has changed");
+  same(await shop("JSON.GET", "cart"), '{"n":2}');
+  await shop("DEL", "queue", "cart");
+}
+
 async function findingAndInvalidating(user) {
   const [{ keyboard }, shown] = [user.page, () => user.texts(".keys .data")];
   await shop("MSET", "p1:other", 1, ...numbers(400).flatMap((at) => [`p[1]:${at}`, at]));
@@ -195,7 +228,7 @@ async function commandLine(user) {
   await user.press("Cancel");
   await user.enter("select none", "no such store");
   await user.look("command-line");
-  await user.enter("acl setuser ann on >pw ~* +@read +@write -@dangerous -del db=shop", "OK");
+  await user.enter("acl setuser ann on >pw ~* +@read +@write -@dangerous -@scripting -del db=shop", "OK");
   await user.enter("select default", "OK");
   await user.sees("default>", ".prompt");
   await keyboard.press("ArrowUp");
@@ -261,6 +294,7 @@ try {
     everyType,
     bytesAndAttributes,
     largeValues,
+    overtakenEdits,
     findingAndInvalidating,
     commandLine,
     slowLogClientsAndNodes,

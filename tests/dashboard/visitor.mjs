@@ -11,7 +11,8 @@ export class Visitor {
     const visitor = Object.assign(new Visitor(), { page, shots });
     page.on("pageerror", (error) => visitor.complaints.push(error.message));
     page.on("console", (line) => {
-      if (line.type() === "error" && !/status of 40/.test(line.text())) visitor.complaints.push(line.text());
+      const isRefusal = /status of (40|412)/.test(line.text());
+      if (line.type() === "error" && !isRefusal) visitor.complaints.push(line.text());
     });
     await page.setViewport({ width: 1280, height: 760 });
     await page.goto(`${url.replace("//", `//${username}:pw@`)}/console`);

@@ -2,17 +2,19 @@
 //!
 //! Nothing here waits out a failover: the node holds the commands, as it does for every client.
 
+mod conditions;
 mod feed;
 mod render;
 mod request;
 
+use self::conditions::Conditions;
 use self::feed::Feed;
 use self::render::Format;
 use self::request::{Kind, Target};
 use super::connection::Activity;
 use super::failure::Failure;
 use super::respond::{self, Body};
-use super::session::Session;
+use super::session::{self, ATTEMPTS_MAX, Session};
 use super::{Server, body};
 use commands::acl::User;
 use commands::{Command, ConnectionOp, Flags, Properties, Run};
@@ -94,8 +96,11 @@ async fn run(
     let mut session = Session::open(server, activity, user, target.store.as_deref()).await?;
     session.take_over(room);
     let is_stream = target.kind == Kind::Path && session.find(&target.words()).is_ok_and(is_stream);
-    let commands = target.commands(request.headers(), if is_stream { &[] } else { &body })?;
+    let mut commands = target.commands(request.headers(), if is_stream { &[] } else { &body })?;
     drop(body);
+    if let Some(conditions) = Conditions::take(request.headers(), target.kind, &mut commands)? {
+        return transaction_if(session, format, &conditions, &commands).await;
+    }
     if target.kind == Kind::Transaction {
         session.queue_own(&["MULTI"])?;
     }
@@ -103,29 +108,63 @@ async fn run(
     if target.kind == Kind::Pipeline {
         return pipeline(activity, session, format, queued).await;
     }
-    let mut out = Vec::new();
     if let Some(Err(error)) = queued.iter().find(|queued| queued.is_err()) {
-        format.error(&mut out, error);
-        return Ok(response(StatusCode::BAD_REQUEST, format, out));
+        return Ok(refusal(format, error));
     }
     let reply = match target.kind {
         Kind::Transaction => session.exec(queued.len()).await?,
         _ => session.reply().await?,
     };
-    let status = if reply.starts_with(b"-") { StatusCode::BAD_REQUEST } else { StatusCode::OK };
-    if is_stream && status == StatusCode::OK {
-        let (feed, mut response) = Feed::begin(activity, session, response(status, format, out));
+    if is_stream && !reply.starts_with(b"-") {
+        let (feed, mut response) =
+            Feed::begin(activity, session, response(StatusCode::OK, format, Vec::new()));
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
         tokio::spawn(feed.events(Arc::clone(server), Arc::clone(user), request.headers().clone(), reply));
         return Ok(response);
     }
-    match target.kind {
-        Kind::Transaction => format.transaction(&mut out, &reply)?,
-        _ => format.reply(&mut out, &reply)?,
+    answer(session, format, target.kind, &reply)
+}
+
+/// Runs a transaction at a moment at which the conditions hold.
+async fn transaction_if(
+    mut session: Session,
+    format: Format,
+    conditions: &Conditions,
+    commands: &[Argv],
+) -> Result<Response<Body>, Failure> {
+    for _ in 0..ATTEMPTS_MAX {
+        conditions.watch(&mut session).await?;
+        session.queue_own(&["MULTI"])?;
+        if let Err(error) = commands.iter().try_for_each(|words| queue(&mut session, words, false)) {
+            return Ok(refusal(format, &error));
+        }
+        let reply = session.exec(commands.len()).await?;
+        // A null array says that a watched key has changed. The conditions may hold all the same.
+        if !reply.starts_with(b"*-1") {
+            return answer(session, format, Kind::Transaction, &reply);
+        }
     }
+    Err(session::overtaken())
+}
+
+/// The response with the reply of a command or a transaction.
+fn answer(session: Session, format: Format, kind: Kind, reply: &[u8]) -> Result<Response<Body>, Failure> {
+    let mut out = Vec::new();
+    match kind {
+        Kind::Transaction => format.transaction(&mut out, reply)?,
+        _ => format.reply(&mut out, reply)?,
+    }
+    let status = if reply.starts_with(b"-") { StatusCode::BAD_REQUEST } else { StatusCode::OK };
     let mut response = response(status, format, out);
     response.body_mut().hold(session.into_room());
     Ok(response)
+}
+
+/// The response to a command that was not queued.
+fn refusal(format: Format, error: &str) -> Response<Body> {
+    let mut out = Vec::new();
+    format.error(&mut out, error);
+    response(StatusCode::BAD_REQUEST, format, out)
 }
 
 /// Whether a command's answer is a stream of events.

@@ -28,7 +28,13 @@ pub(crate) fn reply() -> Value {
 }
 
 pub(crate) fn replies() -> Value {
-    answers(&array(&object(&json!({"result?": {}, "error?": "string"}))))
+    let mut answers = answers(&array(&object(&json!({"result?": {}, "error?": "string"}))));
+    answers["412"] = answer(
+        "Only from multi-exec with `HyperCache-Conditions: N`: one of the first N commands does not reply \
+         what its last word says.",
+        &object(&json!({"error": "string"})),
+    );
+    answers
 }
 
 pub(crate) fn reply_or_events() -> Value {

@@ -134,3 +134,42 @@ fn requests_are_never_redirected_and_wait_out_a_failover() {
     assert_eq!(in_flight.answer(), all(1));
     check(&nodes[1], &[], &[("POST /redis/pipeline", &each("INCR"), &all(2))]);
 }
+
+#[test]
+fn a_transaction_runs_only_while_its_conditions_hold() {
+    let node = start(&[]);
+    node.client().check(&[("RPUSH l a b", "2"), ("ACL SETUSER ann on >pw ~l* +@read +@write", "OK")]);
+    let (post, edit) = ("POST /redis/multi-exec", r#"[["LINDEX","l",0,"a"],["LSET","l",0,"x"]]"#);
+    check(
+        &node,
+        &["authorization: Bearer ann:pw", "hypercache-conditions: 1"],
+        &[
+            (post, edit, r#"200 [{"result":"OK"}]"#),
+            (post, edit, r#"412 {"error":"ERR condition 1 does not hold"#),
+            (post, r#"[["LINDEX","l",9,""],["DEL","l"]]"#, "412"),
+            (post, r#"[["EXISTS","l2",0],["RPUSH","l2","a"]]"#, r#"200 [{"result":1}]"#),
+            (post, r#"[["LPOP","l","x"],["DEL","l"]]"#, "400"),
+            (post, r#"[["LRANGE","l",0,-1,"x"],["DEL","l"]]"#, "400"),
+            (post, r#"[["x"],["DEL","l"]]"#, "400"),
+            (post, r#"[["LLEN","l",2]]"#, "400"),
+            (post, r#"[["EXISTS","secret",0],["DEL","l"]]"#, "40"),
+            ("POST /redis/pipeline", edit, "400"),
+        ],
+    );
+    node.client().check(&[("LRANGE l 0 -1", "x b"), ("SET n 0", "OK")]);
+
+    // If a check and its write were apart, two clients would add to the same number.
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| {
+                for seen in 0..25 {
+                    let body = format!(r#"[["GET","n",{seen}],["INCR","n"]]"#);
+                    let answer = send(&node, post, &["hypercache-conditions: 1"], &body).answer();
+                    let won = format!(r#"200 [{{"result":{}}}]"#, seen + 1);
+                    assert!(answer == won || answer.starts_with("412"), "{seen}: {answer}");
+                }
+            });
+        }
+    });
+    node.client().check(&[("GET n", "25")]);
+}

@@ -7,6 +7,7 @@ import { base64, bytesOf, hex, textOf } from "./bytes.js";
 /** @typedef {Reply[]} Replies */
 
 const RESP = "application/octet-stream";
+const PRECONDITION_FAILED = 412;
 const HEADERS = { "upstash-response-format": "resp2", "hypercache-argument-encoding": "base64" };
 
 /** Fetches, and throws the server's explanation. @param {string} path @param {RequestInit} [options] */
@@ -17,7 +18,7 @@ export async function request(path, options) {
   });
   if (response.ok || response.headers.get("content-type") === RESP) return response;
   const body = await response.json().catch(() => ({}));
-  throw new Error(body.message ?? body.error ?? `HTTP status ${response.status}`);
+  throw new Error(body.message ?? body.error ?? `HTTP status ${response.status}`, { cause: response.status });
 }
 
 /** @param {Uint8Array} bytes Whole replies of RESP2. */
@@ -77,11 +78,12 @@ export class Store {
   /**
    * The replies, with errors among them.
    * @param {"pipeline" | "multi-exec"} how @param {Word[][]} commands @param {AbortSignal} [signal]
+   * @param {Record<string, string>} [headers]
    */
-  async send(how, commands, signal) {
+  async send(how, commands, signal, headers = HEADERS) {
     if (commands.length === 0) return [];
     const body = JSON.stringify(commands.map((words) => words.map((word) => base64(bytesOf(word)))));
-    const response = await request(`${this.base}/${how}`, { method: "POST", headers: HEADERS, body, signal });
+    const response = await request(`${this.base}/${how}`, { method: "POST", headers, body, signal });
     const replies = parse(new Uint8Array(await response.arrayBuffer()));
     return how === "pipeline" ? replies : asList(replies[0]);
   }
@@ -94,6 +96,20 @@ export class Store {
   /** @param {Word[][]} commands */
   async transaction(...commands) {
     return (await this.send("multi-exec", commands)).map(checked);
+  }
+
+  /**
+   * A transaction that is atomic with a check of what the user has seen.
+   * @param {Word[]} condition A read, and the reply that it must give.
+   * @param {string} otherwise The error if it gives another. @param {Word[][]} commands
+   */
+  async transactionIf(condition, otherwise, ...commands) {
+    const headers = { ...HEADERS, "hypercache-conditions": "1" };
+    const sent = this.send("multi-exec", [condition, ...commands], undefined, headers);
+    const replies = await sent.catch((error) => {
+      throw error.cause === PRECONDITION_FAILED ? new Error(otherwise) : error;
+    });
+    return replies.map(checked);
   }
 
   /** The events of SUBSCRIBE or MONITOR. @param {Uint8Array[]} words @param {AbortSignal} signal */

@@ -36,10 +36,13 @@ const scanned =
 /** @param {Row[]} rows One more than a page, unless it is the last. @param {string} next */
 const pageOf = (rows, next) => ({ rows: rows.slice(0, PAGE), next: rows.length > PAGE ? next : null });
 
-/** The indexes of a list shift when other clients push or pop. @param {Key} key @param {Row} row */
-async function checkIndex({ store, name }, [index, shown]) {
-  if (!equal(asBytes(await store.call("LINDEX", name, index)), shown)) throw new Error(CHANGED);
-}
+/**
+ * Changes an element unless it is no longer as shown: the indexes of a list shift when others push or pop.
+ * @param {Key} key @param {string} read The command that gives the row's last cell for its first.
+ * @param {Row} row @param {import("./bytes.js").Word[][]} commands
+ */
+const ifUnchanged = ({ store, name }, read, row, ...commands) =>
+  store.transactionIf([read, name, ...row], CHANGED, ...commands);
 
 /** @type {Record<string, Collection>} */
 export const COLLECTIONS = {
@@ -49,10 +52,8 @@ export const COLLECTIONS = {
     page: scanned("HSCAN", pairs),
     fields: () => [area("Field", undefined, 1), area("Value")],
     add: (name, values) => ["HSETNX", name, ...values],
-    async edit({ store, name }, [field], value) {
-      if (!(await store.call("HSETEX", name, "FXX", "KEEPTTL", "FIELDS", 1, field, value)))
-        throw new Error(CHANGED);
-    },
+    edit: (key, row, value) =>
+      ifUnchanged(key, "HGET", row, ["HSETEX", key.name, "KEEPTTL", "FIELDS", 1, row[0], value]),
     remove: ({ store, name }, [field]) => store.call("HDEL", name, field),
   },
   list: {
@@ -68,15 +69,11 @@ export const COLLECTIONS = {
     },
     fields: () => [area("Value")],
     add: (name, values) => ["RPUSH", name, ...values],
-    async edit(key, row, value) {
-      await checkIndex(key, row);
-      await key.store.call("LSET", key.name, row[0], value);
-    },
-    async remove(key, row) {
-      await checkIndex(key, row);
+    edit: (key, row, value) => ifUnchanged(key, "LINDEX", row, ["LSET", key.name, row[0], value]),
+    remove(key, row) {
       // No command removes by index.
       const mark = crypto.getRandomValues(new Uint8Array(16));
-      await key.store.transaction(["LSET", key.name, row[0], mark], ["LREM", key.name, 1, mark]);
+      return ifUnchanged(key, "LINDEX", row, ["LSET", key.name, row[0], mark], ["LREM", key.name, 1, mark]);
     },
   },
   set: {
@@ -86,8 +83,9 @@ export const COLLECTIONS = {
     fields: () => [area("Member")],
     add: (name, values) => ["SADD", name, ...values],
     async edit({ store, name }, [old], member) {
-      if (!(await store.call("SISMEMBER", name, old))) throw new Error(CHANGED);
-      if (!equal(old, member)) await store.transaction(["SADD", name, member], ["SREM", name, old]);
+      if (equal(old, member)) return;
+      const isMember = ["SISMEMBER", name, old, 1];
+      await store.transactionIf(isMember, CHANGED, ["SADD", name, member], ["SREM", name, old]);
     },
     remove: ({ store, name }, [member]) => store.call("SREM", name, member),
   },
@@ -101,7 +99,7 @@ export const COLLECTIONS = {
     },
     fields: () => [area("Member"), line("Score", { value: "0" })],
     add: (name, [member, score]) => ["ZADD", name, "NX", score, member],
-    edit: ({ store, name }, [member], score) => store.call("ZADD", name, "XX", score, member),
+    edit: (key, row, score) => ifUnchanged(key, "ZSCORE", row, ["ZADD", key.name, score, row[0]]),
     remove: ({ store, name }, [member]) => store.call("ZREM", name, member),
   },
   stream: {

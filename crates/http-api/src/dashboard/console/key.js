@@ -84,9 +84,7 @@ export async function createKey(store) {
     ];
     if (ttl.input.value) commands.push(["EXPIRE", name, ttl.input.value]);
     if (words.length) commands.push(["TAG.ADD", name, ...words]);
-    if ((await store.call("EXISTS", name)) || !(await store.transaction(...commands))[0]) {
-      throw new Error("This key exists already.");
-    }
+    await store.transactionIf(["EXISTS", name, 0], "This key exists already.", ...commands);
   });
   return isCreated ? read(key.input.value) : null;
 }

@@ -110,12 +110,10 @@ export async function jsonView(key) {
       const open = (/** @type {string} */ step) => fill(element, part([...steps, step]));
       return [...head, await children(key, path, textOf(type) === "object", open)];
     }
-    const get = () =>
-      store.call("JSON.GET", name, "INDENT", "  ", "NEWLINE", "\n", "SPACE", " ", path).then(asBytes);
-    const shown = await get();
+    const get = ["JSON.GET", name, "INDENT", "  ", "NEWLINE", "\n", "SPACE", " ", path];
+    const shown = asBytes(await store.call(...get));
     const content = editor(shown, `JSON ${textOf(type)}`, async (edited) => {
-      if (!equal(await get(), shown) || !(await store.call("JSON.SET", name, path, edited, "XX")))
-        throw new Error(CHANGED);
+      await store.transactionIf([...get, shown], CHANGED, ["JSON.SET", name, path, edited]);
       notify("Saved.");
       await fill(element, part(steps));
     });
