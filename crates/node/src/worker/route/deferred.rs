@@ -36,6 +36,13 @@ impl Worker {
                 self.deferred.commands.push_back(deferred);
                 continue;
             }
+            if self.env.shared.is_paused() && self.env.is_held_by_pause(&deferred) {
+                // Its timeout starts when the pause ends, and nothing of its client may overtake it.
+                deferred.deadline = self.env.deadline();
+                may_go.insert(client, false);
+                self.deferred.commands.push_back(deferred);
+                continue;
+            }
             let goes = may_go.entry(client).or_insert_with(|| self.clients.is_quiet(&self.peers, root.owner));
             *goes = *goes
                 && !self.clients.is_barred(root.owner, root.slot)
@@ -64,7 +71,6 @@ impl Worker {
         }
     }
 
-    // long function: one list of what can become of a deferred command
     fn retry(&mut self, deferred: Deferred) -> Option<Deferred> {
         if let Owner::Link(link) = deferred.reply_to.owner {
             return self.retry_for_link(link, deferred);
@@ -73,13 +79,6 @@ impl Worker {
         self.env.route_again(&mut request);
         let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
         let (args, meta) = (Args::new(&argv), meta_of(&request, deadline));
-        if request.scope == Scope::Keys
-            && self.env.shared.is_paused()
-            && find(request.scope, args).is_some_and(|it| self.env.pauses_deferred(it, args, reply_to))
-        {
-            drop(argv);
-            return Some(Deferred { request, reply_to, deadline: self.env.deadline(), blocker: None });
-        }
         let mut out = Vec::new();
         let outcome = if self.env.now >= deadline {
             self.peers.note_missed_part(&self.env, &self.multi_node_ops, reply_to, &request);
@@ -166,6 +165,18 @@ impl Worker {
         let Owner::Connection(key) = self.multi_node_ops.root(reply_to).owner else { return None };
         let connection = self.clients.get(key)?;
         (!connection.session.authenticated).then_some(commands::connection::NOAUTH)
+    }
+}
+
+impl Env {
+    /// Whether a client's command must wait for a `CLIENT PAUSE` that this node had missed when it came.
+    fn is_held_by_pause(&self, Deferred { request, reply_to, .. }: &Deferred) -> bool {
+        let was_missed = self.shared.clients.pauses.lock().was_missed();
+        let is_whole =
+            request.scope == Scope::Keys && matches!(reply_to.owner, Owner::Connection(_) | Owner::Call(_));
+        let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+        let args = Args::new(&argv);
+        was_missed && is_whole && find(request.scope, args).is_some_and(|it| self.paused(it, args, None))
     }
 }
 

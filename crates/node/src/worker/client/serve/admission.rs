@@ -1,7 +1,7 @@
 //! Whether a command may run now: it may be refused, paused, or queued in a transaction instead.
 
 use super::Next;
-use crate::base::{OUT_OF_MEMORY, Owner, ReplyTo, SlabId};
+use crate::base::{OUT_OF_MEMORY, SlabId};
 use crate::partition::NO_REPLICAS;
 use crate::wire::frame::Argv;
 use crate::worker::client::connection::Connection;
@@ -126,15 +126,6 @@ impl Env {
             pauses.clients.insert((self.worker(), key));
         }
         holds
-    }
-
-    /// Whether a client's deferred command must wait for a pause that this node had missed when it came.
-    pub(crate) fn pauses_deferred(&self, command: &Command, args: Args<'_>, reply_to: ReplyTo) -> bool {
-        if !matches!(reply_to.owner, Owner::Connection(_) | Owner::Call(_)) {
-            return false;
-        }
-        let was_missed = self.shared.clients.pauses.lock().was_missed();
-        was_missed && self.paused(command, args, None)
     }
 
     pub(super) fn queue(
