@@ -272,6 +272,8 @@ pub struct MemoryInfo {
     pub is_defragmenting: bool,
     /// Values waiting to be freed in the background.
     pub lazyfree_pending: u64,
+    /// Those that have been freed there since the start.
+    pub lazyfreed: u64,
     /// Scripts that are known by their digests.
     pub scripts: u64,
     /// Bytes of their texts.

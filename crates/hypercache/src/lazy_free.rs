@@ -1,5 +1,6 @@
 //! The thread that frees large values, so that no client waits for it.
 
+use commands::info::MemoryInfo;
 use process::usage::Allocator;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, mpsc};
@@ -23,6 +24,9 @@ pub(crate) struct LazyFreeThread {
 struct Progress {
     /// Bytes handed to the thread that it has not finished freeing.
     given_bytes: AtomicU64,
+    /// The [objects](Garbage::objects) handed to it that it has yet to free, and those that it has freed.
+    pending_objects: AtomicU64,
+    freed_objects: AtomicU64,
     /// The thread's allocator counter slot, and that counter's value when the thread last finished an item.
     place: OnceLock<usize>,
     counted_bytes: AtomicI64,
@@ -44,8 +48,11 @@ impl LazyFreeThread {
             let count = || own.counted_bytes.store(allocator.used_bytes_of(place), Ordering::Release);
             count();
             for (garbage, bytes) in receiver {
+                let objects = garbage.objects();
                 drop(garbage);
                 count();
+                own.freed_objects.fetch_add(objects, Ordering::Relaxed);
+                own.pending_objects.fetch_sub(objects, Ordering::Release);
                 own.given_bytes.fetch_sub(bytes, Ordering::AcqRel);
             }
         });
@@ -57,16 +64,24 @@ impl LazyFreeThread {
 
     /// Frees `garbage` in the background, or at once if there is no thread.
     pub(crate) fn free(&self, garbage: Garbage) {
-        let bytes = garbage.memory_bytes();
+        let (bytes, objects) = (garbage.memory_bytes(), garbage.objects());
+        self.progress.pending_objects.fetch_add(objects, Ordering::Relaxed);
         self.progress.given_bytes.fetch_add(bytes, Ordering::AcqRel);
         if self.sender.send((garbage, bytes)).is_err() {
             self.progress.given_bytes.fetch_sub(bytes, Ordering::AcqRel);
+            self.progress.pending_objects.fetch_sub(objects, Ordering::Relaxed);
         }
+    }
+
+    /// Adds its counts of objects to INFO.
+    pub(crate) fn complete_info(&self, memory: &mut MemoryInfo) {
+        memory.lazyfree_pending = self.progress.pending_objects.load(Ordering::Acquire);
+        memory.lazyfreed = self.progress.freed_objects.load(Ordering::Relaxed);
     }
 
     /// Bytes that it has yet to free; for a moment it may say more.
     pub(crate) fn pending_bytes(&self) -> u64 {
-        let Progress { given_bytes, place, counted_bytes } = &*self.progress;
+        let Progress { given_bytes, place, counted_bytes, .. } = &*self.progress;
         let given = given_bytes.load(Ordering::Acquire);
         // The shared slot also counts other threads.
         let Some(place) = place.get().filter(|place| **place != SHARED_PLACE) else { return given };

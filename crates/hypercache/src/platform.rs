@@ -425,6 +425,7 @@ impl Platform for ServerPlatform {
         memory.total_system = memory_limit::of_machine();
         memory.maxmemory = self.directives.maxmemory();
         memory.maxmemory_policy = self.directives.maxmemory_policy().name().to_owned();
+        self.discarded.complete_info(memory);
         (info.cpu.user, info.cpu.system) = processor_time();
         info.replication.replid.clone_from(&self.run_id);
         info.hypercache.http_port = self.ports.http;

@@ -54,6 +54,11 @@ impl Garbage {
         databases > FLUSHED_KEYS_FEW || databases + remains as u64 > SLOW_ALLOCATIONS
     }
 
+    /// The keys of flushed databases, and the values or parts of values beside them.
+    pub fn objects(&self) -> u64 {
+        self.databases.iter().map(|database| database.table().len()).sum::<u64>() + self.remains.len() as u64
+    }
+
     /// Memory that dropping it frees.
     pub fn memory_bytes(&self) -> u64 {
         let databases: usize = self.databases.iter().map(Database::bytes).sum();

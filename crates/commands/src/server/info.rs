@@ -295,7 +295,7 @@ fn memory(out: &mut Text, data: &InfoData, library_bytes: u64) {
     out.field("mem_allocator", &data.server.mem_allocator);
     out.field("active_defrag_running", u8::from(memory.is_defragmenting));
     out.field("lazyfree_pending_objects", memory.lazyfree_pending);
-    out.field("lazyfreed_objects", 0);
+    out.field("lazyfreed_objects", memory.lazyfreed);
 }
 
 fn stats(out: &mut Text, data: &InfoData) {

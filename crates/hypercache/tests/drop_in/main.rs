@@ -6,6 +6,7 @@ mod limits;
 #[allow(dead_code, reason = "shared with other tests")]
 mod process;
 mod redis_files;
+mod reports;
 mod snapshots;
 #[path = "../support/mod.rs"]
 mod support;
