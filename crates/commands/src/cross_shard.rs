@@ -50,7 +50,7 @@ pub struct Operand<'a> {
     pub key: &'a [u8],
     /// The command reads at most whether the key exists.
     pub is_overwritten: bool,
-    /// The command reads it through an argument that it does not write to: a hit or a miss.
+    /// The command takes its value as an input: a hit or a miss.
     pub is_source: bool,
 }
 
@@ -98,7 +98,9 @@ pub fn operands<'a>(command: &Command, args: Args<'a>, db: u8) -> Vec<Operand<'a
         let db = other_db.filter(|_| is_overwritten).unwrap_or(db);
         let operand = all.entry((db, key)).or_insert(Operand { db, key, is_overwritten, is_source: false });
         operand.is_overwritten &= is_overwritten && !reads_ttl;
-        operand.is_source |= flags.has(KeyFlags::RO);
+        // A destination that is read and added to is a source as well (PFMERGE).
+        operand.is_source |=
+            flags.has(KeyFlags::RO) || (flags.has(KeyFlags::ACCESS) && flags.has(KeyFlags::INSERT));
     }
     all.into_values().collect()
 }

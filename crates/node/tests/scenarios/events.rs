@@ -205,11 +205,15 @@ fn a_missing_source_of_a_write_is_one_miss() {
             "BITOP NOT $b $a",
             "SORT $a STORE $b",
             "SORT $a",
-            "PFMERGE $b $a",
         ] {
             cluster.call(client, &line.replace("$a", &from).replace("$b", &to));
             assert_eq!(heard(&mut cluster, listener), [message("keymiss", &from)], "{line} {from}");
         }
+        // As in Redis, its destination is a source too.
+        cluster.check(client, &format!("PFMERGE {to} {from}"), "OK");
+        let mut missed = heard(&mut cluster, listener);
+        missed.sort();
+        assert_eq!(missed, [message("keymiss", &from), message("keymiss", &to)]);
     }
 }
 
