@@ -136,6 +136,8 @@ fn rule_9_a_forwarded_write_whose_link_breaks_is_in_doubt_and_a_read_is_repeated
     // The request arrives, the answer does not.
     cluster.net.stall(0, 1, true);
     cluster.send(writer, &format!("APPEND {key} er"));
+    // Two clients have no order of their own, and a link that breaks may still deliver an early answer.
+    cluster.run(Duration::from_millis(10));
     cluster.send(reader, &format!("GET {key}"));
     cluster.run(Duration::from_millis(20));
     let now = cluster.now();
