@@ -11,8 +11,8 @@ const NOTES: &[(Group, &str)] = &[
         Group::Generic,
         "The keys that BY and GET of SORT name may be on any node: they are fetched first, up to 4,194,304 of them. A \
         user who may not read every key may use neither. Elements are compared byte by byte, whatever the locale.\n\n\
-        WAITAOF asks for the log of the node that the client is connected to; writes that were made on other nodes are in \
-        theirs. Replicas count only with `appendfsync always`, where they confirm what is on their disk.",
+        WAIT and WAITAOF cover the client's writes on all nodes. The first number of WAITAOF stands for the logs of their \
+        primaries.",
     ),
     (
         Group::String,
