@@ -14,6 +14,7 @@ use toml::de::{DeTable, DeValue};
 use super::table::{self, DIRECTIVES, Directive, index_of};
 use super::value::{HostPort, Kind, Secret, Value};
 use crate::redis_only::{self, Verdict};
+use crate::stores::{self, STORE};
 use crate::{redis_conf, text_file};
 
 /// Where a value was given.
@@ -220,15 +221,11 @@ impl Settings {
                     false => read_secret(Path::new(text)).map_err(|error| format!("{text}: {error}")),
                 };
                 let secret = secret.map_err(|text| Mistake { place: place.clone(), text });
-                mistakes.extend(secret.and_then(|secret| self.parse(index, &secret, place)).err());
+                mistakes.extend(secret.and_then(|secret| self.parse_variable(index, &secret, place)).err());
                 continue;
             }
             match table::find(&name) {
-                Some(index) => {
-                    if let Err(mistake) = self.parse(index, text, place) {
-                        mistakes.push(mistake);
-                    }
-                }
+                Some(index) => mistakes.extend(self.parse_variable(index, text, place).err()),
                 None if table::nearest(&name).is_some() => {
                     let meant = table::nearest(&name)
                         .and_then(table::find)
@@ -241,6 +238,15 @@ impl Settings {
             }
         }
         warnings
+    }
+
+    /// Lays the text of an environment variable over the directive at `index`.
+    fn parse_variable(&mut self, index: usize, text: &str, place: Place) -> Result<(), Mistake> {
+        if index != STORE {
+            return self.parse(index, text, place);
+        }
+        let lines = stores::overlaid(self.secret(STORE).expose(), text);
+        self.parse(STORE, &lines, place)
     }
 
     /// Reads the file at `path`, in either format, over what is there; returns how many directives it sets.

@@ -91,7 +91,23 @@ fn mistakes_name_their_cause_and_no_secret() {
         (b"include ^/b.conf", "b.conf: No such file"),
     ] {
         let error = load(&Files::new().write("a.conf", text)).expect_err(cause);
-        assert!(error.contains(cause) && !error.contains("hush"), "{error}");
+        assert!(error.contains(cause) && !error.contains("hush") && !error.contains("271828"), "{error}");
+    }
+}
+
+#[test]
+fn a_store_in_the_environment_keeps_the_rules_and_stores_of_the_file() {
+    let files = Files::new();
+    let path = files.write("a.conf", "store web MAXMEMORY 1mb TTL 60\nstore jobs DB 1");
+    for (variable, expected) in [
+        ("web", "web MAXMEMORY 1mb TTL 60\njobs DB 1"),
+        ("web ttl 5", "web ttl 5 MAXMEMORY 1mb\njobs DB 1"),
+        ("other", "other\nweb MAXMEMORY 1mb TTL 60\njobs DB 1"),
+        ("", ""),
+    ] {
+        let environment = BTreeMap::from([("HYPERCACHE_STORE".to_owned(), variable.to_owned())]);
+        let loaded = config::load(&[("config".to_owned(), path.display().to_string())], &environment);
+        assert_eq!(loaded.expect(variable).config.directives.get(["store"])[0].1, expected);
     }
 }
 

@@ -8,6 +8,7 @@ use commands::acl::Users;
 use commands::dialect::Dialect;
 use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
 use commands::info::InfoData;
+use commands::stores::definition::StoreLine;
 use commands::stream::idempotence::IdempotenceLimits;
 use config::redis_only::{self, Verdict};
 use config::{BufferLimit, Directives, SetError, acl_file, redis_names};
@@ -22,7 +23,6 @@ use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use stdx::NodeId;
-use stdx::stores::StoreDefinition;
 use store::Garbage;
 
 pub use process::usage::{Allocator, processor_time, resident_bytes};
@@ -74,7 +74,7 @@ pub struct ServerPlatform {
     allow_insecure_bind: bool,
     first_users: Users,
     dialect: Dialect,
-    stores: Vec<StoreDefinition>,
+    stores: Vec<StoreLine>,
     users_file: Option<PathBuf>,
     config_file: String,
     ports: Ports,
@@ -121,7 +121,7 @@ impl ServerPlatform {
             allow_insecure_bind: config.allow_insecure_bind,
             first_users,
             dialect: config.directives.dialect()?,
-            stores: if config.is_witness() { Vec::new() } else { config.directives.stores()? },
+            stores: if config.is_witness() { Vec::new() } else { config.directives.store_lines()? },
             users_file,
             directives: Arc::clone(&config.directives),
             config_file: config
@@ -287,7 +287,7 @@ impl Platform for ServerPlatform {
         self.dialect.clone()
     }
 
-    fn stores(&self) -> Vec<StoreDefinition> {
+    fn stores(&self) -> Vec<StoreLine> {
         self.stores.clone()
     }
 

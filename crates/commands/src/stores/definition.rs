@@ -11,16 +11,45 @@ use store::eviction::Policy;
 /// The value of `POLICY` that stands for the node's `maxmemory-policy`.
 const NODE_POLICY: &str = "default";
 
+/// A store with only the rules that are named. The directive `store` leaves the others as they are.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StoreLine {
+    /// Its name.
+    pub name: String,
+    /// Its database; `None` for any.
+    pub db: Option<u8>,
+    /// The rules that are named.
+    pub rules: Vec<StoreRule>,
+}
+
+impl StoreLine {
+    /// Reads a name and its options, with blanks between them.
+    pub fn parse(line: &[u8]) -> Result<StoreLine, String> {
+        let words: Vec<_> = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).collect();
+        StoreLine::of_words(&words)
+    }
+
+    fn of_words(words: &[&[u8]]) -> Result<StoreLine, String> {
+        let (first, rest) = words.split_first().ok_or("a store needs a name")?;
+        let name = name(first)?;
+        let (db, rules) = options(rest)?;
+        Ok(StoreLine { name, db, rules })
+    }
+
+    /// The store, with those of `others` for the rules that are not named.
+    pub fn over(&self, others: StoreRules) -> StoreDefinition {
+        StoreDefinition { name: self.name.clone(), db: self.db, rules: others.with(&self.rules) }
+    }
+}
+
 /// Reads a name and its options.
 pub fn parse(words: &[&[u8]]) -> Result<StoreDefinition, String> {
-    let (first, rest) = words.split_first().ok_or("a store needs a name")?;
-    let (name, (db, rules)) = (name(first)?, options(rest)?);
-    Ok(StoreDefinition { name, db, rules: StoreRules::default().with(&rules) })
+    Ok(StoreLine::of_words(words)?.over(StoreRules::default()))
 }
 
 /// Like [`parse`], for words with blanks between them.
 pub fn parse_line(line: &[u8]) -> Result<StoreDefinition, String> {
-    parse(&line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).collect::<Vec<_>>())
+    Ok(StoreLine::parse(line)?.over(StoreRules::default()))
 }
 
 /// What [`parse_line`] reads as this store.

@@ -3,7 +3,9 @@
 use super::Directives;
 use crate::table::index_of;
 use crate::{BindAddress, Value, bind};
+use commands::stores::definition::StoreLine;
 use std::path::PathBuf;
+use stdx::stores::{StoreDefinition, StoreRules};
 
 impl Directives {
     /// How many directives the configuration file and its includes set.
@@ -33,7 +35,12 @@ impl Directives {
     }
 
     /// The stores that the node creates when it starts. Fails for settings that were not checked.
-    pub fn stores(&self) -> Result<Vec<stdx::stores::StoreDefinition>, String> {
+    pub fn stores(&self) -> Result<Vec<StoreDefinition>, String> {
+        Ok(self.store_lines()?.iter().map(|line| line.over(StoreRules::default())).collect())
+    }
+
+    /// Like [`Directives::stores`], with only the rules that the configuration names.
+    pub fn store_lines(&self) -> Result<Vec<StoreLine>, String> {
         crate::stores::of(&self.configured)
     }
 

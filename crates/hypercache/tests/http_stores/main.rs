@@ -118,6 +118,24 @@ fn stores_are_managed_as_in_the_first_hypercache() {
 }
 
 #[test]
+fn a_configured_store_keeps_the_rules_that_its_line_does_not_name() {
+    let first =
+        Process::start("server", "a", None, &["--store", "web MAXMEMORY 1mb POLICY allkeys-lfu TTL 60"]);
+    let mut api = Api::of(vec![first]);
+    for (line, ttl) in [("web", "60"), ("web TTL 900", "900"), ("web", "900")] {
+        api.nodes[0].kill();
+        api.nodes[0].set_flag("--store", line);
+        api.nodes[0].restart();
+        wait_until(&api.nodes[0], is_ready);
+        // Commands on keys wait until the line is in force.
+        api.ok("PUT /api/stores/web/raw/k", "v");
+        let info = api.nodes[0].client().ask(&["STORE", "INFO", "web"]);
+        let expected = format!("maxmemory 1048576 policy allkeys-lfu ttl {ttl} ");
+        assert!(info.contains(&expected), "{line}: {info}");
+    }
+}
+
+#[test]
 fn the_router_has_the_methods_of_the_document() {
     let api = Api::one_node(&[]);
     let document = api.ok("GET /openapi.json", "");

@@ -53,7 +53,7 @@ pub trait Platform: Send + Sync {
         Dialect::default()
     }
     /// The stores of this node's configuration.
-    fn stores(&self) -> Vec<stdx::stores::StoreDefinition> {
+    fn stores(&self) -> Vec<commands::stores::definition::StoreLine> {
         Vec::new()
     }
     /// The initial users, from this node's configuration.
