@@ -438,7 +438,7 @@ impl StreamParts {
 
 /// What a pending entry takes in its three orders.
 const PENDING_BYTES: usize =
-    share_of::<StreamId, Pending>() + share_of::<StreamId, ()>() + share_of::<u64, StreamId>();
+    share_of::<StreamId, Pending>() + share_of::<StreamId, ()>() + share_of::<(u64, u64), StreamId>();
 
 /// Leaves a group in `remains` if it may take long to free.
 fn discard_group(group: Group, remains: &mut Vec<Remains>) {

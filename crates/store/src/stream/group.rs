@@ -1,7 +1,8 @@
 //! A consumer group: its last delivered id, its consumers and their pending entries.
 //!
 //! A pending entry is indexed by id in its group and in its consumer, and by the time of its delivery. One
-//! that was released has no consumer, and is indexed by its rank instead.
+//! that was released has no consumer, and is indexed by its rank instead. Deliveries of one millisecond keep
+//! their order by a sequence number. Like Redis, no snapshot or dump has that.
 
 use effect::{Delivery, Release, StreamId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,8 +16,10 @@ pub struct Group {
     last: StreamId,
     read: Option<u64>,
     pending: BTreeMap<StreamId, Pending>,
-    /// Those that have a consumer, by the time of delivery.
-    delivered: BTreeSet<(u64, StreamId)>,
+    /// Those that have a consumer, by the time of delivery and its sequence number.
+    delivered: BTreeMap<(u64, u64), StreamId>,
+    /// The sequence number of the last delivery.
+    sequence: u64,
     /// The others, by rank.
     released: BTreeSet<(u64, StreamId)>,
     consumers: BTreeMap<Arc<[u8]>, Consumer>,
@@ -28,6 +31,7 @@ pub struct Pending {
     consumer: Option<Arc<[u8]>>,
     /// The time of delivery, or without a consumer the rank.
     order: u64,
+    sequence: u64,
     count: u64,
 }
 
@@ -45,7 +49,8 @@ impl Group {
             last,
             read,
             pending: BTreeMap::new(),
-            delivered: BTreeSet::new(),
+            delivered: BTreeMap::new(),
+            sequence: 0,
             released: BTreeSet::new(),
             consumers: BTreeMap::new(),
         }
@@ -87,7 +92,11 @@ impl Group {
 
     /// Released entries by rank, then the others by the time of delivery.
     pub(super) fn pending_by_age(&self) -> impl Iterator<Item = (StreamId, &Pending)> {
-        self.released.iter().chain(&self.delivered).map(|(_, id)| (*id, &self.pending[id]))
+        self.released
+            .iter()
+            .map(|(_, id)| id)
+            .chain(self.delivered.values())
+            .map(|id| (*id, &self.pending[id]))
     }
 
     /// How many consumers there are.
@@ -132,17 +141,33 @@ impl Group {
     pub(super) fn put_pending(&mut self, name: &[u8], delivery: Delivery) -> bool {
         let Some((owner, _)) = self.consumers.get_key_value(name) else { return false };
         let Delivery { id, at, count } = delivery;
-        let is_new = self.replace(id, Pending { consumer: Some(Arc::clone(owner)), order: at.0, count });
-        self.delivered.insert((at.0, id));
+        let sequence = self.sequence + 1;
+        let is_new =
+            self.replace(id, Pending { consumer: Some(Arc::clone(owner)), order: at.0, sequence, count });
+        self.sequence = sequence;
+        self.delivered.insert((at.0, sequence), id);
         if let Some(consumer) = self.consumers.get_mut(name) {
             consumer.pending.insert(id);
         }
         is_new
     }
 
+    /// The sequence number of an entry's delivery.
+    pub(super) fn sequence_of(&self, id: StreamId) -> Option<u64> {
+        self.pending.get(&id).map(|pending| pending.sequence)
+    }
+
+    /// Gives a delivered entry back the sequence number that it had before a rollback delivered it anew.
+    pub(super) fn restore_sequence(&mut self, id: StreamId, sequence: u64) {
+        let Some(pending) = self.pending.get_mut(&id) else { return };
+        self.delivered.remove(&(pending.order, pending.sequence));
+        self.delivered.insert((pending.order, sequence), id);
+        pending.sequence = sequence;
+    }
+
     /// Makes an entry pending for no consumer; true if it is newly pending.
     pub(super) fn put_released(&mut self, Release { id, rank, count }: Release) -> bool {
-        let is_new = self.replace(id, Pending { consumer: None, order: rank, count });
+        let is_new = self.replace(id, Pending { consumer: None, order: rank, sequence: 0, count });
         self.released.insert((rank, id));
         is_new
     }
@@ -162,8 +187,11 @@ impl Group {
     }
 
     fn unindex(&mut self, id: StreamId, pending: &Pending) {
-        let index = if pending.consumer.is_some() { &mut self.delivered } else { &mut self.released };
-        index.remove(&(pending.order, id));
+        if pending.consumer.is_some() {
+            self.delivered.remove(&(pending.order, pending.sequence));
+        } else {
+            self.released.remove(&(pending.order, id));
+        }
         if let Some(consumer) = pending.consumer().and_then(|name| self.consumers.get_mut(name)) {
             consumer.pending.remove(&id);
         }

@@ -1,8 +1,8 @@
 //! What a stream remembers of idempotent producers: which entry each of their idempotent ids (iids) has made.
 //!
-//! An iid is indexed three times: by name, to find duplicates; by entry within its producer, for the limit on
-//! their number; and by entry within the stream, for expiry and snapshots. Nothing here removes an iid of its
-//! own accord. Readers pass over those that have expired, until an effect removes them.
+//! An iid is indexed by name, to find duplicates; by the order of recording within its producer, for the limit
+//! on their number; and by entry, for expiry and snapshots, which do not have that order. Nothing here removes
+//! an iid of its own accord. Readers pass over those that have expired, until an effect removes them.
 
 use super::{SHARED_NAME_BYTES, share_of};
 use effect::{Idempotence, StreamChange, StreamId};
@@ -13,12 +13,15 @@ use stdx::Wall;
 
 type Name = Arc<[u8]>;
 
-/// What a producer takes besides its name and iids. Each of its two trees has a node of eleven places.
+/// What a producer takes besides its name and iids. Each of its three trees has a node of eleven places.
 const PRODUCER_BYTES: usize =
-    share_of::<Name, Producer>() + SHARED_NAME_BYTES + 2 * 11 * size_of::<(Name, StreamId)>();
+    share_of::<Name, Producer>() + SHARED_NAME_BYTES + 3 * 11 * size_of::<(Name, StreamId)>();
 /// What an iid takes besides its name.
-const IID_BYTES: usize =
-    2 * share_of::<Name, StreamId>() + share_of::<StreamId, (Name, Name)>() + SHARED_NAME_BYTES;
+const IID_BYTES: usize = share_of::<Name, Recorded>()
+    + share_of::<Name, StreamId>()
+    + share_of::<u64, Name>()
+    + share_of::<StreamId, (Name, Name)>()
+    + SHARED_NAME_BYTES;
 
 /// The producers of a stream that never had any.
 pub(super) static NONE: Producers = Producers::new();
@@ -32,12 +35,21 @@ pub struct Producers {
     /// Entry, producer and iid.
     by_entry: BTreeSet<(StreamId, Name, Name)>,
     bytes: usize,
+    /// The sequence number of the last iid that was recorded.
+    sequence: u64,
 }
 
 #[derive(Debug, Default)]
 struct Producer {
-    by_iid: BTreeMap<Name, StreamId>,
+    by_iid: BTreeMap<Name, Recorded>,
     by_entry: BTreeSet<(StreamId, Name)>,
+    by_sequence: BTreeMap<u64, Name>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Recorded {
+    id: StreamId,
+    sequence: u64,
 }
 
 impl Producers {
@@ -47,6 +59,7 @@ impl Producers {
             by_name: BTreeMap::new(),
             by_entry: BTreeSet::new(),
             bytes: 0,
+            sequence: 0,
         }
     }
 
@@ -68,7 +81,7 @@ impl Producers {
     /// The iid that has to go if this one is to be stored within the limit.
     pub fn displaced_by(&self, producer: &[u8], iid: &[u8]) -> Option<&[u8]> {
         let producer = self.by_name.get(producer)?;
-        let (_, oldest) = producer.by_entry.first()?;
+        let (_, oldest) = producer.by_sequence.first_key_value()?;
         let is_full = producer.by_iid.len() as u64 >= self.state.limits.iids;
         (is_full && !producer.by_iid.contains_key(iid)).then_some(&**oldest)
     }
@@ -152,8 +165,27 @@ impl Producers {
         self.range(ids).for_each(|(id, producer, iid)| visit(StreamChange::PutIid { producer, iid, id }));
     }
 
+    /// The sequence number under which an iid was recorded.
+    pub(super) fn sequence_of(&self, producer: &[u8], iid: &[u8]) -> Option<u64> {
+        Some(self.by_name.get(producer)?.by_iid.get(iid)?.sequence)
+    }
+
+    /// Gives an iid back the sequence number that it had before a rollback recorded it anew.
+    pub(super) fn restore_sequence(&mut self, producer: &[u8], iid: &[u8], sequence: u64) {
+        let Some(producer) = self.by_name.get_mut(producer) else { return };
+        let Some(recorded) = producer.by_iid.get_mut(iid) else { return };
+        let name = producer.by_sequence.remove(&recorded.sequence).expect("every iid is in all indexes");
+        producer.by_sequence.insert(sequence, name);
+        recorded.sequence = sequence;
+    }
+
+    /// Numbers further iids after this one.
+    pub(super) fn continue_after(&mut self, sequence: u64) {
+        self.sequence = self.sequence.max(sequence);
+    }
+
     fn stored(&self, producer: &[u8], iid: &[u8]) -> Option<StreamId> {
-        self.by_name.get(producer)?.by_iid.get(iid).copied()
+        self.by_name.get(producer)?.by_iid.get(iid).map(|recorded| recorded.id)
     }
 
     fn is_expired(&self, id: StreamId, now: Wall) -> bool {
@@ -171,14 +203,17 @@ impl Producers {
         };
         self.bytes += IID_BYTES + iid.len();
         let (producer, iid) = (self.by_name.entry(Arc::clone(&name)).or_default(), Name::from(iid));
-        producer.by_iid.insert(Arc::clone(&iid), id);
+        self.sequence += 1;
+        producer.by_iid.insert(Arc::clone(&iid), Recorded { id, sequence: self.sequence });
+        producer.by_sequence.insert(self.sequence, Arc::clone(&iid));
         producer.by_entry.insert((id, Arc::clone(&iid)));
         self.by_entry.insert((id, name, iid));
     }
 
     fn remove(&mut self, name: &[u8], iid: &[u8]) {
         let Some(producer) = self.by_name.get_mut(name) else { return };
-        let Some((iid, id)) = producer.by_iid.remove_entry(iid) else { return };
+        let Some((iid, Recorded { id, sequence })) = producer.by_iid.remove_entry(iid) else { return };
+        producer.by_sequence.remove(&sequence);
         self.bytes -= IID_BYTES + iid.len();
         producer.by_entry.remove(&(id, Arc::clone(&iid)));
         self.by_entry.remove(&(id, name.into(), iid));

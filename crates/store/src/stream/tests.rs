@@ -301,3 +301,34 @@ fn a_deleted_entry_keeps_its_block_from_an_approximate_trim() {
     };
     assert_eq!([count(3, true), count(3, false), count(4, true)], [None, Some(2), Some(2)]);
 }
+
+#[test]
+fn a_rollback_restores_the_order_of_deliveries_and_of_iids() {
+    let (mut stream, mut remains) = (Stream::new(), Vec::new());
+    (1..=3).for_each(|ms| stream.append(id(ms, 0), Elements::words(&[b"f", b"v"])));
+    let deliveries = [3, 1, 2].map(|ms| Delivery { id: id(ms, 0), at: Wall(5), count: 1 });
+    let deliver = |deliveries| StreamChange::PutPending { group: b"g", consumer: b"c", deliveries };
+    let limits = effect::IdempotenceLimits { seconds: 100, iids: 2 };
+    for change in [
+        StreamChange::PutGroup { group: b"g", last: id(3, 0), read: None },
+        deliver(Items::new(&deliveries)),
+        StreamChange::SetIdempotence(effect::Idempotence { limits, added: 0, duplicates: 0 }),
+        StreamChange::PutIid { producer: b"p", iid: b"first", id: id(3, 0) },
+        StreamChange::PutIid { producer: b"p", iid: b"second", id: id(1, 0) },
+    ] {
+        stream.change(change, &mut remains);
+    }
+    for change in [
+        deliver(Items::new(&deliveries[..1])),
+        StreamChange::RemoveConsumer { group: b"g", consumer: b"c" },
+        StreamChange::RemoveIid { producer: b"p", iid: b"first" },
+        StreamChange::TrimIids { through: id(3, 0) },
+    ] {
+        let undo = stream.change_recorded(change, &mut remains);
+        stream.roll_back(undo, &mut remains);
+        let group = stream.group(b"g").expect("it was made");
+        let claimed: Vec<u64> = stream.claimable(group, 0, Wall(9)).map(|(entry, _)| entry.id().ms).collect();
+        assert_eq!(claimed, [3, 1, 2], "{change:?}");
+        assert_eq!(stream.producers().displaced_by(b"p", b"third"), Some(&b"first"[..]), "{change:?}");
+    }
+}

@@ -5,7 +5,7 @@
 //! kept as it is.
 
 use super::block::{Block, BlockUndo};
-use super::{Group, SINGLE_BLOCKS_MAX, Stream, StreamParts};
+use super::{Group, Producers, SINGLE_BLOCKS_MAX, Stream, StreamParts};
 use crate::garbage::Remains;
 use effect::{Delivery, Effect, Items, RecordBuilder, StreamChange, StreamId};
 use std::collections::BTreeMap;
@@ -29,6 +29,8 @@ pub(crate) struct StreamUndo {
     removed_group: Option<(Box<[u8]>, Group)>,
     /// Changes that restore a group or producers, as effects without a key.
     inverses: RecordBuilder,
+    /// The sequence numbers of the deliveries and iids among them, which effects do not carry.
+    sequences: Vec<u64>,
 }
 
 impl Stream {
@@ -73,6 +75,7 @@ impl Stream {
             }
             _ => {
                 self.before_change(change, &mut |change| {
+                    undo.sequences.extend(self.sequence_of(change));
                     undo.inverses.push(&Effect::ChangeStream { db: 0, key: b"", change });
                 });
                 self.change(change, remains);
@@ -97,15 +100,51 @@ impl Stream {
             self.block_bytes += block.heap_bytes();
         }
         self.groups.extend(undo.removed_group);
+        // Restored iids may be the first of new producers, which must not use their numbers again.
+        let last_sequence = undo.sequences.iter().copied().max().unwrap_or(0);
+        let mut sequences = undo.sequences.into_iter();
         for effect in effect::decode(undo.inverses.bytes()) {
             let Ok(Effect::ChangeStream { change, .. }) = effect else {
                 unreachable!("changes of a stream were encoded");
             };
+            if matches!(change, StreamChange::PutIid { .. }) {
+                self.producers
+                    .get_or_insert_with(|| Box::new(Producers::new()))
+                    .continue_after(last_sequence);
+            }
             self.change(change, remains);
+            if self.sequence_of(change).is_some() {
+                self.restore_sequence(change, sequences.next().expect("it was noted with the inverse"));
+            }
         }
         (self.len, self.newest, self.last) = (undo.len, undo.newest, undo.last);
         (self.deleted, self.added) = (undo.deleted, undo.added);
         (self.group_bytes, self.pending) = (undo.group_bytes, undo.pending);
+    }
+
+    /// The sequence number of the delivery or iid that an inverse restores, if it does.
+    fn sequence_of(&self, inverse: StreamChange<'_>) -> Option<u64> {
+        match inverse {
+            StreamChange::PutPending { group, deliveries, .. } => {
+                self.group(group)?.sequence_of(deliveries.iter().next()?.id)
+            }
+            StreamChange::PutIid { producer, iid, .. } => self.producers().sequence_of(producer, iid),
+            _ => None,
+        }
+    }
+
+    fn restore_sequence(&mut self, inverse: StreamChange<'_>, sequence: u64) {
+        match (inverse, &mut self.producers) {
+            (StreamChange::PutPending { group, deliveries, .. }, _) => {
+                if let Some((group, delivery)) = self.groups.get_mut(group).zip(deliveries.iter().next()) {
+                    group.restore_sequence(delivery.id, sequence);
+                }
+            }
+            (StreamChange::PutIid { producer, iid, .. }, Some(producers)) => {
+                producers.restore_sequence(producer, iid, sequence);
+            }
+            _ => {}
+        }
     }
 
     /// Visits, in the order to apply them, the changes that undo one of a group or of producers.
@@ -182,6 +221,7 @@ impl StreamUndo {
             edits: Vec::new(),
             removed_group: None,
             inverses: RecordBuilder::new(),
+            sequences: Vec::new(),
         }
     }
 
