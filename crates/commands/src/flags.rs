@@ -124,6 +124,10 @@ bit_set! {
         WAKES_CLIENTS,
         /// Appends a stream entry. Blocked readers are woken once after a run of such commands.
         APPENDS_ENTRY,
+        /// Only adds elements to the left end of a list.
+        PUSHES_LEFT,
+        /// Only adds elements to the right end of a list.
+        PUSHES_RIGHT,
         /// Moves an element between two lists, and never blocks.
         MOVES_LIST_ELEMENT,
         /// A read that may take a cache lease: it locks its key as a write does, and never runs twice. It

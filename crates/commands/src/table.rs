@@ -192,8 +192,8 @@ pub struct Blocking {
     pub on_some: Option<OnSomeFn>,
     /// A check of single keys that runs before the first attempt.
     pub key_lookup: Option<KeyLookup>,
-    /// Whether an attempt takes what it finds, so that one element serves one client only.
-    pub takes: bool,
+    /// What an attempt takes, if it removes what it finds: one element then serves one client only.
+    pub takes: Option<fn(Args<'_>) -> Take>,
     /// The consumer group that it reads for: an entry serves one client of each group.
     pub group: Option<GroupFn>,
     /// The type it waits for; a key of another type does not wake it. `None` if any type must.
@@ -202,15 +202,25 @@ pub struct Blocking {
     pub wants_token: Option<fn(Args<'_>) -> bool>,
 }
 
+/// What a blocking command removes from a key.
+#[derive(Clone, Copy, Debug)]
+pub struct Take {
+    /// The most elements that it takes.
+    pub count: usize,
+    /// The property of the commands that only add elements behind those, if there are such commands.
+    pub pushes_behind: Option<Properties>,
+}
+
 /// XREAD's id for "the last entry when the command started".
 pub const BY_NOW: &[u8] = b"$";
 
-/// A look-up that a blocking command does once for a key, before its first attempt.
+/// A look-up that a blocking command does once for its keys, before its first attempt.
 #[derive(Clone, Copy)]
 pub struct KeyLookup {
     /// Whether it is needed, given the key's id argument and whether the keys have several primaries.
     pub is_needed: fn(&[u8], bool) -> bool,
-    /// Runs on a one-key form of the command and returns the id to use instead; an error ends the command.
+    /// Writes the id to use for each key, as consecutive bulk strings, or an error that ends the command.
+    /// Nodes of release 0.1.0 answer for the first key only.
     pub find: ReadFn,
 }
 

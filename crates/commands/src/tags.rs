@@ -131,6 +131,14 @@ fn parse_invalidation(args: Args<'_>) -> Outcome<(&[&[u8]], u64)> {
     if tags.is_empty() { Err(CommandError::Arity("tag.invalidate")) } else { Ok((tags, stale_ms)) }
 }
 
+/// The tags or the prefix that a command with [`Properties::INVALIDATES`] names.
+pub fn invalidated<'a>(command: &Command, args: Args<'a>) -> Vec<Probed<'a>> {
+    if matches!(command.permission, Permission::Prefix) {
+        return vec![Probed::Prefix(args.at(1))];
+    }
+    parse_invalidation(args).map_or(Vec::new(), |(tags, _)| tags.iter().map(|tag| Probed::Tag(tag)).collect())
+}
+
 fn check_invalidation(args: Args<'_>) -> Result<(), String> {
     parse_invalidation(args).and_then(|(tags, _)| check_tags(tags)).map_err(|error| error.to_string())
 }

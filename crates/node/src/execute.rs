@@ -5,6 +5,7 @@
 mod admission;
 mod blocking;
 pub(crate) mod host;
+mod invalidation;
 mod keyspace_events;
 pub(crate) mod participant;
 mod readers;
@@ -63,6 +64,8 @@ pub(crate) struct Executor<'a> {
     pub(crate) scope: Scope,
     /// Where the reply goes after the commit.
     pub(crate) reply_to: ReplyTo,
+    /// The number of the request's client on its link, where reservations need it; else 0.
+    pub(crate) client_tag: u32,
     /// Partitions that have something to send; the caller hands them to their workers.
     pub(crate) to_replicate: &'a mut Vec<PartitionId>,
     /// No client waits for these records: replicas get them with the next record, or on a timer.
@@ -122,19 +125,18 @@ impl<'a> Executor<'a> {
             return Err(Refusal::NeedsTransaction);
         }
         self.check_locks(&mut states, (command, args), Mode::of(command))?;
-        let mut finds_nothing = false;
-        if let Run::Blocking(blocking) = run {
-            self.note_consumer((command, blocking), args, &mut states);
-            finds_nothing = self.finds_nothing((command, blocking), args, &mut states);
-            if finds_nothing && self.scope != Scope::LastAttempt {
-                drop(states);
-                return Ok(self.finish(locked, Executed::default()));
-            }
-        }
+        let finds_nothing = matches!(run, Run::Blocking(it) if self.finds_nothing(it, args, &mut states));
         let keys = command.key_positions(args).filter_map(|index| args.get(index));
         if !finds_nothing {
             let placed = place(routes, locations, keys.clone());
             self.run_on((command, run), &mut states, &placed, args, reply);
+        }
+        if self.scope.is_reattempt() {
+            self.end_attempt(command, args, &mut states);
+            if finds_nothing && self.scope != Scope::LastAttempt {
+                drop(states);
+                return Ok(self.finish(locked, Executed::default()));
+            }
         }
         let db = self.db;
         let executed = self.close(&mut states, |_, state| match command.derives_keys() {
@@ -526,7 +528,7 @@ impl<'a> Executor<'a> {
             executed.garbage.push(state.store.take_garbage());
         }
         if !state.blocked.is_empty() {
-            state.blocked.wake(&state.store, self.wall, self.woken);
+            state.wake_blocked(self.wall, self.woken);
         }
         // A new record is later than everything that the command read.
         counter

@@ -20,6 +20,7 @@ pub(crate) mod read_lease;
 pub(crate) mod readers;
 mod replica_data;
 mod role;
+pub(crate) mod running_invalidations;
 pub(crate) mod serving;
 pub(crate) mod stop;
 pub(crate) mod unpersisted;
@@ -40,6 +41,7 @@ use self::pending_invalidations::PendingInvalidations;
 use self::read_lease::ReadLease;
 use self::readers::Readers;
 use self::replica_data::{Chunks, Copy, apply_all};
+use self::running_invalidations::RunningInvalidations;
 use self::stop::Stopped;
 use self::unpersisted::Unpersisted;
 use self::watched_keys::Watches;
@@ -63,7 +65,7 @@ const WRITES_LOOKED_AT_MAX: usize = 64;
 pub(crate) enum AccessState {
     /// Nothing.
     Open,
-    /// Whether a hand-over is in progress, and whether transactions have locked its keys.
+    /// Whether a hand-over is in progress, and whether its keys are locked, reserved or being invalidated.
     Guarded,
 }
 
@@ -84,7 +86,7 @@ pub(crate) enum Role {
 pub(crate) struct State {
     /// Primary epoch of the assignment this state reflects.
     pub(crate) primary_epoch: Epoch,
-    /// Follows from `is_handing_over` and `branches`.
+    /// Follows from `is_handing_over`, `branches`, `blocked` and `running_invalidations`.
     pub(crate) access_state: AccessState,
     /// Keys written but not committed: counter, database, hash.
     uncommitted: VecDeque<(u64, u8, u64)>,
@@ -124,6 +126,8 @@ pub(crate) struct State {
     awaited: VecDeque<(u64, u64)>,
     /// Clients blocked on its keys.
     pub(crate) blocked: BlockedClients,
+    /// Invalidations of tags and prefixes that are between their passes.
+    pub(crate) running_invalidations: Box<RunningInvalidations>,
     /// Invalidations not sent yet; `Some` while any client tracks keys.
     pub(crate) invalidations: Option<Box<PendingInvalidations>>,
     /// The snapshot in progress.
@@ -191,6 +195,7 @@ impl State {
             kept: None,
             awaited: VecDeque::new(),
             blocked: BlockedClients::default(),
+            running_invalidations: Box::default(),
             invalidations: None,
             copying: None,
             unowned: None,
@@ -265,11 +270,11 @@ impl State {
     }
 
     pub(crate) fn refresh_access_state(&mut self) {
-        self.access_state = if self.is_handing_over || !self.branches.open.is_empty() {
-            AccessState::Guarded
-        } else {
-            AccessState::Open
-        };
+        let is_guarded = self.is_handing_over
+            || !self.branches.open.is_empty()
+            || self.blocked.has_reservations()
+            || !self.running_invalidations.is_empty();
+        self.access_state = if is_guarded { AccessState::Guarded } else { AccessState::Open };
     }
 
     /// Whether a replica or a disk keeps what is logged here.

@@ -181,16 +181,6 @@ pub(super) const RULES: &[Rule] = &[
         },
     },
     Rule {
-        name: "xread-arguments",
-        parts: false,
-        explains: |call| {
-            call.is_one_of(&["XREAD"])
-                && call.words.iter().any(|word| word.eq_ignore_ascii_case(b"BLOCK"))
-                && call.ours_is_error(&["ERR Invalid stream ID", "ERR The > ID"])
-                && call.theirs_is_error("WRONGTYPE")
-        },
-    },
-    Rule {
         name: "claim-order",
         parts: true,
         explains: |call| {

@@ -5,8 +5,8 @@ use super::transfer::move_element;
 use super::{End, Found, ROW, list_of};
 use crate::blocking::{PopFirst, keys_then_timeout, null_array, on_some_counted, on_some_keys, timeout};
 use crate::error::{Outcome, answer};
-use crate::table::{Blocking, CrossShard, EventRule, KeyFlags, KeySpec, Keys, ListEnds, Wait};
-use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
+use crate::table::{Blocking, CrossShard, EventRule, KeyFlags, KeySpec, Keys, ListEnds, Take, Wait};
+use crate::{Args, Command, Flags, Properties, ReadCtx, Run, WriteCtx};
 use effect::Kind;
 use protocol::Reply;
 use store::ValueRef;
@@ -89,17 +89,21 @@ const BLPOP: Blocking = Blocking {
     nothing: null_array,
     on_some: Some(on_some_keys),
     key_lookup: None,
-    takes: true,
+    takes: Some(|_| take(End::Left, 1)),
     group: None,
     kind: Some(Kind::List),
     wants_token: None,
 };
-const BRPOP: Blocking = Blocking { attempt: Run::Write(brpop), ..BLPOP };
+const BRPOP: Blocking =
+    Blocking { attempt: Run::Write(brpop), takes: Some(|_| take(End::Right, 1)), ..BLPOP };
 const BLMPOP: Blocking = Blocking {
     attempt: Run::Write(blmpop),
     wait: wait_of_blmpop,
     ready: any_counted_key_ready,
     on_some: Some(on_some_counted),
+    takes: Some(|args| {
+        PopFirst::parse(args.tail(2), End::parse).map_or(take(End::Left, 1), |pop| take(pop.end, pop.count))
+    }),
     ..BLPOP
 };
 const BLMOVE: Blocking = Blocking {
@@ -108,9 +112,19 @@ const BLMOVE: Blocking = Blocking {
     ready: source_ready,
     nothing: null_or_null_array,
     on_some: None,
+    takes: Some(|args| take(End::parse(args.at(3)).unwrap_or(End::Left), 1)),
     ..BLPOP
 };
-const BRPOPLPUSH: Blocking = Blocking { attempt: Run::Write(brpoplpush), wait: keys_then_timeout, ..BLMOVE };
+const BRPOPLPUSH: Blocking =
+    Blocking { attempt: Run::Write(brpoplpush), wait: keys_then_timeout, takes: BRPOP.takes, ..BLMOVE };
+
+fn take(end: End, count: usize) -> Take {
+    let pushes_behind = match end {
+        End::Left => Properties::PUSHES_RIGHT,
+        End::Right => Properties::PUSHES_LEFT,
+    };
+    Take { count, pushes_behind: Some(pushes_behind) }
+}
 
 fn brpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = pop_one(ctx, args, End::Right, reply);

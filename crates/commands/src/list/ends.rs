@@ -33,6 +33,7 @@ const POP: Command = Command {
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "lpush",
+        properties: PUSH.properties.with(Properties::PUSHES_LEFT),
         since: "1.0.0",
         summary: "Prepends one or more elements to a list. Creates the key if it doesn't exist.",
         run: Run::Write(|ctx, args, reply| answer_integer(push(ctx, args, End::Left, true), reply)),
@@ -40,6 +41,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "rpush",
+        properties: PUSH.properties.with(Properties::PUSHES_RIGHT),
         since: "1.0.0",
         summary: "Appends one or more elements to a list. Creates the key if it doesn't exist.",
         run: Run::Write(|ctx, args, reply| answer_integer(push(ctx, args, End::Right, true), reply)),
@@ -47,6 +49,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "lpushx",
+        properties: PUSH.properties.with(Properties::PUSHES_LEFT),
         since: "2.2.0",
         summary: "Prepends one or more elements to a list only when the list exists.",
         event: EventRule::TAKES.named("lpush"),
@@ -55,6 +58,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "rpushx",
+        properties: PUSH.properties.with(Properties::PUSHES_RIGHT),
         since: "2.2.0",
         summary: "Appends an element to a list only when the list exists.",
         event: EventRule::TAKES.named("rpush"),

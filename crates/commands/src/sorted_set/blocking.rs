@@ -4,7 +4,7 @@ use super::remove::{End, pop_from_first, popped, show, take};
 use super::{ROW, sorted_set_of};
 use crate::blocking::{PopFirst, keys_then_timeout, null_array, on_some_counted, on_some_keys, timeout};
 use crate::error::{Outcome, answer};
-use crate::table::{Blocking, EventRule, KeyFlags, KeySpec, Keys, Wait};
+use crate::table::{Blocking, EventRule, KeyFlags, KeySpec, Keys, Take, Wait};
 use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
 use effect::Kind;
 use protocol::Reply;
@@ -57,7 +57,7 @@ const BZPOPMIN: Blocking = Blocking {
     nothing: null_array,
     on_some: Some(on_some_keys),
     key_lookup: None,
-    takes: true,
+    takes: Some(|_| Take { count: 1, pushes_behind: None }),
     group: None,
     kind: Some(Kind::SortedSet),
     wants_token: None,
@@ -70,6 +70,10 @@ const BZMPOP: Blocking = Blocking {
         PopFirst::parse(args.tail(2), super::remove::parse_end).is_ok_and(|pop| any_ready(ctx, pop.keys))
     },
     on_some: Some(on_some_counted),
+    takes: Some(|args| Take {
+        count: PopFirst::parse(args.tail(2), super::remove::parse_end).map_or(1, |pop| pop.count),
+        pushes_behind: None,
+    }),
     ..BZPOPMIN
 };
 

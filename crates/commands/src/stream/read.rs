@@ -57,8 +57,9 @@ const XREAD: Blocking = Blocking {
     ready: xread_ready,
     nothing: null_array,
     on_some: Some(on_some_streams),
-    key_lookup: Some(KeyLookup { is_needed: |id, _| id == BY_NOW, find: newest }),
-    takes: false,
+    // Only a client that goes on to wait has to remember what `$` stood for.
+    key_lookup: Some(KeyLookup { is_needed: |id, is_split| id == BY_NOW && !is_split, find: resolved }),
+    takes: None,
     group: None,
     kind: Some(Kind::Stream),
     wants_token: None,
@@ -174,14 +175,6 @@ fn only_of_group(option: &str, of_group: bool) -> Outcome<()> {
 
 fn wait_of(args: Args<'_>, of_group: bool) -> Result<Wait, String> {
     let request = Request::parse(args, of_group).map_err(|error| error.to_string())?;
-    // Validate all ids now: a blocked client reads the streams one at a time.
-    if !of_group && request.block.is_some() {
-        request
-            .ids
-            .iter()
-            .try_for_each(|id| first_to_read(None, id).map(drop))
-            .map_err(|error| error.to_string())?;
-    }
     Ok(request.block.map_or(Wait::No, wait))
 }
 
@@ -262,13 +255,22 @@ fn start_of(stream: Option<&Stream>, id: &[u8]) -> Outcome<StreamId> {
     }
 }
 
-/// The id that `$` stands for, of the only stream.
-fn newest(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let newest = Request::parse(args, false).and_then(|request| {
-        let key = request.keys.first().copied().unwrap_or_default();
-        start_of(stream_of(ctx.peek(key))?, BY_NOW)
+/// The id of each stream, with `$` replaced. Types and ids are checked in the order of a read.
+fn resolved(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+    let before = reply.len();
+    let outcome = Request::parse(args, false).and_then(|request| {
+        request.streams().try_for_each(|(key, id)| {
+            let stream = stream_of(ctx.peek(key))?;
+            match id {
+                b"+" => reply.bulk(id),
+                _ => reply_id(reply, start_of(stream, id)?),
+            }
+            Ok(())
+        })
     });
-    let outcome = newest.map(|id| reply_id(reply, id));
+    if outcome.is_err() {
+        reply.truncate(before);
+    }
     answer(outcome, reply);
 }
 

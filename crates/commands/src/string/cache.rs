@@ -72,7 +72,7 @@ const GET: Blocking = Blocking {
     },
     on_some: None,
     key_lookup: None,
-    takes: false,
+    takes: None,
     group: None,
     kind: None,
     wants_token: Some(wants_token),

@@ -2,7 +2,7 @@
 
 use crate::base::transaction_id::Mode;
 use crate::execute::Executor;
-use crate::partition::{ALL_KEYS, AccessState, LockedState, Refusal, State, serving};
+use crate::partition::{ALL_KEYS, AccessState, Blocker, LockedState, Refusal, State, serving};
 use crate::wire::Route;
 use commands::table::KeyFlags;
 use commands::{Args, Command, Flags};
@@ -24,7 +24,7 @@ impl Executor<'_> {
         routes.iter().zip(states).try_for_each(|(route, (_, state))| state.check_primary(route.primary_epoch))
     }
 
-    /// Whether no transaction has locked a key that a command needs among these partitions.
+    /// Whether no key that a command needs among these partitions is locked, or reserved for a woken client.
     pub(crate) fn check_locks(
         &self,
         states: &mut [LockedState<'_>],
@@ -38,8 +38,15 @@ impl Executor<'_> {
         {
             return Err(Refusal::NeedsTransaction);
         }
-        if states.iter().all(|(_, state)| state.access_state == AccessState::Open) {
+        if states.iter().all(|(_, state)| state.access_state == AccessState::Open && state.blocked.is_empty())
+        {
             return Ok(());
+        }
+        if states.iter().any(|(_, state)| !state.blocked.is_empty()) {
+            self.check_reservations(states, command, args, mode)?;
+        }
+        if self.key_being_invalidated(states, command, args).is_some() {
+            return Err(Refusal::Locked(Blocker::Ending));
         }
         if command.run.is_everywhere()
             || (command.derives_keys() && commands::generic::sort::derives_keys(args))

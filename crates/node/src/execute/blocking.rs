@@ -1,12 +1,13 @@
 //! Blocking commands under their partitions' locks: queueing clients, and serving them in order.
 
 use crate::base::ReplyTo;
+use crate::base::transaction_id::Mode;
 use crate::execute::{Executor, access};
-use crate::partition::blocked_clients::Client;
-use crate::partition::{LockedState, Refusal, State};
+use crate::partition::blocked_clients::{Client, ClientKey, Intent};
+use crate::partition::{Blocker, LockedState, Refusal, State};
 use crate::wire::{Route, Scope};
 use commands::table::Blocking;
-use commands::{Access, Args, Command, ReadCtx};
+use commands::{Access, Args, Command, Properties, ReadCtx};
 use std::sync::atomic::Ordering;
 use stdx::PartitionId;
 
@@ -23,67 +24,86 @@ impl Executor<'_> {
         let mut locked = self.lock(routes)?;
         let mut states = locked.states(routes);
         self.admit(routes, &states)?;
-        if self.is_ready(blocking, args, &mut states)
-            && (!blocking.takes || self.may_take(command, args, &mut states))
-        {
+        let is_ready = self.is_ready(blocking, args, &mut states);
+        // What is there may be an older client's, so one that would take it is queued, and woken in its turn.
+        if is_ready && blocking.takes.is_none() && blocking.wants_token.is_none() {
             return Ok(true);
         }
-        self.each_key(command, args, &mut states, |state, place, key| {
+        self.each_key(command, args, &mut states, |executor, state, place, key| {
             state.blocked.add(place, key, client.clone());
+            if is_ready {
+                state.wake_blocked_on(place, executor.wall, executor.woken);
+            }
         });
         self.shared.clients.has_blocked.store(true, Ordering::Relaxed);
         Ok(false)
     }
 
-    /// Whether this attempt can be skipped: other clients come first, or its client is already blocked and
-    /// there is no value of the type that it waits for.
+    /// Whether this attempt can be skipped: its client is already blocked, and there is no value of the type
+    /// that it waits for.
     pub(crate) fn finds_nothing(
         &self,
-        (command, blocking): (&Command, &Blocking),
+        blocking: &Blocking,
         args: Args<'_>,
         states: &mut [LockedState<'_>],
     ) -> bool {
-        if self.scope.is_attempt() && blocking.takes && !self.may_take(command, args, states) {
-            return true;
-        }
         self.scope.is_reattempt() && blocking.kind.is_some() && !self.is_ready(blocking, args, states)
     }
 
-    /// Notes that a woken consumer of a group has retried. Unlike with lists, a new consumer is not held
-    /// back: its first attempt also creates the consumer, or returns an error.
-    pub(crate) fn note_consumer(
-        &self,
-        (command, blocking): (&Command, &Blocking),
-        args: Args<'_>,
-        states: &mut [LockedState<'_>],
-    ) {
-        if let (true, Some(group)) = (self.scope.is_reattempt(), blocking.group) {
-            let group = group(args).group;
-            self.each_key(command, args, states, |state, place, _| {
-                state.blocked.has_come(place, group, self.reply_to);
-            });
-        }
+    /// Takes a blocked client that has made its attempt out of the queues of its keys.
+    pub(super) fn end_attempt(&mut self, command: &Command, args: Args<'_>, states: &mut [LockedState<'_>]) {
+        let Some(client) = self.client() else { return };
+        self.each_key(command, args, states, |executor, state, place, _| {
+            state.end_attempt(place, client, executor.wall, executor.woken);
+        });
     }
 
-    fn is_ready(&self, blocking: &Blocking, args: Args<'_>, states: &mut [LockedState<'_>]) -> bool {
+    /// Whether no woken client is to be served from a key of this command first.
+    #[cold]
+    pub(super) fn check_reservations(
+        &self,
+        states: &mut [LockedState<'_>],
+        command: &Command,
+        args: Args<'_>,
+        mode: Mode,
+    ) -> Result<(), Refusal> {
+        if command.run.is_everywhere() {
+            // Some key may always be reserved; a transaction waits only for the reservations before it.
+            let waits = mode == Mode::Exclusive && states.iter().any(|(_, it)| it.blocked.has_reservations());
+            return if waits { Err(Refusal::NeedsTransaction) } else { Ok(()) };
+        }
+        let intent = self.intent(mode, command.properties);
+        for key in command.key_positions(args).filter_map(|at| args.get(at)) {
+            let id = self.layout.partition_of(self.db, key);
+            let Ok(at) = states.binary_search_by_key(&id, |(id, _)| *id) else { continue };
+            let state = &mut *states[at].1;
+            if state.is_reserved((self.db, state.store.hash(key)), &intent, self.wall) {
+                return Err(Refusal::Locked(Blocker::Ending));
+            }
+        }
+        Ok(())
+    }
+
+    /// The current request's use of a key.
+    pub(super) fn intent(&self, mode: Mode, properties: Properties) -> Intent {
+        Intent { client: self.client(), worker: self.reply_to.worker, mode, properties }
+    }
+
+    pub(super) fn client(&self) -> Option<ClientKey> {
+        ClientKey::of(self.reply_to, self.client_tag)
+    }
+
+    pub(super) fn is_ready(
+        &self,
+        blocking: &Blocking,
+        args: Args<'_>,
+        states: &mut [LockedState<'_>],
+    ) -> bool {
         let mut accesses: Vec<Access<'_>> =
             states.iter_mut().map(|(id, state)| access(*id, state, self.encodes)).collect();
         let mut context = ReadCtx::new(self.db, self.wall, self.cells.len(), &mut accesses);
         context.touch = false;
         (blocking.ready)(&mut context, args)
-    }
-
-    /// Whether an attempt may take data that no other client was woken for. A later client waits, as it would
-    /// if the earlier ones had been served at once.
-    pub(crate) fn may_take(&self, command: &Command, args: Args<'_>, states: &mut [LockedState<'_>]) -> bool {
-        if states.iter().all(|(_, state)| state.blocked.is_empty()) {
-            return true;
-        }
-        let mut may_take = self.scope == Scope::LastAttempt;
-        self.each_key(command, args, states, |state, place, _| {
-            may_take |= state.blocked.may_take(place, self.reply_to);
-        });
-        may_take
     }
 
     /// Undoes [`Executor::await_data`].
@@ -97,16 +117,18 @@ impl Executor<'_> {
         let mut locked = self.lock(routes)?;
         let mut states = locked.states(routes);
         self.scope = Scope::Cancel;
-        self.each_key(command, args, &mut states, |state, place, _| state.blocked.remove(place, reply_to));
+        self.each_key(command, args, &mut states, |executor, state, place, _| {
+            state.cancel_await(place, reply_to, executor.wall, executor.woken);
+        });
         Ok(())
     }
 
     fn each_key(
-        &self,
+        &mut self,
         command: &Command,
         args: Args<'_>,
         states: &mut [LockedState<'_>],
-        mut visit: impl FnMut(&mut State, (u8, u64), &[u8]),
+        mut visit: impl FnMut(&mut Self, &mut State, (u8, u64), &[u8]),
     ) {
         let is_cancel = self.scope == Scope::Cancel;
         for key in command.awaited().key_positions(args).filter_map(|index| args.get(index)) {
@@ -118,7 +140,8 @@ impl Executor<'_> {
             };
             if let Some((_, state)) = states.iter_mut().find(|(held, _)| *held == id) {
                 let hash = state.store.hash(key);
-                visit(state, (self.db, hash), key);
+                let place = (self.db, hash);
+                visit(self, state, place, key);
             }
         }
     }

@@ -4,6 +4,7 @@
 //! held for one operation at a time.
 
 mod ending;
+mod reservations;
 
 use crate::base::transaction_id::Mode;
 use crate::base::{ArgvIter, ReplyTo, SlabId, TransactionId};
@@ -17,7 +18,7 @@ use crate::transaction::{Conflict, Operation, Scratch, operands};
 use crate::wire::backup::Begun;
 use crate::wire::{Route, Scope};
 use commands::table::{Blocking, lookup};
-use commands::{Access, Args, Command, Gather, Run, WriteCtx, cross_shard};
+use commands::{Access, Args, Command, Gather, Properties, Run, WriteCtx, cross_shard};
 use protocol::Reply;
 use smallvec::SmallVec;
 use stdx::limits::COPIED_BYTES_MAX;
@@ -44,12 +45,18 @@ pub(crate) struct Step {
     pub(crate) link: Option<(u16, SlabId)>,
     /// Each member's client, as the blocked-client queues know it; the last also covers further members.
     pub(crate) clients: SmallVec<[ReplyTo; 1]>,
+    /// The number of its client on a link. Only a woken client's matters, whose attempt has its own step.
+    pub(crate) client_tag: u32,
     /// Bytes of its operations that have been run.
     done_bytes: usize,
     /// What it has read without locks, with the database.
     unlocked: SmallVec<[(Lock, u8); 4]>,
     /// Whether the current operation is a write.
     is_write: bool,
+    /// The current operation's action and request, and the properties of its command.
+    action: Action,
+    member: u16,
+    properties: Properties,
     /// Its reply so far.
     pub(crate) out: Vec<u8>,
 }
@@ -66,9 +73,13 @@ impl Step {
             routes,
             link,
             clients,
+            client_tag: 0,
             done_bytes: 0,
             unlocked: SmallVec::new(),
             is_write: false,
+            action: Action::Run,
+            member: 0,
+            properties: Properties::NONE,
             out: Response::begin(),
         }
     }
@@ -90,6 +101,7 @@ impl Executor<'_> {
             // This node has no map yet.
             return Err(Stop::Wait(None));
         }
+        self.client_tag = step.client_tag;
         let mut argv = ArgvIter { bytes: body };
         let participants = argv.next().ok_or(UNAVAILABLE)?;
         let (operations, reply_to) = (argv.bytes, self.reply_to);
@@ -118,6 +130,9 @@ impl Executor<'_> {
     fn operation(&mut self, step: &mut Step, operation: Operation, arguments: &[&[u8]]) -> Result<(), Stop> {
         (self.db, self.touch, self.origin) = (operation.db, operation.touch, None);
         step.is_write = false;
+        step.action = operation.action;
+        step.member = operation.member;
+        step.properties = Properties::NONE;
         self.scope = match operation.action {
             Action::Attempt => Scope::Attempt,
             Action::Reattempt => Scope::Reattempt,
@@ -142,6 +157,7 @@ impl Executor<'_> {
         };
         let args = Args::new(argv);
         step.is_write = command.flags.has(commands::Flags::WRITE);
+        step.properties = command.properties;
         // A write counts only its sources. Copied keys were counted when they were fetched.
         self.counts_lookups = (self.counts_lookups || step.is_write) && copies.is_none();
         if step.is_write
@@ -165,24 +181,35 @@ impl Executor<'_> {
             return Err(UNAVAILABLE);
         }
         self.origin = cross_shard::origin(args).filter(|_| operation.action == Action::Apply);
-        let is_peek = operation.action == Action::Peek;
         let mut is_sound = true;
+        let mut invalidated = None;
+        // A long script is not restarted; a further pass of the invalidation sees what it writes.
+        let may_restart = !step.header.is_long();
         self.with_locks(step, &locks, operation.mode, |executor, states, out| {
+            invalidated =
+                may_restart.then(|| executor.key_being_invalidated(states, command, args)).flatten();
+            if invalidated.is_some() {
+                return;
+            }
             if let Some(copies) = copies {
                 let call = (command, &run, args, operation.version);
                 is_sound = executor.run_with_copies(call, (copies, &foreign), states, out).is_some();
                 return;
             }
-            if let Run::Blocking(blocking) = run {
-                executor.note_consumer((command, blocking), args, states);
-                if executor.finds_nothing((command, blocking), args, states) {
-                    return;
+            let reply = &mut Reply::new(out, operation.version);
+            match run {
+                Run::Blocking(it) if operation.action == Action::Probe => {
+                    if executor.is_ready(it, args, states) {
+                        reply.ok();
+                    }
                 }
-            }
-            if !is_peek || executor.may_take(command, args, states) {
-                executor.run_on((command, &run), states, &[], args, &mut Reply::new(out, operation.version));
+                Run::Blocking(it) if executor.finds_nothing(it, args, states) => {}
+                _ => executor.run_on((command, &run), states, &[], args, reply),
             }
         })?;
+        if let Some(conflict) = invalidated {
+            return Err(Stop::Refused(Refused::Conflict(conflict)));
+        }
         if is_sound { Ok(()) } else { Err(UNAVAILABLE) }
     }
 
@@ -303,10 +330,12 @@ impl Executor<'_> {
                 UNAVAILABLE
             });
         }
+        self.give_way(step, &mut states, locks, mode)?;
         for lock in locks {
             let at =
                 routes.binary_search_by_key(&lock.0, |route| route.partition).map_err(|_| UNAVAILABLE)?;
             self.take_lock(step, states[at].1, *lock, mode)?;
+            self.note_attempt(step, states[at].1, *lock);
         }
         if step.is_unlocked() {
             body(self, &mut states, &mut step.out);

@@ -93,7 +93,8 @@ impl State {
             Role::Stopped(stopped) => (stopped.log, FollowerStage::Syncing),
         };
         change.unconfirmed.extend(self.waiters.drain(..).map(|waiter| (waiter.reply_to, waiter.wrote)));
-        self.blocked.wake_all(&mut change.woken);
+        *self.running_invalidations = Default::default();
+        self.wake_all_blocked(&mut change.woken);
         self.uncommitted.clear();
         self.awaited.clear();
         self.readers = Readers::default();

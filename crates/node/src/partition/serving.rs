@@ -1,7 +1,7 @@
 //! The serving rule, which every path of a command follows:
 //!
 //! 1. Under the partition's lock: this node is the primary, in the primary epoch that the command was routed
-//!    under; no hand-over is in progress; no transaction has locked the command's keys.
+//!    under; no hand-over is in progress; the command's keys are neither locked nor reserved.
 //! 2. Before it runs: the lease holds (`Shared::may_serve`).
 //! 3. After it has run: read the clock, and check the lease against that (`Shared::may_still_serve`). So a
 //!    process that was paused midway never answers with a value that has since been overwritten elsewhere.
@@ -21,7 +21,7 @@ pub(crate) enum Refusal {
     Behind,
     /// No lease, or a hand-over is in progress; retry soon.
     NotNow,
-    /// A transaction has locked one of its keys. This worker is woken when that ends.
+    /// One of its keys is locked, or reserved for a woken client. This worker is woken when that ends.
     Locked(Blocker),
     /// It has to run as a transaction.
     NeedsTransaction,

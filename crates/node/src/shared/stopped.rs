@@ -24,7 +24,7 @@ impl Shared {
             );
         }
         let mut woken = Vec::new();
-        state.blocked.wake_all(&mut woken);
+        state.wake_all_blocked(&mut woken);
         let unconfirmed = state.give_up_replies().map(|(to, wrote)| (to, Delivery::Unconfirmed { wrote }));
         let deliveries: Vec<_> = unconfirmed.chain(woken.into_iter().map(wakes)).collect();
         drop(state);

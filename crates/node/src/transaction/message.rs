@@ -150,14 +150,14 @@ pub(crate) enum Action {
     RunWithCopies,
     /// Runs a blocking command. The result is empty if there is nothing.
     Try,
-    /// Like `Try`, for a client that would block, and so comes after those that were woken.
+    /// Like `Try`, for a client that would block.
     Attempt,
     /// Like `Attempt`, for a client that has blocked.
     Reattempt,
     LastAttempt,
-    /// Runs a read for a client that would block. The result is empty if others were woken for the key.
+    /// Runs a read for a client that would block. In release 0.1.0 it is empty if others were woken first.
     Peek,
-    /// What a blocking command finds out about one key before it runs.
+    /// What a blocking command finds out about its keys before it runs.
     KeyLookup,
     /// [`commands::cross_shard::fetch`].
     Fetch,
@@ -165,9 +165,11 @@ pub(crate) enum Action {
     Apply,
     /// Locks all partitions of the step, and begins their checkpoints for a backup.
     Checkpoint,
+    /// Changes nothing. The result is empty unless a blocking command would find data.
+    Probe,
 }
 
-const ACTIONS: [Action; 13] = [
+const ACTIONS: [Action; 14] = [
     Action::Lock,
     Action::Watch,
     Action::Run,
@@ -181,6 +183,7 @@ const ACTIONS: [Action; 13] = [
     Action::Fetch,
     Action::Apply,
     Action::Checkpoint,
+    Action::Probe,
 ];
 
 /// An operation without its arguments.
@@ -273,6 +276,8 @@ pub(crate) enum Refused {
     TooLarge,
     /// It is not the primary, has no lease, hands the partition over, or has lost the branch.
     Unavailable,
+    /// Clients that earlier requests of the group will wake are to be served before this one runs.
+    BehindBlocked(u16),
 }
 
 /// A participant's reply.
@@ -320,6 +325,7 @@ impl Response<'_> {
             Refused::NoReplicas => b"g".to_vec(),
             Refused::TooLarge => b"l".to_vec(),
             Refused::Unavailable => b"u".to_vec(),
+            Refused::BehindBlocked(member) => [&b"b"[..], &member.to_le_bytes()].concat(),
         }
     }
 
@@ -343,6 +349,7 @@ impl Response<'_> {
             b"g" => Some(Refused::NoReplicas),
             b"l" => Some(Refused::TooLarge),
             b"u" => Some(Refused::Unavailable),
+            [b'b', low, high] => Some(Refused::BehindBlocked(u16::from_le_bytes([*low, *high]))),
             _ => None,
         };
         refused.map_or(Response::Unknown, Response::Refused)
@@ -408,7 +415,9 @@ mod tests {
     #[test]
     fn an_error_of_the_link_is_no_refusal() {
         let conflict = Refused::Conflict(Conflict { partition: PartitionId(3), key: 99 });
-        assert_eq!(Response::decode(&Response::refusal(conflict)), Response::Refused(conflict));
+        for refused in [conflict, Refused::BehindBlocked(300)] {
+            assert_eq!(Response::decode(&Response::refusal(refused)), Response::Refused(refused));
+        }
         assert_eq!(Response::decode(&Response::votes(Votes(5))), Response::Votes(Votes(5)));
         for bytes in [&b"-INDOUBT x\r\n"[..], b"", b"D1", b"x1"] {
             assert_eq!(Response::decode(bytes), Response::Unknown);

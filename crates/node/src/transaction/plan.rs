@@ -168,6 +168,7 @@ impl Planner<'_> {
             Scope::Attempt => Action::Attempt,
             Scope::Reattempt => Action::Reattempt,
             Scope::LastAttempt => Action::LastAttempt,
+            Scope::KeyLookup => Action::KeyLookup,
             _ => plain,
         }
     }

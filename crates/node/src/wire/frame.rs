@@ -152,7 +152,7 @@ impl<'a> RequestRef<'a> {
     /// A copy that outlives the frame, which named these routes.
     pub(crate) fn to_request(self, routes: &[Route]) -> Request {
         let partitions = match self.scope {
-            Scope::Partitions => routes.iter().map(|route| route.partition).collect(),
+            Scope::Partitions | Scope::FirstPass => routes.iter().map(|route| route.partition).collect(),
             _ => Vec::new(),
         };
         Request {
@@ -318,6 +318,7 @@ pub(crate) fn encode_request_head(out: &mut Vec<u8>, id: u64, era: u64, routes: 
         Scope::Backup => 30,
         Scope::Correlation => 31,
         Scope::Query => 32,
+        Scope::FirstPass => 33,
         Scope::Retired => unreachable!("such a request is refused where it arrives"),
     };
     out.push(scope);

@@ -8,15 +8,17 @@
 //!     +---- woken ---- await: at every primary of the keys, until one of them is ready
 //! ```
 //! Only attempts change data, and a client has at most one in flight, so it gets at most one element,
-//! wherever its keys are. A wake-up carries no data: if another client was faster, the woken one awaits again
-//! at its old queue position. So an await that ends for any reason (broken link, primary change, timeout)
-//! loses nothing and just leads to another attempt. A blocked client's later commands do not run.
+//! wherever its keys are. A wake-up carries no data: the primary reserves the key for the attempt
+//! ([`crate::partition::blocked_clients`]). So an await that ends for any reason (broken link, primary change,
+//! timeout) loses nothing and just leads to another attempt, after which the client awaits again at its old
+//! queue position. Awaits are cancelled only when the attempt has ended, which frees what it has not taken.
+//! A blocked client's later commands do not run.
 
 mod prepare;
 pub(crate) mod primary;
 mod unblock;
 
-use self::prepare::{keys_to_look_up, lookups_of};
+use self::prepare::{Lookup, ids_in, keys_to_look_up, lookups_of};
 use crate::base::{Delivery, Owner, ReplyTo, Slab, SlabId, unconfirmed};
 use crate::partition::Refusal;
 use crate::partition::blocked_clients::Client;
@@ -27,7 +29,7 @@ use crate::wire::{Request, Scope};
 use crate::worker::{Clients, Env, Invocation, Meta, Outcome, Queues, Routes, Worker, meta_of};
 use commands::table::{Blocking, Wait};
 use commands::{Args, Command};
-use protocol::{Reply, Value};
+use protocol::Reply;
 use smallvec::SmallVec;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -57,8 +59,10 @@ pub(super) struct Blocked {
     round: u64,
     /// The command split by primary, in key order: these parts are awaited.
     parts: Vec<Argv>,
-    /// Lookups needed before the first attempt, last key first: a key's position and its lookup command.
-    lookups: Vec<(usize, Argv)>,
+    /// Where it is queued.
+    awaits: Vec<Await>,
+    /// Lookups needed before the first attempt, last key first.
+    lookups: Vec<Lookup>,
     /// Results of those lookups, by key position.
     answers: Vec<(usize, Vec<u8>)>,
     state: State,
@@ -76,11 +80,17 @@ enum State {
         gates: u32,
         by: By,
     },
-    /// Waiting for data: requests to other nodes, and parts here.
-    Awaiting {
-        forwards: Vec<SlabId>,
-        here: Vec<usize>,
-    },
+    /// Waiting for data.
+    Awaiting,
+}
+
+/// A part of the command that is queued at its primary.
+struct Await {
+    request: Request,
+    routes: Routes,
+    reply_to: ReplyTo,
+    /// The link and the id of the request, if the primary is another node.
+    sent: Option<(SlabId, SlabId)>,
 }
 
 /// What produced a result: an attempt, or a lookup of [`State::LookingUp`].
@@ -132,7 +142,7 @@ impl Worker {
                 let mark = out.len();
                 let routes: Routes = partitions.iter().map(|id| self.env.routing.route(*id)).collect();
                 let meta = Meta { scope: Scope::Attempt, ..*meta };
-                match self.local().run_one_step(&Invocation { meta: &meta, ..*call }, &routes, out) {
+                match self.local().run_one_step(&Invocation { meta: &meta, ..*call }, 0, &routes, out) {
                     Ok(outcome) if out.len() > mark => return Some(outcome),
                     Ok(_) | Err(Refusal::Locked(_) | Refusal::NeedsTransaction) => {}
                     Err(_) => return None,
@@ -156,7 +166,8 @@ impl Worker {
             began: self.env.now,
             round: 0,
             parts: Vec::new(),
-            lookups: lookups_of(command, blocking, args),
+            awaits: Vec::new(),
+            lookups: lookups_of(command, blocking, args, self.env.routing.map.feature_level()),
             answers: Vec::new(),
             state: State::LookingUp,
             end: None,
@@ -220,6 +231,7 @@ impl Worker {
 
     /// Waits for data after an attempt found none.
     fn await_data(&mut self, key: SlabId) {
+        self.cancel_awaits(key, true);
         if let Some(Owner::Connection(connection)) =
             self.blocking.blocked.get(key).map(|blocked| blocked.reply_to.owner)
         {
@@ -234,9 +246,9 @@ impl Worker {
         blocked.request.scope = Scope::Reattempt;
         let (command, blocking, round) = (blocked.command, blocked.blocking, blocked.round);
         let (parts, request, since) = (blocked.parts.clone(), blocked.request.clone(), blocked.since);
-        blocked.state = State::Awaiting { forwards: Vec::new(), here: Vec::new() };
+        blocked.state = State::Awaiting;
         let reply_to = self.env.reply_to(Owner::Blocked(key), round);
-        for (part, argv) in parts.into_iter().enumerate() {
+        for argv in parts {
             let mut request = Request { scope: Scope::Await, argv, ..request.clone() };
             let list: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
             let meta = meta_of(&request, self.env.now);
@@ -247,21 +259,18 @@ impl Worker {
             );
             let Some(partitions) = partitions else { return self.blocking.wake_later(reply_to) };
             let routes: Routes = partitions.iter().map(|id| self.env.routing.route(*id)).collect();
-            match self.env.routing.destination(&partitions) {
+            let sent = match self.env.routing.destination(&partitions) {
                 Destination::Here => {
                     let args = Args::new(&list);
-                    let client = Client::new(blocking, args, since, reply_to);
+                    let client = Client::new(blocking, args, since, reply_to, 0);
                     let awaited = self.local().executor(&meta, reply_to, |executor| {
                         executor.await_data(command, blocking, args, &routes, &client)
                     });
                     if awaited != Ok(false) {
                         return self.blocking.wake_later(reply_to);
                     }
-                    if let Some(State::Awaiting { here, .. }) =
-                        self.blocking.blocked.get_mut(key).map(|it| &mut it.state)
-                    {
-                        here.push(part);
-                    }
+                    drop(list);
+                    None
                 }
                 Destination::There(node) => {
                     let Some(link) = self.peers.link_to(node) else {
@@ -270,14 +279,15 @@ impl Worker {
                     drop(list);
                     request.argv.push(&since.to_le_bytes());
                     let deadline = self.env.now + AWAIT_MAX;
-                    let forward = self.sender().forward(link, routes, request, reply_to, deadline);
-                    if let Some(State::Awaiting { forwards, .. }) =
-                        self.blocking.blocked.get_mut(key).map(|it| &mut it.state)
-                    {
-                        forwards.push(forward);
-                    }
+                    Some((
+                        link,
+                        self.sender().forward(link, routes.clone(), request.clone(), reply_to, deadline),
+                    ))
                 }
                 Destination::Nowhere | Destination::Split => return self.blocking.wake_later(reply_to),
+            };
+            if let Some(blocked) = self.blocking.blocked.get_mut(key) {
+                blocked.awaits.push(Await { request, routes, reply_to, sent });
             }
         }
     }
@@ -291,10 +301,7 @@ impl Worker {
             (State::Attempting, Delivery::Bytes(reply)) if reply.is_empty() => self.await_data(key),
             (State::Attempting, Delivery::Bytes(reply)) => self.answer_blocked(key, reply),
             (State::LookingUp, Delivery::Bytes(reply)) => self.looked_up(key, reply),
-            (State::Awaiting { .. }, Delivery::Bytes(_)) => {
-                self.cancel_awaits(key);
-                self.begin_round(key);
-            }
+            (State::Awaiting, Delivery::Bytes(_)) => self.begin_round(key),
             (State::Gated { reply, gates, by }, Delivery::Released) => {
                 *gates = gates.saturating_sub(1);
                 if *gates > 0 {
@@ -322,7 +329,7 @@ impl Worker {
     pub(super) fn look_up(&mut self, key: SlabId) {
         let deadline = self.env.deadline();
         let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
-        let Some((_, argv)) = blocked.lookups.last() else {
+        let Some(Lookup { argv, .. }) = blocked.lookups.last() else {
             blocked.take_answers();
             return self.begin_round(key);
         };
@@ -337,12 +344,10 @@ impl Worker {
 
     /// Handles the result of the latest lookup of [`Worker::look_up`].
     pub(super) fn looked_up(&mut self, key: SlabId, reply: Vec<u8>) {
-        let Ok(Some((Value::Bulk(id), _))) = protocol::decode(&reply) else {
-            return self.answer_blocked(key, reply);
-        };
+        let Some(ids) = ids_in(&reply) else { return self.answer_blocked(key, reply) };
         let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
-        let Some((position, _)) = blocked.lookups.pop() else { return };
-        blocked.answers.push((position, id));
+        let Some(Lookup { positions, .. }) = blocked.lookups.pop() else { return };
+        blocked.answers.extend(positions.into_iter().zip(ids));
         self.look_up(key);
     }
 }
@@ -383,7 +388,7 @@ impl BlockedCommands {
     /// Whether no data has been popped for a blocked client, and no attempt is in flight that could pop any.
     pub(super) fn has_nothing(&self, conn_id: SlabId) -> bool {
         let Some(key) = self.by_connection.get(&conn_id) else { return false };
-        self.blocked.get(*key).is_none_or(|blocked| matches!(blocked.state, State::Awaiting { .. }))
+        self.blocked.get(*key).is_none_or(|blocked| matches!(blocked.state, State::Awaiting))
     }
 
     /// Schedules a retry: the map, a lease or a link is about to change.

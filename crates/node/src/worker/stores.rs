@@ -101,7 +101,7 @@ impl Worker {
             self.clients.follow_stores(former, stores);
         }
         let emptied = stores.emptied_since(former.last_emptied_at()).map(|(db, _)| db);
-        self.wake_blocked_in(emptied.chain(routing.layout().closed()).collect(), before);
+        self.wake_blocked_in(emptied.chain(routing.layout().closed()).collect());
         self.note_obeyed_stores();
     }
 

@@ -1,5 +1,7 @@
 //! Blocking commands: on any node, for keys of any nodes, first come first served, each element once.
 
+mod order;
+
 use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup, id};
 use cluster::map::PartitionOp;
@@ -111,8 +113,7 @@ fn who_came_first_is_served_first_and_each_element_once() {
         }
         // Four at once for the four that are left: each gets one.
         cluster.check(pushing, &format!("RPUSH {key} a b c d"), "(4)");
-        let mut got: Vec<String> = waiting[5..].iter().map(|client| text(&cluster.wait(*client))).collect();
-        got.sort();
+        let got: Vec<String> = waiting[5..].iter().map(|client| text(&cluster.wait(*client))).collect();
         let expected = ["a", "b", "c", "d"].map(|element| format!("[\"{key}\" \"{element}\"]"));
         assert_eq!(got, expected, "seed {seed}");
         cluster.check(pushing, &format!("EXISTS {key}"), "(0)");
@@ -310,8 +311,7 @@ fn readers_of_streams_wait_for_what_comes_after_them() {
             cluster.call(pushing, &format!("XADD {} {number}-1 f v", keys[2]));
             rest(&mut cluster);
         }
-        let mut got: Vec<String> = waiting.iter().map(|client| text(&cluster.wait(*client))).collect();
-        got.sort();
+        let got: Vec<String> = waiting.iter().map(|client| text(&cluster.wait(*client))).collect();
         let expected = [1, 2, 3].map(|n| format!("[[\"{}\" [[\"{n}-1\" [\"f\" \"v\"]]]]]", keys[2]));
         assert_eq!(got, expected, "seed {seed}");
     }
@@ -427,6 +427,7 @@ fn a_key_of_another_kind_is_not_what_is_waited_for() {
         let clients: Vec<ClientId> = (0..3).map(|node| cluster.connect(node)).collect();
         for (client, command) in clients.iter().zip(&waits) {
             cluster.send(*client, command);
+            rest(&mut cluster);
         }
         check_waiting(&mut cluster, &clients);
         cluster.check(other, &format!("ZADD {key} 1 m"), "(1)");
@@ -436,14 +437,8 @@ fn a_key_of_another_kind_is_not_what_is_waited_for() {
         check_waiting(&mut cluster, &clients);
         cluster.check(other, &format!("DEL {key}"), "(1)");
         cluster.check(other, &format!("RPUSH {key} one two"), "(2)");
-        // The second one moves what it takes to the end of the same list.
-        let popped = text(&cluster.wait(clients[0]));
-        assert!(
-            popped == format!("[\"{key}\" \"one\"]") || popped.ends_with("\"two\"]"),
-            "seed {seed}: {popped}"
-        );
-        let moved = text(&cluster.wait(clients[1]));
-        assert!(["\"one\"", "\"two\""].contains(&&*moved), "seed {seed}: {moved}");
+        assert_eq!(text(&cluster.wait(clients[0])), format!("[\"{key}\" \"one\"]"), "seed {seed}");
+        assert_eq!(text(&cluster.wait(clients[1])), "\"two\"", "seed {seed}");
     }
 }
 

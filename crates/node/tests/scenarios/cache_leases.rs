@@ -153,31 +153,45 @@ fn one_client_refreshes_a_value_that_is_nearly_expired_or_stale() {
 }
 
 #[test]
-fn when_a_lease_ends_one_waiter_gets_the_next_token() {
+fn when_a_lease_ends_the_first_waiter_gets_the_next_token() {
     let (mut cluster, client, key) = start(1);
     for (lease_ms, end) in [
         (300, "PING"),
         (60_000, "CACHE.RELEASE KEY TOKEN"),
         (60_000, "DEL KEY"),
-        // On its own it would void the next token too, in its second pass.
+        (60_000, "DELPREFIX KEY"),
         (60_000, "MULTI; DELPREFIX KEY; EXEC"),
         (60_000, "TAG.INVALIDATE a; CACHE.FILL KEY TOKEN old TAGS 1 a"),
     ] {
         let token = miss(&mut cluster, client, &format!("{key} LEASE {lease_ms}"));
-        let (began, mut waiting) = (cluster.now(), waiters(&mut cluster, &key));
+        let (began, [first, others @ ..]) = (cluster.now(), waiters(&mut cluster, &key));
         run_all(&mut cluster, client, &end.replace("KEY", &key).replace("TOKEN", &token));
-        let mut answered = None;
-        cluster.until("a waiter is answered", |cluster| {
-            answered = (0..waiting.len()).find_map(|at| Some((at, cluster.reply(waiting[at])?)));
-            answered.is_some()
-        });
-        let (at, reply) = answered.expect("it was waited for");
-        // The first is woken, but the periodic sweep may wake the next while that one is on its way.
-        waiting.swap(0, at);
-        let (next, [_, others @ ..]) = (token_in(&reply, "miss"), waiting);
+        let next = token_in(&cluster.wait(first), "miss");
         assert!(cluster.now().since(began) < Duration::from_millis(370), "{end}");
         cluster.check(client, &format!("CACHE.FILL {key} {next} v"), "(1)");
         assert_eq!(others.map(|other| text(&cluster.wait(other))), [HIT; 2], "{end}");
+        cluster.check(client, &format!("DEL {key}"), "(1)");
+    }
+}
+
+#[test]
+fn a_new_client_does_not_get_the_token_before_a_waiter() {
+    let (mut cluster, client, key) = start(0);
+    for (lease_ms, end) in [(60_000, format!("DEL {key}")), (130, "PING".to_owned())] {
+        let began = cluster.now();
+        miss(&mut cluster, client, &format!("{key} LEASE {lease_ms}"));
+        let [first, others @ ..] = waiters(&mut cluster, &key);
+        cluster.send(client, &end);
+        cluster.send(client, &format!("CACHE.GET {key}"));
+        cluster.wait(client);
+        assert_eq!(text(&cluster.wait(client)), BUSY);
+        while cluster.now().since(began) < Duration::from_millis(200) {
+            cluster.check(client, &format!("CACHE.GET {key}"), BUSY);
+            cluster.run(Duration::from_millis(1));
+        }
+        let token = token_in(&cluster.wait(first), "miss");
+        cluster.check(client, &format!("CACHE.FILL {key} {token} v"), "(1)");
+        assert_eq!(others.map(|other| text(&cluster.wait(other))), [HIT; 2]);
         cluster.check(client, &format!("DEL {key}"), "(1)");
     }
 }

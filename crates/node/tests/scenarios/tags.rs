@@ -97,6 +97,40 @@ fn a_value_computed_from_an_old_one_does_not_outlive_the_answer() {
 }
 
 #[test]
+fn what_is_written_or_leased_after_the_old_value_has_gone_is_not_hit() {
+    for line in INVALIDATIONS {
+        let mut cluster = Cluster::settled(Setup { copies: 1, ..Setup::default() });
+        let [client, writer, transaction, loader] = [0, 2, 2, 2].map(|node| cluster.connect(node));
+        let [a, b, c] = ["ka", "kb", "kc"].map(|name| cluster.key_on(2, name));
+        let far = cluster.key_on(0, "k");
+        cluster.check(client, &format!("SET {a} old TAGS 1 t"), "OK");
+        cluster.net.stall(0, 1, true);
+        cluster.send(client, line);
+        cluster.run(Duration::from_millis(10));
+        cluster.check(writer, &format!("GET {a}"), "nil");
+        // Other keys and hits do not wait.
+        let (began, other) = (cluster.now(), cluster.key_on(2, "other"));
+        cluster.check(writer, &format!("SET {other} v TAGS 1 u"), "OK");
+        cluster.check(writer, &format!("CACHE.GET {other}"), r#"["hit" "v" nil]"#);
+        assert!(cluster.now().since(began) < Duration::from_millis(20));
+        cluster.send(writer, &format!("SET {a} new TAGS 1 t"));
+        for line in ["MULTI", &format!("SET {b} new TAGS 1 t"), &format!("SET {far} new TAGS 1 t"), "EXEC"] {
+            cluster.send(transaction, line);
+        }
+        cluster.send(loader, &format!("CACHE.GET {c}"));
+        cluster.run(Duration::from_millis(10));
+        cluster.net.stall(0, 1, false);
+        assert_eq!([client, writer].map(|it| text(&cluster.wait(it))), ["OK"; 2]);
+        (0..4).for_each(|_| assert!(!cluster.wait(transaction).is_error()));
+        let Value::Array(reply) = cluster.wait(loader) else { panic!("no array") };
+        let token = text(&reply[2]);
+        cluster.check(loader, &format!("CACHE.FILL {c} {} new TAGS 1 t", token.trim_matches('"')), "(1)");
+        cluster.check(client, &format!("MGET {a} {b} {c} {far}"), r#"["new" "new" "new" "new"]"#);
+        assert!(cluster.now().since(began) < Duration::from_millis(150), "the second pass ends the wait");
+    }
+}
+
+#[test]
 fn old_data_that_keeps_moving_is_caught() {
     for (seed, line) in (0..4).zip(INVALIDATIONS.into_iter().cycle()) {
         let mut cluster = Cluster::settled(Setup { seed, ..Setup::default() });

@@ -125,7 +125,11 @@ impl Executor<'_> {
             }
         }
         // It may have read anything.
-        self.close(states, |_, state| state.last().counter)
+        let executed = self.close(states, |_, state| state.last().counter);
+        for (_, state) in states.iter_mut().filter(|(_, state)| !state.blocked.is_empty()) {
+            state.end_attempts_of(id, self.wall, self.woken);
+        }
+        executed
     }
 
     /// Commits the prepared branches. Returns how many commits to wait for; `None` if not primary of all.
@@ -264,5 +268,8 @@ impl Executor<'_> {
 
     fn unlock(&mut self, id: TransactionId, partition: PartitionId, state: &mut State) {
         state.branches.locks.release(id, |worker| self.unlocked.push((worker, partition)));
+        if !state.blocked.is_empty() {
+            state.wake_blocked_on_unlocked(self.wall, self.woken);
+        }
     }
 }

@@ -9,6 +9,8 @@ use crate::shared::Routing;
 use crate::transaction::Planner;
 use crate::transaction::message::Action;
 use crate::transaction::round::Slot;
+use crate::wire::Scope;
+use cluster::FeatureLevel;
 use commands::cross_shard::waiting_form;
 use commands::table::{Blocking, OnSomeFn};
 use commands::{Args, Command, Run};
@@ -27,8 +29,12 @@ pub(crate) struct Each {
 enum Stage {
     /// What has to be known first, with the position that each answer takes among these arguments.
     Asking(Argv, Vec<(usize, Slot)>),
-    /// One part runs, and these are left.
+    /// The first of these parts runs.
     Taking(Slot, VecDeque<Argv>),
+    /// The request is a lookup itself, and these are its parts.
+    LookingUp(Vec<Slot>),
+    /// The probes of a blocked client's attempt, and its reply if one of them finds data.
+    Probing(Vec<Slot>, Answer),
 }
 
 /// `None` if it is not such a command.
@@ -48,6 +54,13 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
     if positions.is_empty() {
         return None;
     }
+    if planner.scope == Scope::KeyLookup {
+        let mut each = Each { command, blocking, on_some: *on_some, stage: Stage::LookingUp(Vec::new()) };
+        let parts = parts_by_primary(planner.routing, planner.operation.db, command, args, *on_some);
+        each.stage =
+            Stage::LookingUp(parts.iter().map(|it| each.run(planner, it, Action::KeyLookup)).collect());
+        return Some(Next::Wait(Plan::Each(each)));
+    }
     let mut lookups = Vec::new();
     for at in positions.iter().copied() {
         let id = at + positions.len();
@@ -65,7 +78,9 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
 
 impl Each {
     pub(super) fn resume(mut self, planner: &mut Planner<'_>) -> Next {
-        let mut parts = match &mut self.stage {
+        let is_blocked = planner.scope.is_reattempt() && self.blocking.kind.is_some();
+        let must_probe = is_blocked && planner.routing.map.feature_level() >= FeatureLevel::V0_2;
+        let parts: VecDeque<Argv> = match &mut self.stage {
             Stage::Asking(argv, lookups) => {
                 let mut argv: Vec<Vec<u8>> = argv.iter().map(<[u8]>::to_vec).collect();
                 for (at, slot) in lookups {
@@ -86,22 +101,48 @@ impl Each {
                 .into()
             }
             Stage::Taking(slot, parts) => match planner.rounds.take(*slot) {
-                nothing if nothing.is_empty() => std::mem::take(parts),
+                nothing if nothing.is_empty() => parts.split_off(1),
+                error if is_error(&error) && must_probe => {
+                    let parts = std::mem::take(parts);
+                    return self.probe(planner, &parts, Answer::Known(error));
+                }
                 found => return Next::Done(Answer::Known(found)),
             },
+            Stage::LookingUp(slots) => {
+                let ids: Vec<Vec<u8>> = slots.iter().map(|slot| planner.rounds.take(*slot)).collect();
+                let error = ids.iter().find(|part| is_error(part)).cloned();
+                return Next::Done(Answer::Known(error.unwrap_or_else(|| ids.concat())));
+            }
+            Stage::Probing(probes, answer) => {
+                let has_data = probes.iter().any(|slot| !planner.rounds.take(*slot).is_empty());
+                let answer = std::mem::replace(answer, Answer::Known(Vec::new()));
+                return Next::Done(if has_data { answer } else { Answer::Known(Vec::new()) });
+            }
         };
         planner.rounds.takes_locks = true;
         let nothing = planner.nothing(self.blocking);
-        if !self.blocking.takes || parts.len() == 1 {
+        if self.blocking.takes.is_none() && must_probe {
+            let reads = parts.iter().map(|part| self.run(planner, part, Action::Try)).collect();
+            return self.probe(planner, &parts, Answer::Joined(reads, nothing));
+        }
+        if self.blocking.takes.is_none() || parts.len() == 1 {
             return Next::Done(Answer::Joined(
                 parts.iter().map(|part| self.run(planner, part, planner.action_or(Action::Try))).collect(),
                 nothing,
             ));
         }
-        let Some(first) = parts.pop_front() else { return Next::Done(Answer::Known(nothing)) };
-        // A reattempt must not leave an element to a woken client only to pop from a later key.
-        let action = if planner.scope.is_reattempt() { Action::LastAttempt } else { Action::Try };
-        self.stage = Stage::Taking(self.run(planner, &first, action), parts);
+        let Some(first) = parts.front() else { return Next::Done(Answer::Known(nothing)) };
+        // Without probes, a blocked client skips keys of other types.
+        let action = if is_blocked && !must_probe { Action::LastAttempt } else { Action::Try };
+        self.stage = Stage::Taking(self.run(planner, first, action), parts);
+        Next::Wait(Plan::Each(self))
+    }
+
+    /// A key of another type is an error to a blocked client only once one of its keys has data.
+    fn probe(mut self, planner: &mut Planner<'_>, parts: &VecDeque<Argv>, answer: Answer) -> Next {
+        planner.rounds.takes_locks = true;
+        let probes = parts.iter().map(|part| self.run(planner, part, Action::Probe)).collect();
+        self.stage = Stage::Probing(probes, answer);
         Next::Wait(Plan::Each(self))
     }
 

@@ -124,6 +124,7 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
         30 => Scope::Backup,
         31 => Scope::Correlation,
         32 => Scope::Query,
+        33 => Scope::FirstPass,
         8 | 9 | 17 | 18 | 20 | WITH_PASS.. => Scope::Retired,
         _ => return Err(Malformed),
     };

@@ -14,6 +14,8 @@ pub(crate) enum Scope {
     LongRunningLimited,
     /// A command over partitions, on exactly the routed ones.
     Partitions,
+    /// Like `Partitions`, for the first of an invalidation's passes: [`crate::partition::running_invalidations`].
+    FirstPass,
     /// This node's part of a command over all nodes.
     Node,
     /// A transaction: the arguments are its encoded form.
@@ -24,9 +26,9 @@ pub(crate) enum Scope {
     Attempt,
     /// An attempt of a client that has blocked: a key of another type counts as empty, not as an error.
     Reattempt,
-    /// The attempt at the timeout. It also takes data that others were woken for: they may never retry.
+    /// The attempt at the timeout. Its empty reply, too, waits for the writes that it has seen.
     LastAttempt,
-    /// A blocking command's query of one key before its first attempt: [`commands::table::KeyLookup`].
+    /// A blocking command's query of its keys before its first attempt: [`commands::table::KeyLookup`].
     KeyLookup,
     /// Gets an empty reply as soon as an attempt of this command may find data. Its last argument is not the
     /// command's, but the time at which the client blocked.
@@ -81,6 +83,11 @@ impl Scope {
                 | Scope::Correlation
                 | Scope::Query
         )
+    }
+
+    /// Whether it runs on exactly the routed partitions.
+    pub(crate) fn is_share(self) -> bool {
+        matches!(self, Scope::Partitions | Scope::FirstPass)
     }
 
     /// Whether its reply is empty if there is no data.

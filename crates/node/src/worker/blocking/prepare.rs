@@ -2,8 +2,16 @@
 
 use super::Blocked;
 use crate::wire::frame::Argv;
+use cluster::FeatureLevel;
 use commands::table::Blocking;
 use commands::{Args, Command};
+use protocol::Value;
+
+/// A form of the command that asks for the ids of the keys at these positions.
+pub(super) struct Lookup {
+    pub(super) positions: Vec<usize>,
+    pub(super) argv: Argv,
+}
 
 impl Blocked {
     /// Replaces the placeholder arguments with the results of the lookups.
@@ -20,9 +28,19 @@ impl Blocked {
     }
 }
 
-/// The lookups: each key's position and its lookup command. Linear in the number of arguments.
-pub(super) fn lookups_of(command: &Command, blocking: &Blocking, args: Args<'_>) -> Vec<(usize, Argv)> {
+/// The lookups, last key first. Linear in the number of arguments.
+pub(super) fn lookups_of(
+    command: &Command,
+    blocking: &Blocking,
+    args: Args<'_>,
+    level: FeatureLevel,
+) -> Vec<Lookup> {
     let positions = keys_to_look_up(command, blocking, args);
+    if !positions.is_empty() && level >= FeatureLevel::V0_2 {
+        // One read of all keys, so that the ids are those of one moment.
+        let positions = command.key_positions(args).collect();
+        return vec![Lookup { positions, argv: Argv::copy_of(args.as_slice()) }];
+    }
     let (Some(on_some), Some(first)) = (blocking.on_some, positions.first()) else { return Vec::new() };
     let keys = command.key_positions(args).count();
     // Every lookup ends with its key and its placeholder, so all share the first one's prefix.
@@ -30,9 +48,20 @@ pub(super) fn lookups_of(command: &Command, blocking: &Blocking, args: Args<'_>)
     let common = one.iter().take(one.len().saturating_sub(2)).map(Vec::as_slice);
     let lookup = |position: usize| {
         let argv = common.clone().chain([args.at(position), args.at(position + keys)]);
-        (position, Argv::copy_of(&argv.collect::<Vec<_>>()))
+        Lookup { positions: vec![position], argv: Argv::copy_of(&argv.collect::<Vec<_>>()) }
     };
     positions.into_iter().map(lookup).collect()
+}
+
+/// The ids in the reply to a lookup; `None` if it is an error.
+pub(super) fn ids_in(mut reply: &[u8]) -> Option<Vec<Vec<u8>>> {
+    let mut ids = Vec::new();
+    while !reply.is_empty() {
+        let Ok(Some((Value::Bulk(id), len))) = protocol::decode(reply) else { return None };
+        ids.push(id);
+        reply = reply.get(len..)?;
+    }
+    Some(ids)
 }
 
 /// Positions of the keys that need a lookup before the first attempt, last key first.

@@ -1,6 +1,6 @@
 //! The primary's side of [`crate::worker::blocking`]: clients of any node blocked on this node's keys.
 
-use crate::base::{ReplyTo, wakes};
+use crate::base::{ReplyTo, SlabId, wakes};
 use crate::partition::Refusal;
 use crate::partition::blocked_clients::Client;
 use crate::wire::Route;
@@ -15,11 +15,12 @@ impl LocalRunner<'_> {
         &mut self,
         call: &Invocation<'_>,
         blocking: &'static Blocking,
+        client_tag: u32,
         routes: &[Route],
     ) -> Result<Outcome, Refusal> {
         let Invocation { command, args, meta, reply_to } = *call;
         let Some((since, own)) = split_last(args) else { return Ok(Outcome::Ready) };
-        let client = Client::new(blocking, Args::new(own), since, reply_to);
+        let client = Client::new(blocking, Args::new(own), since, reply_to, client_tag);
         let is_ready = self.executor(meta, reply_to, |executor| {
             executor.await_data(command, blocking, Args::new(own), routes, &client)
         })?;
@@ -39,6 +40,15 @@ impl LocalRunner<'_> {
         Ok(Outcome::Ready)
     }
 
+    /// Removes the clients that blocked over a link that is gone.
+    pub(crate) fn forget_blocked_on(&mut self, link: SlabId) {
+        let mut woken = Vec::new();
+        for cell in self.env.cells.iter() {
+            cell.state.lock().forget_blocked_on_link(self.env.worker(), link, self.env.wall, &mut woken);
+        }
+        self.queues.deliveries.extend(woken.into_iter().map(wakes));
+    }
+
     /// Wakes clients for data that the client woken earlier never fetched; its node may have failed.
     pub(crate) fn sweep_blocked(&mut self) {
         if !self.env.shared.clients.has_blocked.load(Ordering::Relaxed) {
@@ -51,9 +61,8 @@ impl LocalRunner<'_> {
                 any = true;
                 continue;
             };
-            let state = &mut *state;
             if !state.blocked.is_empty() {
-                state.blocked.sweep(&state.store, self.env.wall, &mut woken);
+                state.sweep_blocked(self.env.wall, &mut woken);
                 any |= !state.blocked.is_empty();
             }
         }

@@ -1,17 +1,15 @@
 //! How blocking ends: a reply, timeout, CLIENT UNBLOCK or disconnect. The client leaves all its wait queues.
 
-use super::{Blocked, By, End, State, UNBLOCKED};
+use super::{Await, Blocked, By, End, State, UNBLOCKED};
 use crate::base::{Delivery, Owner, ReplyTo, SlabId, wakes};
 use crate::partition::Refusal;
-use crate::shared::Routing;
 use crate::wire::{Request, Scope};
-use crate::worker::{BlockedCommands, Clients, Env, Forward, Meta, Queues, Routes, Sender, Worker, meta_of};
+use crate::worker::{BlockedCommands, Clients, Env, Forward, Queues, Routes, Sender, Worker, meta_of};
 use commands::Args;
 use commands::host::Unblock;
 use protocol::Reply;
 use smallvec::SmallVec;
 use std::cmp::Reverse;
-use std::sync::Arc;
 use stdx::DatabaseSet;
 
 impl Worker {
@@ -19,7 +17,7 @@ impl Worker {
     fn end_blocked(&mut self, key: SlabId, end: End) {
         let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
         match blocked.state {
-            State::Awaiting { .. } => self.stop_waiting(key, end),
+            State::Awaiting => self.stop_waiting(key, end),
             State::Attempting | State::LookingUp | State::Gated { by: By::Lookup, .. } => {
                 blocked.end = blocked.end.filter(|_| end == End::TimedOut).or(Some(end));
             }
@@ -27,10 +25,9 @@ impl Worker {
         }
     }
 
-    /// Replies that there is no data. After a timeout that takes a last attempt, an ordinary read: the client
-    /// may have yielded to another, or the write that emptied its keys may be unconfirmed.
+    /// Replies that there is no data. After a timeout that takes a last attempt, an ordinary read: a wake-up
+    /// may be on its way, or the write that emptied the client's keys may be unconfirmed.
     pub(super) fn stop_waiting(&mut self, key: SlabId, end: End) {
-        self.cancel_awaits(key);
         let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
         if end == End::TimedOut && self.env.shared.has_transactions() {
             (blocked.request.scope, blocked.end) = (Scope::LastAttempt, Some(End::Nothing));
@@ -45,44 +42,36 @@ impl Worker {
         self.answer_blocked(key, out);
     }
 
-    /// Removes the client from all its wait queues.
-    pub(super) fn cancel_awaits(&mut self, key: SlabId) {
+    /// Removes the client from all its wait queues. `has_attempted`: an attempt has run since it was queued.
+    pub(super) fn cancel_awaits(&mut self, key: SlabId, has_attempted: bool) {
         let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
-        let State::Awaiting { forwards, here } = &mut blocked.state else { return };
-        let (forwards, here) = (std::mem::take(forwards), std::mem::take(here));
-        let (command, round, parts) = (blocked.command, blocked.round, blocked.parts.clone());
-        let request = blocked.request.clone();
-        let reply_to = self.env.reply_to(Owner::Blocked(key), round);
-        for argv in here.into_iter().filter_map(|part| parts.get(part)) {
-            let list: SmallVec<[&[u8]; 16]> = argv.iter().collect();
-            let args = Args::new(&list);
-            let meta = meta_of(&request, self.env.now);
-            let Some(partitions) =
-                self.env.partitions_of(&command.awaited(), args, &Meta { scope: Scope::Keys, ..meta })
-            else {
+        let (command, awaits) = (blocked.command, std::mem::take(&mut blocked.awaits));
+        // An attempt dequeues its client wherever it looks, but it may stop at the first of several primaries.
+        let is_dequeued = has_attempted && awaits.len() == 1;
+        for Await { request, routes, reply_to, sent } in awaits {
+            if let Some((link, id)) = sent {
+                let is_unanswered = self.peers.take_forward(id).is_some();
+                if (is_unanswered || !is_dequeued) && self.peers.link(link).is_some() {
+                    self.sender().cancel_request(link, id, request, routes, reply_to);
+                }
                 continue;
-            };
-            let routes: Routes = partitions.iter().map(|id| self.env.routing.route(*id)).collect();
-            // If this is refused, the end of the primary epoch has already woken the client.
-            let _: Result<(), Refusal> = self.local().executor(&meta, reply_to, |executor| {
-                executor.cancel_await(command, args, &routes, reply_to)
-            });
-        }
-        for id in forwards {
-            if let Some(forward) = self.peers.take_forward(id) {
-                self.sender().cancel_forward(id, &forward);
             }
+            let list: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+            let meta = meta_of(&request, self.env.now);
+            // If this is refused, the end of the primary epoch has already dequeued the client.
+            let _: Result<(), Refusal> = self.local().executor(&meta, reply_to, |executor| {
+                executor.cancel_await(command, Args::new(&list), &routes, reply_to)
+            });
         }
     }
 
-    /// Has the clients that wait in these databases try again. They began to wait under the routing `before`.
-    pub(crate) fn wake_blocked_in(&mut self, databases: DatabaseSet, before: &Arc<Routing>) {
+    /// Has the clients that wait in these databases try again.
+    pub(crate) fn wake_blocked_in(&mut self, databases: DatabaseSet) {
         for key in self.blocking.blocked.keys() {
             let Some(blocked) = self.blocking.blocked.get(key) else { continue };
-            if databases.contains(blocked.request.db) && matches!(blocked.state, State::Awaiting { .. }) {
-                let routing = std::mem::replace(&mut self.env.routing, Arc::clone(before));
-                self.cancel_awaits(key);
-                self.env.routing = routing;
+            if databases.contains(blocked.request.db) && matches!(blocked.state, State::Awaiting) {
+                // Their keys may be in other partitions now.
+                self.cancel_awaits(key, false);
                 self.begin_round(key);
             }
         }
@@ -122,7 +111,7 @@ impl Worker {
     /// Drops the blocking command of a closed connection.
     pub(crate) fn forget_blocked(&mut self, connection: SlabId) {
         if let Some(key) = self.blocking.by_connection.remove(&connection) {
-            self.cancel_awaits(key);
+            self.cancel_awaits(key, false);
             if let Some(blocked) = self.blocking.blocked.remove(key) {
                 self.clients.note_blocked(&self.env, blocked.reply_to, false);
             }
@@ -130,6 +119,12 @@ impl Worker {
     }
 
     pub(super) fn answer_blocked(&mut self, key: SlabId, reply: Vec<u8>) {
+        // An error may be a refusal to run the attempt.
+        let is_attempt = |blocked: &Blocked| !matches!(blocked.state, State::Awaiting);
+        self.cancel_awaits(
+            key,
+            self.blocking.blocked.get(key).is_some_and(is_attempt) && !reply.starts_with(b"-"),
+        );
         let Some(blocked) = self.blocking.blocked.remove(key) else { return };
         if let Owner::Connection(connection) = blocked.reply_to.owner {
             self.blocking.by_connection.remove(&connection);
@@ -143,14 +138,31 @@ impl Worker {
 impl Sender<'_> {
     /// Cancels a forwarded request at the node that holds it.
     pub(crate) fn cancel_forward(&mut self, id: SlabId, forward: &Forward) {
-        let mut request = Request { scope: Scope::Cancel, ..forward.request.clone() };
+        self.cancel_request(
+            forward.link,
+            id,
+            forward.request.clone(),
+            forward.routes.clone(),
+            forward.reply_to,
+        );
+    }
+
+    fn cancel_request(
+        &mut self,
+        link: SlabId,
+        id: SlabId,
+        request: Request,
+        routes: Routes,
+        reply_to: ReplyTo,
+    ) {
+        let mut request = Request { scope: Scope::Cancel, ..request };
         request.argv.push(&id.to_bits().to_le_bytes());
         // The cancel is ordered with the client's other requests; its reply is discarded.
-        let discarded_reply = match forward.reply_to.owner {
-            Owner::Blocked(_) => ReplyTo { slot: 0, ..forward.reply_to },
+        let discarded_reply = match reply_to.owner {
+            Owner::Blocked(_) => ReplyTo { slot: 0, ..reply_to },
             _ => self.env.discarded_reply(),
         };
-        self.forward(forward.link, forward.routes.clone(), request, discarded_reply, self.env.deadline());
+        self.forward(link, routes, request, discarded_reply, self.env.deadline());
     }
 }
 
@@ -158,7 +170,7 @@ impl Clients {
     /// Updates statistics and the slow log when a blocking command is answered.
     fn account_blocked(&self, env: &Env, blocked: &Blocked, connection: SlabId, reply: &[u8]) {
         let nanos = match blocked.state {
-            State::Awaiting { .. } => 0,
+            State::Awaiting => 0,
             _ => env.shared.clock.mono().0 - blocked.began.0,
         };
         self.account_late(env, connection, (blocked.command, &blocked.request.argv), nanos, reply);

@@ -14,7 +14,6 @@
 //! Keys that were invalidated by tag or prefix go the same way, once a sweep has marked them as expired.
 
 use crate::base::wakes;
-use crate::partition::State;
 use crate::partition::locks::Cell;
 use crate::worker::{Cron, Env, Notifications, Queues};
 use commands::events::Event;
@@ -139,6 +138,7 @@ impl Cron {
             return swept.work;
         }
         state.maintain_cache_leases(env.wall);
+        state.expire_invalidations(env.now);
         if env.routing.map.members.len() > 1 {
             // Where there are replicas, this has been done with every write.
             state.change_times.stamp(|| env.shared.clock.mono());
@@ -168,8 +168,7 @@ impl Cron {
         let garbage = state.store.take_garbage();
         let mut woken = Vec::new();
         if !state.blocked.is_empty() {
-            let State { blocked, store, .. } = &mut *state;
-            blocked.wake(store, env.wall, &mut woken);
+            state.wake_blocked(env.wall, &mut woken);
         }
         env.shared.note_events(notify.buffers().0);
         drop(state);

@@ -422,12 +422,15 @@ impl<'w> BatchRunner<'w> {
         {
             return None;
         }
+        let has_blocked = !state.blocked.is_empty();
         let mut access = [access(location.partition, state, false)];
         let placed = [Placed { key: args.at(1), locator: location.locator, access: 0 }];
         let mut reply = Reply::new(out, self.version);
         // With one key there is nothing to fan out.
         let run = match command.run {
             Run::Fanout { local, .. } => *local,
+            // A lease that has run out goes to the client that has waited longest.
+            Run::Blocking(_) if has_blocked => return None,
             Run::Blocking(blocking) => blocking.attempt,
             run => run,
         };
@@ -511,7 +514,7 @@ impl CommitContext<'_> {
             self.garbage.push(state.store.take_garbage());
         }
         if !state.blocked.is_empty() {
-            state.blocked.wake(&state.store, self.wall, &mut self.woken);
+            state.wake_blocked(self.wall, &mut self.woken);
         }
         if let Some(invalidations) = &mut state.invalidations {
             invalidations.made_by(ReplyTo { slot: self.to_come.gated(), ..self.reply_to });

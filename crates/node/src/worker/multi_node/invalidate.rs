@@ -8,21 +8,24 @@
 //! or in a value that a client computes from it. So passes are repeated until no partition has seen a write
 //! of such a key between two of them ([`store::Partition::probe`]). No such key existed anywhere when the
 //! last pass began, and that pass has voided all earlier cache leases. If writes keep coming, a transaction
-//! ends it.
+//! ends it. Usually two passes do, because such writes and leases wait between the first and the second
+//! ([`crate::partition::running_invalidations`]).
 //!
 //! A primary answers with an array of little-endian numbers: two bytes for each partition that it has left
 //! out, and eight for a digest of the others' probes.
 
 use super::scatter_gather::{Kind, half_done};
-use crate::base::transaction_id::Mode;
 use crate::base::{Delivery, IN_DOUBT, ReplyTo};
 use crate::execute::Executed;
 use crate::partition::Refusal;
+use crate::partition::running_invalidations::Target;
 use crate::wire::{Request, Route, Scope};
 use crate::worker::{Hints, Invocation, LocalRunner, Meta, Outcome, Worker, meta_of};
+use cluster::FeatureLevel;
 use commands::table::PartitionFn;
 use commands::{Args, Command, Gather, Merge};
 use protocol::{Reply, Value};
+use std::sync::Arc;
 use stdx::hash::mix64;
 use stdx::{Mono, PartitionId, Random};
 
@@ -78,7 +81,11 @@ impl Worker {
     ) {
         let Invocation { command, args, meta, .. } = *call;
         let state = Invalidating { command, request: meta.request(args), deadline: meta.deadline, progress };
-        let meta = Meta { scope: Scope::Partitions, ..*meta };
+        let routing = &self.env.routing;
+        let holds_writes = progress.passes == 0
+            && routing.layout().width(meta.db) > 1
+            && routing.map.feature_level() >= FeatureLevel::V0_2;
+        let meta = Meta { scope: if holds_writes { Scope::FirstPass } else { Scope::Partitions }, ..*meta };
         self.start_shares(&Invocation { meta: &meta, ..*call }, shares, Kind::Invalidation(Box::new(state)));
     }
 
@@ -133,12 +140,13 @@ impl LocalRunner<'_> {
         routes: &[Route],
         out: &mut Vec<u8>,
     ) -> Result<Executed, Refusal> {
-        let Invocation { args, meta, reply_to, .. } = *call;
+        let Invocation { command, args, meta, reply_to } = *call;
+        let target = Arc::new(Target::of(meta.db, command, args));
         let (mut gather, mut total, mut digest) = (Gather::new(Random::seeded(0)), Executed::default(), 0u64);
         self.executor(meta, reply_to, |executor| {
             executor.check(routes)?;
             for route in routes {
-                let done = match executor.partition(local, args, (*route, Mode::Exclusive), &mut gather) {
+                let done = match executor.invalidate(local, args, &target, *route, &mut gather) {
                     Ok(done) => done,
                     Err(refusal) if routes.len() == 1 => return Err(refusal),
                     Err(_) => {

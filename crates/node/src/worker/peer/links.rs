@@ -300,8 +300,7 @@ impl Worker {
             }
         }
         if self.env.shared.clients.has_blocked.load(Ordering::Relaxed) {
-            let worker = self.env.worker();
-            self.env.cells.iter().for_each(|cell| cell.state.lock().blocked.forget_link(worker, link_id));
+            self.local().forget_blocked_on(link_id);
         }
         self.lose_all(link_id, link.peer.node);
         self.settle();

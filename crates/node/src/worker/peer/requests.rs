@@ -62,6 +62,7 @@ impl Worker {
                 return self.transaction_runner().take_remote_message(
                     request.encoded_args(),
                     routes.routes,
+                    routes.client,
                     reply_to,
                 );
             }
@@ -138,7 +139,7 @@ impl Worker {
         ) {
             Err(Refusal::NotNow)
         } else {
-            self.run_for_peer((command, args), request, &routes.routes, reply_to, &mut out)
+            self.run_for_peer((command, args), request, routes, reply_to, &mut out)
         };
 
         let may_wait = is_plain
@@ -166,7 +167,7 @@ impl Worker {
         &mut self,
         (command, args): (Option<&'static Command>, Args<'_>),
         request: RequestRef<'_>,
-        routes: &[Route],
+        DeferredRoutes { routes, client, .. }: &DeferredRoutes,
         reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Result<Outcome, Refusal> {
@@ -200,7 +201,7 @@ impl Worker {
         if !self.env.agrees_with_routes(&call, routes) {
             return Err(Refusal::Stale);
         }
-        let outcome = self.run_here(&call, routes, out)?;
+        let outcome = self.run_here_for(&call, *client, routes, out)?;
         // Running a command on partitions has read the clock at its end, for the lease.
         if self.env.now == started {
             self.env.now = self.env.shared.clock.mono();

@@ -13,6 +13,7 @@ pub(crate) fn find(scope: Scope, args: Args<'_>) -> Option<&'static Command> {
         Scope::Keys
         | Scope::LongRunning
         | Scope::Partitions
+        | Scope::FirstPass
         | Scope::Node
         | Scope::Attempt
         | Scope::Reattempt

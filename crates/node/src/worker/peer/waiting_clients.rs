@@ -1,6 +1,7 @@
 //! A peer's clients whose requests have not taken effect here yet: their later requests wait behind those.
 
-use crate::base::IdHasher;
+use crate::base::{IdHasher, Owner, ReplyTo};
+use crate::worker::PeerLinks;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::hash::BuildHasherDefault;
@@ -16,6 +17,14 @@ pub(crate) struct WaitingClients {
     in_transactions: ById<u32>,
     /// Those requests whose clients were killed.
     cancelled: Vec<u64>,
+}
+
+impl PeerLinks {
+    /// The client number of this request of a transaction; 0 unless it came over a link.
+    pub(crate) fn client_in_transaction(&self, reply_to: ReplyTo) -> u32 {
+        let Owner::Link(link) = reply_to.owner else { return 0 };
+        self.links.get(link).and_then(|it| it.waiting.in_transactions.get(&reply_to.slot)).map_or(0, |it| *it)
+    }
 }
 
 impl WaitingClients {

@@ -128,7 +128,9 @@ impl Worker {
                 Err(text) => Some(refuse(&text, meta, out)),
             },
             // A share that returned unexecuted: its partitions may have different primaries by now.
-            (Scope::Partitions, Run::Partitions { merge, .. }) => self.scatter_partitions(call, merge, out),
+            (scope, Run::Partitions { merge, .. }) if scope.is_share() => {
+                self.scatter_partitions(call, merge, out)
+            }
             (Scope::Keys | Scope::Partitions, Run::Scan) => self.attempt_scan(call, out),
             (Scope::Keys, Run::Blocking(blocking)) => self.attempt_blocking(call, blocking, out),
             (
@@ -208,9 +210,21 @@ impl Worker {
     }
 
     /// Runs a request on local partitions, as one step or else as a transaction. `Err` if it did not run.
+    #[inline]
     pub(crate) fn run_here(
         &mut self,
         call: &Invocation<'_>,
+        routes: &[Route],
+        out: &mut Vec<u8>,
+    ) -> Result<Outcome, Refusal> {
+        self.run_here_for(call, 0, routes, out)
+    }
+
+    /// Like [`Worker::run_here`], for the client that has this number on the link of the request.
+    pub(crate) fn run_here_for(
+        &mut self,
+        call: &Invocation<'_>,
+        client_tag: u32,
         routes: &[Route],
         out: &mut Vec<u8>,
     ) -> Result<Outcome, Refusal> {
@@ -222,7 +236,7 @@ impl Worker {
                 && (routes.len() > 1 || command.key_positions(args).nth(1).is_some())
         };
         self.queues.calls.is_monitored = self.peers.is_monitored(&self.env, call.reply_to);
-        let ran = self.local().run_one_step(call, routes, out);
+        let ran = self.local().run_one_step(call, client_tag, routes, out);
         match ran {
             Ok(_) => self.peers.report_calls(&self.env, &mut self.queues, call.reply_to),
             // They were undone.

@@ -82,7 +82,7 @@ impl Env {
         let mut needed: SmallVec<[PartitionId; 8]> = SmallVec::new();
         each_use((meta.scope, meta.db), command, args, |db, command, args| {
             agrees &= layout.closed() != Some(db);
-            if meta.scope != Scope::Partitions && self.routing.map.stores().emptied_at(db) > 0 {
+            if !meta.scope.is_share() && self.routing.map.stores().emptied_at(db) > 0 {
                 command.add_partitions(args, (layout, db), &mut needed);
             }
         });

@@ -100,7 +100,7 @@ impl TransactionRunner<'_> {
                     self.abort(&mut group, Kind::Abort);
                     self.answer_all(&mut group, &reply)
                 }
-                Turn::Ended => return self.transactions.remove_group(key, &group),
+                Turn::Ended => return self.transactions.remove_group(key, &mut group),
                 Turn::Wait(phase) => {
                     if phase == Phase::Yielded {
                         self.transactions.yielded.push_back(key);
@@ -281,6 +281,7 @@ impl TransactionRunner<'_> {
         match refused {
             Refused::Conflict(conflict) => group.note_conflict(conflict),
             Refused::NeedsLocks => {}
+            Refused::BehindBlocked(member) => group.cut(usize::from(member)),
             _ if group.client().is_none() => {
                 for part in group.split() {
                     let key = self.transactions.groups.insert(Some(Box::new(part)));

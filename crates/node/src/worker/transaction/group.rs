@@ -2,7 +2,8 @@
 //!
 //! A hot key allows one transaction per round trip. So requests for a key that a transaction of the same
 //! worker is writing collect in a successor, and run there one after the other. Any failure of such a group,
-//! except a conflict, splits it by client, so that no request fails because of another.
+//! except a conflict, splits it by client, so that no request fails because of another. A group is also cut
+//! in two where a request wakes blocked clients that have to be served before a later one.
 
 use super::member::Member;
 use crate::base::{Outgoing, Published, ReplyTo, SlabId, TransactionId};
@@ -65,6 +66,8 @@ pub(crate) struct Attempt {
 /// A transaction.
 pub(crate) struct Group {
     pub(crate) members: Vec<Member>,
+    /// Requests that were cut off; they become a transaction when this one has ended.
+    pub(crate) rest: Vec<Member>,
     pub(crate) phase: Phase,
     /// Creation time in wall-clock microseconds. Retries keep it, so that it eventually becomes the oldest.
     pub(crate) age_us: u64,
@@ -95,6 +98,7 @@ impl Group {
             bytes: member.len_bytes(),
             bytes_max: BYTES_MAX,
             members: vec![member],
+            rest: Vec::new(),
             phase: Phase::Collecting,
             age_us,
             attempt: Attempt::default(),
@@ -152,10 +156,26 @@ impl Group {
         self.members[1..].iter().all(|other| other.reply_to.is_same_client(first)).then_some(first)
     }
 
+    /// Leaves the requests from this one on to a later transaction.
+    pub(crate) fn cut(&mut self, at: usize) {
+        let mut rest = self.members.split_off(at.clamp(1, self.members.len()));
+        rest.append(&mut self.rest);
+        self.rest = rest;
+    }
+
+    /// The transaction of the requests that were cut off, if any.
+    pub(crate) fn take_rest(&mut self) -> Option<Group> {
+        let mut members = std::mem::take(&mut self.rest).into_iter();
+        let first = Group::new(members.next()?, self.age_us);
+        let mut group = Group { phase: Phase::BackingOff, needs_locks: true, ..first };
+        members.for_each(|member| group.add(member));
+        Some(group)
+    }
+
     /// One group for each client, with its requests in their order.
     pub(crate) fn split(&mut self) -> Vec<Group> {
         let mut groups: Vec<Group> = Vec::new();
-        for member in std::mem::take(&mut self.members) {
+        for member in self.members.drain(..).chain(self.rest.drain(..)) {
             match groups.iter_mut().find(|group| group.members[0].reply_to.is_same_client(member.reply_to)) {
                 Some(group) => group.add(member),
                 None => groups.push(Group {

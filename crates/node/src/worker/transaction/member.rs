@@ -162,7 +162,16 @@ impl Member {
     /// Whether it may share a transaction with other requests. A WATCH would miss their changes.
     pub(crate) fn may_share(&self) -> bool {
         let locks_all = |it: &Statement| it.command.run.is_everywhere() || it.command.is(ConnectionOp::Sync);
-        self.watches.is_empty() && !self.has_pauses && !self.statements.iter().any(locks_all)
+        self.watches.is_empty()
+            && !self.has_pauses
+            && !self.goes_first()
+            && !self.statements.iter().any(locks_all)
+    }
+
+    /// Whether it is the attempt of a client that may have been woken. Other requests may wait for that, so
+    /// it neither shares their transaction nor follows it.
+    pub(crate) fn goes_first(&self) -> bool {
+        self.scope.is_reattempt()
     }
 
     /// Whether it is one LMOVE or RPOPLPUSH that will run.

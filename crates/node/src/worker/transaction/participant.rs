@@ -25,10 +25,16 @@ type Taken = (Vec<u8>, u32);
 
 impl TransactionRunner<'_> {
     /// A message that has come over a link.
-    pub(crate) fn take_remote_message(&mut self, argv: &[u8], routes: Routes, reply_to: ReplyTo) {
+    pub(crate) fn take_remote_message(
+        &mut self,
+        argv: &[u8],
+        routes: Routes,
+        client_tag: u32,
+        reply_to: ReplyTo,
+    ) {
         let taken = match self.env.serve_split_read(argv, &routes) {
             Some(response) => Some((response, 0)),
-            None => self.take_transaction_message(argv, routes, SmallVec::new(), reply_to),
+            None => self.take_transaction_message(argv, routes, SmallVec::new(), client_tag, reply_to),
         };
         if let (Some(response), Owner::Link(link)) = (self.gate_response(taken, reply_to), reply_to.owner) {
             self.peers.respond(
@@ -50,7 +56,8 @@ impl TransactionRunner<'_> {
         clients: SmallVec<[ReplyTo; 1]>,
         reply_to: ReplyTo,
     ) -> Option<Vec<u8>> {
-        let taken = self.take_transaction_message(&argv.bytes, routes, clients, reply_to);
+        let client_tag = clients.first().map_or(0, |client| self.peers.client_in_transaction(*client));
+        let taken = self.take_transaction_message(&argv.bytes, routes, clients, client_tag, reply_to);
         self.gate_response(taken, reply_to)
     }
 
@@ -76,6 +83,7 @@ impl TransactionRunner<'_> {
         argv: &[u8],
         routes: Routes,
         clients: SmallVec<[ReplyTo; 1]>,
+        client_tag: u32,
         reply_to: ReplyTo,
     ) -> Option<Taken> {
         let mut body = ArgvIter { bytes: argv };
@@ -94,6 +102,7 @@ impl TransactionRunner<'_> {
                     if let Owner::Link(link) = reply_to.owner { Some((reply_to.worker, link)) } else { None };
                 let (mut step, until) =
                     (Step::new(header, routes, link, clients), self.env.now + header.patience);
+                step.client_tag = client_tag;
                 let taken = self.run_step(&mut step, body.bytes, reply_to, until);
                 if taken.is_none() {
                     self.env.stat(Counter::TransactionWaits, 1);

@@ -104,7 +104,7 @@ impl Transactions {
         let groups = self.groups.keys().into_iter().filter_map(|key| self.group(key));
         let reads = self.split_reads.keys().into_iter().filter_map(|key| self.split_reads.get(key));
         groups
-            .flat_map(|group| &group.members)
+            .flat_map(|group| group.members.iter().chain(&group.rest))
             .chain(reads.map(|read| &read.member))
             .any(|member| member.uses_database(db))
     }
@@ -123,7 +123,7 @@ impl Transactions {
     }
 
     fn enqueue(&mut self, env: &Env, member: Member, needs_locks: bool) {
-        let keys = env.keys_of(&member);
+        let keys = if member.goes_first() { SmallVec::new() } else { env.keys_of(&member) };
         let connection = if let Owner::Connection(key) = member.reply_to.owner { Some(key) } else { None };
         let leads_pipeline = !member.has_scripts() && env.shared.has_transactions();
         let others = || keys.iter().filter_map(|key| self.by_key.get(key).copied());
@@ -188,7 +188,14 @@ impl Transactions {
     }
 
     /// A transaction has ended: its successors start.
-    pub(super) fn remove_group(&mut self, key: SlabId, group: &Group) {
+    pub(super) fn remove_group(&mut self, key: SlabId, group: &mut Group) {
+        if let Some(mut rest) = group.take_rest() {
+            // It takes the place of the whole, so later requests still follow it.
+            rest.keys = std::mem::take(&mut group.keys);
+            rest.successors = std::mem::take(&mut group.successors);
+            *self.groups.get_mut(key).expect("it is removed only here") = Some(Box::new(rest));
+            return self.ready.push_back(key);
+        }
         let transactions = &mut *self;
         transactions.groups.remove(key);
         for key in &group.successors {

@@ -34,6 +34,7 @@ impl LocalRunner<'_> {
             now: self.env.now,
             wall: self.env.wall,
             reply_to,
+            client_tag: 0,
             to_replicate: &mut self.queues.to_replicate,
             defers_replication: false,
             // With `acks primary` nothing else would slow writers down to what replicas take.
@@ -68,11 +69,13 @@ impl LocalRunner<'_> {
         result
     }
 
-    /// Runs a request under the mutexes of its partitions. `Err` if it was not run.
+    /// Runs a request under the mutexes of its partitions. `Err` if it was not run. `client_tag` is the
+    /// number of its client on the link that it came over, or 0.
     // long function: one arm for each kind of request.
     pub(crate) fn run_one_step(
         &mut self,
         call: &Invocation<'_>,
+        client_tag: u32,
         routes: &[Route],
         out: &mut Vec<u8>,
     ) -> Result<Outcome, Refusal> {
@@ -94,7 +97,9 @@ impl LocalRunner<'_> {
                 self.answer_from_copies(call, out);
                 return Ok(Outcome::Ready);
             }
-            (Scope::Partitions, Run::Partitions { local, .. }) if command.has(Properties::INVALIDATES) => {
+            (scope, Run::Partitions { local, .. })
+                if scope.is_share() && command.has(Properties::INVALIDATES) =>
+            {
                 self.run_invalidation(call, local, routes, out)?
             }
             // Each partition yields only a number or a key, so lock them once for all.
@@ -136,7 +141,7 @@ impl LocalRunner<'_> {
             (Scope::Transaction, _) => self.run_transaction(call, routes, out)?,
             (Scope::Watch, _) => self.env.run_watch(call, routes, out)?,
             (Scope::Await, Run::Blocking(blocking)) => {
-                return self.run_await(call, blocking, routes);
+                return self.run_await(call, blocking, client_tag, routes);
             }
             (Scope::Cancel, Run::Blocking(_)) => {
                 return self.run_cancel(call, routes);
@@ -152,6 +157,7 @@ impl LocalRunner<'_> {
             (_, Run::Read(_) | Run::Write(_) | Run::Fanout { .. } | Run::Blocking(_)) => {
                 let mut reply = Reply::new(out, meta.version);
                 self.executor(meta, reply_to, |executor| {
+                    executor.client_tag = client_tag;
                     executor.keys(command, &command.run, (args, meta.locations), routes, &mut reply)
                 })?
             }

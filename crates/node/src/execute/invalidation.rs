@@ -1,0 +1,69 @@
+//! One partition's share of an invalidation's pass, and the commands that wait between two passes.
+
+use crate::base::transaction_id::Mode;
+use crate::execute::{Executed, Executor, access};
+use crate::partition::running_invalidations::{KeyUse, Target};
+use crate::partition::{ALL_KEYS, Blocker, LockedState, Refusal};
+use crate::transaction::Conflict;
+use crate::wire::{Route, Scope};
+use commands::table::PartitionFn;
+use commands::{Args, Command, Gather, WriteCtx};
+use std::sync::Arc;
+
+impl Executor<'_> {
+    /// Runs an invalidation in one partition.
+    pub(crate) fn invalidate(
+        &mut self,
+        local: PartitionFn,
+        args: Args<'_>,
+        target: &Arc<Target>,
+        route: Route,
+        gather: &mut Gather,
+    ) -> Result<Executed, Refusal> {
+        let mut locked = self.lock(&[route])?;
+        let mut states = locked.states(&[route]);
+        self.admit(&[route], &states)?;
+        let (db, wall) = (self.db, self.wall);
+        if let [(id, state)] = &mut states[..] {
+            self.check_lock(state, ALL_KEYS, Mode::Exclusive)?;
+            if state.has_reserved_key_of(target, self.reply_to.worker, wall) {
+                return Err(Refusal::Locked(Blocker::Ending));
+            }
+            local(
+                &mut WriteCtx::new(db, wall, self.cells.len(), &mut [access(*id, state, self.encodes)]),
+                args,
+                gather,
+            );
+            if self.scope == Scope::FirstPass {
+                state.begin_invalidation(target, self.now);
+            } else {
+                state.end_invalidation(target, self.woken);
+            }
+        }
+        let executed = self.close(&mut states, |_, state| state.dirty_counter_of_all(db));
+        drop(states);
+        Ok(self.finish(locked, executed))
+    }
+
+    /// A key for which the command has to wait until a running invalidation has made its second pass.
+    pub(super) fn key_being_invalidated(
+        &self,
+        states: &mut [LockedState<'_>],
+        command: &Command,
+        args: Args<'_>,
+    ) -> Option<Conflict> {
+        if states.iter().all(|(_, state)| state.running_invalidations.is_empty()) {
+            return None;
+        }
+        command.key_positions(args).filter_map(|at| args.get(at)).find_map(|key| {
+            let partition = self.layout.partition_of(self.db, key);
+            let at = states.binary_search_by_key(&partition, |(id, _)| *id).ok()?;
+            let state = &mut *states[at].1;
+            let key_use = KeyUse { command, args, db: self.db, key };
+            let takes_token = key_use.takes_token(&state.store, self.wall);
+            let is_exposed = |target: &Target| key_use.is_exposed_to(target, takes_token);
+            let is_held = state.running_invalidations.hold(is_exposed, self.reply_to.worker, self.now);
+            is_held.then(|| Conflict { partition, key: state.store.hash(key) })
+        })
+    }
+}

@@ -1,0 +1,314 @@
+//! The clients that are blocked on one key: which of them are woken, and which commands wait for those.
+
+use super::{Client, ClientKey, Intent, Place};
+use crate::base::transaction_id::Mode;
+use crate::base::{Owner, ReplyTo, TransactionId};
+use commands::Properties;
+use effect::{Kind, StreamId};
+use smallvec::SmallVec;
+use std::collections::{HashMap, HashSet, VecDeque};
+use stdx::Wall;
+use store::{Group, Partition, Stream, ValueRef};
+
+/// Most exclusive reservations of a key. Their attempts wait for each other when they arrive out of order.
+const EXCLUSIVE_MAX: usize = 32;
+/// Sweeps that a reservation outlasts. The client's node may have failed.
+const SWEEPS_MAX: u8 = 4;
+/// How often pushes behind the reserved elements are held between two sweeps; further ones run at once.
+/// Otherwise the producers of a queue with idle consumers would get one push per round trip.
+const HELD_PUSHES_MAX: u32 = 16;
+
+/// A woken client's right to make its attempt before later commands use the key.
+#[derive(Clone, Copy)]
+pub(super) struct Reservation {
+    /// Exclusive if the attempt takes something: elements, entries of a group or a token.
+    mode: Mode,
+    made_at: Wall,
+    sweeps: u8,
+}
+
+/// The key as the clients would find it.
+#[derive(Clone, Copy)]
+pub(super) struct View<'a> {
+    pub(super) store: &'a Partition,
+    pub(super) now: Wall,
+}
+
+/// The clients of one key.
+pub(super) struct Queue {
+    place: Place,
+    key: Vec<u8>,
+    /// In the order in which they began to wait. A woken one stays until its attempt.
+    clients: VecDeque<Client>,
+    /// How many of them have a reservation, and how many an exclusive one.
+    reserved: usize,
+    exclusive: usize,
+    /// Workers with commands that wait for the reservations.
+    held_workers: SmallVec<[u16; 2]>,
+    held_pushes: u32,
+    /// The last transaction that has locked the key for writing, and the first of its requests to do so.
+    pub(super) writer: Option<(TransactionId, u16)>,
+}
+
+impl Queue {
+    pub(super) fn new(place: Place, key: &[u8]) -> Queue {
+        Queue {
+            place,
+            key: key.to_vec(),
+            clients: VecDeque::new(),
+            reserved: 0,
+            exclusive: 0,
+            held_workers: SmallVec::new(),
+            held_pushes: 0,
+            writer: None,
+        }
+    }
+
+    pub(super) fn clients(&self) -> &VecDeque<Client> {
+        &self.clients
+    }
+
+    pub(super) fn key(&self) -> &[u8] {
+        &self.key
+    }
+
+    pub(super) fn is_reserved(&self) -> bool {
+        self.reserved > 0
+    }
+
+    /// Whether a reservation was made at or before this time.
+    pub(super) fn is_reserved_since(&self, time: Wall) -> bool {
+        self.clients.iter().filter_map(|client| client.reservation).any(|it| it.made_at <= time)
+    }
+
+    /// Queues a client, once even if its command names the key twice.
+    pub(super) fn add(&mut self, client: Client) {
+        let at = self.clients.partition_point(|other| other.since <= client.since);
+        let mut as_old = self.clients.range(..at).rev().take_while(|other| other.since == client.since);
+        if !as_old.any(|other| other.reply_to == client.reply_to) {
+            self.clients.insert(at, client);
+        }
+    }
+
+    /// Removes the first such client. Returns whether something that was reserved for it is free again.
+    pub(super) fn remove(&mut self, is_it: impl Fn(&Client) -> bool, woken: &mut Vec<ReplyTo>) -> bool {
+        let client = self.clients.iter().position(is_it).and_then(|at| self.clients.remove(at));
+        client.is_some_and(|client| self.end_reservation(&client, woken))
+    }
+
+    /// Removes all such clients.
+    pub(super) fn remove_all(&mut self, is_it: impl Fn(&Client) -> bool, woken: &mut Vec<ReplyTo>) {
+        for client in std::mem::take(&mut self.clients) {
+            if is_it(&client) {
+                self.end_reservation(&client, woken);
+            } else {
+                self.clients.push_back(client);
+            }
+        }
+    }
+
+    /// Whether a command has to wait for woken clients. If so, its worker is told when to retry.
+    pub(super) fn holds(&mut self, intent: &Intent, view: View<'_>) -> bool {
+        // A lease that has run out is the next waiter's before the sweep has woken that.
+        let is_token_due = intent.properties.has(Properties::GRANTS_TOKEN)
+            && !view.store.cache_leases.is_held(self.place, view.now);
+        if !self.is_reserved() && !is_token_due {
+            return false;
+        }
+        let is_first =
+            |client: &Client| client.is_exclusive() || (is_token_due && client.wants_token == Some(true));
+        let is_held = if let Some(at) = self.position_of(intent.client) {
+            // A queued client waits only for older ones, so no two wait for each other.
+            self.clients.range(..at).any(is_first)
+        } else if self.exclusive > 0 {
+            let takers = self.clients.iter().filter(|it| it.is_exclusive()).take(self.exclusive);
+            let is_behind = { takers }.all(|client| client.is_unaffected_by(intent));
+            !is_behind || self.holds_push()
+        } else {
+            // A stream's reader loses nothing by further entries.
+            let is_write =
+                intent.mode == Mode::Exclusive && !intent.properties.has(Properties::APPENDS_ENTRY);
+            (is_write && self.is_reserved()) || (is_token_due && self.clients.iter().any(is_first))
+        };
+        if is_held {
+            self.hold_worker(intent.worker);
+        }
+        is_held
+    }
+
+    /// Whether a command would have to wait if the changes made so far had woken their clients.
+    pub(super) fn would_hold(&mut self, intent: &Intent, view: View<'_>) -> bool {
+        let due = self.due(view, false);
+        let is_behind = due.iter().all(|(at, _)| self.clients[*at].is_unaffected_by(intent));
+        !due.is_empty() && (!is_behind || self.holds_push())
+    }
+
+    pub(super) fn hold_worker(&mut self, worker: u16) {
+        if !self.held_workers.contains(&worker) {
+            self.held_workers.push(worker);
+        }
+    }
+
+    pub(super) fn position_of(&self, client: Option<ClientKey>) -> Option<usize> {
+        client.and_then(|_| self.clients.iter().position(|other| other.key == client))
+    }
+
+    /// Wakes the clients that may find data now.
+    pub(super) fn wake(&mut self, view: View<'_>, has_changed: bool, woken: &mut Vec<ReplyTo>) {
+        let mut leaving = HashSet::new();
+        for (at, mode) in self.due(view, has_changed) {
+            let client = &mut self.clients[at];
+            woken.push(client.reply_to);
+            // Readers come back at once, and would otherwise keep a write waiting for ever.
+            if client.key.is_none() || (mode == Mode::Shared && !self.held_workers.is_empty()) {
+                leaving.insert(client.reply_to);
+                continue;
+            }
+            client.reservation = Some(Reservation { mode, made_at: view.now, sweeps: 0 });
+            self.reserved += 1;
+            self.exclusive += usize::from(mode == Mode::Exclusive);
+        }
+        if !leaving.is_empty() {
+            self.clients.retain(|client| !leaving.contains(&client.reply_to));
+        }
+    }
+
+    /// Ends the reservations of clients that have not come.
+    pub(super) fn expire(&mut self, woken: &mut Vec<ReplyTo>) {
+        self.held_pushes = 0;
+        let mut silent = HashSet::new();
+        for client in &mut self.clients {
+            let Some(reservation) = &mut client.reservation else { continue };
+            reservation.sweeps += 1;
+            if reservation.sweeps > SWEEPS_MAX {
+                silent.insert((client.reply_to.worker, client.reply_to.owner));
+            }
+        }
+        if silent.is_empty() {
+            return;
+        }
+        // The other clients of a silent link would hold up the key in turn. They register again if they can.
+        let is_silent = |client: &Client| silent.contains(&(client.reply_to.worker, client.reply_to.owner));
+        let asleep = self.clients.iter().filter(|client| is_silent(client) && client.reservation.is_none());
+        woken.extend(asleep.map(|client| client.reply_to));
+        self.remove_all(is_silent, woken);
+    }
+
+    /// Wakes all clients that are not yet, and the held workers.
+    pub(super) fn dissolve(mut self, woken: &mut Vec<ReplyTo>) {
+        woken.extend(self.clients.iter().filter(|it| it.reservation.is_none()).map(|it| it.reply_to));
+        self.wake_workers(woken);
+    }
+
+    fn holds_push(&mut self) -> bool {
+        self.held_pushes = self.held_pushes.saturating_add(1);
+        self.held_pushes <= HELD_PUSHES_MAX
+    }
+
+    /// Accounts for a client that has left; returns whether it had an exclusive reservation.
+    fn end_reservation(&mut self, client: &Client, woken: &mut Vec<ReplyTo>) -> bool {
+        self.reserved -= usize::from(client.reservation.is_some());
+        self.exclusive -= usize::from(client.is_exclusive());
+        if client.is_exclusive() || self.reserved == 0 {
+            self.wake_workers(woken);
+        }
+        client.is_exclusive()
+    }
+
+    fn wake_workers(&mut self, woken: &mut Vec<ReplyTo>) {
+        woken.extend(self.held_workers.drain(..).map(|worker| ReplyTo {
+            worker,
+            owner: Owner::Retry,
+            slot: 0,
+        }));
+    }
+
+    /// The positions of the clients to wake, each with the mode of its reservation.
+    fn due(&self, View { store, now }: View<'_>, has_changed: bool) -> Vec<(usize, Mode)> {
+        let (db, hash) = self.place;
+        let entry = store.peek(db, &self.key, hash, now);
+        let value = entry.as_ref().map(|entry| entry.value());
+        let kind = value.as_ref().and_then(kind_of);
+        let stream = if let Some(ValueRef::Stream(stream)) = value { Some(stream) } else { None };
+        let stale = || store.peek_stale(db, &self.key, hash, now);
+        let has_value =
+            entry.is_some() || stale().is_some_and(|it| matches!(it.value(), ValueRef::String(_)));
+
+        // What the clients that are on their way will leave.
+        let takers = || self.clients.iter().filter(|it| it.is_exclusive()).take(self.exclusive);
+        let len = value.and_then(|value| value.elements_len()).unwrap_or(0);
+        let mut available =
+            takers().filter_map(|it| it.take).fold(len, |len, it| len.saturating_sub(it.count));
+        let mut is_leased =
+            store.cache_leases.is_held(self.place, now) || takers().any(|it| it.wants_token.is_some());
+        let promised = |name: &[u8]| takers().filter(|it| it.group.as_deref() == Some(name)).count();
+
+        // Groups with new entries whose first consumer has been looked at.
+        let mut seen = HashSet::new();
+        // By group and idle time, the claimable entries for which no client has been woken.
+        let mut claimable = HashMap::new();
+        let (mut due, mut exclusive) = (Vec::new(), self.exclusive);
+        for (at, client) in self.clients.iter().enumerate().filter(|(_, it)| it.reservation.is_none()) {
+            let is_wanted = client.kind.is_none() || client.kind == kind;
+            let consumes =
+                client.group.as_deref().and_then(|name| Some((name, stream?, stream?.group(name)?)));
+            let mode = if let Some((name, stream, group)) = consumes {
+                let has_new = first_new(stream, group).is_some_and(|first| {
+                    seen.insert(name) && stream.range(first, StreamId::MAX).nth(promised(name)).is_some()
+                });
+                let mut claims = |idle_min| {
+                    let all = || stream.claimable(group, idle_min, now).skip(promised(name));
+                    claimable.entry((name, idle_min)).or_insert_with(all).next().is_some()
+                };
+                (has_new || client.claim.is_some_and(&mut claims)).then_some(Mode::Exclusive)
+            } else if let Some(wants_token) = client.wants_token {
+                let takes_token = wants_token && !is_leased && entry.is_none();
+                let wakes = has_value || !is_leased;
+                is_leased |= takes_token;
+                wakes.then_some(Mode::exclusive_if(takes_token))
+            } else if let Some(take) = client.take {
+                (is_wanted && available > 0).then(|| {
+                    available = available.saturating_sub(take.count);
+                    Mode::Exclusive
+                })
+            } else {
+                (is_wanted && has_changed).then_some(Mode::Shared)
+            };
+            exclusive += usize::from(mode == Some(Mode::Exclusive));
+            due.extend(
+                mode.filter(|mode| *mode == Mode::Shared || exclusive <= EXCLUSIVE_MAX).map(|it| (at, it)),
+            );
+        }
+        due
+    }
+}
+
+impl Client {
+    fn is_exclusive(&self) -> bool {
+        self.reservation.is_some_and(|it| it.mode == Mode::Exclusive)
+    }
+
+    /// Whether the command only adds data behind what this client takes.
+    fn is_unaffected_by(&self, intent: &Intent) -> bool {
+        let pushes_behind = match self.group {
+            Some(_) => Some(Properties::APPENDS_ENTRY),
+            None => self.take.and_then(|take| take.pushes_behind),
+        };
+        pushes_behind.is_some_and(|property| intent.properties.has(property))
+    }
+}
+
+/// The first id not yet delivered to a group, if there are such entries.
+fn first_new(stream: &Stream, group: &Group) -> Option<StreamId> {
+    group.last_id().next().filter(|first| stream.newest_id() >= Some(*first))
+}
+
+/// The type of a value, if clients can block on it.
+fn kind_of(value: &ValueRef<'_>) -> Option<Kind> {
+    match value {
+        ValueRef::List(_) => Some(Kind::List),
+        ValueRef::SortedSet(_) => Some(Kind::SortedSet),
+        ValueRef::Stream(_) => Some(Kind::Stream),
+        _ => None,
+    }
+}
