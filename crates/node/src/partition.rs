@@ -32,6 +32,7 @@ pub(crate) use self::key_locks::{ALL_KEYS, Blocker, locked_out};
 pub(crate) use self::locks::{CachedGuard, Locked, LockedState, PartitionLocks};
 pub(crate) use self::min_replicas::NO_REPLICAS;
 pub(crate) use self::serving::Refusal;
+pub(crate) use self::watched_keys::WatchToken;
 
 use self::blocked_clients::BlockedClients;
 use self::branch::Branches;
@@ -55,8 +56,6 @@ use stdx::limits::QUEUE_KEPT_MAX;
 use stdx::{Cursor, Epoch, Mono, NodeId, Seq, Wall, planted};
 use store::{Garbage, Partition};
 
-/// Largest watched key, in bytes, of which a digest is taken: that costs as much as reading it.
-const WATCHED_BYTES_MAX: usize = 16 * 1024;
 /// Most unconfirmed writes that a read searches for its key.
 const WRITES_LOOKED_AT_MAX: usize = 64;
 
@@ -111,7 +110,7 @@ pub(crate) struct State {
     /// Replies that wait until the counter is committed, oldest first.
     waiters: VecDeque<Waiter>,
     /// Keys that transactions watch.
-    watches: Watches,
+    pub(crate) watches: Watches,
     /// Already in its worker's replication queue.
     pub(crate) is_replication_queued: bool,
     /// The worker whose links carry its records, if one has taken that over from its owner.
@@ -321,11 +320,17 @@ impl State {
 
     /// Logs the effects that have been noted as one record, and returns its counter.
     pub(crate) fn log(&mut self, now: Mono) -> u64 {
+        self.log_with(None, now)
+    }
+
+    /// Like [`State::log`]. Replicas get `for_replicas` in place of the effects.
+    #[inline(always)]
+    fn log_with(&mut self, for_replicas: Option<&[u8]>, now: Mono) -> u64 {
         let record = &mut self.record;
         let Role::Primary(primary) = &mut self.role else {
             unreachable!("only a primary runs commands");
         };
-        let counter = primary.append(record.bytes(), now);
+        let counter = primary.append(for_replicas.unwrap_or(record.bytes()), now);
         if let Some(kept) = &self.kept {
             let Kept { journal, partition, .. } = kept;
             let confirms = journal.confirms();
@@ -350,7 +355,7 @@ impl State {
             self.uncommitted.extend(self.touched.iter().map(|it| (counter, it.place.0, it.place.1)));
         }
         if !self.watches.is_empty() {
-            self.watches.note(&self.touched, counter);
+            self.watches.note(&self.touched, primary.last());
         }
         if !self.blocked.is_empty() {
             self.blocked.note(&self.touched);
@@ -370,12 +375,12 @@ impl State {
         {
             return Some(Message::Behind { primary_epoch: self.primary_epoch, stream });
         }
-        let State { store, role, primary_epoch, born, kept, copying, unpersisted, .. } = self;
+        let State { store, role, primary_epoch, born, kept, copying, unpersisted, watches, .. } = self;
         match role {
             Role::Follower { follower, .. } => {
                 let mut answer = follower.step(
                     message,
-                    &mut Copy { store, now, born: *born, kept: kept.as_ref(), copying, unpersisted },
+                    &mut Copy { store, now, born: *born, kept: kept.as_ref(), copying, unpersisted, watches },
                 );
                 if let Some(Message::Position { usable, .. }) = &mut answer {
                     *usable &= !unpersisted.is_partial;
@@ -391,8 +396,16 @@ impl State {
     /// Abandons an unfinished sync and drops its data; the answer informs the primary.
     pub(crate) fn give_up_copy(&mut self, now: Wall) -> Option<Message<'static>> {
         self.given_up_bytes = self.store.memory_bytes();
-        let State { store, role: Role::Follower { follower, .. }, born, kept, copying, unpersisted, .. } =
-            self
+        let State {
+            store,
+            role: Role::Follower { follower, .. },
+            born,
+            kept,
+            copying,
+            unpersisted,
+            watches,
+            ..
+        } = self
         else {
             return None;
         };
@@ -403,6 +416,7 @@ impl State {
             kept: kept.as_ref(),
             copying,
             unpersisted,
+            watches,
         })
     }
 
@@ -440,62 +454,6 @@ impl State {
             primary.send_to_peers(&mut Chunks { store: &self.store }, attach, send);
         }
     }
-
-    /// Starts to watch a key and returns the token to check at EXEC.
-    pub(crate) fn watch(&mut self, db: u8, key: &[u8], now: Wall) -> WatchToken {
-        let last = self.primary().map_or(0, |primary| primary.last().counter);
-        self.watches.add((db, self.store.hash(key)), last);
-        WatchToken {
-            primary_epoch: self.primary_epoch,
-            counter: last,
-            content: self.content_of(db, key, now),
-        }
-    }
-
-    /// Whether a watched key is untouched since its token was given.
-    pub(crate) fn unchanged(&self, db: u8, key: &[u8], token: &WatchToken, now: Wall) -> bool {
-        if token.primary_epoch != self.primary_epoch && planted("forget-what-was-watched") {
-            return true;
-        }
-        // A new primary does not know which keys later records changed, and perhaps changed back.
-        let last = self.last();
-        if token.primary_epoch != self.primary_epoch
-            && (last.counter != token.counter || last.epoch > token.primary_epoch)
-        {
-            return false;
-        }
-        let hash = self.store.hash(key);
-        match self.watches.changed((db, hash)).filter(|_| token.primary_epoch == self.primary_epoch) {
-            Some(changed) => {
-                let exists = self.store.peek(db, key, hash, now).is_some();
-                changed <= token.counter && exists != (token.content == Some(0))
-            }
-            // The watch was dropped, or was set at an earlier primary with no write since. The key may still
-            // have expired, so compare its content.
-            None => token.content.is_some() && token.content == self.content_of(db, key, now),
-        }
-    }
-
-    fn content_of(&self, db: u8, key: &[u8], now: Wall) -> Option<u64> {
-        self.store.digest_of(db, key, now, WATCHED_BYTES_MAX)
-    }
-}
-
-/// What WATCH remembers of a key: the primary epoch and the log position at which it was watched.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct WatchToken {
-    /// Primary epoch in which the token was issued.
-    pub primary_epoch: Epoch,
-    /// Last record written when the key was watched.
-    pub counter: u64,
-    /// Digest of the key's content, by which a later primary detects changes. 0: the key did not exist
-    /// (expiry counts as a change). `None`: it was too large, so a change of primary aborts the transaction.
-    pub content: Option<u64>,
-}
-
-impl WatchToken {
-    /// A token that no key matches.
-    pub(crate) const CHANGED: WatchToken = WatchToken { primary_epoch: Epoch(0), counter: 0, content: None };
 }
 
 /// Notes the keys of inherited records that a new primary cannot know to be committed. Another in-sync

@@ -325,6 +325,7 @@ impl Worker {
             if self.env.index == 0 {
                 self.env.shared.renew_idle_evictors(self.env.now);
             }
+            self.maintain_watches();
             self.clients.close_idle(&self.env, &mut self.queues);
             self.clients.close_slow(&self.env, &mut self.queues);
         }

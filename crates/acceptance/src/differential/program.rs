@@ -188,12 +188,7 @@ impl Maker {
             if self.random.chance(0.6) {
                 let connection = usize::from(self.random.chance(0.6));
                 self.add_command(connection);
-                // Our flush also touches watched keys that do not exist, and our LTRIM only keys that it
-                // changes.
-                let is_other = |line: &Line| {
-                    [&b"FLUSHDB"[..], b"LTRIM"].iter().any(|name| line.words[0].eq_ignore_ascii_case(name))
-                };
-                if self.lines.last().is_some_and(|line| is_other(line) || line.sets_expired()) {
+                if self.lines.last().is_some_and(Line::sets_expired) {
                     self.lines.pop();
                 }
             }

@@ -7,6 +7,7 @@
 //! Transaction records are not compared: a sync drops the follower's, and its last chunk has the primary's.
 
 use crate::partition::unpersisted::Unpersisted;
+use crate::partition::watched_keys::Watches;
 use crate::partition::{Copying, Kept};
 use effect::{Cause, Effect, RecordBuilder};
 use replication::{Applier, ChunkSource, Span, SpanDigest};
@@ -33,6 +34,7 @@ pub(crate) struct Copy<'a> {
     pub(crate) kept: Option<&'a Kept>,
     pub(crate) copying: &'a mut Option<Copying>,
     pub(crate) unpersisted: &'a mut Unpersisted,
+    pub(crate) watches: &'a mut Watches,
 }
 
 impl Applier for Copy<'_> {
@@ -47,6 +49,7 @@ impl Applier for Copy<'_> {
             self.store.clear();
         }
         *self.copying = None;
+        self.watches.clear();
         if let Some(Kept { journal, partition, .. }) = self.kept {
             journal.copy_begun(*partition, self.born, at);
         }
@@ -54,6 +57,7 @@ impl Applier for Copy<'_> {
     }
 
     fn record(&mut self, seq: Seq, effects: &[u8]) -> bool {
+        let effects = self.watches.follow(seq, effects, self.store);
         if !apply_all(self.store, effects, self.now) {
             tracing::error!(
                 ?seq,

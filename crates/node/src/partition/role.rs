@@ -3,7 +3,6 @@
 use super::read_lease::ReadLease;
 use super::readers::Readers;
 use super::stop::Violation;
-use super::watched_keys::Watches;
 use crate::partition::{Kept, Role, RoleChange, State, note_uncommitted};
 use cluster::{Assignment, Role as MapRole};
 use replication::{Follower, FollowerStage, Log, Primary};
@@ -57,8 +56,13 @@ impl State {
             let others: Vec<NodeId> = assignment.in_sync.iter().copied().filter(|node| *node != me).collect();
             let backlog_bytes = self.kept.as_ref().map_or(0, |kept| kept.backlog_bytes);
             primary.keep_backlog(if is_alone { 0 } else { backlog_bytes });
+            let was_in_sync = |node: &NodeId| primary.peers().iter().any(|it| it.node == *node && it.in_sync);
+            let has_promoted = !new_primary_epoch && !others.iter().all(was_in_sync);
             primary.set_peers(assignment.epoch, &others, &assignment.learners, now);
             change.to_replicate = primary.has_peers();
+            if has_promoted {
+                self.log_all_watches(now);
+            }
             self.settle(&mut change.released);
         }
         self.set_handing_over(false);
@@ -99,7 +103,9 @@ impl State {
         self.awaited.clear();
         self.readers = Readers::default();
         self.copying = None;
-        self.watches = Watches::default();
+        if void || next == MapRole::None {
+            self.watches.clear();
+        }
         if void || (next == MapRole::None && stage == FollowerStage::Syncing) {
             self.store.clear();
             self.unpersisted.start_over(None, self.born);

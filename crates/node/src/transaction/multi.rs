@@ -5,7 +5,7 @@ use crate::base::transaction_id::Mode;
 use crate::partition::WatchToken;
 use crate::wire::frame::Argv;
 use commands::{Args, Command, FindError, Flags, Run};
-use stdx::Epoch;
+use stdx::{Epoch, Seq};
 
 /// A watched key.
 #[derive(Debug)]
@@ -15,7 +15,8 @@ pub(crate) struct Watched {
     pub(crate) token: WatchToken,
 }
 
-/// A token on the wire: primary epoch, counter, whether the content is known, and its digest.
+/// A token on the wire: epoch and counter of its version, then whether a digest of the key follows, and that.
+/// The digest 0 means that the key is missing. Only release 0.1.0 sends others.
 const TOKEN_BYTES: usize = 25;
 
 /// A MULTI on the wire, as arguments: the number of watches; each watch's token and key; then for each
@@ -118,22 +119,20 @@ pub(crate) fn decode_transaction(args: Args<'_>) -> Option<WirePlan<'_>> {
 
 pub(crate) fn encode_token(token: &WatchToken) -> [u8; TOKEN_BYTES] {
     let mut bytes = [0; TOKEN_BYTES];
-    bytes[..8].copy_from_slice(&token.primary_epoch.0.to_le_bytes());
-    bytes[8..16].copy_from_slice(&token.counter.to_le_bytes());
-    bytes[16] = u8::from(token.content.is_some());
-    bytes[17..].copy_from_slice(&token.content.unwrap_or_default().to_le_bytes());
+    bytes[..8].copy_from_slice(&token.version.epoch.0.to_le_bytes());
+    bytes[8..16].copy_from_slice(&token.version.counter.to_le_bytes());
+    bytes[16] = u8::from(!token.exists);
     bytes
 }
 
 pub(crate) fn token_from(bytes: &[u8]) -> Option<WatchToken> {
-    let (primary_epoch, rest) = bytes.split_first_chunk::<8>()?;
+    let (epoch, rest) = bytes.split_first_chunk::<8>()?;
     let (counter, rest) = rest.split_first_chunk::<8>()?;
-    let (&has_content, content) = rest.split_first()?;
-    let content = u64::from_le_bytes(content.try_into().ok()?);
+    let (&has_digest, digest) = rest.split_first()?;
+    let digest = u64::from_le_bytes(digest.try_into().ok()?);
     Some(WatchToken {
-        primary_epoch: Epoch(u64::from_le_bytes(*primary_epoch)),
-        counter: u64::from_le_bytes(*counter),
-        content: (has_content != 0).then_some(content),
+        version: Seq { epoch: Epoch(u64::from_le_bytes(*epoch)), counter: u64::from_le_bytes(*counter) },
+        exists: has_digest == 0 || digest != 0,
     })
 }
 

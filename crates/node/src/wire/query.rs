@@ -40,9 +40,11 @@ pub(crate) enum Topic {
     /// From level 8: the index of the sending worker, one byte that says whether this replaces what it has
     /// sent before, and [`crate::base::channels::AtRisk`].
     AtRisk = 13,
+    /// From level 8: one argument with the watches that clients still hold (`worker::multi::watch`).
+    Watches = 14,
 }
 
-const TOPICS: [Topic; 14] = [
+const TOPICS: [Topic; 15] = [
     Topic::Client,
     Topic::KeyCounts,
     Topic::Scripts,
@@ -57,6 +59,7 @@ const TOPICS: [Topic; 14] = [
     Topic::Confirmed,
     Topic::Pause,
     Topic::AtRisk,
+    Topic::Watches,
 ];
 
 impl Topic {

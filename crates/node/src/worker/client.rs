@@ -14,6 +14,7 @@ use self::connection::Connection;
 use self::wait::Wait;
 use crate::base::local_call::Call;
 use crate::base::{Slab, SlabId};
+use crate::transaction::Watched;
 use crate::worker::Caller;
 use std::collections::VecDeque;
 use stdx::Mono;
@@ -66,6 +67,11 @@ impl Clients {
         if let Some(place) = self.connections.get_mut(conn_id) {
             *place = Some(connection);
         }
+    }
+
+    /// The keys that connections watch.
+    pub(super) fn watched_keys(&self) -> impl Iterator<Item = &Watched> {
+        self.connections.keys().into_iter().filter_map(|key| self.get(key)).flat_map(|it| &it.watches)
     }
 
     pub(super) fn has_waits(&self) -> bool {

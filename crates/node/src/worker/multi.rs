@@ -254,7 +254,7 @@ impl Worker {
     ) -> Option<bool> {
         let db = connection.session.db;
         let keys: Vec<(u8, Vec<u8>)> = args.tail(1).iter().map(|arg| (db, arg.to_vec())).collect();
-        if let Some(tokens) = self.env.tokens_here(&keys) {
+        if let Some(tokens) = self.local().tokens_here(&keys) {
             let watched = keys.into_iter().zip(tokens).map(|((db, key), token)| Watched { db, key, token });
             connection.watches.extend(watched);
             connection.session.watching = connection.watches.len();

@@ -1,6 +1,7 @@
 //! Transactions whose keys have different primaries are atomic for every client, on any node.
 
 mod keyless;
+mod watch;
 
 use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup, id};
@@ -324,33 +325,11 @@ fn a_node_that_fails_leaves_nothing_locked() {
 }
 
 #[test]
-fn a_watched_key_that_has_moved_is_judged_by_what_it_holds() {
-    for change in [None, Some("SET"), Some("EXPIRE")] {
-        let mut cluster = Cluster::settled(Setup::default());
-        let (client, other) = (cluster.connect(0), cluster.connect(1));
-        let keys = [cluster.key_on(0, "k"), cluster.key_on(0, "missing")];
-        cluster.check(other, &format!("SET {} 9", keys[0]), "OK");
-        cluster.check(client, &format!("WATCH {} {}", keys[0], keys[1]), "OK");
-        for key in &keys {
-            let to = id(cluster.replicas_of(key)[0]);
-            cluster.change(key, PartitionOp::HandOver { to });
-        }
-        // Unlike in a real handover, the former primary would accept the change until it has the map.
-        (0..3).for_each(|node| cluster.deliver_map(node));
-        if let Some(change) = change {
-            let reply = if change == "SET" { "OK" } else { "(1)" };
-            cluster.check(other, &format!("{change} {} 100", keys[0]), reply);
-        }
-        cluster.check(client, "MULTI", "OK");
-        cluster.check(client, &format!("GET {}", keys[0]), "QUEUED");
-        cluster.check(client, "EXEC", if change.is_some() { "nil" } else { "[\"9\"]" });
-    }
-}
-
-#[test]
 fn a_watched_key_that_has_changed_and_changed_back_ends_the_transaction_wherever_it_has_moved() {
     for changes_first in [true, false] {
         let mut cluster = Cluster::settled(Setup::default());
+        // This handover does not drain, so the former primary may keep a record and have to be synced again.
+        cluster.control.coordinates = true;
         let (client, other, key) = (cluster.connect(0), cluster.connect(1), cluster.key_on(0, "k"));
         cluster.check(client, &format!("WATCH {key}"), "OK");
         for changes in [changes_first, !changes_first] {
@@ -370,7 +349,7 @@ fn a_watched_key_that_has_changed_and_changed_back_ends_the_transaction_wherever
     }
 }
 
-/// Watches are dropped by age; watching such a key again must not hide a change from an earlier watcher.
+/// Watching a changed key again must not hide the change from an earlier watcher.
 #[test]
 fn a_watch_is_not_renewed_by_others() {
     let mut cluster = Cluster::settled(Setup { nodes: 1, copies: 1, ..Setup::default() });

@@ -88,6 +88,7 @@ fn check_sync(source: &Partition, mut store: Partition, is_by_difference: bool) 
         let copy = &mut Copy {
             store: &mut store,
             unpersisted: &mut Unpersisted::default(),
+            watches: &mut Watches::default(),
             now: NOW,
             born: PRIMARY_EPOCH,
             kept: Some(&kept),

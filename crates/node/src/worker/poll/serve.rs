@@ -26,6 +26,10 @@ impl Worker {
             Some(Topic::Durable) => return self.await_disk(reply_to),
             Some(Topic::Client) => self.run_client_subcommand(&arguments, &mut reply),
             Some(Topic::Invalidate) => self.invalidate(&arguments, &mut reply),
+            Some(Topic::Watches) => arguments.first().map(|renewals| {
+                self.env.renew_watches(renewals);
+                reply.ok();
+            }),
             Some(Topic::KeyCounts) => {
                 self.env.shared.count_keys().encode(&mut reply);
                 Some(())

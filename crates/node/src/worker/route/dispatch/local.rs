@@ -139,7 +139,7 @@ impl LocalRunner<'_> {
             }
             (Scope::Partitions, Run::Scan) => self.run_scan(call, routes, out)?,
             (Scope::Transaction, _) => self.run_transaction(call, routes, out)?,
-            (Scope::Watch, _) => self.env.run_watch(call, routes, out)?,
+            (Scope::Watch, _) => self.run_watch(call, routes, out)?,
             (Scope::Await, Run::Blocking(blocking)) => {
                 return self.run_await(call, blocking, client_tag, routes);
             }
