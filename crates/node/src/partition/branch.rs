@@ -10,7 +10,7 @@ use super::key_locks::LockTable;
 use super::replica_data::apply_all;
 use super::stop::{PartitionStopped, Violation};
 use crate::base::transaction_id::Mode;
-use crate::base::{SlabId, TransactionId};
+use crate::base::{ReplyTo, SlabId, TransactionId};
 use crate::partition::{ALL_KEYS, State};
 use commands::context::Touched;
 use commands::events::Event;
@@ -39,6 +39,8 @@ pub(crate) struct Branch {
     effects: Vec<u8>,
     touched: Vec<Touched>,
     pub(crate) events: Vec<Event>,
+    /// Tracking clients have been told of its changes.
+    has_invalidated: bool,
 }
 
 /// No transaction of this coordinator up to this sequence may open a branch any more.
@@ -93,6 +95,7 @@ impl Branch {
             effects: Vec::new(),
             touched: Vec::new(),
             events: Vec::new(),
+            has_invalidated: false,
         }
     }
 
@@ -232,6 +235,22 @@ impl State {
         Ok(())
     }
 
+    /// Tells tracking clients of a prepared branch's changes. The writer gets its reply before the commit comes
+    /// here, and must not find old values in its cache then. The locks keep reads from seeing them again.
+    #[inline]
+    pub(crate) fn invalidate_prepared(&mut self, id: TransactionId, by: ReplyTo) {
+        // The keys of a tag or prefix are looked up in the store, which a sync may have left without the effects.
+        if self.invalidations.is_none() || self.enter_branch(id).is_err() {
+            return;
+        }
+        self.leave_branch(id);
+        if let (Some(invalidations), Some(branch)) = (&mut self.invalidations, self.branches.get_mut(id)) {
+            invalidations.note(&branch.effects, &self.store);
+            invalidations.made_by(by);
+            branch.has_invalidated = true;
+        }
+    }
+
     /// Commits a branch and returns its keyspace events. Its effects are left pending like those of a command
     /// that has just run, followed by its outcome record if it was prepared. Its locks are still held.
     pub(crate) fn commit(&mut self, id: TransactionId, now: Mono) -> Result<Vec<Event>, PartitionStopped> {
@@ -244,6 +263,9 @@ impl State {
             Some(undo) => self.store.discard_undo(undo),
             None if apply_all(&mut self.store, &branch.effects, branch.wall) => {}
             None => return Err(self.stop(Violation::CorruptEffects)),
+        }
+        if let Some(invalidations) = self.invalidations.as_mut().filter(|_| branch.has_invalidated) {
+            invalidations.skip_next_record();
         }
         self.record.extend(&branch.effects);
         self.touched.append(&mut branch.touched);

@@ -10,6 +10,7 @@ pub(crate) struct PendingInvalidations {
     changes: Vec<Change>,
     /// Where those of the last record begin.
     last: usize,
+    skips_next: bool,
 }
 
 impl PendingInvalidations {
@@ -17,6 +18,9 @@ impl PendingInvalidations {
     /// to name counts as a change of all.
     pub(crate) fn note(&mut self, effects: &[u8], store: &Partition) {
         self.last = self.changes.len();
+        if std::mem::take(&mut self.skips_next) {
+            return;
+        }
         for effect in effect::decode(effects).flatten().filter(effect::Effect::changes_keys) {
             let db = effect.db();
             if effect.is_invalidation()
@@ -35,6 +39,11 @@ impl PendingInvalidations {
                 self.changes.push(Change { db, key: key.map(Box::from), by: None });
             }
         }
+    }
+
+    /// The next record commits a transaction whose keys were noted when it was prepared.
+    pub(crate) fn skip_next_record(&mut self) {
+        self.skips_next = true;
     }
 
     /// Sets the client whose command wrote the last record.

@@ -106,6 +106,35 @@ fn client_tracking_and_caching_in_a_multi_apply_to_the_reads_after_them() {
 }
 
 #[test]
+fn a_transaction_invalidates_its_writer_no_later_than_it_replies() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let [a, b, c] = [0, 1, 2].map(|node| cluster.key_on(node, "key"));
+    let script = "EVAL redis.call('set',KEYS[1],1);redis.call('set',KEYS[2],1) 2";
+    for options in ["", " BCAST"] {
+        let client = tracker(&mut cluster, 0, options);
+        for (first, second) in [(&a, &b), (&b, &c)] {
+            for command in [
+                format!("MSET {first} 1 {second} 2"),
+                format!("{script} {first} {second}"),
+                format!("DEL {first} {second}"),
+            ] {
+                cluster.call(client, &format!("MGET {first} {second}"));
+                cluster.send(client, &command);
+                let mut invalidated = String::new();
+                while let push @ protocol::Value::Push(_) = cluster.wait(client) {
+                    invalidated += &text(&push);
+                }
+                // As in Redis, they may follow the reply in the same write.
+                invalidated.extend(std::iter::from_fn(|| cluster.reply(client)).map(|push| text(&push)));
+                let is_named = |key: &String| invalidated.contains(&format!("\"{key}\""));
+                assert!(is_named(first) && is_named(second), "{command}{options}: {invalidated}");
+                assert_eq!(told(&mut cluster, client), Vec::<String>::new(), "once is enough");
+            }
+        }
+    }
+}
+
+#[test]
 fn with_noloop_a_client_is_not_told_of_what_its_script_writes() {
     let mut cluster = Cluster::settled(Setup::default());
     let client = tracker(&mut cluster, 0, " NOLOOP");
