@@ -174,6 +174,22 @@ fn subscribers_are_disconnected_if_a_committed_message_is_lost() {
 }
 
 #[test]
+fn subscribers_are_disconnected_if_a_transaction_with_messages_is_in_doubt() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let subscribers = [0, 2].map(|node| subscriber(&mut cluster, node));
+    let (publisher, [a, b]) = (cluster.connect(0), [1, 2].map(|node| cluster.key_on(node, "key")));
+    cluster.net.stall(1, 0, true);
+    cluster.round_max = Duration::from_millis(10);
+    for command in ["MULTI", "PUBLISH news lost", &format!("MSET {a} 1 {b} 1")] {
+        cluster.call(publisher, command);
+    }
+    let reply = text(&cluster.call(publisher, "EXEC"));
+    assert!(reply.starts_with("-INDOUBT "), "{reply}");
+    cluster.run(A_WHILE);
+    assert_eq!(subscribers.map(|client| cluster.is_closed(client)), [true, true]);
+}
+
+#[test]
 fn the_failure_of_a_primary_disconnects_the_subscribers_of_events() {
     let mut cluster = Cluster::settled(Setup::default());
     let operator = cluster.connect(1);

@@ -14,7 +14,7 @@ use crate::shared::Routing;
 use crate::wire::query::Topic;
 use crate::wire::{Notice, Scope};
 use crate::worker::poll::{Poll, Then};
-use crate::worker::{Env, Sender, Worker};
+use crate::worker::{Env, PeerLinks, Sender, Worker};
 use cluster::FeatureLevel;
 use commands::events::database_of_channel;
 use stdx::{NodeId, planted};
@@ -89,6 +89,15 @@ impl Sender<'_> {
         links
     }
 
+    /// Reports the messages of a transaction in doubt as missed: it may commit, and they are never sent.
+    pub(crate) fn report_unsent_messages(&mut self, messages: &Published) {
+        let mut channels = Channels::default();
+        messages.names().for_each(|(_, name)| _ = channels.add(Some(name)));
+        for member in self.env.routing.map.members.values().filter(|member| !member.is_witness()) {
+            self.peers.report_missed(self.env, member.node, &channels);
+        }
+    }
+
     /// Answers a PUBLISH that has `reached` only some of the `others`, once a node knows of the gap.
     pub(crate) fn answer_partial_publish(
         &mut self,
@@ -158,14 +167,19 @@ impl Worker {
             let members = env.routing.map.members.values();
             for member in members.filter(|member| !member.is_witness() && member.node != publisher) {
                 let sets = [None, Some(member.node)].into_iter().filter_map(|node| by_node.get(&node));
-                for channels in sets {
-                    if member.node == env.routing.me {
-                        env.disconnect_subscribers_of(channels.iter());
-                    } else {
-                        peers.note_missed_channels(env, member.node, channels.iter());
-                    }
-                }
+                sets.for_each(|channels| peers.report_missed(env, member.node, channels));
             }
+        }
+    }
+}
+
+impl PeerLinks {
+    /// Has `node`, which may be this one, disconnect the subscribers of these channels.
+    fn report_missed(&mut self, env: &Env, node: NodeId, channels: &Channels) {
+        if node == env.routing.me {
+            env.disconnect_subscribers_of(channels.iter());
+        } else if !channels.is_empty() {
+            self.note_missed_channels(env, node, channels.iter());
         }
     }
 }

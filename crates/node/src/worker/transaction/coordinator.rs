@@ -224,6 +224,7 @@ impl TransactionRunner<'_> {
         match end {
             End::Prepare | End::Decide if is_unknown && !planted("abort-what-is-in-doubt") => {
                 self.env.stat(Counter::InDoubt, group.members.len() as u64);
+                self.sender().report_unsent_messages(&group.attempt.published);
                 self.abort(group, Kind::Abandon);
                 self.answer_all(group, IN_DOUBT)
             }
