@@ -92,8 +92,8 @@ const NOTES: &[(Group, &str)] = &[
     (
         Group::Transactions,
         "The keys of a transaction, and those that it watches, may be on any nodes: no client sees a part of it, and after a failure it has \
-        happened wholly or not at all ([guarantees](guarantees.md)). Commands without keys (PUBLISH, CONFIG, FUNCTION ...) run behind those \
-        on keys, at the node that was asked; a script or function that one of them loads is known to the commands queued after it.",
+        happened wholly or not at all ([guarantees](guarantees.md)). Commands without keys (PUBLISH, HELLO, CONFIG ...) keep their place \
+        among the others; a script or function that one of them loads is known to the commands queued after it.",
     ),
     (
         Group::HyperLogLog,
