@@ -55,7 +55,9 @@ impl TransactionRunner<'_> {
         hints.pauses.into_iter().for_each(|at| member.statements[at].follows_pause = true);
         member.is_full = member.has_scripts() && self.cron.is_out_of_memory(self.env, self.queues);
         self.env.stat(Counter::Transactions, 1);
-        self.transactions.enqueue(self.env, member, hints.refusal.is_some());
+        // A woken client would lose its reservation by a read without locks, which fails after a recent write.
+        let needs_locks = hints.refusal.is_some() || member.goes_first();
+        self.transactions.enqueue(self.env, member, needs_locks);
         // Later commands of the connection must see its effects.
         Outcome::Deferred
     }

@@ -1,8 +1,8 @@
 //! A woken client is served as part of the write that woke it, wherever it is connected.
 
 use super::{check_waiting, rest, settled};
-use crate::harness::Cluster;
 use crate::harness::client::{ClientId, text};
+use crate::harness::{Cluster, Setup};
 use std::time::Duration;
 
 /// A cluster in which `KEY` is a key of node 0, `NEAR` another one, and `FAR` a key of node 1.
@@ -13,7 +13,10 @@ struct Scene {
 
 impl Scene {
     fn new(seed: u64) -> Scene {
-        let cluster = settled(seed);
+        Scene::of(settled(seed))
+    }
+
+    fn of(cluster: Cluster) -> Scene {
         let names = [("KEY", 0), ("NEAR", 0), ("FAR", 1)];
         let names = names.map(|(name, node)| (name, cluster.key_on(node, &name.to_lowercase())));
         Scene { cluster, names }
@@ -94,7 +97,7 @@ fn every_kind_of_blocked_client_is_served_first() {
     check("PING", "BZPOPMIN KEY 0", "ZADD KEY 2 a; ZADD KEY 1 b; ZCARD KEY", "(1); (1); (1)", "[KEY a 2]");
     let entry = "[[KEY [[1-1 [f v]]]]]";
     check("PING", "XREAD BLOCK 0 STREAMS KEY $", "XADD KEY 1-1 f v; DEL KEY", "1-1; (1)", entry);
-    check("PING", "XREAD BLOCK 0 STREAMS FAR KEY $ $", "XADD KEY 1-1 f v; XLEN KEY", "1-1; (1)", entry);
+    check("PING", "XREAD BLOCK 0 STREAMS FAR KEY $ $", "XADD KEY 1-1 f v; DEL KEY", "1-1; (1)", entry);
     check(
         "XGROUP CREATE KEY g $ MKSTREAM",
         "XREADGROUP GROUP g first BLOCK 0 STREAMS KEY >",
@@ -190,6 +193,18 @@ fn xread_checks_each_stream_and_then_its_id() {
             assert!(reply.starts_with(error), "{block}{streams}: {reply}");
         }
     }
+}
+
+#[test]
+fn clients_are_served_first_during_an_upgrade_too() {
+    let mut scene = Scene::of(Cluster::settled(Setup { is_upgrading: true, ..Setup::default() }));
+    let client = scene.block(2, "BLPOP FAR KEY 0");
+    assert_eq!(scene.run(1, "RPUSH KEY a; LPOP KEY; DELPREFIX k"), "(1); nil; OK");
+    assert_eq!(scene.reply(client), "[KEY a]");
+    scene.run(1, "XADD FAR 1 f v");
+    let client = scene.block(2, "XREAD BLOCK 0 STREAMS FAR NEAR KEY $ $ $");
+    assert_eq!(scene.run(1, "XADD KEY 1 f v; DEL KEY"), "1-0; (1)");
+    assert_eq!(scene.reply(client), "[[KEY [[1-0 [f v]]]]]");
 }
 
 /// Entries are added to both streams at once, so a reader gets both or neither.
