@@ -9,6 +9,9 @@ use std::path::Path;
 
 use super::{RAFT_LOG, RaftLog};
 
+/// The SHA-256 of `fixture`.
+const PASSWORD_DIGEST: &str = "f16d05ec6b29248d2c61adb1e9263f78e4f7bace1b955014a2d17872cfe4064d";
+
 /// The map in a copy of the fixture: opening a log may write to it.
 fn map_of(fixture: &str) -> ClusterMap {
     let dir = tempfile::tempdir().expect("a directory");
@@ -54,6 +57,9 @@ fn raft_logs_of_every_format_open() {
         ("format-6-snapshot.raft", FeatureLevel::STORES),
         ("format-7-entries.raft", FeatureLevel::REPLICA_READS),
         ("format-7-snapshot.raft", FeatureLevel::REPLICA_READS),
+        // Likewise, with `requirepass fixture` set for the cluster.
+        ("format-8-entries.raft", FeatureLevel::V0_2),
+        ("format-8-snapshot.raft", FeatureLevel::V0_2),
     ] {
         let map = map_of(fixture);
         map.check().expect("a sound map");
@@ -70,6 +76,14 @@ fn raft_logs_of_every_format_open() {
         assert_eq!(shard_port, (level >= FeatureLevel::REDIS_8).then_some(7379), "{fixture}");
         if level >= FeatureLevel::STORES {
             check_stores(&map);
+        }
+        if level >= FeatureLevel::V0_2 {
+            let password = &map.settings().0["requirepass"];
+            assert_eq!(
+                (password.digest.as_deref(), &password.value),
+                (Some(PASSWORD_DIGEST), &None),
+                "{fixture}"
+            );
         }
         let mut members: Vec<_> =
             map.members.values().map(|member| (&*member.name, member.is_witness())).collect();
