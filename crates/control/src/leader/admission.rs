@@ -50,7 +50,7 @@ impl Core {
                 let ends =
                     copies.iter().map(|it| (it.partition, Seq { epoch: it.last.0, counter: it.last.1 }));
                 report(self, term, |leader_term| {
-                    leader_term.returning.note_positions(member, ends.collect())
+                    leader_term.returning.note_positions(member, ends.collect());
                 });
             }
             other => tracing::debug!(name = member.name, ?other, "a returning node has not told its copies"),

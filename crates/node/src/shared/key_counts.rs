@@ -36,7 +36,7 @@ impl Shared {
         for cell in self.cells().iter() {
             let state = cell.state.lock();
             if state.is_whole() == Some(true) {
-                copies.push((cell.id, state.store.lens().map(|(_, keys, _)| keys as u64).sum()));
+                copies.push((cell.id, state.store.lens().map(|(_, keys, _)| keys).sum()));
             }
         }
         copies
