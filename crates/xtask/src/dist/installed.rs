@@ -40,9 +40,7 @@ pub(super) fn check_companions(prefix: &Path) -> Result<()> {
 /// `used_memory` grows as the resident memory does, for keys whose records have 40 bytes: no multiple of 16.
 pub(crate) fn check_memory(prefix: &Path) -> Result<()> {
     let dir = TempDir::new("memory")?;
-    // One worker: MEMORY PURGE does not reach the free pages of the others, which return them later.
-    let flags = ["server", "--disable-thp=yes", "--io-threads=1"];
-    let server = Server::start(command(&dir, &program(prefix)).args(flags))?;
+    let server = Server::start(command(&dir, &program(prefix)).args(["server", "--disable-thp=yes"]))?;
     let memory_with = |keys: u32| -> Result<[f64; 2]> {
         let mut bench = command(&dir, &program(prefix));
         bench.args(["bench", &format!("--port={}", server.port), &format!("--keys={keys}"), "--populate"]);
