@@ -63,6 +63,8 @@ pub struct Command {
     pub permission: Permission,
     /// Whether the argument at an index is, or may be, a secret that must not be logged.
     pub is_secret: fn(Args<'_>, usize) -> bool,
+    /// How certain it is that it stores its arguments.
+    pub stores: fn(Args<'_>) -> Stores,
     /// Its keyspace events.
     pub event: EventRule,
     /// How it runs when its keys have several primaries.
@@ -239,6 +241,17 @@ pub struct Consuming<'a> {
     pub claim: Option<u64>,
 }
 
+/// Whether a command stores its arguments. Keys are evicted in advance only for a value that is sure to stay.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Stores {
+    /// Only running it tells.
+    Perhaps,
+    /// Yes, if its key is missing or has the right type.
+    UnlessWrongType,
+    /// Yes, whatever its keys hold.
+    Always,
+}
+
 /// How long a command may wait for data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Wait {
@@ -291,6 +304,7 @@ impl Command {
         properties: Properties::NONE,
         permission: Permission::Keys,
         is_secret: |_, _| false,
+        stores: |_| Stores::Perhaps,
         event: EventRule::OWN,
         cross_shard: CrossShard::Copies,
         feature_level: |_| 1,

@@ -3,7 +3,7 @@
 use super::{ROW, hash_of};
 use crate::distinct::distinct;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
-use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys, Stores};
 use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
 use effect::Kind;
 use protocol::Reply;
@@ -18,6 +18,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1) for each field/value pair added, so O(N) to add N field/value pairs when the command is called with multiple field/value pairs.",
         summary: "Creates or modifies the value of a field in a hash.",
         properties: Properties::USUALLY_CONSTANT_TIME,
+        stores: |args| if args.len().is_multiple_of(2) { Stores::UnlessWrongType } else { Stores::Perhaps },
         run: Run::Write(|ctx, args, reply| answer_integer(set_fields(ctx, args, "hset"), reply)),
         ..ROW
     },

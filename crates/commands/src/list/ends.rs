@@ -4,7 +4,7 @@ use super::{End, Found, ROW, list_of};
 use crate::blocking::PopFirst;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::events::{adds, list_event};
-use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys};
+use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys, Stores};
 use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
 use effect::Effect;
 use protocol::Reply;
@@ -36,6 +36,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         properties: PUSH.properties.with(Properties::PUSHES_LEFT),
         since: "1.0.0",
         summary: "Prepends one or more elements to a list. Creates the key if it doesn't exist.",
+        stores: |_| Stores::UnlessWrongType,
         run: Run::Write(|ctx, args, reply| answer_integer(push(ctx, args, End::Left, true), reply)),
         ..PUSH
     },
@@ -44,6 +45,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         properties: PUSH.properties.with(Properties::PUSHES_RIGHT),
         since: "1.0.0",
         summary: "Appends one or more elements to a list. Creates the key if it doesn't exist.",
+        stores: |_| Stores::UnlessWrongType,
         run: Run::Write(|ctx, args, reply| answer_integer(push(ctx, args, End::Right, true), reply)),
         ..PUSH
     },

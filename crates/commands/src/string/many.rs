@@ -3,7 +3,7 @@
 
 use super::{ROW, reply_string};
 use crate::error::{CommandError, Outcome, answer_integer};
-use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys, Stores};
 use crate::{Args, Command, Flags, Merge, ReadCtx, Run, WriteCtx};
 use protocol::Reply;
 use store::EntryRef;
@@ -31,6 +31,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Atomically creates or modifies the string values of one or more keys.",
         tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
         event: EventRule { repeats: true, ..EventRule::OWN.named("set") },
+        stores: |_| Stores::Always,
         run: Run::Fanout { local: &Run::Write(mset), group: 2, merge: Merge::Ok },
         ..ROW
     },

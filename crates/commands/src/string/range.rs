@@ -2,7 +2,7 @@
 
 use super::{INTEGER_TEXT_BYTES_MAX, ROW, check_length, string_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::table::{KeyFlags, KeySpec, Keys, Stores};
 use crate::{Args, Command, Flags, Properties, ReadCtx, Run, WriteCtx};
 use effect::Effect;
 use protocol::Reply;
@@ -19,6 +19,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             Redis will double the free space available on every reallocation.",
         summary: "Appends a string to the value of a key. Creates the key if it doesn't exist.",
         properties: Properties::USUALLY_CONSTANT_TIME,
+        stores: |_| Stores::UnlessWrongType,
         run: Run::Write(append),
         ..ROW
     },

@@ -4,7 +4,7 @@ use super::compare::Comparison;
 use super::{ROW, Unit, reply_string};
 use crate::attributes::{AttributeOptions, FEATURE_LEVEL};
 use crate::error::{CommandError, Outcome, answer, answer_integer};
-use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys, Permission};
+use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys, Permission, Stores};
 use crate::{Args, Command, Flags, Run, WriteCtx};
 use effect::Effect;
 use protocol::Reply;
@@ -29,6 +29,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         event: EventRule { sets_ttl: true, ..EventRule::OWN },
         permission: Permission::ReadsWithGet,
         feature_level: |args| if options_with_attributes(args).is_some() { FEATURE_LEVEL } else { 1 },
+        stores: set_stores,
         run: Run::Write(set),
         ..BASE
     },
@@ -49,6 +50,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.0.0",
         summary: "Sets the string value and expiration time of a key. Creates the key if it doesn't exist.",
         event: EventRule { sets_ttl: true, ..EventRule::OWN.named("set") },
+        stores: |args| stores_with_ttl(args.at(2)),
         run: Run::Write(setex),
         ..BASE
     },
@@ -60,6 +62,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Sets both string value and expiration time in milliseconds of a key. The key is \
             created if it doesn't exist.",
         event: EventRule { sets_ttl: true, ..EventRule::OWN.named("set") },
+        stores: |args| stores_with_ttl(args.at(2)),
         run: Run::Write(psetex),
         ..BASE
     },
@@ -158,6 +161,24 @@ impl<'a> Options<'a> {
 /// The options of a valid SET that has TAGS, CONTENTTYPE or STALE.
 fn options_with_attributes(args: Args<'_>) -> Option<Options<'_>> {
     Options::parse(args.tail(3)).ok().filter(|options| options.attributes.is_given)
+}
+
+fn set_stores(args: Args<'_>) -> Stores {
+    match Options::parse(args.tail(3)) {
+        Ok(Options { exists: None, compared: None, get: false, deadline, .. }) => match deadline {
+            None => Stores::Always,
+            Some((Unit::Seconds | Unit::Milliseconds, ttl)) => stores_with_ttl(ttl),
+            // The time may have passed.
+            Some(_) => Stores::Perhaps,
+        },
+        _ => Stores::Perhaps,
+    }
+}
+
+fn stores_with_ttl(ttl: &[u8]) -> Stores {
+    // A far greater one may overflow the expiry time, which is an error.
+    let is_valid = protocol::parse_i64(ttl).is_some_and(|ttl| (1..=i64::from(u32::MAX)).contains(&ttl));
+    if is_valid { Stores::Always } else { Stores::Perhaps }
 }
 
 /// Whether a SET may have the option GET. A tag of that name is none.

@@ -186,6 +186,38 @@ fn nothing_is_evicted_for_a_large_value_that_replaces_one() {
 }
 
 #[test]
+fn keys_are_evicted_only_for_a_large_value_that_is_stored() {
+    let limited = Some((0, 2 * LIMIT, Policy::parse("allkeys-lru").expect("one of ours")));
+    let mut cluster = Cluster::settled(Setup { nodes: 1, copies: 1, limited, ..Setup::default() });
+    write(&mut cluster, "key", 1_000, "");
+    let client = cluster.connect(0);
+    let large = "v".repeat(LIMIT as usize);
+    for command in [
+        "SET missing @ XX",
+        "SET key1 @ NX",
+        "SET key1 @ IFEQ other",
+        "SET missing @ EX 0",
+        "SET missing @ UNKNOWN",
+        "SETEX missing soon @",
+        "SETNX key1 @",
+        "MSETNX missing @ key1 v",
+        "RPUSHX missing @",
+        "RPUSH key1 @",
+        "HSET key1 field @",
+        "XADD missing NOMKSTREAM * field @",
+        "CACHE.FILL missing t0 @",
+        "RESTORE missing 0 @",
+    ] {
+        cluster.call(client, &command.replace('@', &large));
+        assert_eq!(keys(&cluster, 1), 1_000, "{command}");
+    }
+    cluster.check(client, &format!("SET missing {large} NX"), "OK");
+    let bytes = cluster.nodes[0].shared.data_bytes();
+    assert!(bytes <= 2 * LIMIT, "{bytes} bytes");
+    cluster.check(client, "EXISTS missing", "(1)");
+}
+
+#[test]
 fn every_worker_of_the_node_purges_its_memory() {
     let mut cluster = Cluster::settled(Setup { workers: 3, ..Setup::default() });
     let client = cluster.connect(0);

@@ -5,6 +5,7 @@ use crate::partition::data_meter::Pool;
 use crate::shared::{LARGE_BYTES, Mail, Room};
 use crate::wire::memory_budget::Message;
 use crate::worker::{Cron, Env, PeerLinks, Queues};
+use commands::table::Stores;
 use commands::{Args, Command, Flags};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,6 +15,11 @@ use stdx::NodeId;
 pub(super) const EVICTING_MAX: Duration = Duration::from_millis(5);
 /// A command with a large value waits `EVICTING_MAX` for each this many bytes of it.
 const EVICTING_BYTES: u64 = 1024 * 1024;
+
+/// How long a command waits for eviction for a value of this size.
+fn patience_for(bytes: u64) -> Duration {
+    EVICTING_MAX * u32::try_from(bytes.div_ceil(EVICTING_BYTES)).unwrap_or(u32::MAX)
+}
 
 impl Env {
     /// Reads the directives that may change while the server runs.
@@ -149,6 +155,7 @@ impl Cron {
     }
 
     /// Evicts before a large value is stored; otherwise request and value would both exceed the limit.
+    /// If the command may store nothing, it returns how long to evict once that has run.
     #[inline]
     pub(crate) fn make_room_for_value(
         &mut self,
@@ -157,23 +164,27 @@ impl Cron {
         command: &Command,
         args: Args<'_>,
         db: u8,
-    ) {
+    ) -> Option<Duration> {
         if env.limits.memory_bytes_max == 0 || !command.flags.has(Flags::DENYOOM) {
-            return;
+            return None;
         }
         let longest = args.as_slice().iter().map(|arg| arg.len()).max().unwrap_or(0);
-        if longest > LARGE_BYTES {
-            // The value may replace what its keys hold.
-            let keys = command.key_positions(args).filter_map(|index| args.get(index));
-            let replaced: u64 = keys.map(|key| env.bytes_of_key(db, key)).sum();
-            let bytes = (longest as u64).saturating_sub(replaced);
-            self.make_room_for(
-                env,
-                queues,
-                bytes,
-                EVICTING_MAX * u32::try_from(bytes.div_ceil(EVICTING_BYTES)).unwrap_or(u32::MAX),
-            );
+        if longest <= LARGE_BYTES {
+            return None;
         }
+        let keys = command.key_positions(args).filter_map(|index| args.get(index));
+        let replaced: u64 = keys.map(|key| env.bytes_of_key(db, key)).sum();
+        let is_certain = match (command.stores)(args) {
+            Stores::Always => true,
+            Stores::UnlessWrongType => replaced == 0,
+            Stores::Perhaps => false,
+        };
+        if !is_certain {
+            return Some(patience_for(longest as u64));
+        }
+        let bytes = (longest as u64).saturating_sub(replaced);
+        self.make_room_for(env, queues, bytes, patience_for(bytes));
+        None
     }
 
     /// Like [`Cron::make_room`], counting `bytes` that are about to be stored.
