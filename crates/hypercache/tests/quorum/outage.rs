@@ -1,6 +1,6 @@
 //! All nodes end, and one disk comes back worse or not at all: the best copy of every partition wins.
 
-use crate::process::{Process, cluster, wait_formed, wait_until};
+use crate::process::{Process, cluster, is_ready, wait_formed, wait_until};
 use crate::support::Wait;
 use crate::with_witness_and;
 use std::fs;
@@ -116,6 +116,24 @@ fn an_older_directory_loses_against_its_replicas() {
     wait_formed(&nodes.iter().collect::<Vec<_>>());
     check_all(&nodes[0]);
     nodes[0].client().check(&[("ACL USERS", "default later")]);
+}
+
+#[test]
+fn an_older_directory_rejoins_a_running_cluster() {
+    let mut nodes = filled_cluster();
+    let (data, backup) = (nodes[2].data_dir(), nodes[2].data_dir().with_extension("old"));
+    nodes[2].kill();
+    copy_directory(&data, &backup);
+    nodes[2].restart();
+    wait_formed(&nodes.iter().collect::<Vec<_>>());
+    nodes[2].client().check(&[("ACL SETUSER later on nopass", "OK")]);
+    wait_until(&nodes[2], is_ready);
+    nodes[2].kill();
+    fs::remove_dir_all(&data).and_then(|()| fs::rename(&backup, &data)).expect("a writable directory");
+    nodes[2].restart();
+    wait_formed(&nodes.iter().collect::<Vec<_>>());
+    check_all(&nodes[2]);
+    nodes[2].client().check(&[("ACL USERS", "default later")]);
 }
 
 #[test]
