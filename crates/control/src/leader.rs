@@ -221,7 +221,9 @@ impl Core {
         let (now, map, voters) = (self.clock.mono(), self.raft.map(), self.raft.status().voters);
         Some(with_leader_term(self, leadership, |leader_term| {
             let silent = leader_term.overdue(&map, now);
-            decide(&mut leader_term.stopping, &Presence { map: &map, voters: &voters, silent: &silent }, now)
+            let led_for = now.since(leadership.since);
+            let presence = Presence { map: &map, voters: &voters, silent: &silent, led_for };
+            decide(&mut leader_term.stopping, &presence, now)
         }))
     }
 

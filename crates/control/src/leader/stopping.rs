@@ -14,6 +14,8 @@ use stdx::{Mono, NodeId, planted};
 
 /// A member that may stop but is still running after this long is assumed to stay.
 const GOES_WITHIN: Duration = Duration::from_secs(20);
+/// A member that an earlier leader has allowed to stop has said goodbye, or is overdue, after this long.
+const EARLIER_STOPS_END_WITHIN: Duration = Duration::from_secs(2);
 
 /// The members allowed to stop, with incarnation and time.
 #[derive(Default)]
@@ -25,6 +27,8 @@ pub(super) struct Presence<'a> {
     pub(super) voters: &'a [NodeId],
     /// Members whose renewal is overdue.
     pub(super) silent: &'a [NodeId],
+    /// How long the leader has led.
+    pub(super) led_for: Duration,
 }
 
 impl Stopping {
@@ -32,9 +36,6 @@ impl Stopping {
     pub(super) fn may_go_with_data(&mut self, presence: &Presence<'_>, node: NodeId, now: Mono) -> bool {
         let map = presence.map;
         let staying = self.staying(presence, now);
-        if has_quorum(presence.voters, |voter| *voter != node && staying.contains(voter)) {
-            return self.may_go(map, node, now);
-        }
         let holders = map.holders().iter().filter(|member| staying.contains(&member.node)).count();
         let wanted = holders.min(usize::from(map.replication_factor)).min(2);
         let is_short = |held: &Assignment| {
@@ -42,8 +43,14 @@ impl Stopping {
             // Nothing can be copied from members that are down.
             copies < wanted && held.primary.is_some_and(|primary| map.is_alive(primary))
         };
+        let must_wait = map.assignments.iter().any(is_short);
+        if has_quorum(presence.voters, |voter| *voter != node && staying.contains(voter)) {
+            // A new leader does not know who else was allowed to stop, so this stop may end the quorum too.
+            let is_certain = presence.led_for >= EARLIER_STOPS_END_WITHIN;
+            return (is_certain || !must_wait) && self.may_go(map, node, now);
+        }
         // Once the quorum is going, no copy can be completed.
-        let may_go = !self.leaves_a_quorum(presence, now) || !map.assignments.iter().any(is_short);
+        let may_go = !must_wait || !self.leaves_a_quorum(presence, now);
         if may_go {
             self.note(map, node, now);
         }
@@ -121,20 +128,27 @@ mod tests {
         }
         (map.assignments[0].primary, map.assignments[0].in_sync) = (Some(four), vec![four, one]);
         let (mut stopping, now) = (Stopping::default(), Mono::default());
-        let presence = Presence { map: &map, voters: &voters, silent: &[] };
+        let led_for = EARLIER_STOPS_END_WITHIN;
+        let presence = Presence { map: &map, voters: &voters, silent: &[], led_for };
         for node in [one, two] {
             assert!(stopping.may_go_with_data(&presence, node, now));
             assert!(stopping.goes_on_without(&presence, node, now));
         }
         assert!(!stopping.may_go_with_data(&presence, three, now), "only one copy would be in sync");
         map.assignments[0].in_sync = vec![four, five];
-        let presence = Presence { map: &map, voters: &voters, silent: &[] };
+        let presence = Presence { map: &map, voters: &voters, silent: &[], led_for };
         for node in [three, four, five] {
             assert!(stopping.may_go_with_data(&presence, node, now));
             assert!(!stopping.goes_on_without(&presence, node, now));
         }
-        let presence = Presence { map: &map, voters: &voters, silent: &[four, five] };
+        let presence = Presence { map: &map, voters: &voters, silent: &[four, five], led_for };
         assert!(!Stopping::default().goes_on_without(&presence, one, now), "two have crashed");
+
+        map.assignments[0].in_sync = vec![four];
+        let presence = Presence { map: &map, voters: &voters, silent: &[], led_for };
+        assert!(Stopping::default().may_go_with_data(&presence, one, now), "the quorum goes on");
+        let presence = Presence { led_for: Duration::ZERO, ..presence };
+        assert!(!Stopping::default().may_go_with_data(&presence, one, now), "others may be going");
     }
 
     #[test]
