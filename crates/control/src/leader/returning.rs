@@ -169,8 +169,9 @@ impl Returning {
             return Verdict::Wait;
         }
         let order = |rival: &&Asker| match own.zip(rival.position(partition)) {
-            Some((own, theirs)) if !planted("trust-the-shorter-log") => theirs.cmp(&own),
-            _ => std::cmp::Ordering::Equal,
+            Some((own, theirs)) if planted("trust-the-shorter-log") => own.cmp(&theirs),
+            Some((own, theirs)) => theirs.cmp(&own),
+            None => std::cmp::Ordering::Equal,
         };
         let best = rivals.iter().map(order).max();
         if best.is_some_and(|best| best.is_gt()) {
