@@ -133,6 +133,8 @@ bit_set! {
         /// A read that may take a cache lease: it locks its key as a write does, and never runs twice. It
         /// seldom blocks, so the fast path tries it.
         GRANTS_TOKEN,
+        /// Replies with the time, which in a script depends on the keys that it uses.
+        READS_CLOCK,
         /// Names one key, or an empty key and then a list of keys.
         KEY_OR_KEY_LIST,
         /// A scan over the keys of the tag in argument 1, which every node answers for the whole cluster.

@@ -15,7 +15,7 @@ use crate::host::{ClusterView, NodeHealth, ShutdownMode};
 use crate::info::REDIS_VERSION;
 use crate::session::SessionCtx;
 use crate::table::Categories;
-use crate::{Args, Command, Flags, Run};
+use crate::{Args, Command, Flags, Properties, Run};
 use protocol::Reply;
 use rows::{
     ADMIN, EMPTY, LOADING_STALE, LOADING_STALE_FAST, NONDETERMINISTIC, NOT_AN_INTEGER, SESSION, SYNTAX_ERROR,
@@ -79,6 +79,7 @@ pub const COMMANDS: &[Command] = &[
         since: "2.6.0",
         summary: "Returns the server time.",
         tips: NONDETERMINISTIC,
+        properties: Properties::READS_CLOCK,
         run: Run::Session(time),
         ..EMPTY
     },
@@ -86,10 +87,14 @@ pub const COMMANDS: &[Command] = &[
 
 /// `TIME`: seconds and microseconds, as strings.
 fn time(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
-    let now = ctx.host.wall_us();
+    reply_time(ctx.host.wall_us(), reply);
+}
+
+/// The reply of `TIME` for this many microseconds since the Unix epoch.
+pub fn reply_time(time_us: u64, reply: &mut Reply<'_>) {
     reply.array(2);
-    reply.bulk((now / 1_000_000).to_string().as_bytes());
-    reply.bulk((now % 1_000_000).to_string().as_bytes());
+    reply.bulk((time_us / 1_000_000).to_string().as_bytes());
+    reply.bulk((time_us % 1_000_000).to_string().as_bytes());
 }
 
 /// `ROLE`: to clients every node is a master; its replicas are the nodes that replicate its partitions.

@@ -4,6 +4,7 @@
 
 mod admission;
 mod blocking;
+mod expiry;
 pub(crate) mod host;
 mod invalidation;
 mod keyspace_events;
@@ -241,6 +242,9 @@ impl<'a> Executor<'a> {
         let (db, wall, partitions) = (self.db, self.wall, self.cells.len());
         if let [(id, state)] = &mut states[..] {
             self.check_lock(state, ALL_KEYS, mode)?;
+            if mode == Mode::Shared {
+                self.expire_listed(*id, state, wall);
+            }
             run(db, wall, partitions, access(*id, state, self.encodes));
         }
         let executed = self.close(&mut states, |_, state| state.dirty_counter_of_all(db));

@@ -268,7 +268,7 @@ impl Shared {
     }
 
     /// Runs GET on the caller's thread. `None` if this node cannot answer by itself now (not the primary, no
-    /// lease, an unconfirmed write); use [`Shared::call`] then.
+    /// lease, an unconfirmed write, an expired key); use [`Shared::call`] then.
     pub fn read_now(&self, db: u8, key: &[u8]) -> Option<Option<Vec<u8>>> {
         let started = self.clock.mono();
         let (routing, cells) = (self.routing(), self.cells());
@@ -285,7 +285,11 @@ impl Shared {
         if !state.serves(primary_epoch) || is_outdated || state.dirty_counter(db, hash) > 0 {
             return None;
         }
-        let value = state.store.get(db, key, hash, self.wall_at(self.clock.mono())).map(|entry| {
+        let wall = self.wall_at(self.clock.mono());
+        if state.store.due_since(db, key, hash, wall).is_some() {
+            return None;
+        }
+        let value = state.store.get(db, key, hash, wall).map(|entry| {
             let mut scratch = [0; 20];
             match entry.value() {
                 store::ValueRef::String(string) => Some(string.as_bytes(&mut scratch).to_vec()),

@@ -27,6 +27,8 @@
 //! A transaction's work in one partition is its *branch* (`partition::branch`). Its changes are in the
 //! primary's store, hidden by locks, and are replicated only at commit, so undo logs never leave the primary.
 //!
+//! **Time** is frozen for a transaction, and follows the serial order ([`time`]).
+//!
 //! Requests of one worker for the same keys run in sequence as one transaction
 //! (`worker::transaction::group`): they share locks, prepare and commit.
 //!
@@ -40,6 +42,7 @@ pub(crate) mod multi;
 pub(crate) mod operands;
 pub(crate) mod plan;
 pub(crate) mod round;
+pub(crate) mod time;
 
 pub(crate) use self::message::{Conflict, Operation};
 pub(crate) use self::multi::{Watched, decode_transaction, encode_token};

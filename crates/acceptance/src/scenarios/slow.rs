@@ -24,7 +24,7 @@ const KILL_AFTER: Duration = Duration::from_millis(2_500);
 const SORTED_ELEMENTS: u64 = 200_000;
 /// Redis takes 0.3 s, and Lua's own hash 15 s.
 const SIMILAR_SECONDS_MAX: f64 = 3.0;
-/// Ends when TIME has advanced by the given number of microseconds.
+/// Ends when TIME has advanced by the given number of microseconds, which as in Redis takes at least 5 s.
 const WAIT_SCRIPT: &str = "local function now() local t = redis.call('TIME') return t[1] * 1e6 + t[2] end \
                            local start = now() while now() - start < tonumber(ARGV[1]) do end return 1";
 

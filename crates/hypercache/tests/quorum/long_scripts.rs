@@ -122,12 +122,16 @@ fn a_long_function_that_has_written_is_not_begun_anew() {
 }
 
 #[test]
-fn time_goes_on_within_a_script() {
+fn time_goes_on_within_a_script_that_waits_for_it() {
     const WAIT: &str = "local start = redis.call('TIME')[1] while redis.call('TIME')[1] == start do end return redis.call('INCR', KEYS[1])";
     let nodes = cluster(&["one", "two", "three"], &[]);
-    for (node, count) in nodes.iter().zip(["1", "2", "3"]) {
-        assert_eq!(node.client().ask(&["EVAL", WAIT, "1", "key"]), count);
-    }
+    // As in Redis it stands still for 5 s, so the nodes are asked at once.
+    std::thread::scope(|scope| {
+        for (node, key) in nodes.iter().zip(["a", "b", "c"]) {
+            let mut client = node.client();
+            scope.spawn(move || assert_eq!(client.ask(&["EVAL", WAIT, "1", key]), "1"));
+        }
+    });
 }
 
 #[test]

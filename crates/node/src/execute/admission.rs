@@ -25,8 +25,9 @@ impl Executor<'_> {
     }
 
     /// Whether no key that a command needs among these partitions is locked, or reserved for a woken client.
+    /// If so, those that have expired are removed.
     pub(crate) fn check_locks(
-        &self,
+        &mut self,
         states: &mut [LockedState<'_>],
         (command, args): (&Command, Args<'_>),
         mode: Mode,
@@ -38,8 +39,13 @@ impl Executor<'_> {
         {
             return Err(Refusal::NeedsTransaction);
         }
-        if states.iter().all(|(_, state)| state.access_state == AccessState::Open && state.blocked.is_empty())
-        {
+        let (db, wall) = (self.db, self.wall);
+        let is_plain = |state: &State| {
+            state.access_state == AccessState::Open
+                && state.blocked.is_empty()
+                && !state.store.may_have_due(db, wall)
+        };
+        if states.iter().all(|(_, state)| is_plain(state)) {
             return Ok(());
         }
         if states.iter().any(|(_, state)| !state.blocked.is_empty()) {
@@ -51,13 +57,22 @@ impl Executor<'_> {
         if command.run.is_everywhere()
             || (command.derives_keys() && commands::generic::sort::derives_keys(args))
         {
-            return states.iter_mut().try_for_each(|(_, state)| self.check_lock(state, ALL_KEYS, mode));
+            states.iter_mut().try_for_each(|(_, state)| self.check_lock(state, ALL_KEYS, mode))?;
+            if super::expiry::lists_keys(command) {
+                states.iter_mut().for_each(|(id, state)| self.expire_listed(*id, state, wall));
+            }
+            return Ok(());
         }
         for key in command.key_positions(args).filter_map(|at| args.get(at)) {
             let id = self.layout.partition_of(self.db, key);
             if let Ok(at) = states.binary_search_by_key(&id, |(id, _)| *id) {
                 let state = &mut *states[at].1;
-                self.check_lock(state, state.store.hash(key), mode)?;
+                let hash = state.store.hash(key);
+                let is_due = state.store.due_since(db, key, hash, wall).is_some();
+                self.check_lock(state, hash, mode.max(Mode::exclusive_if(is_due)))?;
+                if is_due {
+                    self.expire_key(id, state, key);
+                }
             }
         }
         Ok(())

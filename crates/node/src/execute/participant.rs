@@ -5,14 +5,17 @@
 
 mod ending;
 mod reservations;
+mod time;
 
+use self::time::{StepTime, late};
 use crate::base::transaction_id::Mode;
 use crate::base::{ArgvIter, ReplyTo, SlabId, TransactionId};
 use crate::execute::{Executor, access};
+use crate::partition::history::LockedKey;
 use crate::partition::key_locks::{Denial, Requester};
 use crate::partition::{ALL_KEYS, Blocker, LockedState, Refusal, State};
 use crate::shared::store_limits::Verdict;
-use crate::transaction::message::{Action, End, Header, Kind, Refused, Response};
+use crate::transaction::message::{Action, End, Header, Kind, Lateness, Refused, Response};
 use crate::transaction::multi::token_from;
 use crate::transaction::{Conflict, Operation, Scratch, operands};
 use crate::wire::backup::Begun;
@@ -37,6 +40,13 @@ const UNAVAILABLE: Stop = Stop::Refused(Refused::Unavailable);
 /// A key, or all keys, of a partition.
 type Lock = (PartitionId, u64);
 
+/// A lock that an operation needs, with the name of its key if it has one.
+#[derive(Clone, Copy)]
+struct Wanted<'a> {
+    lock: Lock,
+    key: Option<&'a [u8]>,
+}
+
 /// A step and its progress.
 pub(crate) struct Step {
     pub(crate) header: Header,
@@ -53,6 +63,11 @@ pub(crate) struct Step {
     unlocked: SmallVec<[(Lock, u8); 4]>,
     /// Whether the current operation is a write.
     is_write: bool,
+    /// Whether it is a plain SET, for which the former state of its key does not matter.
+    only_overwrites: bool,
+    /// Whether the transaction may have held locks before this step, or takes some elsewhere meanwhile.
+    held_locks: bool,
+    time: StepTime,
     /// The current operation's action and request, and the properties of its command.
     action: Action,
     member: u16,
@@ -77,6 +92,9 @@ impl Step {
             done_bytes: 0,
             unlocked: SmallVec::new(),
             is_write: false,
+            only_overwrites: false,
+            held_locks: header.holds_locks,
+            time: StepTime::default(),
             action: Action::Run,
             member: 0,
             properties: Properties::NONE,
@@ -86,6 +104,11 @@ impl Step {
 
     fn is_unlocked(&self) -> bool {
         self.header.kind == Kind::Step(End::Unlocked)
+    }
+
+    /// The locks on all keys of its partitions.
+    fn all_keys(&self) -> Vec<Wanted<'static>> {
+        self.routes.iter().map(|route| Wanted { lock: (route.partition, ALL_KEYS), key: None }).collect()
     }
 
     fn route(&self, partition: PartitionId) -> Option<Route> {
@@ -102,6 +125,7 @@ impl Executor<'_> {
             return Err(Stop::Wait(None));
         }
         self.client_tag = step.client_tag;
+        self.resume_time(step)?;
         let mut argv = ArgvIter { bytes: body };
         let participants = argv.next().ok_or(UNAVAILABLE)?;
         let (operations, reply_to) = (argv.bytes, self.reply_to);
@@ -124,12 +148,14 @@ impl Executor<'_> {
             step.out[start..start + 4].copy_from_slice(&len.to_le_bytes());
             step.done_bytes = operations.len() - argv.bytes.len();
         }
+        // It has all its locks: what it waits for from here on is no reason to start again.
+        step.time.waiting = None;
         self.end_step(step, participants)
     }
 
     fn operation(&mut self, step: &mut Step, operation: Operation, arguments: &[&[u8]]) -> Result<(), Stop> {
         (self.db, self.touch, self.origin) = (operation.db, operation.touch, None);
-        step.is_write = false;
+        (step.is_write, step.only_overwrites) = (false, false);
         step.action = operation.action;
         step.member = operation.member;
         step.properties = Properties::NONE;
@@ -145,8 +171,10 @@ impl Executor<'_> {
         let (command, argv, copies) = match operation.action {
             Action::Lock => {
                 let Conflict { partition, key } = Conflict::decode(first).ok_or(UNAVAILABLE)?;
-                return self.with_locks(step, &[(partition, key)], operation.mode, |_, _, _| {});
+                let lock = Wanted { lock: (partition, key), key: None };
+                return self.with_locks(step, &[lock], operation.mode, |_, _, _| {});
             }
+            Action::Clock => return self.read_clock(step),
             Action::Watch => return self.compare_watched(step, operation.mode, first, rest),
             Action::Checkpoint => return self.checkpoint(step, operation, first),
             // These commands take their key at the same argument position.
@@ -158,6 +186,7 @@ impl Executor<'_> {
         let args = Args::new(argv);
         step.is_write = command.flags.has(commands::Flags::WRITE);
         step.properties = command.properties;
+        step.only_overwrites = command.fast_op(args.len()) == commands::FastOp::Set;
         // A write counts only its sources. Copied keys were counted when they were fetched.
         self.counts_lookups = (self.counts_lookups || step.is_write) && copies.is_none();
         if step.is_write
@@ -170,10 +199,14 @@ impl Executor<'_> {
             return self.run_everywhere(step, operation, command, args);
         }
         let run = run_of(operation.action, command).ok_or(UNAVAILABLE)?;
-        let (mut locks, mut foreign) = (SmallVec::<[Lock; 4]>::new(), Vec::new());
+        let (mut locks, mut foreign) = (SmallVec::<[Wanted<'_>; 4]>::new(), Vec::new());
         for key in command.key_positions(args).filter_map(|at| args.get(at)) {
             let lock = self.lock_of(key);
-            if step.route(lock.0).is_some() { locks.push(lock) } else { foreign.push(lock.0) }
+            if step.route(lock.0).is_some() {
+                locks.push(Wanted { lock, key: Some(key) })
+            } else {
+                foreign.push(lock.0)
+            }
         }
         foreign.sort_unstable();
         foreign.dedup();
@@ -231,13 +264,18 @@ impl Executor<'_> {
         rest: &[&[u8]],
     ) -> Result<(), Stop> {
         let (Some(token), [key]) = (token_from(token), rest) else { return Err(UNAVAILABLE) };
-        self.with_locks(step, &[self.lock_of(key)], mode, |executor, states, out| {
-            let is_intact =
-                |(_, state): &LockedState<'_>| state.unchanged(executor.db, key, &token, executor.wall);
-            if states.iter().all(is_intact) || planted("skip-the-watch") {
-                out.push(1);
-            }
-        })
+        self.with_locks(
+            step,
+            &[Wanted { lock: self.lock_of(key), key: Some(key) }],
+            mode,
+            |executor, states, out| {
+                let is_intact =
+                    |(_, state): &LockedState<'_>| state.unchanged(executor.db, key, &token, executor.wall);
+                if states.iter().all(is_intact) || planted("skip-the-watch") {
+                    out.push(1);
+                }
+            },
+        )
     }
 
     fn run_with_copies(
@@ -250,10 +288,17 @@ impl Executor<'_> {
         let place = (self.cells.len(), self.shared.hash_seed(), self.wall);
         let mut scratches = Scratch::filled(foreign.iter().copied(), copies, place)?;
         scratches.iter_mut().for_each(|scratch| scratch.store.set_default_ttls(self.stores));
+        // Own keys that have expired were removed under their locks, so an earlier time does not show them.
+        let now = scratches.iter().fold(self.wall, |now, scratch| scratch.time_before_expiry(now));
+        let wall = std::mem::replace(&mut self.wall, now);
         let own = states.iter_mut().map(|(id, state)| access(*id, state, true));
         let mut all: Vec<Access<'_>> = own.chain(scratches.iter_mut().map(Scratch::access)).collect();
         all.sort_by_key(|access| access.id);
         self.run((command, run), &mut all, &[], args, &mut Reply::new(out, version));
+        self.wall = wall;
+        if self.routing.orders_time() {
+            scratches.iter_mut().for_each(|scratch| scratch.mark_default_deadlines(now));
+        }
         operands::append_effects(&scratches, out);
         Some(())
     }
@@ -269,7 +314,17 @@ impl Executor<'_> {
         if command.refusal_between_databases(args, self.layout, self.db).is_some() {
             return Err(UNAVAILABLE);
         }
-        let locks: Vec<Lock> = step.routes.iter().map(|route| (route.partition, ALL_KEYS)).collect();
+        let locks = step.all_keys();
+        if super::expiry::lists_keys(command) {
+            // Before the locks, under which nothing can be removed.
+            for route in step.routes.clone() {
+                let mut locked = self.lock(&[route]).map_err(|_| Stop::Wait(None))?;
+                let mut states = locked.states(&[route]);
+                self.admit_step(&step.header, &[route], &states)?;
+                let time = self.time_of_step(step, &states);
+                states.iter_mut().for_each(|(id, state)| self.expire_listed(*id, state, time));
+            }
+        }
         let Run::Partitions { local, merge, .. } = command.run else {
             return self.with_locks(step, &locks, operation.mode, |executor, states, out| {
                 let reply = &mut Reply::new(out, operation.version);
@@ -299,9 +354,9 @@ impl Executor<'_> {
 
     /// Begins the checkpoints of a backup. Under the locks, no other transaction has changes in the stores.
     fn checkpoint(&mut self, step: &mut Step, operation: Operation, backup: &[u8]) -> Result<(), Stop> {
-        let locks: Vec<Lock> = step.routes.iter().map(|route| (route.partition, ALL_KEYS)).collect();
+        let locks = step.all_keys();
         self.with_locks(step, &locks, Mode::Shared, |_, _, _| {})?;
-        let (id, partitions) = (step.header.id, locks.iter().map(|lock| lock.0).collect());
+        let (id, partitions) = (step.header.id, locks.iter().map(|it| it.lock.0).collect());
         let keys = self.shared.begin_checkpoints((backup, id), partitions, (self.now, self.wall));
         Begun { node: self.shared.me(), id, keys }.encode(&mut Reply::new(&mut step.out, operation.version));
         Ok(())
@@ -311,11 +366,11 @@ impl Executor<'_> {
     fn with_locks(
         &mut self,
         step: &mut Step,
-        locks: &[Lock],
+        locks: &[Wanted<'_>],
         mode: Mode,
         body: impl FnOnce(&mut Self, &mut [LockedState<'_>], &mut Vec<u8>),
     ) -> Result<(), Stop> {
-        let routes: Option<SmallVec<[Route; 2]>> = locks.iter().map(|(id, _)| step.route(*id)).collect();
+        let routes: Option<SmallVec<[Route; 2]>> = locks.iter().map(|it| step.route(it.lock.0)).collect();
         let mut routes = routes.ok_or(UNAVAILABLE)?;
         routes.sort_unstable_by_key(|route| route.partition);
         routes.dedup();
@@ -331,11 +386,24 @@ impl Executor<'_> {
             });
         }
         self.give_way(step, &mut states, locks, mode)?;
-        for lock in locks {
+        let time = self.time_of_step(step, &states);
+        // The keys that have expired, each with the index of its partition.
+        let mut expired = Vec::new();
+        for wanted in locks {
+            let Wanted { lock: (partition, hash), key } = *wanted;
             let at =
-                routes.binary_search_by_key(&lock.0, |route| route.partition).map_err(|_| UNAVAILABLE)?;
-            self.take_lock(step, states[at].1, *lock, mode)?;
-            self.note_attempt(step, states[at].1, *lock);
+                routes.binary_search_by_key(&partition, |route| route.partition).map_err(|_| UNAVAILABLE)?;
+            let due = key.filter(|key| states[at].1.store.due_since(self.db, key, hash, time).is_some());
+            if due.is_some() && step.is_unlocked() {
+                return Err(Stop::Refused(Refused::NeedsLocks));
+            }
+            self.take_lock(step, states[at].1, *wanted, mode.max(Mode::exclusive_if(due.is_some())), time)?;
+            self.note_attempt(step, states[at].1, wanted.lock);
+            expired.extend(due.map(|key| (at, key)));
+        }
+        if step.action == Action::Lock {
+            // The transaction's time is still open.
+            return Ok(());
         }
         if step.is_unlocked() {
             body(self, &mut states, &mut step.out);
@@ -343,7 +411,12 @@ impl Executor<'_> {
             return Ok(());
         }
         let (id, wall) = (step.header.id, self.wall);
-        self.wall = enter_branches(id, &mut states)?.unwrap_or(wall);
+        enter_branches(id, time, &mut states)?;
+        (self.wall, step.time.frozen) = (time, Some(time));
+        for (at, key) in expired {
+            let (partition, state) = &mut states[at];
+            self.expire_key(*partition, state, key);
+        }
         let encodes = std::mem::replace(&mut self.encodes, true);
         body(self, &mut states, &mut step.out);
         (self.wall, self.encodes) = (wall, encodes);
@@ -363,8 +436,16 @@ impl Executor<'_> {
         if states.iter_mut().any(is_too_large) { Err(Stop::Refused(Refused::TooLarge)) } else { Ok(()) }
     }
 
-    fn take_lock(&mut self, step: &mut Step, state: &mut State, lock: Lock, mode: Mode) -> Result<(), Stop> {
-        let (Header { id, age_us, holds_locks, elapsed, .. }, worker) = (step.header, self.reply_to.worker);
+    fn take_lock(
+        &mut self,
+        step: &mut Step,
+        state: &mut State,
+        wanted: Wanted<'_>,
+        mode: Mode,
+        time: Wall,
+    ) -> Result<(), Stop> {
+        let (Header { id, age_us, holds_locks, .. }, worker) = (step.header, self.reply_to.worker);
+        let lock = wanted.lock;
         if step.is_unlocked() {
             step.unlocked.push((lock, self.db));
             let checked = state.branches.locks.check(lock.1, Mode::Shared, worker, self.now);
@@ -373,16 +454,29 @@ impl Executor<'_> {
                 _ => Ok(()),
             };
         }
+        if self.is_too_early_for(
+            step,
+            state,
+            LockedKey { db: self.db, hash: lock.1, name: wanted.key },
+            mode,
+            time,
+        ) {
+            return Err(late(lock, Lateness::Changed));
+        }
         let requester = Requester { age: (age_us, id), holds_locks, is_long: step.header.is_long() };
         match state.branches.locks.acquire((lock.1, mode), requester, (worker, self.now)) {
             Ok(()) => {
                 step.header.holds_locks = true;
-                let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
-                state.open_branch(id, step.link, self.now, Wall(self.wall.0.saturating_sub(elapsed_ms)));
+                state.open_branch(id, step.link, self.now, time);
                 self.shared.note_transactions(lock.0);
                 if self.awaits_readers(state, lock.1) { Err(Stop::Wait(None)) } else { Ok(()) }
             }
-            Err(Denial::Wait(blocker)) => Err(Stop::Wait(Some(blocker))),
+            Err(Denial::Wait(blocker)) => {
+                if step.has_used_time() {
+                    step.time.waiting = Some((step.time.waiting.map_or(self.now, |(since, _)| since), lock));
+                }
+                Err(Stop::Wait(Some(blocker)))
+            }
             Err(Denial::Restart) => {
                 Err(Stop::Refused(Refused::Conflict(Conflict { partition: lock.0, key: lock.1 })))
             }
@@ -409,17 +503,15 @@ impl Executor<'_> {
     }
 }
 
-/// Enters a transaction's branch in all these partitions, or in none. Returns the earliest of their times.
-fn enter_branches(id: TransactionId, states: &mut [LockedState<'_>]) -> Result<Option<Wall>, Stop> {
-    let mut earliest: Option<Wall> = None;
+/// Enters a transaction's branch in all these partitions, or in none.
+fn enter_branches(id: TransactionId, time: Wall, states: &mut [LockedState<'_>]) -> Result<(), Stop> {
     for at in 0..states.len() {
-        let Ok(wall) = states[at].1.enter_branch(id) else {
+        if states[at].1.enter_branch(id, time).is_err() {
             states[..at].iter_mut().for_each(|(_, state)| state.leave_branch(id));
             return Err(UNAVAILABLE);
-        };
-        earliest = Some(earliest.map_or(wall, |it| it.min(wall)));
+        }
     }
-    Ok(earliest)
+    Ok(())
 }
 
 fn find(argv: &[&[u8]]) -> Result<&'static Command, Stop> {

@@ -11,6 +11,7 @@ mod host;
 mod reached;
 mod rules;
 mod suspended;
+mod time;
 
 pub(crate) use self::fiber::Step;
 pub(crate) use self::reached::LockSet;
@@ -32,8 +33,6 @@ use std::sync::Arc;
 
 /// Longest that a script may run as one step, blocking its thread and its partitions.
 pub(crate) const INLINE_MAX: std::time::Duration = std::time::Duration::from_millis(10);
-/// How long TIME stays frozen in a script, in microseconds.
-const TIME_FROZEN_US: u64 = 100_000;
 
 /// What runs scripts and functions on one thread.
 pub(crate) struct Runner {
@@ -76,12 +75,6 @@ impl Runner {
             Err(error) => reply.error(&String::from_utf8_lossy(error.text())),
         }
     }
-}
-
-/// TIME in a script that began at `began_us`: frozen at first, as in Redis, then live if it runs long.
-pub(crate) fn time_us(began_us: u64, clock: &stdx::Clock) -> u64 {
-    let now_us = clock.wall_us();
-    if now_us.abs_diff(began_us) < TIME_FROZEN_US { began_us } else { now_us }
 }
 
 /// A command that runs a script.
@@ -177,6 +170,13 @@ impl<'a> Executor<'a> {
         let seen =
             |_, state: &State| ran.databases().map(|db| state.dirty_counter_of_all(db)).max().unwrap_or(0);
         let executed = self.close(&mut reached.all(), seen);
+        if reached.time.read_us().is_some() {
+            // Dated later, its writes would seem to follow the `TIME` of the next script.
+            reached
+                .all()
+                .iter_mut()
+                .for_each(|(_, state)| state.change_times.stamp(|| self.shared.clock.mono()));
+        }
         Ok(self.finish(reached.locked, executed))
     }
 

@@ -6,6 +6,7 @@
 //! Prepare and outcome records are replicated with the partition ([`effect::TransactionRecord`]). A new
 //! primary opens a branch for each prepare record, and locks the whole partition until they are decided.
 
+use super::history::History;
 use super::key_locks::LockTable;
 use super::replica_data::apply_all;
 use super::stop::{PartitionStopped, Violation};
@@ -34,6 +35,8 @@ pub(crate) struct Branch {
     pub(crate) link: Option<(u16, SlabId)>,
     /// The transaction's frozen time: a key does not expire between two of its operations.
     wall: Wall,
+    /// False while it has only taken locks: its time is still open.
+    has_time: bool,
     /// `None` while its effects are not in the store.
     undo: Option<Undo>,
     effects: Vec<u8>,
@@ -56,6 +59,7 @@ pub(crate) struct Branches {
     pub(crate) locks: LockTable,
     /// Transactions that have committed here, and when, oldest first. Their records may be gone.
     pub(crate) outcomes: VecDeque<(TransactionId, Mono)>,
+    pub(crate) history: History,
     fences: Vec<Fence>,
 }
 
@@ -91,6 +95,7 @@ impl Branch {
             heard_at: Some(now),
             link: None,
             wall,
+            has_time: false,
             undo: Some(Undo::default()),
             effects: Vec::new(),
             touched: Vec::new(),
@@ -104,6 +109,11 @@ impl Branch {
         self.touched.iter().any(|touched| is_it(touched.place.0))
     }
 
+    /// The keys that it has changed.
+    pub(super) fn touched(&self) -> &[Touched] {
+        &self.touched
+    }
+
     /// Bytes of what it has changed.
     pub(crate) fn effects_len(&self) -> usize {
         self.effects.len()
@@ -113,6 +123,11 @@ impl Branch {
 impl Branches {
     pub(crate) fn get_mut(&mut self, id: TransactionId) -> Option<&mut Branch> {
         self.open.iter_mut().find(|branch| branch.id == id)
+    }
+
+    /// The time of a transaction that has run an operation here.
+    pub(crate) fn time_of(&self, id: TransactionId) -> Option<Wall> {
+        self.open.iter().find(|branch| branch.id == id && branch.has_time).map(|branch| branch.wall)
     }
 
     pub(crate) fn has(&self, id: TransactionId) -> bool {
@@ -157,16 +172,17 @@ impl State {
         }
     }
 
-    /// Attributes changes to this transaction until [`State::leave_branch`]. Returns its frozen time.
-    pub(crate) fn enter_branch(&mut self, id: TransactionId) -> Result<Wall, PartitionStopped> {
+    /// Attributes changes to this transaction until [`State::leave_branch`], and freezes its `time`.
+    pub(crate) fn enter_branch(&mut self, id: TransactionId, time: Wall) -> Result<(), PartitionStopped> {
         let Some(branch) = self.branches.get_mut(id) else { return Err(self.stop(Violation::MissingBranch)) };
+        (branch.wall, branch.has_time) = (time, true);
         let is_applied = branch.undo.is_some();
         self.store.begin_undo(branch.undo.take().unwrap_or_default());
         if !is_applied && !apply_all(&mut self.store, &branch.effects, branch.wall) {
             branch.undo = Some(self.store.end_undo());
             return Err(self.stop(Violation::CorruptEffects));
         }
-        Ok(branch.wall)
+        Ok(())
     }
 
     /// Moves what has been changed since [`State::enter_branch`] to the branch.
@@ -240,7 +256,9 @@ impl State {
     #[inline]
     pub(crate) fn invalidate_prepared(&mut self, id: TransactionId, by: ReplyTo) {
         // The keys of a tag or prefix are looked up in the store, which a sync may have left without the effects.
-        if self.invalidations.is_none() || self.enter_branch(id).is_err() {
+        // A branch without a time has only taken locks.
+        let Some(time) = self.branches.time_of(id) else { return };
+        if self.invalidations.is_none() || self.enter_branch(id, time).is_err() {
             return;
         }
         self.leave_branch(id);
@@ -346,6 +364,7 @@ impl State {
 
     /// This node has become the primary: takes over the transactions that have records.
     pub(crate) fn recover_branches(&mut self, now: Mono, wall: Wall) {
+        self.inherit_history(wall);
         if let Err(violation) = self.open_recorded_branches(now, wall) {
             self.stop(violation);
         }

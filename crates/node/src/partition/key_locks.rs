@@ -100,6 +100,12 @@ impl LockTable {
         !self.owners.is_empty() && self.conflicts(key, Mode::Exclusive, None).next().is_some()
     }
 
+    /// The mode in which a transaction holds a key, by a lock on it or on all keys.
+    pub(crate) fn mode_held(&self, id: TransactionId, key: u64) -> Option<Mode> {
+        let holders = [key, ALL_KEYS].into_iter().filter_map(|key| self.holders.get(&key)).flatten();
+        holders.filter(|(holder, _)| *holder == id).map(|(_, mode)| *mode).max()
+    }
+
     /// Whether a command outside of transactions may use a key now. If not, `worker` is woken to retry.
     pub(crate) fn check(&mut self, key: u64, mode: Mode, worker: u16, now: Mono) -> Result<(), Blocker> {
         let Some(blocker) = blocker_among(self.conflicts(key, mode, None)) else { return Ok(()) };

@@ -52,7 +52,12 @@ impl Shared {
     /// The time by which keys expire: the wall clock, without a forward step during read leases.
     #[inline]
     pub(crate) fn wall_at(&self, now: Mono) -> Wall {
-        let wall = self.clock.wall();
+        self.expiry_time(self.clock.wall(), now)
+    }
+
+    /// [`Shared::wall_at`] for a reading of the wall clock that the caller has taken.
+    #[inline]
+    pub(crate) fn expiry_time(&self, wall: Wall, now: Mono) -> Wall {
         if self.has_readers(now) { wall.min(self.wall_max(now)) } else { wall }
     }
 

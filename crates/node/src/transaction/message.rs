@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! argument 0   kind u8 | id 16 | age u64 | flags u8 | patience in ms u32 | elapsed ms u32   (little-endian)
+//!              once a script has read TIME (feature level 8): first us u64 | last us u64
 //! of a step    argument 1: the participants, u16 each; then for each operation
 //!              kind u8 | database u8 | flags u8 | member u16 | count u32, and `count` arguments
 //! of Forget    for each record: id 16 | partition u16
@@ -19,6 +20,7 @@ use std::time::Duration;
 use stdx::PartitionId;
 
 const HEADER_BYTES: usize = 34;
+const READ_TIME_BYTES: usize = 16;
 /// Bytes of the reply to a step before its results.
 const DONE_BYTES: usize = 9;
 /// See [`Header::is_long`].
@@ -89,13 +91,36 @@ pub(crate) struct Header {
     pub(crate) patience: Duration,
     /// How long the attempt has been running. Its operations see the time at which it began.
     pub(crate) elapsed: Duration,
+    /// That time is in use, in this round or since an earlier one. This and the following need feature level 8.
+    pub(crate) uses_time: bool,
+    /// It was in use before this round.
+    pub(crate) is_continued: bool,
+    pub(crate) read_time: Option<ReadTime>,
+}
+
+/// What `TIME` has answered the scripts of a transaction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct ReadTime {
+    pub(crate) first_us: u64,
+    pub(crate) last_us: u64,
 }
 
 impl Header {
     /// The header of a message that is not a step.
     pub(crate) fn of(kind: Kind, id: TransactionId) -> Header {
-        let (holds_locks, has_all_locks, needs_room, patience, elapsed) = Default::default();
-        Header { kind, id, age_us: 0, holds_locks, has_all_locks, needs_room, patience, elapsed }
+        Header {
+            kind,
+            id,
+            age_us: 0,
+            holds_locks: false,
+            has_all_locks: false,
+            needs_room: false,
+            patience: Duration::ZERO,
+            elapsed: Duration::ZERO,
+            uses_time: false,
+            is_continued: false,
+            read_time: None,
+        }
     }
 
     /// Whether the attempt has run so long that it is not undone for a hand-over or a waiting request.
@@ -105,14 +130,18 @@ impl Header {
 
     /// A new message with only this header.
     pub(crate) fn message(&self) -> Argv {
-        let mut bytes = [0; HEADER_BYTES];
+        let mut bytes = [0; HEADER_BYTES + READ_TIME_BYTES];
         bytes[0] = place_in(&KINDS, self.kind);
         bytes[1..17].copy_from_slice(&self.id.to_bytes());
         bytes[17..25].copy_from_slice(&self.age_us.to_le_bytes());
-        bytes[25] = bits([self.holds_locks, self.has_all_locks, self.needs_room, false]);
+        bytes[25] =
+            bits([self.holds_locks, self.has_all_locks, self.needs_room, self.uses_time, self.is_continued]);
         let millis = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX).to_le_bytes();
         bytes[26..30].copy_from_slice(&millis(self.patience));
-        bytes[30..].copy_from_slice(&millis(self.elapsed));
+        bytes[30..HEADER_BYTES].copy_from_slice(&millis(self.elapsed));
+        let Some(read) = self.read_time else { return Argv::copy_of(&[&bytes[..HEADER_BYTES]]) };
+        bytes[34..42].copy_from_slice(&read.first_us.to_le_bytes());
+        bytes[42..].copy_from_slice(&read.last_us.to_le_bytes());
         Argv::copy_of(&[&bytes])
     }
 
@@ -121,8 +150,16 @@ impl Header {
         let (id, rest) = rest.split_first_chunk()?;
         let (age_us, rest) = rest.split_first_chunk()?;
         let (flags, rest) = rest.split_first()?;
-        let (patience, elapsed) = rest.split_first_chunk()?;
-        let [holds_locks, has_all_locks, needs_room, _] = flags_of(*flags);
+        let (patience, rest) = rest.split_first_chunk()?;
+        let (elapsed, rest) = rest.split_first_chunk()?;
+        let read_time = match rest.as_chunks() {
+            ([], []) => None,
+            ([first, last], []) => {
+                Some(ReadTime { first_us: u64::from_le_bytes(*first), last_us: u64::from_le_bytes(*last) })
+            }
+            _ => return None,
+        };
+        let [holds_locks, has_all_locks, needs_room, uses_time, is_continued] = flags_of(*flags);
         let time = |millis: [u8; 4]| Duration::from_millis(u32::from_le_bytes(millis).into());
         Some(Header {
             kind: *KINDS.get(usize::from(*kind))?,
@@ -132,7 +169,10 @@ impl Header {
             has_all_locks,
             needs_room,
             patience: time(*patience),
-            elapsed: time(elapsed.try_into().ok()?),
+            elapsed: time(*elapsed),
+            uses_time,
+            is_continued,
+            read_time,
         })
     }
 }
@@ -167,9 +207,11 @@ pub(crate) enum Action {
     Checkpoint,
     /// Changes nothing. The result is empty unless a blocking command would find data.
     Probe,
+    /// Gives the earliest `TIME` that the partitions of the step allow: microseconds, `u64`. Feature level 8.
+    Clock,
 }
 
-const ACTIONS: [Action; 14] = [
+const ACTIONS: [Action; 15] = [
     Action::Lock,
     Action::Watch,
     Action::Run,
@@ -184,6 +226,7 @@ const ACTIONS: [Action; 14] = [
     Action::Apply,
     Action::Checkpoint,
     Action::Probe,
+    Action::Clock,
 ];
 
 /// An operation without its arguments.
@@ -259,11 +302,22 @@ impl Conflict {
     }
 }
 
+/// Why a lock comes too late for the time of a transaction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Lateness {
+    /// The transaction has waited long for it.
+    Waited,
+    /// Its key may have expired, or been written, at a later time.
+    Changed,
+}
+
 /// Why a participant has not done what it was asked for, and never will.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Refused {
     /// Waiting could have deadlocked.
     Conflict(Conflict),
+    /// The transaction must take this lock before its time. Only for a step that `uses_time`.
+    Late(Conflict, Lateness),
     /// It timed out waiting for a lock.
     TimedOut(Blocker),
     /// A read without locks has met one, or a change.
@@ -318,6 +372,8 @@ impl Response<'_> {
     pub(crate) fn refusal(refused: Refused) -> Vec<u8> {
         match refused {
             Refused::Conflict(conflict) => [&b"x"[..], &conflict.to_bytes()].concat(),
+            Refused::Late(lock, Lateness::Waited) => [&b"w"[..], &lock.to_bytes()].concat(),
+            Refused::Late(lock, Lateness::Changed) => [&b"t"[..], &lock.to_bytes()].concat(),
             Refused::TimedOut(Blocker::Running) => b"r".to_vec(),
             Refused::TimedOut(Blocker::Ending) => b"e".to_vec(),
             Refused::NeedsLocks => b"n".to_vec(),
@@ -342,6 +398,8 @@ impl Response<'_> {
             }
             [b'v', votes] => return Response::Votes(Votes(*votes)),
             [b'x', conflict @ ..] => Conflict::decode(conflict).map(Refused::Conflict),
+            [b'w', lock @ ..] => Conflict::decode(lock).map(|lock| Refused::Late(lock, Lateness::Waited)),
+            [b't', lock @ ..] => Conflict::decode(lock).map(|lock| Refused::Late(lock, Lateness::Changed)),
             b"r" => Some(Refused::TimedOut(Blocker::Running)),
             b"e" => Some(Refused::TimedOut(Blocker::Ending)),
             b"n" => Some(Refused::NeedsLocks),
@@ -382,11 +440,11 @@ fn place_in<T: PartialEq>(all: &[T], one: T) -> u8 {
     all.iter().position(|other| *other == one).expect("the list has every variant") as u8
 }
 
-fn bits(flags: [bool; 4]) -> u8 {
+fn bits<const N: usize>(flags: [bool; N]) -> u8 {
     flags.iter().rev().fold(0, |bits, flag| bits << 1 | u8::from(*flag))
 }
 
-fn flags_of(bits: u8) -> [bool; 4] {
+fn flags_of<const N: usize>(bits: u8) -> [bool; N] {
     std::array::from_fn(|at| bits >> at & 1 == 1)
 }
 
@@ -409,6 +467,20 @@ mod tests {
             assert_eq!(read.next().and_then(Header::decode), Some(header));
             assert_eq!(Operation::decode(&mut read), Some((operation, [&b"GET"[..], b""][..].into())));
             assert_eq!(Operation::decode(&mut read), None);
+        }
+    }
+
+    #[test]
+    fn only_a_time_that_was_read_lengthens_the_header() {
+        let plain = Header::of(Kind::Step(End::Prepare), TransactionId::default());
+        let read_time = Some(ReadTime { first_us: 5, last_us: 7 });
+        for (header, len) in
+            [(plain, 34), (Header { uses_time: true, is_continued: true, read_time, ..plain }, 50)]
+        {
+            let argv = header.message();
+            let bytes = argv.iter().next().expect("it has a header");
+            assert_eq!((bytes.len(), Header::decode(bytes)), (len, Some(header)));
+            assert_eq!(Header::decode(&bytes[..len - 1]), None);
         }
     }
 

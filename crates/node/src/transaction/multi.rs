@@ -77,6 +77,12 @@ impl WirePlan<'_> {
         self.commands.iter().any(|queued| queued.command.as_ref().is_ok_and(|it| is_publish(it)))
     }
 
+    pub(crate) fn reads_clock(&self) -> bool {
+        self.commands
+            .iter()
+            .any(|queued| queued.command.as_ref().is_ok_and(|it| it.has(commands::Properties::READS_CLOCK)))
+    }
+
     pub(crate) fn has_scripts(&self) -> bool {
         let mut found = self.commands.iter().filter_map(|queued| queued.command.as_ref().ok());
         found.any(|command| matches!(command.run, Run::Script(_)))

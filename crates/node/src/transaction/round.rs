@@ -3,7 +3,7 @@
 //! Operations are collected until a result is needed. So a request whose parts do not depend on each other
 //! takes one round, which ends with the prepare.
 
-use super::message::{End, Header, Kind, encode_partitions};
+use super::message::{Action, End, Header, Kind, encode_partitions};
 use crate::base::{Argv, ArgvIter};
 use crate::shared::Routing;
 use crate::transaction::Operation;
@@ -44,6 +44,9 @@ pub(crate) struct Rounds {
     pub(crate) needs_room: bool,
     /// An operation of the next round may take a lock that the transaction does not hold.
     pub(crate) takes_locks: bool,
+    /// An operation has used the attempt's time or will in the next round, and one has in an earlier round.
+    pub(crate) uses_time: bool,
+    pub(crate) has_used_time: bool,
     /// A partition has no primary.
     pub(crate) is_unavailable: bool,
     /// What the next requests, which repeat a move between two lists, will find in the source.
@@ -96,6 +99,7 @@ impl Rounds {
         operation.encode(arguments, &mut participant.operations);
         participant.slots.push(slot);
         self.databases.insert(operation.db);
+        self.uses_time |= !matches!(operation.action, Action::Lock | Action::Clock);
         self.queued_bytes += participant.operations.len_bytes() - before;
     }
 
@@ -135,6 +139,7 @@ impl Rounds {
     /// All steps of a round have been made.
     pub(crate) fn round_sent(&mut self) {
         (self.sent, self.queued_bytes, self.takes_locks) = (self.sent + 1, 0, false);
+        self.has_used_time = self.uses_time;
     }
 
     /// Takes the results of a participant's step; false if some are missing.

@@ -118,7 +118,14 @@ impl Worker {
         let mut keyed = Keyed::new(&watches, layout, has_callers);
         let refusal =
             |db, command: &Command, args: Args<'_>| self.env.refusal_in_exec(connection, db, command, args);
-        let entries = entries_of(transaction.queue, layout, &mut keyed, keeps_places, refusal);
+        let entries = entries_of(
+            transaction.queue,
+            layout,
+            &mut keyed,
+            keeps_places,
+            self.env.routing.orders_time(),
+            refusal,
+        );
         // A command that names no keys after all runs anywhere.
         if keyed.partitions.is_empty() && keyed.commands > 0 {
             keyed.partitions.push(self.env.any_partition());

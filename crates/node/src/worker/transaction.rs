@@ -1,6 +1,7 @@
 //! A worker's roles in transactions ([`crate::transaction`]): coordinator, participant and recovery.
 
 mod coordinator;
+mod early_locks;
 mod execution;
 mod group;
 mod keyless;

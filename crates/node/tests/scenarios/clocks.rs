@@ -30,3 +30,12 @@ fn rule_10_commands_on_several_primaries_ignore_the_coordinators_clock() {
         [&a, &b].into_iter().for_each(|key| expect_ttl(&mut cluster, key, "MSETNX in a store with a TTL"));
     }
 }
+
+#[test]
+fn rule_10_a_large_operand_does_not_subject_copies_to_its_primarys_clock() {
+    let mut cluster = Cluster::skewed(Setup::default(), &[60_000, 0, 0]);
+    let (large, small, client) = (cluster.key_on(0, "large"), cluster.key_on(1, "small"), cluster.connect(2));
+    cluster.check(client, &format!("SETRANGE {large} 20000 abc"), "(20003)");
+    cluster.check(client, &format!("SET {small} abc PX 9000"), "OK");
+    cluster.check(client, &format!("LCS {large} {small}"), "\"abc\"");
+}

@@ -40,6 +40,7 @@ mod scripts;
 mod store_rules;
 mod stores;
 mod tags;
+mod time;
 mod top_keys;
 mod tracking;
 mod transactions;

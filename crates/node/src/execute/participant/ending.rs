@@ -23,6 +23,9 @@ impl Executor<'_> {
         let mut locked = self.lock(&step.routes).map_err(|_| Stop::Wait(None))?;
         let mut states = locked.states(&step.routes);
         self.validate(step, &states)?;
+        if let Some(read) = step.header.read_time {
+            states.iter_mut().for_each(|(_, state)| state.note_branch_time(id, read.last_us));
+        }
         let is_committed = end == End::Decide && !self.needs_prepare(id, &mut states);
         let mut unchanged_for = Duration::MAX;
         let executed = match end {

@@ -4,7 +4,7 @@
 //! Both may need locks to finish. So a transaction that holds any does not wait for them, but restarts, and
 //! waits for that key before it takes another lock.
 
-use super::{Lock, Step};
+use super::{Lock, Step, Wanted};
 use crate::base::transaction_id::Mode;
 use crate::execute::{Executor, Stop};
 use crate::partition::{ALL_KEYS, Blocker, LockedState, State};
@@ -24,14 +24,14 @@ impl Executor<'_> {
         &mut self,
         step: &Step,
         states: &mut [LockedState<'_>],
-        locks: &[Lock],
+        locks: &[Wanted<'_>],
         mode: Mode,
     ) -> Result<(), Stop> {
         if states.iter().all(|(_, state)| state.blocked.is_empty() && state.running_invalidations.is_empty())
         {
             return Ok(());
         }
-        for lock in locks {
+        for Wanted { lock, .. } in locks {
             let Ok(at) = states.binary_search_by_key(&lock.0, |(id, _)| *id) else { continue };
             let state = &mut *states[at].1;
             if lock.1 != ALL_KEYS {

@@ -9,7 +9,7 @@ use crate::base::transaction_id::Mode;
 use crate::execute::{Executor, INLINE_MAX, LockSet, NodeHost, Rules};
 use crate::wire::calls::LastError;
 use commands::acl::{check_command, without_token};
-use commands::{Args, Command, Flags, Placed};
+use commands::{Args, Command, Flags, Placed, Properties};
 use protocol::Reply;
 use scripting::{Host, Level, Refusal, Tick};
 use smallvec::SmallVec;
@@ -33,8 +33,6 @@ pub(super) struct ScriptHost<'h, 'a> {
     pub(super) declared: (u8, &'h [&'h [u8]], &'h [KeyLocation]),
     started: Mono,
     ticked_at: Mono,
-    /// What TIME answers, once it was asked.
-    time_us: Option<u64>,
     last_error: LastError,
     ran: Ran,
 }
@@ -103,7 +101,6 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
             declared: (0, &[], &[]),
             started: now,
             ticked_at: now,
-            time_us: None,
             last_error: LastError::default(),
             ran,
         }
@@ -169,6 +166,9 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
             )
         } else {
             let ids = self.reach_keys(command, args)?;
+            if self.executor.is_too_early(self.reached, command, args) {
+                return None;
+            }
             (self.reached.some(&ids), None)
         };
         if self.executor.refuses_write(&states, command) {
@@ -215,9 +215,11 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
     }
 
     fn ask_node(&mut self, command: &Command, args: Args<'_>, reply: &mut Reply<'_>) {
+        let script_time_us =
+            command.has(Properties::READS_CLOCK).then(|| self.executor.script_time_us(self.reached));
         let Executor { shared, reply_to, outgoing, published, db, .. } = &mut *self.executor;
         let mut host = NodeHost {
-            script_time_us: Some(*self.time_us.get_or_insert_with(|| shared.clock.wall_us())),
+            script_time_us,
             held: Some(RefCell::new(&mut self.reached.locked)),
             ..NodeHost::new(shared, reply_to.worker, outgoing, shared.clock.mono())
         };

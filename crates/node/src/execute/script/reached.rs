@@ -1,5 +1,6 @@
 //! The partitions that a MULTI or a script has locked; a script adds more on demand.
 
+use super::time::ScriptTime;
 use crate::base::Published;
 use crate::execute::Executor;
 use crate::partition::{Locked, LockedState, Refusal, State};
@@ -14,6 +15,7 @@ pub(crate) struct LockSet<'a> {
     routes: SmallVec<[Route; 2]>,
     /// While an undo log is kept: the pending output from before it began.
     before: Option<Untold>,
+    pub(super) time: ScriptTime,
 }
 
 /// What a worker has yet to publish.
@@ -68,7 +70,8 @@ impl<'a> Executor<'a> {
             Untold { events, outgoing, refused, published }
         });
         drop(states);
-        Ok(LockSet { locked, routes: SmallVec::from_slice(routes), before })
+        let time = if is_undoable { self.begin_script_time() } else { ScriptTime::default() };
+        Ok(LockSet { locked, routes: SmallVec::from_slice(routes), before, time })
     }
 
     /// Keeps the commands' changes if they `have_ended` and fit in one step; otherwise undoes them.
@@ -80,6 +83,7 @@ impl<'a> Executor<'a> {
         let Some(before) = reached.before.take() else {
             return if have_ended { Ok(()) } else { Err(Refusal::NeedsTransaction) };
         };
+        let time_us = reached.time.read_us();
         let mut states = reached.all();
         let writes_several = states.iter().filter(|(_, state)| !state.touched.is_empty()).count() > 1;
         let is_spread = states.len() > 1 || self.published.channels.count + self.published.shards.count > 0;
@@ -104,6 +108,9 @@ impl<'a> Executor<'a> {
             }
         }
         if is_kept {
+            if let Some(time_us) = time_us {
+                self.end_script_time(&mut states, time_us);
+            }
             return Ok(());
         }
         self.events.truncate(before.events);
@@ -120,6 +127,7 @@ impl<'a> Executor<'a> {
         self.admit(&[route], &reached.locked.states(&[route]))?;
         if let Err(at) = reached.routes.binary_search_by_key(&route.partition, |held| held.partition) {
             reached.routes.insert(at, route);
+            reached.time.note_reached(route.partition);
             reached.one(route.partition).into_iter().for_each(|state| state.store.begin_new_undo());
         }
         Ok(())

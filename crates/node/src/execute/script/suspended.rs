@@ -98,6 +98,8 @@ pub(crate) struct Suspended {
     answer: Option<Answer>,
     /// The call that waits for a round: its command, arguments, first result slot and progress.
     pub(crate) call: Option<((&'static Command, Called, usize), Next)>,
+    /// A call of TIME that waits for the clocks of the participants.
+    pub(crate) time_call: Option<Called>,
     pub(crate) rules: Rules,
     pub(crate) last_error: LastError,
     /// The database that it has selected.
@@ -141,6 +143,7 @@ impl Suspended {
             fiber: Some(fiber),
             answer,
             call,
+            time_call: None,
             rules,
             last_error: LastError::default(),
             db,

@@ -139,10 +139,7 @@ impl Cron {
         }
         state.maintain_cache_leases(env.wall);
         state.expire_invalidations(env.now);
-        if env.routing.map.members.len() > 1 {
-            // Where there are replicas, this has been done with every write.
-            state.change_times.stamp(|| env.shared.clock.mono());
-        }
+        state.change_times.stamp(|| env.shared.clock.mono());
         state.shrink_if_empty();
         let mut notes = env.shared.events().is_on().then_some(notify.buffers().0);
         if let Some(notes) = &mut notes {

@@ -18,6 +18,7 @@ pub(crate) use self::replies::Replies;
 use self::replies::publish;
 pub(crate) use self::tally::Tally;
 use super::parsed_batch::{Argv, FEW_ARGS, Step};
+use super::reads::is_due;
 use crate::base::{Counter, KeyLocation, Owner, ReplyTo, SlabId, Stats, wakes};
 use crate::execute::access;
 use crate::partition::{CachedGuard, PartitionLocks, State};
@@ -384,7 +385,12 @@ impl<'w> BatchRunner<'w> {
             self.lock.go(self.cells, location.partition).filter(|state| state.serves(primary_epoch))?;
         let mut reply = Reply::new(out, self.version);
         if fast_op == FastOp::Get {
+            let start = reply.len();
             let hit = fast_op::get(&state.store, self.client, key, location.locator, &mut reply);
+            if !hit && is_due(state, self.client, key, location) {
+                reply.truncate(start);
+                return None;
+            }
             self.lookups.0 += u64::from(hit);
             self.lookups.1 += u64::from(!hit);
         } else {
@@ -414,7 +420,8 @@ impl<'w> BatchRunner<'w> {
         let state =
             self.lock.go(self.cells, location.partition).filter(|state| state.serves(primary_epoch))?;
         let (partitions, Client { db, touch, now }) = (self.cells.len(), self.client);
-        if self.tells_expiry && state.store.is_overdue(db, args.at(1), location.locator, now)
+        if is_due(state, self.client, args.at(1), location)
+            || self.tells_expiry && state.store.is_overdue(db, args.at(1), location.locator, now)
             || self.shared.is_too_new(command, args)
             || self.shared.has_store_limits()
                 && grown_database(command, args, db)

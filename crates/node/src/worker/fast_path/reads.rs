@@ -38,7 +38,7 @@ impl BatchRunner<'_> {
             let start = out.len();
             let mut reply = Reply::new(out, self.version);
             let hit = fast_op::get(&state.store, self.client, key, location.locator, &mut reply);
-            if out.get(start) == Some(&b'-') {
+            if out.get(start) == Some(&b'-') || !hit && is_due(state, self.client, key, location) {
                 out.truncate(start);
                 break;
             }
@@ -96,6 +96,12 @@ impl BatchRunner<'_> {
     }
 }
 
+/// Whether a key has to be removed before a command may find it missing (`execute::expiry`).
+#[inline(always)]
+pub(super) fn is_due(state: &State, client: Client, key: &[u8], location: &KeyLocation) -> bool {
+    state.store.due_since(client.db, key, location.locator, client.now).is_some()
+}
+
 /// Replies with the values of `keys`, each given with its location and partition state; returns the number of
 /// hits. `None`, with the reply unfinished, if one of them cannot be read at once.
 #[inline(always)]
@@ -108,7 +114,8 @@ fn reply_values<'p>(
 ) -> Option<u64> {
     let mut open = 0;
     let wanted = locations.iter().zip(keys).map_while(|(location, (state, key))| {
-        state.is_open_to_reads(routing.own_primary_epoch(location.partition)).then(|| {
+        let is_open = state.is_open_to_reads(routing.own_primary_epoch(location.partition));
+        (is_open && !is_due(state, client, key, location)).then(|| {
             open += 1;
             Wanted { partition: &state.store, key, hash: location.locator.hash() }
         })

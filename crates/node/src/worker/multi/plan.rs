@@ -3,6 +3,7 @@
 //! | a command without keys | runs |
 //! |---|---|
 //! | PUBLISH before a keyed command, or beside a script | with the keyed commands, as a script's would |
+//! | TIME beside a keyed command or a script, from feature level 8 | the same, so that all share one time |
 //! | any other after the last keyed command | on the client's node, once those have committed |
 //! | one whose place the keyed commands cannot tell (PING, SELECT, FUNCTION LOAD) | the same, at the latest |
 //! | any other (HELLO, CLIENT, CONFIG, INFO) | there too, while the transaction pauses with its keys locked |
@@ -184,6 +185,7 @@ pub(super) fn entries_of(
     layout: &Layout,
     keyed: &mut Keyed,
     keeps_places: bool,
+    orders_time: bool,
     refusal: impl Fn(u8, &Command, Args<'_>) -> Option<String>,
 ) -> Vec<Entry> {
     // A script's messages leave from its primary, so a PUBLISH from here could overtake them.
@@ -191,6 +193,9 @@ pub(super) fn entries_of(
         true => queue.len(),
         false => queue.iter().rposition(|queued| queued.command.run.is_keyed()).unwrap_or(0),
     };
+    let has_keys =
+        |queued: &Queued| queued.command.run.is_keyed() || matches!(queued.command.run, Run::Script(_));
+    let shares_time = keeps_places && orders_time && queue.iter().any(has_keys);
     let mut entries = Vec::with_capacity(queue.len());
     let mut needs_pause = false;
     for (at, Queued { command, db, argv }) in queue.into_iter().enumerate() {
@@ -201,7 +206,8 @@ pub(super) fn entries_of(
             entries.push(Entry::Refused(error));
             continue;
         }
-        if !command.run.is_keyed() && !matches!(command.run, Run::Script(_)) {
+        let is_shared_time = shares_time && command.has(Properties::READS_CLOCK);
+        if !command.run.is_keyed() && !matches!(command.run, Run::Script(_)) && !is_shared_time {
             if !(keeps_places && at < messages_end && is_publish(command)) {
                 needs_pause |= keeps_places && !runs_anywhere_in_order(command);
                 drop(list);

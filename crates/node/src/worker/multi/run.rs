@@ -62,7 +62,7 @@ impl LocalRunner<'_> {
         // A message may have to wait for the replicas, which takes a transaction.
         let is_undoable = has_scripts || plan.has_messages();
         let mut executed = self.executor(meta, reply_to, |executor| {
-            executor.together(routes, is_undoable, &mut |executor, reached| {
+            executor.together(routes, is_undoable || plan.reads_clock(), &mut |executor, reached| {
                 (is_atomic && is_unlocked(executor, reached, &plan)).then_some(())?;
                 let mut reply = Reply::new(out, meta.version);
                 let intact = plan.watches.iter().all(|(db, key, token)| {
@@ -161,6 +161,8 @@ fn run_queued<'a>(
         let mut host =
             NodeHost::new(executor.shared, executor.reply_to.worker, executor.outgoing, executor.now);
         host.run_for_all_nodes(command, args, executor.published, reply);
+    } else if command.has(commands::Properties::READS_CLOCK) {
+        commands::server::reply_time(executor.script_time_us(reached), reply);
     } else {
         executor.run_on_held(command, reached, args, reply);
     }

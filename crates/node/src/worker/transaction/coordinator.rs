@@ -1,5 +1,6 @@
 //! The coordinator sends a transaction's rounds and acts on the results: continue, commit, retry or fail.
 
+use super::early_locks::EarlyLocks;
 use super::execution::Pause;
 use super::group::{Attempt, Group, Phase};
 use super::member::Member;
@@ -165,11 +166,15 @@ impl TransactionRunner<'_> {
         {
             return Turn::Retry(Refused::Unavailable);
         }
+        let orders_time = self.env.routing.orders_time();
         let header = Header {
             age_us: group.age_us,
             holds_locks: rounds.sent > 0 || addressed.len() > 1,
             has_all_locks: !rounds.takes_locks || end == End::Decide,
             elapsed: self.env.now.since(group.attempt.began_at),
+            uses_time: orders_time && rounds.uses_time,
+            is_continued: orders_time && rounds.has_used_time,
+            read_time: group.attempt.script_clock.map(|clock| clock.read).filter(|_| orders_time),
             patience: if client.is_some() { self.env.step_patience() } else { SHARED_TIMEOUT },
             ..Header::of(Kind::Step(end), group.attempt.id)
         };
@@ -230,6 +235,11 @@ impl TransactionRunner<'_> {
             }
             _ if is_unknown => Turn::Retry(Refused::Unavailable),
             End::Unlocked if !outlasts(unchanged, round_trip) => Turn::Retry(Refused::NeedsLocks),
+            End::Continue if !attempt.rounds.uses_time => {
+                // It has only taken locks, so its time can still move behind the wait for them.
+                (attempt.began_at, attempt.began_us) = (self.env.now, self.env.shared.clock.wall_us());
+                Turn::Plan
+            }
             End::Continue | End::Unlocked => Turn::Plan,
             End::Validate => self.succeed(group, false),
             End::Prepare | End::Decide => self.succeed(group, !is_committed),
@@ -282,6 +292,11 @@ impl TransactionRunner<'_> {
         match refused {
             Refused::Conflict(conflict) => group.note_conflict(conflict),
             Refused::NeedsLocks => {}
+            // Many clients' requests together might never run out of new keys: they are split first.
+            Refused::Late(lock, lateness) if group.client().is_some() || group.late.locks.is_empty() => {
+                group.late.add(lock, lateness);
+                group.needs_locks = true;
+            }
             Refused::BehindBlocked(member) => group.cut(usize::from(member)),
             _ if group.client().is_none() => {
                 for part in group.split() {
@@ -290,6 +305,7 @@ impl TransactionRunner<'_> {
                 }
                 return Turn::Ended;
             }
+            Refused::Late(..) => unreachable!("a group of several clients was split above"),
             Refused::Full => group.members.iter_mut().for_each(|member| member.is_full = true),
             Refused::NoReplicas => {
                 let prefix = if group.members[0].scope == Scope::Transaction {
@@ -409,6 +425,7 @@ impl Transactions {
             stores_version: env.routing.map.stores().version(),
             began_us: env.shared.clock.wall_us(),
             heartbeat_at: env.now + HEARTBEAT_PERIOD,
+            early_locks: (!group.late.locks.is_empty()).then_some(EarlyLocks::Restart),
             is_unlocked: !group.needs_locks && group.members.iter().all(Member::may_go_unlocked),
             ..Attempt::default()
         };

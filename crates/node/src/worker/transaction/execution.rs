@@ -1,5 +1,6 @@
 //! A coordinator turns the requests of a transaction into operations, as far as it can without results.
 
+use super::early_locks::EarlyLocks;
 use super::group::{Attempt, Group};
 use super::member::{Member, Statement};
 use crate::base::transaction_id::Mode;
@@ -44,6 +45,23 @@ pub(super) struct Context {
 impl TransactionRunner<'_> {
     /// Plans as far as possible; `Ok` if nothing but the last round is left.
     pub(super) fn plan_group(&mut self, group: &mut Group, until: Mono) -> Result<(), Pause> {
+        loop {
+            // The lock of a conflict comes first, while the attempt holds nothing.
+            if let Some(why) = group.attempt.early_locks.take_if(|_| group.conflict.is_none()) {
+                let base = context_of(&group.members[0], 0, Mode::Shared, (Wall(0), until)).operation;
+                if self.env.lock_early(group, why, base) {
+                    return Err(Pause::Round);
+                }
+            }
+            let planned = self.plan_members(group, until);
+            // A script may have stopped to ask for locks.
+            if matches!(group.attempt.early_locks, None | Some(EarlyLocks::Restart)) {
+                return planned;
+            }
+        }
+    }
+
+    fn plan_members(&mut self, group: &mut Group, until: Mono) -> Result<(), Pause> {
         let Group { members, attempt, .. } = group;
         let times = (Wall(attempt.began_us / 1_000), until);
         if let Some(conflict) = group.conflict.take() {
@@ -136,7 +154,7 @@ impl Env {
         }
         rounds.needs_room |= member.needs_room();
         if member.has_pauses {
-            self.lock_named_keys(member, rounds, context);
+            self.lock_named_keys(member, rounds, context.operation, Mode::Exclusive);
         }
         if member.watches.is_empty() {
             return Ok(());

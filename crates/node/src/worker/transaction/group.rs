@@ -5,9 +5,12 @@
 //! except a conflict, splits it by client, so that no request fails because of another. A group is also cut
 //! in two where a request wakes blocked clients that have to be served before a later one.
 
+use super::early_locks::EarlyLocks;
 use super::member::Member;
 use crate::base::{Outgoing, Published, ReplyTo, SlabId, TransactionId};
 use crate::transaction::message::End;
+use crate::transaction::round::Slot;
+use crate::transaction::time::{LateLocks, ScriptClock};
 use crate::transaction::{Conflict, Rounds};
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -42,6 +45,7 @@ pub(crate) enum Phase {
 #[derive(Default)]
 pub(crate) struct Attempt {
     pub(crate) id: TransactionId,
+    /// When it began or, if it began with rounds that only took locks, when those ended.
     pub(crate) began_at: Mono,
     /// `began_at` in microseconds of the wall clock.
     pub(crate) began_us: u64,
@@ -56,6 +60,13 @@ pub(crate) struct Attempt {
     pub(crate) addressed: SmallVec<[usize; 4]>,
     /// The request that is being planned.
     pub(crate) at: usize,
+    /// The locks that it takes before it plans on.
+    pub(crate) early_locks: Option<EarlyLocks>,
+    /// It has locked all keys that its requests name.
+    pub(crate) has_named_locks: bool,
+    /// Where the participants' answers about `TIME` will be, and what came of them.
+    pub(crate) clocks: Option<Vec<Slot>>,
+    pub(crate) script_clock: Option<ScriptClock>,
     /// How long its scripts have run.
     pub(crate) script_time: Duration,
     /// Messages that its scripts have published; they are sent at commit.
@@ -78,6 +89,8 @@ pub(crate) struct Group {
     pub(crate) conflict: Option<Conflict>,
     /// The last such lock, and how many more successors take it first: they are likely to conflict too.
     contended: Option<(Conflict, u8)>,
+    /// The locks that its attempts take before their time.
+    pub(crate) late: LateLocks,
     /// Scripts lock exclusively what they read: two that read and then write a key would keep conflicting.
     pub(crate) locks_exclusively: bool,
     /// How often the deadline was extended after an attempt failed after a long run.
@@ -105,6 +118,7 @@ impl Group {
             needs_locks: false,
             conflict: None,
             contended: None,
+            late: LateLocks::default(),
             locks_exclusively: false,
             extensions: 0,
             keys: SmallVec::new(),

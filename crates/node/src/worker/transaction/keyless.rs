@@ -4,7 +4,7 @@
 //! empty reply, on which the worker runs them, and then goes on under a new recipient. They cannot be undone,
 //! so all named keys are locked before the first pause, and an attempt that starts again skips past pauses.
 
-use super::execution::{Context, Pause};
+use super::execution::Pause;
 use super::group::{Attempt, Group};
 use super::member::{Member, Statement};
 use crate::base::transaction_id::Mode;
@@ -85,12 +85,18 @@ impl TransactionRunner<'_> {
 }
 
 impl Env {
-    /// Takes the locks of all keys that a request names.
-    pub(super) fn lock_named_keys(&self, member: &Member, rounds: &mut Rounds, context: Context) {
-        let mode = Mode::exclusive_if(member.writes());
+    /// Takes the locks of all keys that a request names: shared ones, or those of `mode_max` if it writes.
+    pub(super) fn lock_named_keys(
+        &self,
+        member: &Member,
+        rounds: &mut Rounds,
+        base: Operation,
+        mode_max: Mode,
+    ) {
+        let mode = Mode::exclusive_if(member.writes()).min(mode_max);
         for statement in &member.statements {
             let argv = statement.arguments();
-            let lock = Operation { action: Action::Lock, db: statement.db, mode, ..context.operation };
+            let lock = Operation { action: Action::Lock, db: statement.db, mode, ..base };
             for key in statement.command.key_positions(Args::new(&argv)).filter_map(|at| argv.get(at)) {
                 let partition = self.routing.layout().partition_of(statement.db, key);
                 let participant = rounds.include(&self.routing, partition);
@@ -113,6 +119,16 @@ impl Env {
         if statement.follows_pause {
             // The commands of the pause must see the effects of those before them.
             return Err(if attempt.rounds.queued_bytes() > 0 { Pause::Round } else { Pause::Keyless });
+        }
+        if statement.refusal.is_none() && statement.command.has(commands::Properties::READS_CLOCK) {
+            let member = u16::try_from(attempt.at).expect("a group is small");
+            let Some(time_us) = self.script_time_us(attempt, member) else {
+                attempt.early_locks = Some(super::early_locks::EarlyLocks::Time);
+                return Err(Pause::Round);
+            };
+            let mut bytes = Vec::new();
+            commands::server::reply_time(time_us, &mut Reply::new(&mut bytes, statement.version));
+            return Ok(Some(Answer::Known(bytes)));
         }
         if statement.refusal.is_none() && !crate::transaction::multi::is_publish(statement.command) {
             return Ok(None);

@@ -154,7 +154,7 @@ impl Member {
         let is_cheap = |it: &Statement| match it.command.run {
             Run::Partitions { merge, .. } => matches!(merge, Merge::Sum | Merge::AnyOne),
             Run::Script(_) | Run::Scan | Run::Connection(ConnectionOp::Sync) => false,
-            _ => true,
+            _ => !it.command.has(Properties::READS_CLOCK),
         };
         self.watches.is_empty() && !self.has_pauses && !self.writes() && self.statements.iter().all(is_cheap)
     }

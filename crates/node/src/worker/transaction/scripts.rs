@@ -1,6 +1,7 @@
 //! Scripts in transactions. A worker cannot wait for another node inside Lua, so such a script has its own
 //! stack and is suspended, for a call's results and between time slices, while other clients are served.
 
+use super::early_locks::EarlyLocks;
 use super::execution::{Context, Pause};
 use super::group::Attempt;
 use super::member::{Member, Statement};
@@ -12,7 +13,7 @@ use crate::transaction::plan::{Answer, Next};
 use crate::wire::Scope;
 use crate::wire::calls::Calls;
 use crate::worker::{Env, TransactionRunner, Transactions};
-use commands::{Args, Command, FastOp, Flags, Run};
+use commands::{Args, Command, FastOp, Flags, Properties, Run};
 use protocol::Reply;
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -107,6 +108,9 @@ impl TransactionRunner<'_> {
         context: Context,
     ) -> Result<Vec<u8>, Pause> {
         let began = self.env.now;
+        if let Some(called) = script.time_call.take() {
+            self.begin_call(script, called, attempt, context)?;
+        }
         loop {
             self.env.go_on_with_call(&mut self.queues.calls, script, attempt, context)?;
             let question = match script.resume(&mut self.transactions.interpreters) {
@@ -133,6 +137,14 @@ impl TransactionRunner<'_> {
                 Question::Tick => script.answer_tick(),
                 Question::Call(_) if script.verdict == Verdict::Kill => return Ok(KILLED.to_vec()),
                 Question::Call(called) => self.begin_call(script, called, attempt, context)?,
+            }
+            if is_tick
+                && !attempt.has_named_locks
+                && self.env.routing.orders_time()
+                && attempt.script_time + self.env.now.since(began) > INLINE_MAX
+            {
+                attempt.early_locks = Some(EarlyLocks::LongScript);
+                return Err(Pause::Round);
             }
             if self.env.now >= context.until {
                 return Err(Pause::Yield);
@@ -168,6 +180,14 @@ impl TransactionRunner<'_> {
             let called = Called { argv: crate::base::Argv::copy_of(&reduced), version: called.version };
             return self.begin_call(script, called, attempt, context);
         }
+        let reads_clock = command.has(Properties::READS_CLOCK);
+        let script_time_us =
+            reads_clock.then(|| self.env.script_time_us(attempt, context.operation.member)).flatten();
+        if reads_clock && script_time_us.is_none() {
+            drop(argv);
+            (script.time_call, attempt.early_locks) = (Some(called), Some(EarlyLocks::Time));
+            return Err(Pause::Round);
+        }
         attempt.rounds.needs_room |= script.rules.needs_room(command) && !context.is_full;
         self.notifier().remember_call(context.reply_to, command, args);
         script.rules.has_written |= command.flags.has(Flags::WRITE);
@@ -176,10 +196,7 @@ impl TransactionRunner<'_> {
         let context = context_of_call(context, script, &called);
         let next = if !command.run.is_keyed() {
             let mut host = NodeHost {
-                script_time_us: Some(crate::execute::script::time_us(
-                    attempt.began_us,
-                    &self.env.shared.clock,
-                )),
+                script_time_us,
                 ..NodeHost::new(
                     &self.env.shared,
                     context.reply_to.worker,

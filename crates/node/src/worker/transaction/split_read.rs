@@ -211,7 +211,10 @@ impl Env {
         let (mut lock, mut hits, mut unchanged) = (CachedGuard::default(), 0, Duration::MAX);
         for (key, location) in keys {
             let (state, hash) = (lock.go(&self.cells, location.partition)?, location.locator.hash());
-            if !state.serves(primary_epoch_of(location.partition)?) || state.dirty_counter(db, hash) > 0 {
+            if !state.serves(primary_epoch_of(location.partition)?)
+                || state.dirty_counter(db, hash) > 0
+                || state.store.due_since(db, key, hash, self.wall).is_some()
+            {
                 return None;
             }
             // Another worker may have written since this one read the clock.

@@ -56,8 +56,8 @@ impl LocalRunner<'_> {
             stats: self.env.shared.stats.of(self.env.index),
         };
         let result = run(&mut executor);
-        let now = executor.now;
-        self.env.now = now;
+        // Scripts and transactions read the clock anew, and later commands must not see an earlier time.
+        (self.env.now, self.env.wall) = (executor.now, executor.wall);
         if !unlocked.is_empty() {
             self.queues.wake_workers(self.env, unlocked);
         }

@@ -1,0 +1,67 @@
+//! A command that finds a key expired removes it, as in Redis, and its reply waits for that record.
+//!
+//! Otherwise the key would come back for whoever has an earlier time: a transaction that began before, another
+//! worker, the next primary, or this one after its clock was set back. The removal is a write, so it waits for
+//! every lock on the key. Fast paths leave such keys to the general path.
+
+use crate::execute::Executor;
+use crate::partition::State;
+use crate::partition::expiry::Removal;
+use commands::{Command, Flags, Merge, Run};
+use stdx::{PartitionId, Wall, planted};
+
+/// Most fields of a hash, or keys of a partition, that one command removes. Active expiry takes the rest.
+const REMOVED_MAX: usize = 128;
+
+impl Executor<'_> {
+    /// Removes a key, or the fields of it, that have expired. No other transaction may have locked it.
+    #[cold]
+    pub(super) fn expire_key(&mut self, id: PartitionId, state: &mut State, key: &[u8]) {
+        let (db, wall) = (self.db, self.wall);
+        self.remove(id, state, wall, |state, removal| state.remove_due(db, key, REMOVED_MAX, removal));
+        if state.store.due_since(db, key, state.store.hash(key), wall).is_some() {
+            state.branches.history.note_hidden(wall);
+        }
+    }
+
+    /// Prepares a partition for a command that lists its keys as of `wall`.
+    pub(super) fn expire_listed(&mut self, id: PartitionId, state: &mut State, wall: Wall) {
+        if state.store.may_have_due(self.db, wall) {
+            self.remove(id, state, wall, |state, removal| {
+                state.remove_due_keys(REMOVED_MAX, removal);
+            });
+        }
+        if state.store.may_have_due(self.db, wall) {
+            state.branches.history.note_hidden(wall);
+        }
+    }
+
+    fn remove(
+        &mut self,
+        id: PartitionId,
+        state: &mut State,
+        wall: Wall,
+        remove: impl FnOnce(&mut State, &mut Removal<'_>),
+    ) {
+        // Nothing changes during CLIENT PAUSE.
+        if self.shared.is_paused() || planted("keep-a-key-that-was-seen-expired") {
+            return;
+        }
+        let is_alone = state.touched.is_empty() && !state.store.is_recording();
+        let events = self.notes_events.then_some(&mut *self.events);
+        remove(state, &mut Removal { wall, stats: self.stats, events });
+        // In a record of its own, it leaves a read a read: one that can be repeated after a failure.
+        if is_alone && state.conclude(self.now).is_some() {
+            self.queue_replication(id, state);
+            self.shared.free(state.store.take_garbage());
+            state.wake_blocked(wall, self.woken);
+            self.shared.note_events(self.events);
+        }
+    }
+}
+
+/// Whether a command on all keys shows which of them have expired. DBSIZE counts those too.
+pub(super) fn lists_keys(command: &Command) -> bool {
+    let counts = matches!(command.run, Run::Partitions { merge: Merge::Sum, .. });
+    !counts && !(command.run.is_everywhere() && command.flags.has(Flags::WRITE))
+}
