@@ -298,6 +298,31 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "elect-the-first-to-return",
         what: "a voter whose Raft log is an old copy helps to elect a leader that lacks entries",
-        seed: Some(2),
+        seed: Some(1_931),
+    },
+    Bug {
+        name: "take-the-coordinators-time",
+        what: "a script takes TIME from its coordinator's clock, before it has its locks",
+        seed: Some(6),
+    },
+    Bug {
+        name: "forget-the-time-at-failover",
+        what: "a new primary gives a TIME before those of its predecessor's scripts",
+        seed: None,
+    },
+    Bug {
+        name: "lock-a-key-too-late",
+        what: "a transaction goes on with a key that has expired or changed after its time",
+        seed: None,
+    },
+    Bug {
+        name: "keep-the-time-while-waiting",
+        what: "a transaction keeps its time however long it waits for a lock",
+        seed: None,
+    },
+    Bug {
+        name: "keep-a-key-that-was-seen-expired",
+        what: "a command finds a key expired and leaves it for an earlier clock to find",
+        seed: None,
     },
 ];

@@ -136,6 +136,7 @@ impl World {
                     Duration::from_nanos(self.random.below(DELAY_BAD.as_nanos() as u64) + 1);
             }
             Fault::Lose => self.conditions.loss = 0.05,
+            Fault::Jump if self.multi_key.runs_timed => self.skew(a),
             Fault::Jump => {
                 let ahead = JUMP.as_millis() as u64;
                 let by = self.random.below(2 * ahead);

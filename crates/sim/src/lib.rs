@@ -14,7 +14,7 @@
 //! request answered. With data on disk, a total outage follows, which one disk does not survive intact.
 //! Every key ever used is read once more. Finally each key's history is checked for
 //! linearizability. Meanwhile other clients run the multi-key workloads of `workload`, which has its
-//! checkers.
+//! checkers. One run in three ends with more faults under skewed clocks, for the checkers of TTLs and `TIME`.
 //!
 //! What is real: workers, partitions, replication and hand-overs (`node`, `replication`, `store`); the
 //! control plane (`control`) with its requests, their encoding and timeouts; `openraft`, on a single-threaded
@@ -49,6 +49,7 @@ mod raft_disk;
 mod run;
 mod scale;
 mod setup;
+mod skew;
 mod ttl_keys;
 mod world;
 

@@ -12,7 +12,7 @@ use node::SlabId;
 use protocol::Value;
 use std::time::Duration;
 use stdx::Mono;
-use workload::{Client, CommandLine, Workload, Workloads};
+use workload::{Client, CommandLine, Timed, Violation, Workload, Workloads};
 
 const CLIENTS: usize = 7;
 /// Clients from this one on run the cache-aside workload.
@@ -24,6 +24,10 @@ const BURST_OPERATIONS_MAX: u64 = 4;
 const BURST_PERIOD_MAX: Duration = Duration::from_millis(250);
 /// Operations of a cache-aside client in one burst: they are cheap, and one race takes four.
 const CACHE_OPERATIONS_MAX: u64 = 20;
+/// Operations of a client in one burst of the time workload: a burst has to outlast a TTL.
+const TIMED_OPERATIONS_MAX: u64 = 24;
+/// Share of those bursts before which a clock is set.
+const SKEWS: f64 = 0.3;
 /// A burst begins up to this many network delays before a fault.
 const DELAYS_BEFORE_FAULT_MAX: u64 = 8;
 /// Share of bursts before which a client connects anew.
@@ -50,6 +54,12 @@ pub(crate) struct MultiKeyClients {
     pub(crate) workloads: Workloads,
     /// The workload of the current burst.
     workload: Workload,
+    /// All clients run the time workload, whether or not the others are idle.
+    pub(crate) runs_timed: bool,
+    pub(crate) timed: Timed,
+    pub(crate) timed_violations: Vec<Violation>,
+    /// How often a clock was set for it.
+    pub(crate) skews: u64,
 }
 
 impl MultiKeyClients {
@@ -58,6 +68,10 @@ impl MultiKeyClients {
             sessions: (0..CLIENTS).map(|_| Session::default()).collect(),
             workloads: Workloads::new(!setup.seed, setup.one_slot_share),
             workload: Workload::Generic,
+            runs_timed: false,
+            timed: Timed::new(setup.seed),
+            timed_violations: Vec::new(),
+            skews: 0,
         }
     }
 
@@ -88,6 +102,7 @@ impl MultiKeyClients {
 
     fn lose_connection(&mut self, number: usize, now: Mono) -> Option<Connection> {
         self.workloads.abandon(FIRST_NUMBER + number, now);
+        self.timed.abandon(FIRST_NUMBER + number);
         std::mem::take(&mut self.sessions[number]).connection
     }
 }
@@ -114,14 +129,19 @@ impl World {
 
     /// Every client that does not wait begins a few operations; one that has waited too long gives up.
     pub(crate) fn burst(&mut self, repeats: bool) {
-        if self.clients.are_idle && self.multi_key.are_done() {
+        let are_idle = self.clients.are_idle && !self.multi_key.runs_timed;
+        if are_idle && self.multi_key.are_done() {
             return;
+        }
+        if self.multi_key.runs_timed && self.random.chance(SKEWS) {
+            let node = self.random.below(self.machines.len() as u64) as usize;
+            self.skew(node);
         }
         self.multi_key.workload = Workload::any(&mut self.random);
         for number in 0..CLIENTS {
             let session = &self.multi_key.sessions[number];
             let is_free = session.awaited == 0;
-            if is_free && self.clients.are_idle {
+            if is_free && are_idle {
                 continue;
             }
             let reconnects = is_free && (session.connection.is_none() || self.random.chance(RECONNECTS));
@@ -129,7 +149,11 @@ impl World {
                 self.disconnect(number);
                 self.multi_key.sessions[number].connection = self.connect_anywhere();
             }
-            let most = if number < FIRST_CACHE_ASIDE { BURST_OPERATIONS_MAX } else { CACHE_OPERATIONS_MAX };
+            let most = match number {
+                _ if self.multi_key.runs_timed => TIMED_OPERATIONS_MAX,
+                ..FIRST_CACHE_ASIDE => BURST_OPERATIONS_MAX,
+                _ => CACHE_OPERATIONS_MAX,
+            };
             self.multi_key.sessions[number].operations_left = 1 + self.random.below(most);
             self.plan_multi_key_client(number);
         }
@@ -141,12 +165,17 @@ impl World {
 
     /// A client begins its next operation if it has one, and the node reads what it has written.
     pub(crate) fn multi_key_client(&mut self, number: usize) {
+        let moment = self.moment();
         let clients = &mut self.multi_key;
         let Some(client) = clients.client(number) else { return };
         let session = &mut clients.sessions[number];
-        if session.awaited == 0 && session.operations_left > 0 && !self.clients.are_idle {
+        if session.awaited == 0
+            && session.operations_left > 0
+            && (clients.runs_timed || !self.clients.are_idle)
+        {
             session.operations_left -= 1;
             let pipeline = match number {
+                _ if clients.runs_timed => vec![clients.timed.begin(client, moment)],
                 ..FIRST_CACHE_ASIDE => clients.workloads.begin(client, clients.workload, self.now),
                 _ => clients.workloads.begin_cache_aside(client, self.now),
             };
@@ -166,6 +195,7 @@ impl World {
 
     /// Bytes have come back on a connection, perhaps of one of these clients, and it may have been closed.
     pub(crate) fn multi_key_answered(&mut self, place: Place, key: SlabId, bytes: &[u8], closes: bool) {
+        let moment = self.moment();
         let clients = &mut self.multi_key;
         let is_it = |connection: &Connection| connection.place == place && connection.key == key;
         let found =
@@ -177,7 +207,11 @@ impl World {
         if session.awaited > 0 && session.replies.len() == session.awaited && !session.is_outside_workloads {
             session.awaited = 0;
             let replies = std::mem::take(&mut session.replies);
-            if let Some(next) = clients.workloads.receive(FIRST_NUMBER + number, &replies, self.now) {
+            if clients.timed.awaits(FIRST_NUMBER + number) {
+                clients
+                    .timed_violations
+                    .extend(clients.timed.receive(FIRST_NUMBER + number, &replies[0], moment).err());
+            } else if let Some(next) = clients.workloads.receive(FIRST_NUMBER + number, &replies, self.now) {
                 clients.write(number, &next, self.now);
             }
             self.trace.note(&[4, number as u64, self.now.0]);

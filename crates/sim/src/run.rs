@@ -56,6 +56,7 @@ fn simulate(setup: Setup) -> Report {
     violations.extend(judge(&world.clients));
     let groups = world.multi_key.workloads.take_all(world.now);
     let mut found = world.multi_key.workloads.take_unexpected();
+    found.append(&mut world.multi_key.timed_violations);
     found.extend(groups.iter().flat_map(KeyGroup::check));
     violations.extend(found.iter().map(Violation::to_string));
     if setup.traces {
@@ -68,6 +69,7 @@ fn simulate(setup: Setup) -> Report {
         answered: world.clients.answered,
         in_doubt: world.clients.in_doubt,
         multi_key: world.multi_key.workloads.figures().clone(),
+        timed: world.multi_key.timed.figures,
         anomalies: found.iter().map(|violation| violation.anomaly).collect(),
         replica_reads: world.machines.iter().map(crate::machine::Machine::replica_reads).sum(),
         faults: world.faults,
@@ -110,6 +112,11 @@ fn phases(world: &mut World) -> Result<(), String> {
         return Err(format!("a key cannot be read: {}", state(world)));
     }
     world.compare_copies();
+    if world.setup.skews_clocks {
+        world.run_with_skewed_clocks();
+        heal(world)?;
+        world.await_no_locks(LOCKS_END_WITHIN)?;
+    }
     Ok(())
 }
 

@@ -39,6 +39,8 @@ pub struct Setup {
     /// All nodes have the same flags, with `bootstrap-expect`, and each knows only two others. One that loses
     /// its disk returns under its name, and no operator forgets the old member.
     pub is_unattended: bool,
+    /// The run ends with the time workload, under skewed clocks.
+    pub skews_clocks: bool,
     /// Share of their key groups, from 0 to 1, whose keys have one hash tag and so one primary.
     pub one_slot_share: f64,
     /// The chronicle lists every operation of every client too.
@@ -68,6 +70,7 @@ impl Setup {
             crashes_in_raft: (more >> 16).is_multiple_of(3),
             sends_pieces: (more >> 32).is_multiple_of(4),
             is_unattended: (more >> 48).is_multiple_of(5),
+            skews_clocks: stdx::hash::mix64(more).is_multiple_of(3),
             one_slot_share: 0.1,
             traces: false,
         }
@@ -91,6 +94,8 @@ pub struct Report {
     pub replica_reads: u64,
     /// What the multi-key workloads did.
     pub multi_key: workload::Figures,
+    /// What the time workload did.
+    pub timed: workload::TimeFigures,
     /// The kinds of violations that their checkers found.
     pub anomalies: BTreeSet<workload::Anomaly>,
     /// Faults that were made.

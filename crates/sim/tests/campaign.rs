@@ -14,7 +14,7 @@ const COVERAGE_SEEDS_MAX: u64 = 100;
 #[test]
 fn no_write_is_lost_and_no_read_is_stale() {
     let (mut answered, mut crashes, mut replica_reads) = (0, 0, 0);
-    let mut figures = workload::Figures::default();
+    let (mut figures, mut timed) = (workload::Figures::default(), [0; 3]);
     for seed in 0..SEEDS {
         let report = run(Setup::of_seed(seed, NODES));
         assert!(report.violations.is_empty(), "seed {seed}:\n{}", report.violations.join("\n"));
@@ -22,7 +22,13 @@ fn no_write_is_lost_and_no_read_is_stale() {
         crashes += report.crashes;
         replica_reads += report.replica_reads;
         figures.add(&report.multi_key);
+        let workload::TimeFigures { stamps, hits, misses } = report.timed;
+        timed = [timed[0] + stamps, timed[1] + hits, timed[2] + misses];
     }
+    assert!(
+        timed.iter().all(|count| *count > SEEDS),
+        "times, hits and misses under skewed clocks: {timed:?}"
+    );
     assert!(replica_reads > 10 * SEEDS, "{replica_reads} reads at replicas");
     assert!(figures.cache.named().iter().all(|(_, count)| *count > SEEDS), "{:?}", figures.cache);
     assert!(

@@ -6,6 +6,7 @@
 //!   sequential store must explain all replies.
 //! - [`Workloads::begin_cache_aside`]: fill a cache from a model database, and invalidate it; no read may be
 //!   older than an answered invalidation. It has keys of its own, and no groups.
+//! - [`Timed`]: store `TIME`, and watch keys expire, under skewed clocks. A driver runs it by itself.
 //!
 //! A driver owns connections and time. It asks [`Workloads`] for a client's next commands, sends them as one
 //! pipeline, and hands back the replies or reports a broken connection. Each operation stays within one
@@ -27,6 +28,7 @@ mod generic;
 mod group;
 mod operation;
 mod request;
+mod timed;
 mod violation;
 mod workloads;
 
@@ -36,6 +38,7 @@ pub use generic::multi_key_commands;
 pub use group::{KeyGroup, Workload};
 pub use operation::{Client, CommandLine, Operation};
 pub use request::load_library;
+pub use timed::{Moment, TimeFigures, Timed};
 pub use violation::{Anomaly, Violation};
 pub use workloads::Workloads;
 

@@ -32,6 +32,14 @@ pub enum Anomaly {
     Undecided,
     /// A cache returns data older than an answered invalidation.
     InvalidatedRead,
+    /// A script's `TIME` is no later than one that an earlier script has stored.
+    EarlyTime,
+    /// A key is found after it was seen expired.
+    Revived,
+    /// A key is missing before its TTL has passed.
+    ExpiredEarly,
+    /// A script finds only one of two keys that expire together.
+    ExpiredInScript,
     /// A reply that the request must never get.
     UnexpectedReply,
 }
@@ -68,6 +76,10 @@ impl fmt::Display for Anomaly {
             Anomaly::NotLinearizable => "not linearizable",
             Anomaly::Undecided => "search budget exhausted",
             Anomaly::InvalidatedRead => "read of invalidated data",
+            Anomaly::EarlyTime => "TIME before a stored one",
+            Anomaly::Revived => "expired key found again",
+            Anomaly::ExpiredEarly => "key expired early",
+            Anomaly::ExpiredInScript => "key expired within a script",
             Anomaly::UnexpectedReply => "unexpected reply",
         })
     }
