@@ -88,11 +88,12 @@ fn scattered_keys_are_moved_together() {
     let before = resident();
     client.check(&[("CONFIG SET active-defrag-ignore-bytes 10mb activedefrag yes", "OK")]);
     let wait = Wait::begin();
-    while resident() > before - 60_000_000 || node.info("active_defrag_running") != "0" {
+    while resident() > before - 90_000_000 || node.info("active_defrag_running") != "0" {
         assert!(wait.goes_on(), "{before} bytes resident before, {} now", resident());
     }
-    // Only keys in sparse spans move. Those 60 MB held 3,000.
-    assert!(node.info("active_defrag_key_hits").parse::<u64>().expect("a number") > 3_000);
+    // Of the 5,000 keys that are left, only those in the newest span may stay where they are.
+    let moved = node.info("active_defrag_key_hits").parse::<u64>().expect("a number");
+    assert!(moved >= 4_900, "{moved} keys were moved");
     each(&mut client, "assert(redis.call('get', i) == (i % 20 == 0 and string.rep('v', 1000) .. i))");
     client.check(&[("SCARD large", "200000")]);
 }
