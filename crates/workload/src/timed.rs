@@ -183,7 +183,7 @@ impl Timed {
             }
             (Action::Get, Some(found @ [_])) | (Action::Probe, Some(found @ [_, _])) => {
                 found.iter().for_each(|it| {
-                    *(if *it == 1 { &mut self.figures.hits } else { &mut self.figures.misses }) += 1
+                    *(if *it == 1 { &mut self.figures.hits } else { &mut self.figures.misses }) += 1;
                 });
                 self.pairs[pending.pair].check(found, pending.begun, ended)
             }

@@ -63,5 +63,6 @@ impl Executor<'_> {
 /// Whether a command on all keys shows which of them have expired. DBSIZE counts those too.
 pub(super) fn lists_keys(command: &Command) -> bool {
     let counts = matches!(command.run, Run::Partitions { merge: Merge::Sum, .. });
-    !counts && !(command.run.is_everywhere() && command.flags.has(Flags::WRITE))
+    let writes_everywhere = command.run.is_everywhere() && command.flags.has(Flags::WRITE);
+    !counts && !writes_everywhere
 }

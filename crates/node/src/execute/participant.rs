@@ -203,9 +203,9 @@ impl Executor<'_> {
         for key in command.key_positions(args).filter_map(|at| args.get(at)) {
             let lock = self.lock_of(key);
             if step.route(lock.0).is_some() {
-                locks.push(Wanted { lock, key: Some(key) })
+                locks.push(Wanted { lock, key: Some(key) });
             } else {
-                foreign.push(lock.0)
+                foreign.push(lock.0);
             }
         }
         foreign.sort_unstable();
