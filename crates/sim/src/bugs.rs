@@ -34,8 +34,8 @@ pub const BUGS: &[Bug] = &[
         what: "a lost replica is not waited for before the map drops it",
         seed: None,
     },
-    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(1) },
-    Bug { name: "serve-without-lease", what: "a node serves although its lease is over", seed: Some(13) },
+    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(6) },
+    Bug { name: "serve-without-lease", what: "a node serves although its lease is over", seed: Some(0) },
     Bug { name: "vote-for-two-founders", what: "two nodes each create a cluster", seed: Some(77) },
     Bug { name: "count-the-lease-from-receipt", what: "a lease counts from its arrival", seed: None },
     Bug { name: "grant-without-quorum", what: "a leader without a quorum grants leases", seed: None },
@@ -45,7 +45,7 @@ pub const BUGS: &[Bug] = &[
         seed: Some(4),
     },
     Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(12) },
-    Bug { name: "keep-the-old-membership", what: "a node without its memory keeps its roles", seed: Some(5) },
+    Bug { name: "keep-the-old-membership", what: "a node without its memory keeps its roles", seed: Some(0) },
     Bug {
         name: "delete-the-source-early",
         what: "a partition is emptied before its hand-over is agreed",
@@ -157,7 +157,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "recover-without-locks",
         what: "a new primary serves keys of transactions that are undecided",
-        seed: Some(6),
+        seed: Some(17),
     },
     Bug {
         name: "skip-the-watch",
@@ -172,7 +172,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "trust-an-unlocked-read",
         what: "a read of several nodes counts although its keys have just changed",
-        seed: Some(36),
+        seed: Some(59),
     },
     Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: Some(5) },
     Bug {
@@ -188,27 +188,27 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "abort-without-undo",
         what: "an attempt that fails leaves its changes behind",
-        seed: Some(0),
+        seed: Some(1),
     },
     Bug {
         name: "abort-what-is-in-doubt",
         what: "a coordinator starts again although all participants may have prepared",
-        seed: Some(67),
+        seed: Some(8),
     },
     Bug {
         name: "abort-a-prepare-alone",
         what: "a participant aborts a prepared transaction without asking the others",
-        seed: Some(5),
+        seed: Some(7),
     },
     Bug {
         name: "commit-without-all-votes",
         what: "a participant commits although others have not answered",
-        seed: Some(0),
+        seed: Some(6),
     },
     Bug {
         name: "commit-without-prepare",
         what: "a primary logs a write to several partitions without a prepare",
-        seed: Some(93),
+        seed: Some(2),
     },
     Bug {
         name: "acknowledge-an-unconfirmed-prepare",
@@ -218,7 +218,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "forget-the-outcome-at-once",
         what: "a participant keeps no record that it has committed",
-        seed: Some(3),
+        seed: Some(2),
     },
     Bug {
         name: "prepare-behind-the-fence",
@@ -228,27 +228,27 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "copy-what-is-not-committed",
         what: "a copy of a partition has changes of open transactions",
-        seed: Some(5),
+        seed: Some(14),
     },
     Bug {
         name: "drop-the-slow-replica",
         what: "the only replica is dropped because it is busy",
-        seed: Some(34),
+        seed: Some(14),
     },
     Bug {
         name: "purge-before-the-snapshot",
         what: "the Raft log is purged on disk before the snapshot that covers it is stored",
-        seed: Some(12),
+        seed: Some(6),
     },
     Bug {
         name: "stop-the-clock-in-suspend",
         what: "a lease does not run out while its machine is suspended",
-        seed: Some(65),
+        seed: Some(14),
     },
     Bug {
         name: "fill-despite-an-invalidated-tag",
         what: "a fill is accepted although one of its tags was invalidated since its token",
-        seed: Some(1),
+        seed: Some(2),
     },
     Bug {
         name: "keep-the-token-of-a-missing-key",
@@ -263,12 +263,12 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "invalidate-without-replicas",
         what: "an invalidation of tags or of a prefix is not replicated",
-        seed: Some(0),
+        seed: Some(1),
     },
     Bug {
         name: "read-without-a-read-lease",
         what: "a replica answers reads although its read lease is over",
-        seed: Some(295),
+        seed: Some(86),
     },
     Bug {
         name: "read-unconfirmed-at-a-replica",
@@ -278,12 +278,12 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "read-past-a-prepare",
         what: "a replica answers for keys that a prepared transaction writes",
-        seed: Some(3),
+        seed: Some(2),
     },
     Bug {
         name: "overtake-at-the-replica",
         what: "a replica answers a read ahead of its connection's forwarded write",
-        seed: Some(0),
+        seed: Some(3),
     },
     Bug {
         name: "trust-the-shorter-log",
@@ -293,7 +293,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "leave-all-to-the-last-to-stop",
         what: "a node leaves the in-sync sets although its stop ends the quorum",
-        seed: Some(19),
+        seed: Some(2),
     },
     Bug {
         name: "elect-the-first-to-return",
