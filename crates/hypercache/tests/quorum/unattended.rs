@@ -139,10 +139,6 @@ fn a_pre_stop_hook_leaves_only_when_scaling_down_and_without_a_warning() {
     wait_formed(&nodes[2..].iter().collect::<Vec<_>>());
     for (node, before) in nodes.iter().zip(before) {
         let log = node.log().split_off(before);
-        // A busy machine causes these two.
-        let is_slowness =
-            |line: &str| line.contains("acknowledges no writes") || line.contains("too long for the timings");
-        let mut warnings = log.lines().filter(|line| line.contains(" WARN ") || line.contains(" ERROR "));
-        assert!(warnings.all(is_slowness), "{log}");
+        assert!(!log.contains(" WARN ") && !log.contains(" ERROR "), "{log}");
     }
 }
