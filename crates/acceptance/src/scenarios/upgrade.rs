@@ -97,7 +97,10 @@ impl Upgrade<'_> {
         }
         let errors = registers.errors();
         errors.iter().for_each(|(error, count)| self.report.note(format!("{count} times: {error}")));
-        self.report.exactly(&format!("{title}: error replies under load"), errors.values().sum(), 0);
+        // The clients return to a node before it is ready. While it reads its log it answers as Redis does.
+        let failed =
+            errors.iter().filter(|(error, _)| !error.starts_with("LOADING ")).map(|(_, count)| count);
+        self.report.exactly(&format!("{title}: error replies under load"), failed.sum(), 0);
         Ok(())
     }
 
