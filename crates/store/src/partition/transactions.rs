@@ -14,7 +14,8 @@ const ENTRY_BYTES: usize = 48;
 /// Records by the ids of their transactions.
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
-    records: BTreeMap<[u8; 16], Box<[u8]>>,
+    /// By the ids as big-endian numbers, which have the same order and compare faster than bytes.
+    records: BTreeMap<u128, Box<[u8]>>,
     bytes: usize,
     /// The record of [`STORES_VERSION_ID`].
     stores_version: Option<[u8; 8]>,
@@ -35,6 +36,7 @@ impl Transactions {
             return;
         }
         let bytes_of = |record: &[u8]| ENTRY_BYTES + allocation_bytes(record.len());
+        let id = u128::from_be_bytes(id);
         let former = if record.is_empty() {
             self.records.remove(&id)
         } else {
@@ -48,7 +50,7 @@ impl Transactions {
 impl Partition {
     /// All transaction records, in the order of their ids.
     pub fn transactions(&self) -> impl Iterator<Item = ([u8; 16], &[u8])> {
-        self.transactions.records.iter().map(|(id, record)| (*id, &**record))
+        self.transactions.records.iter().map(|(id, record)| (id.to_be_bytes(), &**record))
     }
 
     /// The records that a copy of the partition needs: those of transactions, and the two of fixed ids.
@@ -70,7 +72,7 @@ impl Partition {
 
     /// The record of a transaction, if there is one.
     pub fn transaction(&self, id: [u8; 16]) -> Option<&[u8]> {
-        self.transactions.records.get(&id).map(|record| &**record)
+        self.transactions.records.get(&u128::from_be_bytes(id)).map(|record| &**record)
     }
 
     /// Memory that the transaction records take.
