@@ -73,7 +73,9 @@ impl Access<'_> {
     /// Like `emit`, without the store's default TTL.
     #[inline(always)]
     fn emit_exactly(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) {
-        self.store.apply(effect, at, now);
+        if !self.store.apply(effect, at, now) {
+            self.record.mark_corrupt();
+        }
         self.note(effect, at);
     }
 

@@ -12,6 +12,7 @@ const RETAINED_BYTES_MAX: usize = 64 * 1024;
 pub struct RecordBuilder {
     bytes: Vec<u8>,
     count: usize,
+    is_corrupt: bool,
 }
 
 impl RecordBuilder {
@@ -37,6 +38,18 @@ impl RecordBuilder {
         self.count == 0
     }
 
+    /// Notes that the store has refused one of its effects.
+    #[cold]
+    pub fn mark_corrupt(&mut self) {
+        self.is_corrupt = true;
+    }
+
+    /// Whether it must not be logged. That lasts until [`clear`](Self::clear).
+    #[inline]
+    pub fn is_corrupt(&self) -> bool {
+        self.is_corrupt
+    }
+
     /// Effects pushed.
     pub fn count(&self) -> usize {
         self.count
@@ -52,6 +65,7 @@ impl RecordBuilder {
         self.bytes.clear();
         self.bytes.shrink_to(RETAINED_BYTES_MAX);
         self.count = 0;
+        self.is_corrupt = false;
     }
 
     /// Returns the encoded effects and leaves the builder empty.

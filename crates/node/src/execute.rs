@@ -41,8 +41,8 @@ use store::eviction::Policy;
 pub(crate) struct Executed {
     /// Number of partitions whose commits the reply has to wait for.
     pub(crate) gates: u32,
-    /// The lease expired while the command ran, so its reply must not be sent. A read may be retried; a write
-    /// may or may not survive.
+    /// The lease expired while the command ran, or a partition stopped, so its reply must not be sent. A read
+    /// may be retried; a write may or may not survive.
     pub(crate) lease_lost: bool,
     /// Whether the command changed anything.
     pub(crate) wrote: bool,
@@ -520,6 +520,12 @@ impl<'a> Executor<'a> {
         seen: &impl Fn(PartitionId, &State) -> u64,
         executed: &mut Executed,
     ) -> u64 {
+        if state.check_effects().is_err() {
+            executed.wrote = true;
+            executed.lease_lost = true;
+            self.events.clear();
+            return 0;
+        }
         let Some(counter) = state.conclude(self.now) else {
             return if state.is_settled() { 0 } else { seen(id, state) };
         };
@@ -560,7 +566,7 @@ impl<'a> Executor<'a> {
             self.shared.free(garbage);
         }
         let after = self.shared.clock.mono();
-        executed.lease_lost = !self.shared.may_still_serve(after);
+        executed.lease_lost |= !self.shared.may_still_serve(after);
         self.now = after;
         executed
     }

@@ -328,6 +328,7 @@ impl State {
     #[inline(always)]
     fn log_with(&mut self, for_replicas: Option<&[u8]>, now: Mono) -> u64 {
         let record = &mut self.record;
+        debug_assert!(!record.is_corrupt(), "the effects of a handler are checked first");
         let Role::Primary(primary) = &mut self.role else {
             unreachable!("only a primary runs commands");
         };

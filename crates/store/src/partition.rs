@@ -299,6 +299,7 @@ impl Partition {
     fn apply_to_filter(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) -> bool {
         let (db, key, filter, expire_at) = match *effect {
             Effect::SetFilter { db, key, filter, expire_at } => (db, key, Filter::decode(filter), expire_at),
+            Effect::CreateFilter { .. } if stdx::planted("refuse-a-new-filter") => return false,
             Effect::CreateFilter { db, key, header } => (db, key, Filter::decode_empty(header), None),
             Effect::AddToFilter { db, key, revision, hashes } => {
                 self.change_filter(db, key, at, now, |filter| filter.add_from(revision, hashes));

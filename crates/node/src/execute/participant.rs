@@ -420,7 +420,7 @@ impl Executor<'_> {
         let encodes = std::mem::replace(&mut self.encodes, true);
         body(self, &mut states, &mut step.out);
         (self.wall, self.encodes) = (wall, encodes);
-        states.iter_mut().for_each(|(_, state)| state.leave_branch(id));
+        leave_branches(id, &mut states).inspect_err(|_| self.events.clear())?;
         // Events for copied keys are raised by the primaries that apply their effects.
         for event in self.events.drain(..) {
             let partition = self.layout.partition_of(event.db, &event.key);
@@ -507,11 +507,21 @@ impl Executor<'_> {
 fn enter_branches(id: TransactionId, time: Wall, states: &mut [LockedState<'_>]) -> Result<(), Stop> {
     for at in 0..states.len() {
         if states[at].1.enter_branch(id, time).is_err() {
-            states[..at].iter_mut().for_each(|(_, state)| state.leave_branch(id));
+            leave_branches(id, &mut states[..at])?;
             return Err(UNAVAILABLE);
         }
     }
     Ok(())
+}
+
+/// Leaves a transaction's branch in all these partitions, even if one of them stops.
+fn leave_branches(id: TransactionId, states: &mut [LockedState<'_>]) -> Result<(), Stop> {
+    let mut has_stopped = false;
+    for (_, state) in states {
+        has_stopped |= state.leave_branch(id).is_err();
+    }
+    // The request fails instead of starting again, which would stop the next primary too.
+    if has_stopped { Err(Stop::Refused(Refused::TimedOut(Blocker::Ending))) } else { Ok(()) }
 }
 
 fn find(argv: &[&[u8]]) -> Result<&'static Command, Stop> {

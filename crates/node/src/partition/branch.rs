@@ -186,12 +186,14 @@ impl State {
     }
 
     /// Moves what has been changed since [`State::enter_branch`] to the branch.
-    pub(crate) fn leave_branch(&mut self, id: TransactionId) {
+    pub(crate) fn leave_branch(&mut self, id: TransactionId) -> Result<(), PartitionStopped> {
         let branch = self.branches.get_mut(id).expect("the mutex has been held since it was entered");
         branch.undo = Some(self.store.end_undo());
         branch.effects.extend_from_slice(self.record.bytes());
         branch.touched.append(&mut self.touched);
+        self.check_effects()?;
         self.record.clear();
+        Ok(())
     }
 
     /// Takes the changes of all branches out of the store.
@@ -258,10 +260,11 @@ impl State {
         // The keys of a tag or prefix are looked up in the store, which a sync may have left without the effects.
         // A branch without a time has only taken locks.
         let Some(time) = self.branches.time_of(id) else { return };
-        if self.invalidations.is_none() || self.enter_branch(id, time).is_err() {
+        if self.invalidations.is_none()
+            || self.enter_branch(id, time).and_then(|()| self.leave_branch(id)).is_err()
+        {
             return;
         }
-        self.leave_branch(id);
         if let (Some(invalidations), Some(branch)) = (&mut self.invalidations, self.branches.get_mut(id)) {
             invalidations.note(&branch.effects, &self.store);
             invalidations.made_by(by);

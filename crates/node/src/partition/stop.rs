@@ -18,6 +18,8 @@ pub(crate) enum Violation {
     MissingBranch,
     /// The effects of a branch cannot be decoded or applied.
     CorruptEffects,
+    /// The store has refused an effect of a command.
+    RefusedEffect,
     /// A prepare or outcome record is missing or cannot be decoded.
     CorruptRecord,
     /// The map has made this node primary although its data is incomplete.
@@ -42,6 +44,7 @@ impl fmt::Display for Violation {
         f.write_str(match self {
             Violation::MissingBranch => "a transaction has lost its changes",
             Violation::CorruptEffects => "the effects of a transaction are corrupt",
+            Violation::RefusedEffect => "a command has made an invalid value",
             Violation::CorruptRecord => "the record of a transaction is missing or corrupt",
             Violation::IncompleteCopy => "this node became primary with an incomplete copy",
         })
@@ -68,6 +71,12 @@ impl State {
         self.touched.clear();
         self.copying = None;
         PartitionStopped
+    }
+
+    /// Stops the partition if the store has refused one of the pending effects. Call it before they are logged.
+    #[inline]
+    pub(crate) fn check_effects(&mut self) -> Result<(), PartitionStopped> {
+        if self.record.is_corrupt() { Err(self.stop(Violation::RefusedEffect)) } else { Ok(()) }
     }
 
     /// Whether this node has stopped the partition.

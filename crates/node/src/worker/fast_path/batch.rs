@@ -441,12 +441,12 @@ impl<'w> BatchRunner<'w> {
             Run::Blocking(blocking) => blocking.attempt,
             run => run,
         };
+        let before = reply.len();
         let (hits, misses) = match run {
             Run::Read(read) => {
                 let mut context = ReadCtx::new(db, now, partitions, &mut access);
                 context.touch = touch;
                 context.place(&placed);
-                let before = reply.len();
                 read(&mut context, args, &mut reply);
                 if reply.len() == before {
                     // An attempt that has found nothing has changed nothing; the general path may wait.
@@ -464,6 +464,10 @@ impl<'w> BatchRunner<'w> {
             }
             _ => unreachable!("single-key commands read or write"),
         };
+        if state.check_effects().is_err() {
+            reply.truncate(before);
+            reply.raw(crate::base::IN_DOUBT);
+        }
         self.lookups.0 += hits;
         self.lookups.1 += misses;
         Some(self.commit.conclude(state, db, location))

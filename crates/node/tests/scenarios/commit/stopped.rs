@@ -56,3 +56,27 @@ fn a_primary_that_cannot_commit_leaves_the_transaction_to_its_replica_and_is_syn
     assert_eq!(cluster.primary_of(&key), 0);
     cluster.check(client, &format!("MGET {key} {other}"), "[\"1\" \"1\"]");
 }
+
+#[test]
+fn an_effect_that_the_store_refuses_is_neither_acknowledged_nor_replicated() {
+    for request in [
+        "BF.RESERVE @ 0.01 100",
+        "BF.MADD @ a b",
+        "EVAL redis.pcall('BF.ADD',KEYS[1],'a') 1 @",
+        "EVAL redis.call('SET',KEYS[2],1)redis.call('BF.ADD',KEYS[1],'a') 2 @ %",
+    ] {
+        let (mut cluster, key, replica) = with_key(Setup { keeps: true, ..Setup::default() });
+        let (client, other) = (cluster.connect(0), cluster.key_on(replica, "other"));
+        let filter = format!("{{{key}}}filter");
+        cluster.check(client, &format!("SET {key} kept"), "OK");
+        stdx::planted::plant(Some("refuse-a-new-filter"));
+        let reply = cluster.call(client, &request.replace('@', &filter).replace('%', &other));
+        stdx::planted::plant(None);
+        assert!(["INDOUBT", "TRYAGAIN"].contains(&code(&reply).as_str()), "{request}: {reply:?}");
+        assert!(!cluster.nodes[0].book.as_ref().expect("it keeps").mentions(&filter), "{request}");
+        cluster.control.coordinates = true;
+        cluster.until("the replica takes over", |cluster| cluster.primary_of(&key) == replica);
+        cluster.check(client, &format!("EXISTS {filter} {other}"), "(0)");
+        cluster.check(client, &format!("GET {key}"), "\"kept\"");
+    }
+}
