@@ -53,7 +53,12 @@ impl<'a> AttributeOptions<'a> {
         let AttributeOptions { tags, content_type, stale_ms, .. } = *self;
         if !tags.is_empty() || !content_type.is_empty() || stale_ms > 0 {
             let tags = distinct(tags.iter().copied());
-            let attributes = Attributes { tags: Elements::words(&tags), content_type, stale_ms };
+            let attributes = Attributes {
+                tags: Elements::words(&tags),
+                content_type,
+                stale_ms,
+                has_default_ttl: ctx.has_default_ttl(ctx.db, key),
+            };
             ctx.emit(Effect::SetAttributes { db: ctx.db, key, attributes });
         }
     }
@@ -61,7 +66,7 @@ impl<'a> AttributeOptions<'a> {
 
 /// The options of SET and RESTORE that give a key these attributes.
 pub fn options_for(attributes: Attributes<'_>) -> Vec<Vec<u8>> {
-    let Attributes { tags, content_type, stale_ms } = attributes;
+    let Attributes { tags, content_type, stale_ms, .. } = attributes;
     let mut words = vec![b"TAGS".to_vec(), tags.len().to_string().into_bytes()];
     words.extend(tags.iter().map(<[u8]>::to_vec));
     if !content_type.is_empty() {

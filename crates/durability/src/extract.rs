@@ -165,6 +165,7 @@ impl CommandWriter<'_> {
                 let set = [&b"SET"[..], key, value.as_bytes(scratch), b"XX", b"KEEPTTL"];
                 set.into_iter().chain(options.iter().map(Vec::as_slice)).collect()
             }
+            _ if attributes.tags.is_empty() => return Ok(()),
             _ => [&b"TAG.ADD"[..], key].into_iter().chain(attributes.tags.iter()).collect(),
         };
         self.command(db, &words)

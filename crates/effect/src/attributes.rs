@@ -11,7 +11,7 @@ pub const TAGS_MAX: usize = 1_024;
 /// command can set it.
 pub const INVALIDATED: Wall = Wall(0);
 
-/// Tags, content type and stale window.
+/// Tags, content type, stale window, and where the TTL came from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Attributes<'a> {
     /// Distinct, and at most [`TAGS_MAX`].
@@ -20,6 +20,8 @@ pub struct Attributes<'a> {
     pub content_type: &'a [u8],
     /// How long the value is kept as a stale one after its expiry time.
     pub stale_ms: u64,
+    /// The TTL is the default of a store, and no client has set it.
+    pub has_default_ttl: bool,
 }
 
 /// [`Attributes`] that borrow nothing.
@@ -31,17 +33,29 @@ pub struct OwnedAttributes {
     pub content_type: Vec<u8>,
     /// How long the value is kept as a stale one after its expiry time.
     pub stale_ms: u64,
+    /// The TTL is the default of a store, and no client has set it.
+    pub has_default_ttl: bool,
 }
 
 impl OwnedAttributes {
     /// As an effect carries them.
     pub fn borrowed(&self) -> Attributes<'_> {
-        Attributes { tags: self.tags.elements(), content_type: &self.content_type, stale_ms: self.stale_ms }
+        Attributes {
+            tags: self.tags.elements(),
+            content_type: &self.content_type,
+            stale_ms: self.stale_ms,
+            has_default_ttl: self.has_default_ttl,
+        }
     }
 }
 
 impl<'a> Attributes<'a> {
-    /// Appends them, encoded.
+    /// Whether a client has given any of them.
+    pub fn are_given(&self) -> bool {
+        !self.tags.is_empty() || !self.content_type.is_empty() || self.stale_ms > 0
+    }
+
+    /// Appends those that clients give, encoded.
     pub fn encode(&self, out: &mut Vec<u8>) {
         write_varint(out, self.stale_ms);
         write_bytes(out, self.content_type);
@@ -60,6 +74,6 @@ impl<'a> Attributes<'a> {
         if tags.len() > TAGS_MAX {
             return Err(reader.corrupt("too many tags"));
         }
-        Ok(Attributes { tags, content_type, stale_ms })
+        Ok(Attributes { tags, content_type, stale_ms, has_default_ttl: false })
     }
 }

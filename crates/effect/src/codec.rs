@@ -38,7 +38,8 @@ const INVALIDATE_TAG: u8 = 0x1b;
 const INVALIDATE_TAG_STALE: u8 = 0x1c;
 const REMOVE_PREFIX: u8 = 0x1d;
 const REMOVE_INVALIDATED: u8 = 0x1e;
-const LAST: u8 = REMOVE_INVALIDATED;
+const SET_ATTRIBUTES_DEFAULT_TTL: u8 = 0x1f;
+const LAST: u8 = SET_ATTRIBUTES_DEFAULT_TTL;
 
 /// Appends `effect` to `out`.
 pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
@@ -117,7 +118,8 @@ pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
 fn encode_of_tags(out: &mut Vec<u8>, effect: &Effect<'_>) {
     match *effect {
         Effect::SetAttributes { db, key, ref attributes } => {
-            out.extend_from_slice(&[SET_ATTRIBUTES, db]);
+            let tag = if attributes.has_default_ttl { SET_ATTRIBUTES_DEFAULT_TTL } else { SET_ATTRIBUTES };
+            out.extend_from_slice(&[tag, db]);
             write_bytes(out, key);
             attributes.encode(out);
         }
@@ -248,7 +250,7 @@ fn decode_one<'a>(reader: &mut Reader<'a>) -> Result<Effect<'a>, Corrupt> {
         FLUSH => Effect::Flush { db },
         TRANSACTION if db != 0 => return Err(reader.corrupt("transaction record in a database")),
         TRANSACTION => Effect::Transaction { id: reader.array()?, record: reader.bytes()? },
-        SET_ATTRIBUTES..=REMOVE_INVALIDATED => decode_of_tags(reader, tag, db)?,
+        SET_ATTRIBUTES..=SET_ATTRIBUTES_DEFAULT_TTL => decode_of_tags(reader, tag, db)?,
         SET_FILTER..=LOAD_FILTER => decode_of_filter(reader, tag, db)?,
         _ => decode_of_collection(reader, tag, db)?,
     })
@@ -256,8 +258,14 @@ fn decode_one<'a>(reader: &mut Reader<'a>) -> Result<Effect<'a>, Corrupt> {
 
 fn decode_of_tags<'a>(reader: &mut Reader<'a>, tag: u8, db: u8) -> Result<Effect<'a>, Corrupt> {
     Ok(match tag {
-        SET_ATTRIBUTES => {
-            Effect::SetAttributes { db, key: reader.bytes()?, attributes: Attributes::read(reader)? }
+        SET_ATTRIBUTES | SET_ATTRIBUTES_DEFAULT_TTL => {
+            let key = reader.bytes()?;
+            let has_default_ttl = tag == SET_ATTRIBUTES_DEFAULT_TTL;
+            Effect::SetAttributes {
+                db,
+                key,
+                attributes: Attributes { has_default_ttl, ..Attributes::read(reader)? },
+            }
         }
         REMOVE_PREFIX => Effect::RemovePrefix { db, prefix: reader.bytes()? },
         REMOVE_INVALIDATED => Effect::Remove { db, key: reader.bytes()?, cause: Cause::Invalidated },
@@ -408,8 +416,15 @@ mod tests {
     #[test]
     fn bytes_of_tags_are_as_documented() {
         let (db, key, tag) = (0, &b"k"[..], &b"t"[..]);
-        let attributes = Attributes { tags: Elements::words(&[b"t"]), content_type: b"a/b", stale_ms: 300 };
+        let attributes = Attributes {
+            tags: Elements::words(&[b"t"]),
+            content_type: b"a/b",
+            stale_ms: 300,
+            has_default_ttl: false,
+        };
         check(Effect::SetAttributes { db, key, attributes }, b"\x1a\0\x01k\xac\x02\x03a/b\x01\x01t");
+        let attributes = Attributes { has_default_ttl: true, ..attributes };
+        check(Effect::SetAttributes { db, key, attributes }, b"\x1f\0\x01k\xac\x02\x03a/b\x01\x01t");
         check(Effect::InvalidateTag { db, tag, stale_until: None }, b"\x1b\0\x01t");
         check(Effect::InvalidateTag { db, tag, stale_until: Some(Wall(300)) }, b"\x1c\0\xac\x02\x01t");
         check(Effect::RemovePrefix { db, prefix: key }, b"\x1d\0\x01k");

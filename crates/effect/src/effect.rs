@@ -178,7 +178,7 @@ pub enum Effect<'a> {
         /// Why; decides the keyspace event.
         cause: Cause,
     },
-    /// Sets the key's expiry time; `None` makes it persistent.
+    /// Sets the key's expiry time; `None` makes it persistent. Clears [`Attributes::has_default_ttl`].
     ExpireAt {
         /// Database.
         db: u8,

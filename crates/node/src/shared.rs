@@ -31,7 +31,7 @@ pub(crate) mod snapshot;
 mod stopped;
 mod store_figures;
 pub(crate) mod store_limits;
-mod store_rules;
+pub(crate) mod store_rules;
 mod stores;
 pub(crate) mod telemetry;
 mod topology;

@@ -229,6 +229,7 @@ impl Checkpoint {
         }
         if position == 0
             && let Some(attributes) = database.stored_attributes(record)
+            && attributes.borrowed().are_given()
         {
             (self.encoding.attributes)(record.key(), attributes.borrowed(), out);
         }

@@ -287,6 +287,9 @@ impl Database {
     pub(crate) fn expire_at(&mut self, at: Locator, key: &[u8], to: Option<Wall>) {
         let Some(record) = self.table.find_mut(at, key) else { return };
         let (bytes, deadline) = (record.bytes(), record.due_at());
+        if record.has_default_ttl() {
+            record.clear_default_ttl();
+        }
         record.set_expire_at(to);
         let to = record.due_at();
         self.record_bytes = self.record_bytes - bytes + record.bytes();

@@ -26,10 +26,16 @@ impl<'a> EntryRef<'a> {
         self.record
     }
 
-    /// Whether the key has tags, a content type or a stale window: see [`crate::Partition::attributes`].
+    /// Whether the key has any attribute: see [`crate::Partition::attributes`].
     #[inline]
     pub fn has_attributes(&self) -> bool {
         self.record.has_trailer()
+    }
+
+    /// Whether its TTL is the default of a store, and no client has set it.
+    #[inline]
+    pub fn has_default_ttl(&self) -> bool {
+        self.record.has_default_ttl()
     }
 
     /// The value; for a hash, without its expired fields.

@@ -61,6 +61,7 @@ pub struct Partition {
     databases: Databases,
     /// Databases with a default TTL, and its seconds.
     default_ttls: Box<[(u8, u64)]>,
+    marks_default_ttls: bool,
     hash_seed: u64,
     /// Where the next search for expired keys begins, so that no database starves.
     expiry_turn: u8,
@@ -87,6 +88,7 @@ impl Partition {
             cache_leases: CacheLeases::default(),
             hooks: Hooks::default(),
             has_default_ttls: false,
+            marks_default_ttls: false,
             default_ttls: Box::default(),
             is_recording: false,
             has_slow_writes: false,

@@ -169,7 +169,8 @@ pub(crate) fn entry_digest(seed: u64, effect: &Effect<'_>) -> u64 {
             return keyed_digest(seed, db, key, expire_at, digest);
         }
         Effect::SetAttributes { db, key, attributes } => {
-            let rest = hash64(mix64(seed ^ attributes.stale_ms), attributes.content_type);
+            let rest = hash64(mix64(seed ^ attributes.stale_ms), attributes.content_type)
+                ^ u64::from(attributes.has_default_ttl);
             return keyed_digest(seed, db, key, None, elements_digest(rest, Kind::List, attributes.tags));
         }
         _ => return 0,

@@ -92,7 +92,12 @@ impl Primary {
             state.tags = TAGS.into_iter().filter(|_| random.chance(0.3)).collect();
             state.stale_ms = random.below(2) * 30;
             let (tags, content_type) = (Elements::words(&state.tags), TAGS[2 + random.below(2) as usize]);
-            let attributes = Attributes { tags, content_type, stale_ms: state.stale_ms };
+            let attributes = Attributes {
+                tags,
+                content_type,
+                stale_ms: state.stale_ms,
+                has_default_ttl: state.stale_ms.is_multiple_of(2),
+            };
             self.emit(Effect::SetAttributes { db, key, attributes });
         }
         self.model.insert(key.to_vec(), state);
@@ -229,7 +234,12 @@ fn a_small_tag_is_swept_without_a_search_and_nothing_stays() {
     for key in (1..=5_000).map(name) {
         let (key, tags) = (&key[..], [&key[..], b"shared"]);
         primary.emit(Effect::SetString { db: 0, key, value: b"v", expire_at: None });
-        let attributes = Attributes { tags: Elements::words(&tags), content_type: b"a/b", stale_ms: 0 };
+        let attributes = Attributes {
+            tags: Elements::words(&tags),
+            content_type: b"a/b",
+            stale_ms: 0,
+            has_default_ttl: false,
+        };
         primary.emit(Effect::SetAttributes { db: 0, key, attributes });
     }
     primary.emit(Effect::InvalidateTag { db: 0, tag: b"101", stale_until: None });

@@ -42,14 +42,19 @@ impl WriteCtx<'_> {
 
     /// Gives a key whose value was just replaced these attributes, if there are any.
     pub(crate) fn carry_attributes(&mut self, db: u8, key: &[u8], attributes: Option<OwnedAttributes>) {
-        if let Some(attributes) = attributes {
+        if let Some(mut attributes) = attributes {
+            // The new value may just have got its store's TTL.
+            attributes.has_default_ttl |= self.has_default_ttl(db, key);
             self.emit(Effect::SetAttributes { db, key, attributes: attributes.borrowed() });
         }
     }
 
     /// Like [`WriteCtx::set_string`] for a change in place: the key keeps its attributes.
     pub(crate) fn update_string(&mut self, key: &[u8], value: &[u8], expire_at: Option<Wall>) {
-        let attributes = self.attributes(key);
+        let mut attributes = self.attributes(key);
+        if let Some(attributes) = attributes.as_mut().filter(|it| it.has_default_ttl) {
+            attributes.has_default_ttl = self.peek(key).is_some_and(|entry| entry.expire_at() == expire_at);
+        }
         self.set_string_keeping_ttl(key, value, expire_at);
         self.carry_attributes(self.db, key, attributes);
     }

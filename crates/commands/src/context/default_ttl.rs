@@ -1,9 +1,10 @@
 //! A store's TTL: every effect that creates or replaces a key without an expiry time gets it here.
 //!
-//! The logged effects carry the absolute time, so replicas and the append-only log need no rule.
+//! The logged effects carry the absolute time, so replicas and the append-only log need no rule. An attribute
+//! marks such a TTL, so that `EXPIRE ... NX` can tell it from one that a client has set.
 
 use super::{Access, WriteCtx};
-use effect::Effect;
+use effect::{Effect, OwnedAttributes};
 use stdx::Wall;
 use store::Locator;
 
@@ -17,8 +18,13 @@ impl Access<'_> {
         | Effect::SetCollection { expire_at, .. }
         | Effect::SetFilter { expire_at, .. } = &mut effect
         {
-            *expire_at = expire_at.or_else(|| self.store.default_deadline(db, now));
-            return self.emit_exactly(&effect, at, now);
+            let default = self.store.default_deadline(db, now).filter(|_| expire_at.is_none());
+            *expire_at = expire_at.or(default);
+            self.emit_exactly(&effect, at, now);
+            if let Some(key) = effect.key().filter(|_| default.is_some()) {
+                self.mark_default_ttl(db, key, at, now);
+            }
+            return;
         }
         let keys = self.store.len(db);
         self.emit_exactly(&effect, at, now);
@@ -34,6 +40,31 @@ impl Access<'_> {
             && self.store.peek(db, key, at, now).is_some_and(|entry| entry.expire_at().is_none())
         {
             self.emit_exactly(&Effect::ExpireAt { db, key, at: Some(deadline) }, at, now);
+            self.mark_default_ttl(db, key, at, now);
+        }
+    }
+
+    /// Marks the TTL of a key whose value was just replaced, and which therefore has no other attribute.
+    fn mark_default_ttl(&mut self, db: u8, key: &[u8], at: Locator, now: Wall) {
+        if self.store.marks_default_ttls() {
+            let attributes = OwnedAttributes { has_default_ttl: true, ..OwnedAttributes::default() };
+            self.emit_exactly(&Effect::SetAttributes { db, key, attributes: attributes.borrowed() }, at, now);
+        }
+    }
+
+    /// [`WriteCtx::emit_keeping_ttl`] in a partition where some database has a default TTL.
+    #[cold]
+    #[inline(never)]
+    fn emit_keeping_default_ttl(&mut self, key: &[u8], effect: &Effect<'_>, at: Locator, now: Wall) {
+        let Some(entry) = self.store.peek(effect.db(), key, at, now) else {
+            return self.emit_with_default_ttl(effect, at, now);
+        };
+        let is_changed =
+            matches!(effect, Effect::SetString { expire_at, .. } if *expire_at != entry.expire_at());
+        let is_default = entry.has_default_ttl() && !is_changed;
+        self.emit_exactly(effect, at, now);
+        if is_default {
+            self.mark_default_ttl(effect.db(), key, at, now);
         }
     }
 }
@@ -42,6 +73,11 @@ impl WriteCtx<'_> {
     /// When `key` expires if it is written now without a TTL.
     pub(crate) fn default_deadline(&self, key: &[u8]) -> Option<Wall> {
         self.set.of_ref(key).0.store.default_deadline(self.db, self.now)
+    }
+
+    /// Whether the TTL of `key` is the default of a store.
+    pub(crate) fn has_default_ttl(&self, db: u8, key: &[u8]) -> bool {
+        self.peek_in(db, key).is_some_and(|entry| entry.has_default_ttl())
     }
 
     /// As [`WriteCtx::set_string`], where `expire_at` is what the key has now.
@@ -61,8 +97,8 @@ impl WriteCtx<'_> {
     #[inline]
     pub(crate) fn emit_keeping_ttl(&mut self, key: &[u8], effect: Effect<'_>) {
         let (access, at) = self.set.of(key);
-        if access.store.has_default_ttls() && access.store.peek(self.db, key, at, self.now).is_none() {
-            access.emit_with_default_ttl(&effect, at, self.now);
+        if access.store.has_default_ttls() {
+            access.emit_keeping_default_ttl(key, &effect, at, self.now);
         } else {
             access.emit_exactly(&effect, at, self.now);
         }

@@ -146,7 +146,9 @@ fn set_deadline(ctx: &mut WriteCtx<'_>, args: Args<'_>, unit: Unit, command: &'s
         ctx.remove_stale(key);
         return Ok(0);
     };
-    if !conditions.allow(entry.expire_at(), deadline) {
+    // A rate limiter sends NX to start its window once, and knows nothing of the store's TTL.
+    let current = entry.expire_at().filter(|_| !(conditions.none_yet && entry.has_default_ttl()));
+    if !conditions.allow(current, deadline) {
         return Ok(0);
     }
     match u64::try_from(deadline).map(Wall) {

@@ -116,7 +116,8 @@ impl<'a> Options<'a> {
     /// Writes the new value. A change of the TTL is a separate effect, because it is a separate event.
     fn store(&self, ctx: &mut WriteCtx<'_>, key: &[u8], value: &[u8], deadline: Option<Wall>) {
         let (exists, current) = ctx.peek(key).map_or((false, None), |entry| (true, entry.expire_at()));
-        let at = deadline.filter(|_| !self.keeps_ttl || current.is_none());
+        let at =
+            deadline.filter(|_| !self.keeps_ttl || current.is_none() || ctx.has_default_ttl(ctx.db, key));
         if at.is_none_or(|at| at > ctx.now) {
             ctx.update_string(key, value, current);
             if at.is_some() || (self.persists && ctx.peek(key).is_some_and(|it| it.expire_at().is_some())) {

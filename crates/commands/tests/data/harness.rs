@@ -521,7 +521,7 @@ fn render_effect(effect: &Effect<'_>) -> String {
         Effect::SetAttributes {
             db,
             key,
-            attributes: effect::Attributes { tags, content_type, stale_ms },
+            attributes: effect::Attributes { tags, content_type, stale_ms, .. },
         } => {
             format!("attributes {db} {} {tags:?} {} {stale_ms}", quote(key), quote(content_type))
         }

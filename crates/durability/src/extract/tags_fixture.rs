@@ -9,18 +9,42 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stdx::{Epoch, PartitionId, Seq, Wall};
 
-fn fixture() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/tags")
+fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name)
+}
+
+/// The numbers of keys and of expired keys in a fixture, and the commands that make it.
+fn read(name: &str) -> (u64, u64, String) {
+    let (disk, mut out) = (RealDisk::open_to_read(&fixture(name)).expect("part of the sources"), Vec::new());
+    let extracted = extract(Arc::new(disk), Wall(1), &mut out).expect("readable");
+    let out = String::from_utf8(out).expect("plain keys");
+    let words: Vec<&str> = out.lines().filter(|line| !line.starts_with(['*', '$'])).collect();
+    (extracted.keys, extracted.expired, words.join(" "))
 }
 
 #[test]
 fn stored_attributes_and_invalidations_are_read() {
-    let (disk, mut out) = (RealDisk::open_to_read(&fixture()).expect("part of the sources"), Vec::new());
-    let extracted = extract(Arc::new(disk), Wall(1), &mut out).expect("readable");
-    assert_eq!((extracted.keys, extracted.expired), (1, 3));
-    let out = String::from_utf8(out).expect("plain keys");
-    let words: Vec<&str> = out.lines().filter(|line| !line.starts_with(['*', '$'])).collect();
-    assert_eq!(words.join(" "), "SET kept v SET kept v XX KEEPTTL TAGS 1 kept CONTENTTYPE a/b STALE 2");
+    let commands = "SET kept v SET kept v XX KEEPTTL TAGS 1 kept CONTENTTYPE a/b STALE 2";
+    assert_eq!(read("tags"), (1, 3, commands.to_owned()));
+}
+
+#[test]
+fn stored_default_ttls_are_read() {
+    let commands = "SET saved v PXAT 9000 SELECT 1 SET logged v PXAT 9000";
+    assert_eq!(read("default-ttl"), (2, 0, commands.to_owned()));
+}
+
+#[test]
+#[ignore = "writes the fixture, once"]
+fn write_default_ttl_fixture() {
+    let record = |db, key: &[u8]| {
+        let attributes = effect::OwnedAttributes { has_default_ttl: true, ..Default::default() };
+        let mut record = RecordBuilder::new();
+        record.push(&Effect::SetString { db, key, value: b"v", expire_at: Some(Wall(9_000)) });
+        record.push(&Effect::SetAttributes { db, key, attributes: attributes.borrowed() });
+        record
+    };
+    write("default-ttl", &record(0, b"saved"), &record(1, b"logged"));
 }
 
 #[test]
@@ -30,16 +54,25 @@ fn write_fixture() {
     for key in ["kept", "dead", "stale", "prefixed", "removed"].map(str::as_bytes) {
         keys.push(&Effect::SetString { db, key, value: b"v", expire_at: None });
         let tags = [key];
-        let attributes = Attributes { tags: Elements::words(&tags), content_type: b"a/b", stale_ms: 2_000 };
+        let attributes = Attributes {
+            tags: Elements::words(&tags),
+            content_type: b"a/b",
+            stale_ms: 2_000,
+            has_default_ttl: false,
+        };
         keys.push(&Effect::SetAttributes { db, key, attributes });
     }
     later.push(&Effect::InvalidateTag { db, tag: b"dead", stale_until: None });
     later.push(&Effect::InvalidateTag { db, tag: b"stale", stale_until: Some(Wall(300)) });
     later.push(&Effect::RemovePrefix { db, prefix: b"pre" });
     later.push(&Effect::Remove { db, key: b"removed", cause: Cause::Invalidated });
+    write("tags", &keys, &later);
+}
 
-    std::fs::create_dir_all(fixture()).expect("room");
-    let disk = Arc::new(RealDisk::open(&fixture()).expect("a disk that works"));
+/// Writes a snapshot of `keys`, and a log that goes on with `later`.
+fn write(name: &str, keys: &RecordBuilder, later: &RecordBuilder) {
+    std::fs::create_dir_all(fixture(name)).expect("room");
+    let disk = Arc::new(RealDisk::open(&fixture(name)).expect("a disk that works"));
     let options = Options {
         segment_bytes_max: 1 << 20,
         snapshots_kept: 1,

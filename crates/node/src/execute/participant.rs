@@ -287,7 +287,7 @@ impl Executor<'_> {
     ) -> Option<()> {
         let place = (self.cells.len(), self.shared.hash_seed(), self.wall);
         let mut scratches = Scratch::filled(foreign.iter().copied(), copies, place)?;
-        scratches.iter_mut().for_each(|scratch| scratch.store.set_default_ttls(self.stores));
+        scratches.iter_mut().for_each(|scratch| scratch.set_default_ttls(&self.routing.map));
         // Own keys that have expired were removed under their locks, so an earlier time does not show them.
         let now = scratches.iter().fold(self.wall, |now, scratch| scratch.time_before_expiry(now));
         let wall = std::mem::replace(&mut self.wall, now);

@@ -1,7 +1,7 @@
 //! Hands the rules of stores to the partitions and evictors, and drives what follows from a change.
 
 use crate::shared::Shared;
-use cluster::ClusterMap;
+use cluster::{ClusterMap, FeatureLevel};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,6 +13,8 @@ use stdx::stores::Stores;
 #[derive(Default)]
 pub(crate) struct AppliedRules {
     stores: Mutex<Option<Arc<Stores>>>,
+    /// Whether they mark default TTLs, which follows the feature level.
+    marks_ttls: AtomicBool,
     /// Partitions whose journal may lack keys of a store that is persisted again.
     backfills: Mutex<Vec<PartitionId>>,
     /// Whether the last step of a backfill has found work.
@@ -28,7 +30,9 @@ impl Shared {
             return;
         }
         let before = self.store_rules.stores.lock().replace(Arc::clone(stores));
-        if before.as_ref().is_some_and(|before| before.version() == stores.version()) {
+        let marks_ttls = marks_default_ttls(map);
+        let is_same_level = self.store_rules.marks_ttls.swap(marks_ttls, Relaxed) == marks_ttls;
+        if is_same_level && before.as_ref().is_some_and(|before| before.version() == stores.version()) {
             return;
         }
         for store in stores.iter().filter(|store| store.db != 0) {
@@ -40,7 +44,7 @@ impl Shared {
         let (mut backfills, mut is_on_disk) = (Vec::new(), false);
         for cell in cells.iter() {
             let mut state = cell.state.lock();
-            state.store.set_default_ttls(stores);
+            state.store.set_default_ttls(stores, marks_ttls);
             is_on_disk |= state.set_unpersisted(map, before.is_none());
             backfills.extend(state.unpersisted.needs_backfill().then_some(cell.id));
             let garbage = state.store.take_garbage();
@@ -75,4 +79,9 @@ impl Shared {
     pub(crate) fn is_backfilling(&self) -> bool {
         self.store_rules.is_backfilling.load(Relaxed)
     }
+}
+
+/// Whether all nodes know the attribute that marks a store's TTL.
+pub(crate) fn marks_default_ttls(map: &ClusterMap) -> bool {
+    map.feature_level() >= FeatureLevel::V0_2
 }

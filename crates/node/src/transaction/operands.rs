@@ -6,6 +6,8 @@
 //! Only a key's primary decides whether it has expired. So the command runs at a time at which every copy
 //! is alive, and leaves it to the primaries to count a store's TTL from their own clocks.
 
+use crate::shared::store_rules::marks_default_ttls;
+use cluster::ClusterMap;
 use commands::context::Touched;
 use commands::cross_shard::{DEFAULT_DEADLINE, replace_deadline};
 use commands::{Access, Args, Command, ReadCtx, Run, WriteCtx};
@@ -50,6 +52,11 @@ impl Scratch {
     /// One that has all copies.
     pub(crate) fn single(copies: &[u8], hash_seed: u64, now: Wall) -> Option<Scratch> {
         Scratch::filled([PartitionId(0)].into_iter(), copies, (1, hash_seed, now))?.pop()
+    }
+
+    /// Gives it the TTLs of the stores, as a primary has them.
+    pub(crate) fn set_default_ttls(&mut self, map: &ClusterMap) {
+        self.store.set_default_ttls(map.stores(), marks_default_ttls(map));
     }
 
     pub(crate) fn access(&mut self) -> Access<'_> {

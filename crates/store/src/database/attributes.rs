@@ -18,6 +18,7 @@ pub(crate) const LATEST: u64 = u64::MAX;
 pub(crate) struct SavedAttributes {
     labels: Vec<SavedLabel>,
     stale_ms: u64,
+    has_default_ttl: bool,
 }
 
 #[derive(Debug)]
@@ -83,7 +84,10 @@ impl Database {
         let stored = self.stored_attributes(record)?;
         match self.lifetime(record) {
             (Some(INVALIDATED), 0) => None,
-            (_, stale_ms) => Some(OwnedAttributes { stale_ms, ..stored }),
+            (Some(INVALIDATED), stale_ms) => {
+                Some(OwnedAttributes { stale_ms, has_default_ttl: false, ..stored })
+            }
+            _ => Some(stored),
         }
     }
 
@@ -93,7 +97,11 @@ impl Database {
         if !record.has_trailer() {
             return None;
         }
-        let mut attributes = OwnedAttributes { stale_ms: record.stale_ms(), ..OwnedAttributes::default() };
+        let mut attributes = OwnedAttributes {
+            stale_ms: record.stale_ms(),
+            has_default_ttl: record.has_default_ttl(),
+            ..OwnedAttributes::default()
+        };
         for (labels, id) in self.labels_of(record) {
             match labels.name(id) {
                 (LabelKind::Tag, tag) => attributes.tags.push(tag),
@@ -114,7 +122,7 @@ impl Database {
     pub(crate) fn set_attributes(&mut self, at: Locator, key: &[u8], new: Attributes<'_>, serial: &mut u64) {
         let tags = new.tags.iter().map(|tag| (LabelKind::Tag, tag));
         let content_type = Some((LabelKind::ContentType, new.content_type)).filter(|it| !it.1.is_empty());
-        self.relabel(at, key, new.stale_ms, |labels| {
+        self.relabel(at, key, new.stale_ms, new.has_default_ttl, |labels| {
             tags.chain(content_type).map(|name| labels.link(name, at.mark(), serial)).collect()
         });
     }
@@ -124,7 +132,11 @@ impl Database {
             let (kind, text) = labels.name(id);
             SavedLabel { id, kind, text: text.into(), retired: labels.retired(id) }
         });
-        SavedAttributes { labels: labels.collect(), stale_ms: record.stale_ms() }
+        SavedAttributes {
+            labels: labels.collect(),
+            stale_ms: record.stale_ms(),
+            has_default_ttl: record.has_default_ttl(),
+        }
     }
 
     pub(crate) fn restore_attributes(
@@ -134,7 +146,7 @@ impl Database {
         saved: &SavedAttributes,
         serial: &mut u64,
     ) {
-        self.relabel(at, key, saved.stale_ms, |labels| {
+        self.relabel(at, key, saved.stale_ms, saved.has_default_ttl, |labels| {
             let link = |SavedLabel { id, kind, text, retired }: &SavedLabel| {
                 if retired.is_none() {
                     return labels.link((*kind, text), at.mark(), serial);
@@ -150,7 +162,7 @@ impl Database {
     /// Takes a record that has left the table out of its labels.
     #[inline]
     pub(super) fn unlabel(&mut self, mark: u32, record: &KeyRecord) {
-        if record.has_trailer() {
+        if record.has_trailer() && self.labels.is_some() {
             self.unlink_labels(mark, record);
         }
     }
@@ -166,6 +178,7 @@ impl Database {
         at: Locator,
         key: &[u8],
         stale_ms: u64,
+        has_default_ttl: bool,
         link: impl FnOnce(&mut Labels) -> Vec<u32>,
     ) {
         let Some(record) = self.table.find_mut(at, key) else { return };
@@ -174,7 +187,7 @@ impl Database {
         record.label_ids().for_each(|id| labels.unlink(id, at.mark()));
         self.labels.take_if(|labels| labels.is_empty());
         let (bytes, from) = (record.bytes(), record.due_at());
-        record.set_attributes(ids.into_iter(), stale_ms);
+        record.set_attributes(&ids, stale_ms, has_default_ttl);
         self.record_bytes = self.record_bytes - bytes + record.bytes();
         let to = record.due_at();
         self.move_deadline(at.mark(), from, to);

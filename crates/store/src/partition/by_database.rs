@@ -15,7 +15,8 @@ impl Partition {
     }
 
     /// Remembers the TTLs of these stores for commands to look up. [`Partition::apply`] ignores them.
-    pub fn set_default_ttls(&mut self, stores: &Stores) {
+    pub fn set_default_ttls(&mut self, stores: &Stores, are_marked: bool) {
+        self.marks_default_ttls = are_marked;
         let ttls = stores.iter().map(|store| (store.db, store.rules.ttl_seconds));
         self.default_ttls = ttls.filter(|(_, seconds)| *seconds > 0).collect();
         self.has_default_ttls = !self.default_ttls.is_empty();
@@ -25,6 +26,11 @@ impl Partition {
     #[inline(always)]
     pub fn has_default_ttls(&self) -> bool {
         self.has_default_ttls
+    }
+
+    /// Whether keys that get one are marked by an attribute, which all nodes have to know.
+    pub fn marks_default_ttls(&self) -> bool {
+        self.marks_default_ttls
     }
 
     /// When a key expires that is written now without a TTL.

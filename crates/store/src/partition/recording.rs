@@ -143,7 +143,15 @@ impl Partition {
                 None
             }
             (_, None) => Some(Inverse::Key(None)),
-            (Effect::ExpireAt { .. }, Some(record)) => Some(Inverse::Deadline(record.expire_at())),
+            (Effect::ExpireAt { .. }, Some(record)) => {
+                let deadline = record.expire_at();
+                if record.has_default_ttl()
+                    && let Some(inverse) = self.inverse_of_attributes(db, record)
+                {
+                    self.undo.push(db, key, at.hash(), inverse);
+                }
+                Some(Inverse::Deadline(deadline))
+            }
             (Effect::SetAttributes { .. }, Some(record)) => self.inverse_of_attributes(db, record),
             (_, Some(record)) if record.is_packed() => {
                 let copy = record.copy_packed();

@@ -1,7 +1,7 @@
 //! The optional trailer of a key record, which holds its attributes. Records without one pay no byte.
 //!
 //! ```text
-//! trailer: | label id (4) ... | stale window in ms (8), 0 (1): only if there is one |
+//! trailer: | label id (4) ... | stale window in ms (8), 0 (1): only if there is one | 0 (2): default TTL |
 //! packed:  the header's value length covers | value | trailer | trailer length (2) |
 //! large:   the key's allocation is | key | trailer | trailer length (2) |
 //! ```
@@ -13,6 +13,9 @@ use stdx::Wall;
 const ID_BYTES: usize = size_of::<u32>();
 /// No multiple of an id's size, so that the trailer's length tells whether there is a window.
 const WINDOW_BYTES: usize = size_of::<u64>() + 1;
+
+/// Likewise, the length alone tells whether the TTL is a store's default.
+const DEFAULT_TTL: [u8; 2] = [0; 2];
 
 impl KeyRecord {
     #[inline]
@@ -36,12 +39,27 @@ impl KeyRecord {
         self.expire_at().map(|at| if at == INVALIDATED { Wall(self.stale_ms()) } else { at })
     }
 
-    /// Replaces the trailer; without ids and window there is none.
-    pub(crate) fn set_attributes(&mut self, ids: impl Iterator<Item = u32>, stale_ms: u64) {
-        let mut trailer: Vec<u8> = ids.flat_map(u32::to_le_bytes).collect();
+    /// Whether its TTL is the default of a store.
+    #[inline]
+    pub(crate) fn has_default_ttl(&self) -> bool {
+        self.has_trailer() && self.trailer().len() % ID_BYTES >= DEFAULT_TTL.len()
+    }
+
+    /// Makes a default TTL the key's own.
+    pub(crate) fn clear_default_ttl(&mut self) {
+        let ids: Vec<u32> = self.label_ids().collect();
+        self.set_attributes(&ids, self.stale_ms(), false);
+    }
+
+    /// Replaces the trailer; without any attribute there is none.
+    pub(crate) fn set_attributes(&mut self, ids: &[u32], stale_ms: u64, has_default_ttl: bool) {
+        let mut trailer: Vec<u8> = ids.iter().copied().flat_map(u32::to_le_bytes).collect();
         if stale_ms > 0 {
             trailer.extend_from_slice(&stale_ms.to_le_bytes());
             trailer.push(0);
+        }
+        if has_default_ttl {
+            trailer.extend_from_slice(&DEFAULT_TTL);
         }
         self.set_trailer(&trailer);
     }
@@ -82,7 +100,10 @@ impl KeyRecord {
 
     /// The ids and the window.
     fn trailer_parts(&self) -> (&[u8], &[u8]) {
-        let trailer = self.trailer();
+        let mut trailer = self.trailer();
+        if self.has_default_ttl() {
+            trailer = &trailer[..trailer.len() - DEFAULT_TTL.len()];
+        }
         let window_bytes = if trailer.len().is_multiple_of(ID_BYTES) { 0 } else { WINDOW_BYTES };
         trailer.split_at(trailer.len() - window_bytes)
     }

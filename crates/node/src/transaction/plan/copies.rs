@@ -160,7 +160,7 @@ impl Copies {
         let Some(mut scratch) = Scratch::single(&self.copies(), planner.hash_seed, planner.wall) else {
             return planner.error(CORRUPT);
         };
-        scratch.store.set_default_ttls(planner.routing.map.stores());
+        scratch.set_default_ttls(&planner.routing.map);
         let now = scratch.time_before_expiry(planner.wall);
         let at = (planner.operation.db, now);
         let reply = planner.reply(|reply| scratch.run(planner.command, planner.args, at, reply));

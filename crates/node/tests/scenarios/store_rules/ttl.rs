@@ -65,6 +65,44 @@ fn a_key_of_any_type_gets_it_however_it_is_made() {
         "EVAL redis.call('incr',KEYS[1])redis.call('sadd',KEYS[2],1) 2 % @",
     ];
     check(&cases.map(|commands| (commands, 100)));
+    let limited = cases.map(|commands| format!("{commands}; EXPIRE @ 60 NX; EXPIRE @ 120 NX"));
+    check(&limited.each_ref().map(|commands| (commands.as_str(), 1)));
+}
+
+#[test]
+fn nx_replaces_the_ttl_of_the_store_and_no_other() {
+    check(&[
+        ("INCR @; INCR @; INCRBYFLOAT @ 1; APPEND @ 1; SET @ v KEEPTTL; EXPIRE @ 60000 NX", 1_000),
+        ("MULTI; INCR @; INCR %; EXPIRE @ 60 NX; EXEC; INCR @; EXPIRE @ 120 NX", 1),
+        ("INCR @; INCREX @ EX 60 ENX; INCREX @ EX 120 ENX", 1),
+        ("HSET @ f v; TAG.ADD @ t; TAG.REMOVE @ t; HSET @ g LONG; EXPIRE @ 60 NX", 1),
+        ("JSON.SET @ $ 1; JSON.SET @ $ 2; EXPIRE @ 60 NX", 1),
+        ("SET % LONG; RENAME % @; EXPIRE @ 60 NX", 1),
+        ("SET % v TAGS 1 t; PERSIST %; COPY % @; EXPIRE @ 60 NX", 1),
+        // The first run of the script is undone when it needs the other key.
+        ("INCR @; EVAL redis.call('expire',KEYS[1],60,'NX')redis.call('incr',ARGV[1]) 1 @ %", 1),
+        ("SET @ v EX 6000; EXPIRE @ 60 NX", 100),
+        ("SET @ v; SET @ w EX 120; EXPIRE @ 60 NX", 2),
+        ("SET @ v; GETEX @ EX 120; EXPIRE @ 60 NX", 2),
+        ("MSETEX 2 @ v % v EX 120; EXPIRE @ 60 NX", 2),
+        ("SET @ v; EXPIRE @ 120 XX; EXPIRE @ 60 NX", 2),
+        ("SET @ v; EXPIRE @ 60000 GT", 1_000),
+    ]);
+}
+
+#[test]
+fn a_new_primary_knows_whose_ttl_a_key_has() {
+    let mut cluster = Cluster::settled(Setup::default());
+    define(&mut cluster, "CREATE s TTL 6000");
+    let client = client_of(&mut cluster, 0, "s");
+    let key = cluster.key_on(1, "key");
+    cluster.check(client, &format!("MSET {key} 1 {{{key}}}own 1"), "OK");
+    cluster.check(client, &format!("EXPIRE {{{key}}}own 600 NX"), "(1)");
+    let to = crate::harness::id(cluster.replicas_of(&key)[0]);
+    cluster.change(&key, cluster::PartitionOp::HandOver { to });
+    cluster.run(std::time::Duration::from_millis(50));
+    cluster.check(client, &format!("EXPIRE {key} 60 NX"), "(1)");
+    cluster.check(client, &format!("EXPIRE {{{key}}}own 60 NX"), "(0)");
 }
 
 #[test]
