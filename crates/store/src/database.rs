@@ -20,7 +20,7 @@ use crate::segment::mark_of;
 use crate::table::Table;
 use crate::tombstones::Tombstones;
 use crate::{Filter, FilterTotals, Locator, StringRef};
-use effect::Kind;
+use effect::{INVALIDATED, Kind};
 use stdx::Wall;
 use stdx::hash::hash64;
 
@@ -38,6 +38,8 @@ pub(crate) struct Database {
     filters: FilterTotals,
     labels: Option<Box<Labels>>,
     tombstones: Option<Box<Tombstones>>,
+    /// Keys with the expiry time [`INVALIDATED`].
+    invalidated_len: u64,
 }
 
 /// The keys as the expiry index sees them.
@@ -96,6 +98,7 @@ impl Database {
             filters: FilterTotals::default(),
             labels: None,
             tombstones: None,
+            invalidated_len: 0,
         }
     }
 
@@ -166,7 +169,7 @@ impl Database {
             self.insert(at.mark(), KeyRecord::new(key, value, expire_at, Access::begun(now)));
             return None;
         };
-        let deadline = record.due_at();
+        let (deadline, expired_at) = (record.due_at(), record.expire_at());
         record.set_access(record.access().at(now));
         let former = record.set(value, expire_at);
         if let Some(former) = &former {
@@ -176,6 +179,7 @@ impl Database {
             self.unlabel(at.mark(), former);
         }
         self.move_deadline(at.mark(), deadline, expire_at);
+        self.count_invalidated(expired_at, expire_at);
         former
     }
 
@@ -208,7 +212,7 @@ impl Database {
             self.insert(at.mark(), record);
             return None;
         };
-        let deadline = record.due_at();
+        let (deadline, expired_at) = (record.due_at(), record.expire_at());
         let new = make(record.access().at(now));
         let expire_at = new.expire_at();
         self.filters.add_record(&new);
@@ -218,6 +222,7 @@ impl Database {
         self.field_deadlines.add_record(record);
         self.record_bytes = self.record_bytes - former.bytes() + record.bytes();
         self.move_deadline(at.mark(), deadline, expire_at);
+        self.count_invalidated(expired_at, expire_at);
         self.unlabel(at.mark(), &former);
         Some(former)
     }
@@ -287,13 +292,15 @@ impl Database {
     pub(crate) fn expire_at(&mut self, at: Locator, key: &[u8], to: Option<Wall>) {
         let Some(record) = self.table.find_mut(at, key) else { return };
         let (bytes, deadline) = (record.bytes(), record.due_at());
+        let from = record.expire_at();
         if record.has_default_ttl() {
             record.clear_default_ttl();
         }
         record.set_expire_at(to);
-        let to = record.due_at();
+        let due_at = record.due_at();
         self.record_bytes = self.record_bytes - bytes + record.bytes();
-        self.move_deadline(at.mark(), deadline, to);
+        self.move_deadline(at.mark(), deadline, due_at);
+        self.count_invalidated(from, to);
     }
 
     pub(crate) fn remove(&mut self, mark: u32, key: &[u8]) -> Option<KeyRecord> {
@@ -302,6 +309,7 @@ impl Database {
         self.filters.remove_record(&record);
         self.field_deadlines.remove_record(&record);
         self.move_deadline(mark, record.due_at(), None);
+        self.count_invalidated(record.expire_at(), None);
         self.unlabel(mark, &record);
         Some(record)
     }
@@ -338,6 +346,23 @@ impl Database {
         self.record_bytes += record.bytes();
         self.table.insert(mark, record, |key| mark_of(hash64(hash_seed, key)));
         self.move_deadline(mark, None, expire_at);
+        self.count_invalidated(None, expire_at);
+    }
+
+    /// How many keys have been settled as invalidated, or marked stale.
+    pub(crate) fn invalidated_len(&self) -> u64 {
+        self.invalidated_len
+    }
+
+    /// Notes that a key's expiry time has changed.
+    #[inline]
+    fn count_invalidated(&mut self, from: Option<Wall>, to: Option<Wall>) {
+        if to == Some(INVALIDATED) {
+            self.invalidated_len += 1;
+        }
+        if from == Some(INVALIDATED) {
+            self.invalidated_len -= 1;
+        }
     }
 
     #[inline]
@@ -353,6 +378,8 @@ impl Database {
     pub(crate) fn check(&self) {
         assert_eq!(self.record_bytes, self.table.iter().map(KeyRecord::bytes).sum::<usize>());
         assert_eq!(self.table.len(), self.table.iter().count() as u64);
+        let invalidated = self.table.iter().filter(|record| record.expire_at() == Some(INVALIDATED)).count();
+        assert_eq!(self.invalidated_len, invalidated as u64);
         let expiring = self.table.iter().filter(|record| record.expire_at().is_some()).count();
         assert_eq!(self.deadlines.len(), expiring as u64);
         self.deadlines.check(Keys { table: &self.table, hash_seed: self.hash_seed });

@@ -243,7 +243,7 @@ fn a_small_tag_is_swept_without_a_search_and_nothing_stays() {
         primary.emit(Effect::SetAttributes { db: 0, key, attributes });
     }
     primary.emit(Effect::InvalidateTag { db: 0, tag: b"101", stale_until: None });
-    assert_eq!(primary.store.remaining_len(0), 4_999);
+    assert_eq!(primary.store.remaining_len(0, 128), 4_999);
     assert_eq!(primary.store.sweep(100, true, primary.now).work, 1);
     assert!(!primary.store.has_invalidations());
     primary.emit(Effect::RemovePrefix { db: 0, prefix: b"1" });

@@ -117,8 +117,10 @@ fn keys(ctx: &mut WriteCtx<'_>, args: Args<'_>, gather: &mut Gather) {
 }
 
 fn randomkey(ctx: &mut WriteCtx<'_>, _args: Args<'_>, gather: &mut Gather) {
+    /// A weight need not be exact.
+    const EXAMINED_KEYS_MAX: usize = 128;
     let store = ctx.only();
-    let weight = i64::try_from(store.remaining_len(ctx.db)).unwrap_or(i64::MAX);
+    let weight = i64::try_from(store.remaining_len(ctx.db, EXAMINED_KEYS_MAX)).unwrap_or(i64::MAX);
     if weight > 0
         && gather.chooses(weight)
         && let Some(key) = store.random_key(ctx.db, &mut gather.random, ctx.now)
@@ -128,7 +130,9 @@ fn randomkey(ctx: &mut WriteCtx<'_>, _args: Args<'_>, gather: &mut Gather) {
 }
 
 fn dbsize(ctx: &mut WriteCtx<'_>, _args: Args<'_>, gather: &mut Gather) {
-    let keys = i64::try_from(ctx.only().remaining_len(ctx.db)).unwrap_or(i64::MAX);
+    /// In each partition. With 256 of them, the count is exact up to a million invalidated keys.
+    const EXAMINED_KEYS_MAX: usize = 4_096;
+    let keys = i64::try_from(ctx.only().remaining_len(ctx.db, EXAMINED_KEYS_MAX)).unwrap_or(i64::MAX);
     gather.absorb(Merge::Sum, keys, Vec::new());
 }
 

@@ -329,3 +329,28 @@ fn they_are_refused_until_all_nodes_know_them() {
     }
     cluster.check(client, "SET k tags EX 10", "OK");
 }
+
+#[test]
+fn dbsize_leaves_out_invalidated_keys_before_and_after_they_are_freed() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let client = cluster.connect(0);
+    for number in 0..1_200 {
+        let tags = format!("half{} third{}", number % 2, number % 3);
+        cluster.send(client, &format!("SET {{k}}{}:{number} v TAGS 2 {tags}", number % 5));
+    }
+    (0..1_200).for_each(|_| assert!(!cluster.wait(client).is_error()));
+    for (invalidation, left) in [
+        ("TAG.INVALIDATE half0 third0", 400),
+        ("DELPREFIX {k}0", 320),
+        ("TAG.INVALIDATE third1 STALE 600", 160),
+    ] {
+        cluster.check(client, "MULTI", "OK");
+        cluster.check(client, invalidation, "QUEUED");
+        cluster.check(client, "DBSIZE", "QUEUED");
+        cluster.check(client, "EXEC", &format!("[OK ({left})]"));
+        for _ in 0..20 {
+            cluster.check(client, "DBSIZE", &format!("({left})"));
+            cluster.run(Duration::from_millis(10));
+        }
+    }
+}

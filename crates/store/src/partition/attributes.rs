@@ -1,7 +1,7 @@
 //! What readers see of attributes: a key's own, stale values, and the keys of a tag.
 
 use super::Partition;
-use crate::database::LATEST;
+use crate::database::{Database, LATEST};
 use crate::entry::is_expired;
 use crate::key_record::KeyRecord;
 use crate::labels::LabelKind;
@@ -9,7 +9,7 @@ use crate::{EntryRef, Locator};
 use effect::{Cause, Effect, INVALIDATED, OwnedAttributes};
 use stdx::Wall;
 
-/// Most keys that are examined to name or count those that an invalidation has hidden.
+/// Most keys that are examined to name those that an invalidation has hidden.
 const EXAMINED_KEYS_MAX: usize = 128;
 
 /// A key that is hidden but not removed yet.
@@ -113,21 +113,35 @@ impl Partition {
         }
     }
 
-    /// Like [`Partition::len`], without the keys that pending invalidations delete, as far as those can be
-    /// counted quickly: all in a small database, and otherwise those of one tag.
+    /// Like [`Partition::len`], without the keys that are invalidated or stale. Those that the sweep has yet
+    /// to reach are searched for. If that takes more than `examined_max` keys, only the largest tag counts.
     #[inline]
-    pub fn remaining_len(&self, db: u8) -> u64 {
-        let Some(database) = self.database(db).filter(|it| it.has_invalidations()) else {
-            return self.len(db);
-        };
-        let table = database.table();
-        if table.len() <= EXAMINED_KEYS_MAX as u64 {
-            return table.iter().filter(|it| database.lifetime(it) != (Some(INVALIDATED), 0)).count() as u64;
-        }
-        let largest = database.labels().and_then(|labels| {
-            let deleted = labels.all_retired().take(EXAMINED_KEYS_MAX).filter(|it| it.1.until == INVALIDATED);
-            deleted.map(|(id, _)| labels.marks(id).len() as u64).max()
-        });
-        table.len().saturating_sub(largest.unwrap_or(0))
+    pub fn remaining_len(&self, db: u8, examined_max: usize) -> u64 {
+        let Some(database) = self.database(db) else { return 0 };
+        let pending = if database.has_invalidations() { unswept_len(database, examined_max) } else { 0 };
+        database.table().len() - database.invalidated_len() - pending
     }
+}
+
+/// How many keys are hidden by pending invalidations alone. Never too many.
+fn unswept_len(database: &Database, examined_max: usize) -> u64 {
+    let is_unsettled = |record: &&KeyRecord| record.expire_at() != Some(INVALIDATED);
+    if database.tombstones().is_some() && database.table().len() <= examined_max as u64 {
+        let records = database.table().iter().filter(is_unsettled);
+        return records.filter(|record| database.invalidation_of(record, LATEST).is_some()).count() as u64;
+    }
+    let Some(labels) = database.labels() else { return 0 };
+    let retired = || labels.all_retired().take(examined_max).map(|(id, _)| id);
+    if retired().map(|id| labels.marks(id).len()).sum::<usize>() > examined_max {
+        let largest = retired().map(|id| labels.marks(id).len() as u64).max().unwrap_or(0);
+        // A stale key keeps its tags, and must not be counted twice.
+        return largest.saturating_sub(database.invalidated_len());
+    }
+    // A key with several retired tags counts for the first.
+    let first_retired = |record: &KeyRecord| record.label_ids().find(|id| labels.retired(*id).is_some());
+    let count = |id| {
+        let records = labels.marks(id).iter_from(0).flat_map(|mark| database.labelled(id, mark));
+        records.filter(is_unsettled).filter(|record| first_retired(record) == Some(id)).count() as u64
+    };
+    retired().map(count).sum()
 }
