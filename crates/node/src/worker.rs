@@ -222,6 +222,9 @@ impl Worker {
         self.settle();
         self.peers.replicate(&self.env, &mut self.queues, &mut self.notify, false);
         self.notifier().spread_changes();
+        if !self.queues.monitor_lines.is_empty() {
+            self.queues.monitor_lines.show_ready(&self.env.shared, &mut self.clients);
+        }
         self.start_polls();
         self.sender().tell_subscription_changes();
         self.env.reads_replicas = !self.queues.for_primaries.is_empty();

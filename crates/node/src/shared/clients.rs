@@ -6,14 +6,12 @@ use self::pause::Pauses;
 use crate::base::{SlabId, Subscriber};
 use crate::shared::{Mail, Shared};
 use commands::host::ClientInfo;
-use commands::server::monitor;
-use commands::{Args, Command};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use stdx::hash::mix64;
-use stdx::{Mono, NodeId, Wall};
+use stdx::{Mono, NodeId};
 
 /// A process's first client id has at most this many bits, so that all stay exact in JavaScript's numbers.
 const FIRST_ID_BITS: u32 = 52;
@@ -60,14 +58,7 @@ impl Shared {
         self.clients.is_monitored.load(Ordering::Acquire)
     }
 
-    /// Sends a command to all MONITOR clients; `from` is its origin as MONITOR prints it.
-    #[inline]
-    pub(crate) fn show_command(&self, now: Wall, db: u8, from: &str, (command, args): (&Command, Args<'_>)) {
-        if self.clients.is_monitored.load(Ordering::Acquire) && monitor::shows(command) {
-            self.show_to_all(monitor::line(now, db, from, args));
-        }
-    }
-
+    /// Sends a line to all MONITOR clients.
     #[cold]
     pub(crate) fn show_to_all(&self, line: Vec<u8>) {
         let (line, monitors): (Arc<[u8]>, Vec<Subscriber>) =

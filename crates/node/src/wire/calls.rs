@@ -2,13 +2,16 @@
 //!
 //! Encoded as pairs of arguments: a command's name and `calls u64 | nanoseconds u64 | failed u64`, or an
 //! empty name and a line for MONITOR. From feature level 8 also `!` before a command's name and `refusals u64`,
-//! or `-` before an error's code and `count u64`.
+//! or `-` before an error's code and `count u64`. An empty line follows those of each script.
 
 use crate::base::{Argv, ArgvIter};
 use commands::server::monitor;
 use commands::{Args, Command, FindError};
 use std::collections::BTreeMap;
 use stdx::Wall;
+
+/// Most bytes of lines for MONITOR that wait for the end of a script.
+const LINE_BYTES_MAX: usize = 1 << 20;
 
 /// The calls of one command.
 pub(crate) struct Tally {
@@ -57,6 +60,7 @@ impl LastError {
 pub(crate) struct Calls {
     pub(crate) tallies: Vec<Tally>,
     pub(crate) lines: Vec<Vec<u8>>,
+    line_bytes: usize,
     pub(crate) failures: Option<Box<Failures>>,
     /// Whether the client's node has MONITOR clients.
     pub(crate) is_monitored: bool,
@@ -70,6 +74,7 @@ impl Calls {
     pub(crate) fn clear(&mut self) {
         self.tallies.clear();
         self.lines = Vec::new();
+        self.line_bytes = 0;
         self.failures = None;
     }
 
@@ -106,8 +111,22 @@ impl Calls {
     /// Notes a script's call for MONITOR.
     pub(crate) fn show(&mut self, now: Wall, db: u8, command: &Command, args: Args<'_>) {
         if self.is_monitored && monitor::shows(command) {
-            self.lines.push(monitor::line(now, db, monitor::SCRIPT, args));
+            let line = monitor::line(now, db, monitor::SCRIPT, args);
+            self.line_bytes += line.len();
+            self.lines.push(line);
         }
+    }
+
+    /// Separates the lines of a script from those of the next in its MULTI.
+    pub(crate) fn end_script(&mut self) {
+        if self.is_monitored {
+            self.lines.push(Vec::new());
+        }
+    }
+
+    /// Whether they have to be reported although their script may still be restarted.
+    pub(crate) fn is_full(&self) -> bool {
+        self.line_bytes > LINE_BYTES_MAX
     }
 
     pub(crate) fn encode(&self) -> Argv {

@@ -16,6 +16,7 @@ use self::plan::{Keyed, entries_of};
 use super::client::connection::{Connection, Fetch};
 use super::client::order::Path;
 use super::multi_node::scatter_gather::Kind;
+use super::notify::monitor_lines::Shown;
 use super::notify::tracking;
 use super::poll::{Poll, Then};
 use crate::base::{Delivery, Owner, SlabId};
@@ -106,7 +107,7 @@ impl Worker {
         if transaction.spoiled {
             return self.env.answer(connection, Err(texts::EXEC_ABORTED), mode);
         }
-        self.env.show_queue(connection, &transaction.queue);
+        self.show_queue(conn_id, connection, &transaction.queue);
         let keeps_places = self.env.keeps_places(&transaction.queue);
         let unremembered =
             if keeps_places { Vec::new() } else { tracking::unremembered_reads(&transaction.queue) };
@@ -143,6 +144,18 @@ impl Worker {
             connection.invalidated.push((connection.next_slot(), Some(unremembered.into())));
         }
         Some(false)
+    }
+
+    /// Feeds the commands of a transaction to MONITOR clients.
+    fn show_queue(&mut self, conn_id: SlabId, connection: &Connection, queue: &[Queued]) {
+        if !self.env.shared.is_monitored() {
+            return;
+        }
+        for Queued { command, db, argv } in queue {
+            let list: SmallVec<[&[u8]; 16]> = argv.iter().collect();
+            let shown = Shown { time: self.env.wall, db: *db, command, args: Args::new(&list) };
+            self.queues.monitor_lines.add(&self.env.shared, conn_id, connection, shown);
+        }
     }
 
     /// Asks the other nodes for the scripts of a MULTI that this one lacks; true until they have answered.
@@ -218,6 +231,7 @@ impl Worker {
         let version = connection.session.version;
         let plan = ExecPlan::new(key, &connection.session, entries);
         let op = self.multi_node_ops.begin(reply_to, version, Kind::Exec(plan), 1);
+        self.queues.monitor_lines.note_operation(op, reply_to);
         if partitions.is_empty() {
             let part = self.env.reply_to(Owner::MultiNodeOp(op), 0);
             self.queues.deliveries.push_back((part, Delivery::Bytes(b"*0\r\n".to_vec())));
@@ -331,18 +345,6 @@ impl Env {
             connection.reply(&bytes);
         }
         Some(result.is_err())
-    }
-
-    /// Feeds the commands of a transaction to MONITOR clients.
-    fn show_queue(&self, connection: &Connection, queue: &[Queued]) {
-        if !self.shared.is_monitored() {
-            return;
-        }
-        for Queued { command, db, argv } in queue {
-            let list: SmallVec<[&[u8]; 16]> = argv.iter().collect();
-            self.show_script(&connection.session, *db, command, Args::new(&list));
-            self.show_command(&connection.session, *db, command, Args::new(&list));
-        }
     }
 }
 

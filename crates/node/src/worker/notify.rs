@@ -4,6 +4,7 @@ mod invalidation;
 mod keyspace;
 mod messages;
 mod monitor;
+pub(crate) mod monitor_lines;
 pub(crate) mod tracking;
 mod tracking_table;
 

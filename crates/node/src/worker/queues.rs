@@ -4,6 +4,7 @@ use crate::base::{Argv, Delivery, Outgoing, Owner, ReplyTo, SlabId};
 use crate::partition::Blocker;
 use crate::shared::Mail;
 use crate::wire::calls::Calls;
+use crate::worker::notify::monitor_lines::MonitorLines;
 use crate::worker::peer::read_leases::ForPrimaries;
 use crate::worker::poll::Poll;
 use crate::worker::{Env, Flush};
@@ -40,6 +41,7 @@ pub(crate) struct Queues {
     pub(super) denials: Vec<(SlabId, Refused)>,
     /// The commands that the running script or MULTI has called.
     pub(super) calls: Calls,
+    pub(super) monitor_lines: MonitorLines,
     /// Requests for read leases, and reads that replicas have answered.
     pub(super) for_primaries: ForPrimaries,
     /// Polls to be started.

@@ -91,3 +91,57 @@ fn commands_of_scripts_and_transactions_are_shown_and_counted() {
     let counted = calls(&mut cluster, client, ["eval", "set", "lpush", "ping", "exec", "get"]);
     assert_eq!(counted, [Some((1, 0)), Some((2, 0)), Some((1, 1)), Some((1, 0)), Some((1, 0)), None]);
 }
+
+/// The names of the commands that a listener has seen.
+fn names(cluster: &mut Cluster, listener: ClientId) -> String {
+    let lines = seen(cluster, listener);
+    lines.iter().map(|line| line.split('"').nth(1).unwrap_or_default()).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn the_calls_of_a_script_come_before_the_next_command_of_its_client() {
+    let script = "EVAL redis.call('incr',KEYS[1])redis.call('decr',KEYS[2]) 2 @ %";
+    let cases = [
+        ("SCRIPT; GET @; SCRIPT; PING", "EVAL incr decr GET EVAL incr decr PING"),
+        ("MULTI; SCRIPT; GET @; SCRIPT; EXEC; PING", "MULTI EVAL incr decr GET EVAL incr decr EXEC PING"),
+        ("MULTI; EVAL ( 1 @; ECHO a; SCRIPT; GET %; EXEC", "MULTI EVAL ECHO EVAL incr decr GET EXEC"),
+        ("EVAL ( 1 @; PING; SCRIPT; PING", "EVAL PING EVAL incr decr PING"),
+    ];
+    let mut cluster = Cluster::settled(Setup::default());
+    let (listener, client) = (cluster.connect(0), cluster.connect(0));
+    cluster.check(listener, "MONITOR", "OK");
+    let keys = [0, 1, 2].map(|node| cluster.key_on(node, "key"));
+    for (first, second) in [(0, 0), (1, 1), (0, 1), (1, 2)] {
+        for (pipeline, expected) in cases {
+            let pipeline =
+                pipeline.replace("SCRIPT", script).replace('@', &keys[first]).replace('%', &keys[second]);
+            pipeline.split("; ").for_each(|command| cluster.send(client, command));
+            pipeline.split("; ").for_each(|_| drop(cluster.wait(client)));
+            assert_eq!(names(&mut cluster, listener), expected, "{pipeline}");
+        }
+    }
+}
+
+#[test]
+fn the_calls_of_a_restarted_script_are_shown_and_counted_once() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let (listener, clients) = (cluster.connect(0), [0, 1].map(|node| cluster.connect(node)));
+    let keys = [0, 1].map(|node| cluster.key_on(node, "key"));
+    cluster.check(listener, "MONITOR", "OK");
+    for _ in 0..20 {
+        // Each takes the key of its own node first, so that one has to give way.
+        for (node, client) in clients.into_iter().enumerate() {
+            let script = "redis.call('incr',KEYS[1])redis.call('decr',ARGV[1])";
+            cluster.send(client, &format!("EVAL {script} 1 {} {}", keys[node], keys[1 - node]));
+        }
+        for client in clients {
+            assert_eq!(text(&cluster.wait(client)), "nil");
+        }
+        assert_eq!(names(&mut cluster, listener), "EVAL incr decr");
+    }
+    let infos = clients.map(|client| text(&cluster.call(client, "INFO transactions")));
+    assert!(infos.iter().any(|info| info.contains("retries:") && !info.contains("retries:0")), "{infos:?}");
+    for client in clients {
+        assert_eq!(calls(&mut cluster, client, ["incr", "decr"]), [Some((20, 0)); 2]);
+    }
+}

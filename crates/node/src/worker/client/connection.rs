@@ -243,6 +243,13 @@ impl Connection {
         self.first_slot + self.slots.len() as u64
     }
 
+    /// Whether the command of this slot is still to run, or to be answered by another node.
+    pub(crate) fn awaits(&self, number: u64) -> bool {
+        let index = number.checked_sub(self.first_slot).and_then(|index| usize::try_from(index).ok());
+        let slot = index.and_then(|index| self.slots.get(index));
+        matches!(slot, Some(Slot::Waiting | Slot::Deferred | Slot::Discarded { .. }))
+    }
+
     pub(crate) fn open_replies(&self) -> usize {
         self.slots.len()
     }

@@ -10,6 +10,7 @@ use crate::base::{Argv, Counter, KeyLocation, Owner, SlabId};
 use crate::shared::LARGE_BYTES;
 use crate::wire::Scope;
 use crate::worker::fast_path::parsed_batch::{self, Tail};
+use crate::worker::notify::monitor_lines::Shown;
 use crate::worker::poll::{Poll, Then};
 use crate::worker::{
     Env, Invocation, Meta, Outcome, ParsedBatch, PeerLinks, Queues, Transactions, Worker, multi,
@@ -235,7 +236,10 @@ impl Worker {
         if connection.transaction.is_some() && !command.has(Properties::NOT_QUEUED) {
             return self.env.queue(connection, command, args, mode);
         }
-        self.env.show_script(&connection.session, connection.session.db, command, args);
+        let is_script = matches!(command.run, Run::Script(_));
+        if is_script {
+            self.show_to_monitors(conn_id, connection, command, args);
+        }
         let (started, reads) =
             (self.env.now, self.notifier().remember_reads(conn_id, connection, command, args));
         let ran = match command.run {
@@ -243,12 +247,31 @@ impl Worker {
             Run::Connection(op) => self.run_connection(conn_id, connection, op, args, mode),
             _ => self.run_routed(conn_id, connection, command, (args, locations), mode, is_last),
         };
+        if !self.queues.monitor_lines.is_empty() {
+            self.queues.monitor_lines.end_request(&self.env.shared, conn_id, connection);
+        }
         let Some(failed) = ran else { return Next::Wait };
         self.blocking.await_reads(conn_id, connection, (command, args), reads);
-        self.env.show_command(&connection.session, connection.session.db, command, args);
+        if !is_script {
+            self.show_to_monitors(conn_id, connection, command, args);
+        }
         self.env.stat(Counter::Commands, 1);
         self.account(connection, command, args, started, failed);
         Next::Continue
+    }
+
+    #[inline]
+    fn show_to_monitors(
+        &mut self,
+        conn_id: SlabId,
+        connection: &Connection,
+        command: &Command,
+        args: Args<'_>,
+    ) {
+        if self.env.shared.is_monitored() {
+            let shown = Shown { time: self.env.wall, db: connection.session.db, command, args };
+            self.queues.monitor_lines.add(&self.env.shared, conn_id, connection, shown);
+        }
     }
 
     /// Runs a command of the session; true if it answered with an error.

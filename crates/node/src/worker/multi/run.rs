@@ -152,6 +152,7 @@ fn run_queued<'a>(
         if ran.is_given_up {
             return None;
         }
+        executor.calls.end_script();
         let nanos = executor.count(command, *started, &reply.buffer()[before..]);
         started.0 += nanos;
         executor.log_if_slow(command, args, nanos);

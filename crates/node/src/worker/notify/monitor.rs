@@ -7,9 +7,6 @@
 use crate::base::{Counter, SlabId, Subscriber};
 use crate::worker::client::connection::Connection;
 use crate::worker::{Clients, Env, Queues};
-use commands::server::monitor;
-use commands::session::Session;
-use commands::{Args, Command, Run};
 use std::sync::atomic::Ordering;
 
 impl Env {
@@ -37,23 +34,9 @@ impl Env {
         monitors.retain(|other| *other != who);
         self.shared.clients.is_monitored.store(!monitors.is_empty(), Ordering::Release);
     }
-
-    /// Shows a command of this session to all MONITOR clients.
-    #[inline]
-    pub(crate) fn show_command(&self, session: &Session, db: u8, command: &Command, args: Args<'_>) {
-        self.shared.show_command(self.wall, db, &session.addr, (command, args));
-    }
-
-    /// Shows a script before it runs, so that the commands that it calls appear after it.
-    #[inline]
-    pub(crate) fn show_script(&self, session: &Session, db: u8, command: &Command, args: Args<'_>) {
-        if matches!(command.run, Run::Script(_)) && self.shared.is_monitored() {
-            self.shared.show_to_all(monitor::line(self.wall, db, &session.addr, args));
-        }
-    }
 }
 
-/// The database in a line of [`monitor::line`], which may come from another node: `+time [db client] ...`.
+/// The database in a line of [`commands::server::monitor::line`], which may come from another node: `+time [db client] ...`.
 fn database_of_line(line: &[u8]) -> Option<u8> {
     let number = line.split(|byte| *byte == b' ').nth(1)?.strip_prefix(b"[")?;
     u8::try_from(protocol::parse_i64(number)?).ok()

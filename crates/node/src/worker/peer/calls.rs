@@ -43,7 +43,12 @@ impl PeerLinks {
                 let encoded = queues.calls.encode();
                 self.respond(env, queues, link, reply_to.slot, Status::Calls, &encoded.bytes);
             }
-            None => record(env, &mut queues.calls),
+            None => {
+                record(env, &mut queues.calls);
+                for line in queues.calls.lines.drain(..) {
+                    queues.monitor_lines.add_call(&env.shared, reply_to, line);
+                }
+            }
         }
         queues.calls.clear();
     }
@@ -73,5 +78,4 @@ fn record(env: &Env, reported: &mut Calls) {
         failures.refusals.into_iter().for_each(|(command, count)| stats.rejected_times(command, count));
         failures.errors.into_iter().for_each(|(code, count)| stats.error_times(&code, count));
     }
-    reported.lines.drain(..).for_each(|line| env.shared.show_to_all(line));
 }

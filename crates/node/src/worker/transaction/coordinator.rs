@@ -48,11 +48,15 @@ enum Turn {
 
 impl TransactionRunner<'_> {
     fn answer_all(&mut self, group: &mut Group, reply: &[u8]) -> Turn {
-        group.members.iter().for_each(|member| self.answer_member(member, reply.to_vec()));
+        group.members.iter_mut().for_each(|member| self.answer_member(member, reply.to_vec()));
         Turn::Ended
     }
 
-    fn answer_member(&mut self, member: &Member, reply: Vec<u8>) {
+    fn answer_member(&mut self, member: &mut Member, reply: Vec<u8>) {
+        if let Some(calls) = member.calls.take() {
+            self.queues.calls = *calls;
+            self.peers.report_calls(self.env, self.queues, member.reply_to);
+        }
         if let (Owner::Connection(connection), [script]) = (member.reply_to.owner, &member.statements[..])
             && script.is_script()
             && member.scope != Scope::Transaction
@@ -287,6 +291,7 @@ impl TransactionRunner<'_> {
             >= self.env.shared.config.forward_timeout / 2
             && !group.attempt.script_time.is_zero();
         self.abort(group, Kind::Abort);
+        group.members.iter_mut().for_each(|member| member.calls = None);
         self.env.stat(Counter::TransactionRetries, 1);
         group.needs_locks |= refused == Refused::NeedsLocks;
         match refused {

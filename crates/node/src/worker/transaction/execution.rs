@@ -118,8 +118,13 @@ impl TransactionRunner<'_> {
             let context =
                 Context { operation: Operation { db, version, touch, ..context.operation }, ..context };
             if statement.is_script() {
-                let answer = self.run_suspended(statement, &mut progress.script, attempt, context)?;
-                progress.answers.push(answer);
+                let calls = &mut **member.calls.get_or_insert_default();
+                calls.is_monitored = self.peers.is_monitored(self.env, context.reply_to);
+                std::mem::swap(calls, &mut self.queues.calls);
+                let answer = self.run_suspended(statement, &mut progress.script, attempt, context);
+                std::mem::swap(calls, &mut self.queues.calls);
+                progress.answers.push(answer?);
+                calls.end_script();
                 continue;
             }
             let argv = statement.arguments();

@@ -7,6 +7,7 @@ use crate::transaction::plan::{Answer, Plan};
 use crate::transaction::round::Slot;
 use crate::transaction::{Rounds, Watched, decode_transaction};
 use crate::wire::Scope;
+use crate::wire::calls::Calls;
 use crate::worker::{Env, Invocation, Meta};
 use commands::{Args, Command, ConnectionOp, Flags, Merge, Properties, Run};
 use protocol::{Reply, Version};
@@ -49,6 +50,8 @@ pub(crate) struct Member {
     /// Commands without keys run between its statements ([`super::keyless`]).
     pub(crate) has_pauses: bool,
     pub(crate) progress: Progress,
+    /// What its scripts have called in this attempt. It is reported with the reply, so not for a restart.
+    pub(crate) calls: Option<Box<Calls>>,
 }
 
 /// How far a request has come in this attempt.
@@ -128,6 +131,7 @@ impl Member {
             is_full: false,
             has_pauses: false,
             progress: Progress::default(),
+            calls: None,
         })
     }
 

@@ -82,9 +82,10 @@ impl TransactionRunner<'_> {
             },
         };
         let began = self.env.now;
-        self.queues.calls.is_monitored = self.peers.is_monitored(self.env, context.reply_to);
         let ran = self.run_slice(&mut script, statement, attempt, context);
-        self.peers.report_calls(self.env, self.queues, context.reply_to);
+        if self.queues.calls.is_full() {
+            self.peers.report_calls(self.env, self.queues, context.reply_to);
+        }
         self.env.now = self.env.shared.clock.mono();
         attempt.script_time += self.env.now.since(began).max(Duration::from_nanos(1));
         match ran {
