@@ -217,3 +217,8 @@ pub fn replace_deadline(mut effect: Effect<'_>, from: Wall, to: Option<Wall>) ->
 pub fn origin(args: Args<'_>) -> Option<&'static Command> {
     lookup(args.get(3)?)
 }
+
+/// The first argument of the [`origin`]: for a rename, the former key. Release 0.1.0 does not send it.
+pub fn source(args: Args<'_>) -> Option<&[u8]> {
+    args.get(4)
+}

@@ -155,6 +155,8 @@ pub struct Event {
     pub key: Vec<u8>,
     /// What happened.
     pub name: &'static str,
+    /// What both events of a rename have in common, if they may be published apart.
+    pub rename_id: Option<u64>,
     class: u32,
     /// The fields of a hash to which it happened.
     fields: Vec<Vec<u8>>,
@@ -162,7 +164,7 @@ pub struct Event {
 
 impl Event {
     fn new(db: u8, key: &[u8], name: &'static str, class: u32) -> Event {
-        Event { db, key: key.to_vec(), name, class, fields: Vec::new() }
+        Event { db, key: key.to_vec(), name, rename_id: None, class, fields: Vec::new() }
     }
 
     /// A key expired.
@@ -191,6 +193,16 @@ impl Event {
     /// A read has not found a key.
     pub fn missed(db: u8, key: &[u8]) -> Event {
         Event::new(db, key, "keymiss", Events::KEY_MISS)
+    }
+
+    /// Whether it is the first event of a rename.
+    pub fn is_rename_from(&self) -> bool {
+        self.name == "rename_from"
+    }
+
+    /// Whether it is the second.
+    pub fn is_rename_to(&self) -> bool {
+        self.name == "rename_to"
     }
 
     /// Visits the messages that are published for it, as channel and message.

@@ -317,6 +317,7 @@ impl Worker {
             self.peers.tell_working(&self.env, &mut self.queues, &mut self.deferred);
             self.review_messages_at_risk();
             self.sender().tell_missed();
+            self.sender().time_out_renames();
             self.sender().tell_subscriptions();
             self.local().sweep_blocked();
             self.cron.begin_expiry(&self.env);
@@ -365,6 +366,9 @@ impl Worker {
                     self.resume_calls();
                 }
                 Mail::Monitor(key, line) => self.clients.show_line(&self.env, &mut self.queues, key, &line),
+                Mail::Events(notice, argv) => {
+                    self.local().take_notice(notice, commands::Args::new(&argv.iter().collect::<Vec<_>>()));
+                }
                 Mail::Publish(outgoing) => {
                     self.queues.outgoing.extend(outgoing);
                     self.clients.show_messages(&self.env, &mut self.queues);

@@ -24,6 +24,7 @@ use commands::table::{Blocking, lookup};
 use commands::{Access, Args, Command, Gather, Properties, Run, WriteCtx, cross_shard};
 use protocol::Reply;
 use smallvec::SmallVec;
+use stdx::hash::hash64;
 use stdx::limits::COPIED_BYTES_MAX;
 use stdx::{PartitionId, Random, Wall, planted};
 
@@ -72,6 +73,8 @@ pub(crate) struct Step {
     action: Action,
     member: u16,
     properties: Properties,
+    /// The id for the events of the current operation, should it be a rename.
+    rename_id: Option<u64>,
     /// Its reply so far.
     pub(crate) out: Vec<u8>,
 }
@@ -98,12 +101,19 @@ impl Step {
             action: Action::Run,
             member: 0,
             properties: Properties::NONE,
+            rename_id: None,
             out: Response::begin(),
         }
     }
 
     fn is_unlocked(&self) -> bool {
         self.header.kind == Kind::Step(End::Unlocked)
+    }
+
+    /// Names a rename by its request and former key, which the primaries of both keys know.
+    fn id_of_rename(&self, args: Args<'_>) -> Option<u64> {
+        let source = if self.action == Action::Apply { cross_shard::source(args) } else { args.get(1) };
+        Some(hash64(hash64(self.member.into(), &self.header.id.to_bytes()), source?))
     }
 
     /// The locks on all keys of its partitions.
@@ -214,6 +224,7 @@ impl Executor<'_> {
             return Err(UNAVAILABLE);
         }
         self.origin = cross_shard::origin(args).filter(|_| operation.action == Action::Apply);
+        step.rename_id = self.notes_events.then(|| step.id_of_rename(args)).flatten();
         let mut is_sound = true;
         let mut invalidated = None;
         // A long script is not restarted; a further pass of the invalidation sees what it writes.
@@ -421,19 +432,24 @@ impl Executor<'_> {
         body(self, &mut states, &mut step.out);
         (self.wall, self.encodes) = (wall, encodes);
         leave_branches(id, &mut states).inspect_err(|_| self.events.clear())?;
-        // Events for copied keys are raised by the primaries that apply their effects.
-        for event in self.events.drain(..) {
-            let partition = self.layout.partition_of(event.db, &event.key);
-            let state = states.iter_mut().find(|(other, _)| *other == partition);
-            if let Some(branch) = state.and_then(|(_, state)| state.branches.get_mut(id)) {
-                branch.events.push(event);
-            }
-        }
+        self.keep_events(step, &mut states);
         let is_too_large = |(_, state): &mut LockedState<'_>| {
             state.is_logged()
                 && state.branches.get_mut(id).is_some_and(|it| it.effects_len() > COPIED_BYTES_MAX)
         };
         if states.iter_mut().any(is_too_large) { Err(Stop::Refused(Refused::TooLarge)) } else { Ok(()) }
+    }
+
+    /// Moves an operation's events to its branches. Those of copied keys are raised by their own primaries.
+    fn keep_events(&mut self, step: &Step, states: &mut [LockedState<'_>]) {
+        for mut event in self.events.drain(..) {
+            event.rename_id = step.rename_id.filter(|_| event.is_rename_from() || event.is_rename_to());
+            let partition = self.layout.partition_of(event.db, &event.key);
+            let state = states.iter_mut().find(|(other, _)| *other == partition);
+            if let Some(branch) = state.and_then(|(_, state)| state.branches.get_mut(step.header.id)) {
+                branch.events.push(event);
+            }
+        }
     }
 
     fn take_lock(

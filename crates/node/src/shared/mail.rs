@@ -19,6 +19,8 @@ pub(crate) enum Mail {
     Changed,
     /// Messages for subscribers on this worker.
     Publish(Vec<crate::base::subscriptions::Outgoing>),
+    /// For the worker that publishes keyspace events: those of another node, or a mark among them.
+    Events(crate::wire::Notice, crate::base::Argv),
     /// Changes of keys, for this worker's clients or for the other end of one of its links.
     Changes(Option<SlabId>, std::sync::Arc<[crate::base::invalidation::Change]>),
     /// An invalidation for the connection that a tracking client redirects to.

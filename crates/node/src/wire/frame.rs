@@ -319,6 +319,7 @@ pub(crate) fn encode_request_head(out: &mut Vec<u8>, id: u64, era: u64, routes: 
         Scope::Correlation => 31,
         Scope::Query => 32,
         Scope::FirstPass => 33,
+        Scope::Notice(Notice::Rename) => 34,
         Scope::Retired => unreachable!("such a request is refused where it arrives"),
     };
     out.push(scope);

@@ -5,10 +5,12 @@ mod keyspace;
 mod messages;
 mod monitor;
 pub(crate) mod monitor_lines;
+mod renames;
 pub(crate) mod tracking;
 mod tracking_table;
 
 use self::messages::HeldReplies;
+use self::renames::Renames;
 use self::tracking::Trackers;
 use crate::base::invalidation::Change;
 use crate::base::{Published, SlabId};
@@ -24,6 +26,8 @@ pub(crate) struct Notifications {
     /// Keyspace events and messages published by scripts, for subscribers on other nodes.
     published: Published,
     held: HeldReplies,
+    /// Used by the worker that publishes events, which also gets those of other nodes.
+    renames: Renames,
     /// Clients with CLIENT TRACKING, and key changes to send to the tracking clients of all nodes.
     trackers: Trackers,
     changes: Vec<Change>,

@@ -316,3 +316,47 @@ fn a_member_or_key_that_is_named_like_an_option_does_not_change_the_event() {
         assert_eq!(heard(&mut cluster, listener), [message(event, "key")], "{command}");
     }
 }
+
+#[test]
+fn rename_to_follows_rename_from_wherever_the_keys_are() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let client = cluster.connect(0);
+    cluster.check(client, "CONFIG SET notify-keyspace-events Eg", "OK");
+    let listeners = [0, 1, 2].map(|node| cluster.connect(node));
+    for listener in listeners {
+        cluster.call(listener, "PSUBSCRIBE *");
+    }
+    for number in 0..18 {
+        let from = cluster.key_on(number % 3, &format!("from{number}"));
+        let to = cluster.key_on(number / 3 % 3, &format!("to{number}"));
+        // A large value is renamed at its primary, and a small one at the coordinator.
+        cluster.call(client, &format!("SETRANGE {from} {} v", number / 9 * 20_000));
+        let there_and_back = "redis.call('RENAME',KEYS[1],KEYS[2])redis.call('RENAME',KEYS[2],KEYS[1])";
+        cluster.check(client, &format!("EVAL {there_and_back} 2 {from} {to}"), "nil");
+        cluster.check(client, &format!("RENAME {from} {to}"), "OK");
+        cluster.check(client, &format!("DEL {to}"), "(1)");
+        let rename = |from, to| vec![message("rename_from", from), message("rename_to", to)];
+        let expected =
+            [rename(&from, &to), rename(&to, &from), rename(&from, &to), vec![message("del", &to)]];
+        for listener in listeners {
+            assert_eq!(heard(&mut cluster, listener), expected.concat());
+        }
+    }
+}
+
+#[test]
+fn only_the_renamed_key_waits_for_a_late_rename_from_and_not_for_ever() {
+    let mut cluster = Cluster::settled(Setup { copies: 1, ..Setup::default() });
+    let (client, listener) = (cluster.connect(0), cluster.connect(2));
+    let (from, to, other) = (cluster.key_on(1, "from"), cluster.key_on(0, "to"), cluster.key_on(0, "other"));
+    cluster.check(client, "CONFIG SET notify-keyspace-events Eg", "OK");
+    cluster.call(listener, "PSUBSCRIBE *");
+    cluster.check(client, &format!("MSET {from} v {other} v"), "OK");
+    cluster.net.stall(1, 2, true);
+    for command in [format!("RENAME {from} {to}"), format!("DEL {to}"), format!("DEL {other}")] {
+        assert!(!cluster.call(client, &command).is_error());
+    }
+    assert_eq!(heard(&mut cluster, listener), [message("del", &other)]);
+    cluster.run(Duration::from_millis(1_200));
+    assert_eq!(heard(&mut cluster, listener), [message("rename_to", &to), message("del", &to)]);
+}

@@ -125,6 +125,7 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
         31 => Scope::Correlation,
         32 => Scope::Query,
         33 => Scope::FirstPass,
+        34 => Scope::Notice(Notice::Rename),
         8 | 9 | 17 | 18 | 20 | WITH_PASS.. => Scope::Retired,
         _ => return Err(Malformed),
     };

@@ -68,6 +68,8 @@ pub(crate) enum Notice {
     Refused,
     /// Which keyspace events are wanted, as letters.
     Wanted,
+    /// From level 8: the place of a rename among a key's events. The mark, the database as a byte, and the key.
+    Rename,
 }
 
 impl Scope {

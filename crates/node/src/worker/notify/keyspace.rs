@@ -4,15 +4,17 @@
 //! worker per node publishes all events, to keep them in order: those of a turn go to each node in one
 //! request. Messages from scripts are sent the same way, but by the worker that ran the script.
 
+use super::renames::Mark;
 use crate::base::{Owner, ReplyTo, SlabId};
 use crate::shared::Mail;
 use crate::wire::frame::Argv;
 use crate::wire::{Notice, Request, Scope};
 use crate::worker::blocking::primary::split_last;
 use crate::worker::{Env, LocalRunner, NextHop, Routes, Sender};
+use cluster::FeatureLevel;
 use commands::Args;
 use commands::acl::Refused;
-use commands::events::{Events, database_of_channel};
+use commands::events::{Event, Events, database_of_channel};
 use commands::session::ChannelKind;
 use stdx::NodeId;
 
@@ -79,18 +81,55 @@ impl Sender<'_> {
             }
         } else if events.is_on() {
             let happened = std::mem::take(&mut *self.env.shared.events.unpublished.lock());
-            for event in happened {
-                event.messages(events, &mut |channel, message| {
-                    let receivers =
-                        self.env.shared.registry.receivers(ChannelKind::Channel, channel, message);
-                    self.queues.outgoing.extend(receivers);
-                    // Cluster-aware subscribers subscribe on every node.
-                    if !self.env.limits.redirects {
-                        self.notify.published.add(false, channel, message);
-                    }
-                });
-            }
+            happened.iter().for_each(|event| self.publish_event(event, events));
         }
+        self.send_published();
+    }
+
+    /// Shows the events that have waited too long for the other half of a rename.
+    pub(crate) fn time_out_renames(&mut self) {
+        self.notify.renames.time_out(self.env.now, &mut self.queues.outgoing);
+    }
+
+    fn publish_event(&mut self, event: &Event, events: Events) {
+        // Cluster-aware subscribers subscribe on every node.
+        let is_for_all = !self.env.limits.redirects;
+        let rename_id = event
+            .rename_id
+            .filter(|_| is_for_all && self.env.routing.map.feature_level() >= FeatureLevel::V0_2);
+        if let Some(id) = rename_id.filter(|_| event.is_rename_to()) {
+            self.mark_rename(event, Mark::To(id));
+        }
+        event.messages(events, &mut |channel, message| {
+            let receivers = self.env.shared.registry.receivers(ChannelKind::Channel, channel, message);
+            self.notify.renames.show(channel, message, receivers, &mut self.queues.outgoing);
+            if is_for_all {
+                self.notify.published.add(false, channel, message);
+            }
+        });
+        if let Some(id) = rename_id.filter(|_| event.is_rename_from()) {
+            self.mark_rename(event, Mark::From(id));
+        }
+    }
+
+    /// Puts a mark behind the events so far, on all nodes.
+    fn mark_rename(&mut self, event: &Event, mark: Mark) {
+        self.notify.renames.mark(
+            (event.db, event.key.clone()),
+            mark,
+            self.env.now,
+            &mut self.queues.outgoing,
+        );
+        self.send_published();
+        self.tell_nodes(
+            Scope::Notice(Notice::Rename),
+            &Argv::copy_of(&[&mark.encode(), &[event.db], &event.key]),
+        );
+    }
+
+    /// Sends the events and messages that have been collected for the other nodes.
+    #[inline]
+    fn send_published(&mut self) {
         for scope in [Scope::Notice(Notice::Event), Scope::Notice(Notice::ShardMessage)] {
             let argv = match scope {
                 Scope::Notice(Notice::Event) => &mut self.notify.published.channels,
@@ -125,16 +164,34 @@ impl LocalRunner<'_> {
             Notice::Missed => self.env.take_missed(args),
             Notice::Refused => self.env.take_refused(args),
             Notice::Wanted => self.env.take_wanted_events(args),
+            Notice::Rename if self.env.index != PUBLISHER => self.pass_to_publisher(notice, args.as_slice()),
+            Notice::Rename => self.take_rename(args),
         }
+    }
+
+    /// One worker orders the events of all nodes, whichever workers have their links.
+    fn pass_to_publisher(&self, notice: Notice, argv: &[&[u8]]) {
+        self.env.shared.post(PUBLISHER, Mail::Events(notice, Argv::copy_of(argv)));
+    }
+
+    fn take_rename(&mut self, args: Args<'_>) {
+        let (Some(mark), [_, [db], key]) = (Mark::decode(args.name()), args.as_slice()) else {
+            return tracing::warn!("another node has sent a malformed notice of a rename");
+        };
+        self.notify.renames.mark((*db, key.to_vec()), mark, self.env.now, &mut self.queues.outgoing);
     }
 
     /// Delivers messages published on another node; `args` alternates channels and messages.
     fn take_published(&mut self, kind: ChannelKind, args: Args<'_>) {
         for pair in args.as_slice().chunks_exact(2) {
             let is_remote_event = kind == ChannelKind::Channel && database_of_channel(pair[0]).is_some();
+            if is_remote_event && self.env.index != PUBLISHER {
+                self.pass_to_publisher(Notice::Event, pair);
+                continue;
+            }
             let mut receivers = self.env.shared.registry.receivers(kind, pair[0], pair[1]);
             receivers.iter_mut().for_each(|outgoing| outgoing.is_remote_event = is_remote_event);
-            self.queues.outgoing.extend(receivers);
+            self.notify.renames.show(pair[0], pair[1], receivers, &mut self.queues.outgoing);
         }
     }
 }
