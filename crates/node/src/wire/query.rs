@@ -42,9 +42,12 @@ pub(crate) enum Topic {
     AtRisk = 13,
     /// From level 8: one argument with the watches that clients still hold (`worker::multi::watch`).
     Watches = 14,
+    /// From level 8, through a relay: the sending node and worker, one byte that says whether this replaces what
+    /// it has sent before, and the pairs of [`Topic::Subscriptions`].
+    RelayedSubscriptions = 15,
 }
 
-const TOPICS: [Topic; 15] = [
+const TOPICS: [Topic; 16] = [
     Topic::Client,
     Topic::KeyCounts,
     Topic::Scripts,
@@ -60,6 +63,7 @@ const TOPICS: [Topic; 15] = [
     Topic::Pause,
     Topic::AtRisk,
     Topic::Watches,
+    Topic::RelayedSubscriptions,
 ];
 
 impl Topic {

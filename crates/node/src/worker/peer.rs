@@ -46,6 +46,10 @@ pub(crate) struct PeerLinks {
     missed: BTreeMap<NodeId, Missed>,
     announcements: Announcements,
     working_at: Mono,
+    /// When this worker's subscriptions are next sent to the nodes that have no link.
+    relay_subscriptions_at: Mono,
+    /// Nodes to which messages may be on their way through a relay.
+    relayed_messages: Vec<NodeId>,
 }
 
 impl PeerLinks {

@@ -100,3 +100,27 @@ fn pipelines_keep_their_order_when_the_way_changes() {
         }
     }
 }
+
+#[test]
+fn scripts_count_and_reach_the_subscribers_behind_a_relay() {
+    let mut cluster = Cluster::settled(Setup { copies: 1, ..Setup::default() });
+    let (publisher, early, late) = (cluster.connect(1), cluster.connect(2), cluster.connect(2));
+    let publish = format!("EVAL return(redis.call('PUBLISH','news','m')) 1 {}", cluster.key_on(1, "key"));
+    cluster.call(early, "SUBSCRIBE news");
+    sever(&mut cluster);
+    cluster.run(Duration::from_secs(6));
+    cluster.call(late, "PSUBSCRIBE n*");
+    for _ in ["relayed", "linked again"] {
+        cluster.check(publisher, "PUBSUB NUMPAT", "(1)");
+        cluster.check(publisher, &publish, "(2)");
+        for subscriber in [early, late] {
+            assert!(text(&cluster.wait(subscriber)).ends_with("\"news\" \"m\"]"));
+        }
+        cluster.net.mend(1, 2);
+        cluster.run(Duration::from_secs(5));
+    }
+    sever(&mut cluster);
+    cluster.run(Duration::from_secs(3));
+    cluster.call(late, "PUNSUBSCRIBE");
+    cluster.check(publisher, &publish, "(1)");
+}

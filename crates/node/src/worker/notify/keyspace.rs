@@ -32,13 +32,13 @@ impl Sender<'_> {
         self.forward(hop, Routes::new(), request, self.env.discarded_reply(), self.env.deadline());
     }
 
-    /// Sends a request to every other node that is alive and linked, and discards the replies.
+    /// Sends a request to every other node that is alive and can be reached, and discards the replies.
     fn tell_nodes(&mut self, scope: Scope, argv: &Argv) {
         let partners = self.env.routing.map.partners_of(self.env.routing.me);
         let nodes: Vec<NodeId> = partners.map(|member| member.node).collect();
         for node in nodes {
-            match self.peers.link_to(node) {
-                Some(link) => self.tell(link, scope, argv.clone()),
+            match self.next_hop_in_order(node) {
+                Some(hop) => self.tell(hop, scope, argv.clone()),
                 None => {
                     self.peers.note_missed_args(self.env, node, scope, &argv.iter().collect::<Vec<_>>());
                 }

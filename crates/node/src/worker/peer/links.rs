@@ -12,6 +12,7 @@ use super::waiting_clients::WaitingClients;
 use crate::base::{Counter, Delivery, Owner, ReplyTo, SlabId};
 use crate::partition::{CachedGuard, PartitionLocks};
 use crate::shared::Mail;
+use crate::shared::remote_subscriptions;
 use crate::wire::{Frame, Status, changes, frame, replica_reads};
 use crate::worker::{
     BUFFER_KEEP_BYTES, CHOKE_BYTES, DeferredRoutes, Env, Flush, FrameRun, Notifications, PeerLinks, Queues,
@@ -284,7 +285,11 @@ impl Worker {
         self.env.now = self.env.shared.clock.mono();
         let Some(link) = self.peers.links.remove(link_id) else { return };
         self.env.shared.listen(self.env.listener(Some(link_id)), false);
-        self.env.shared.remote_subscriptions.write().forget((self.env.worker(), link_id));
+        self.env
+            .shared
+            .remote_subscriptions
+            .write()
+            .forget(remote_subscriptions::Link::Direct(self.env.worker(), link_id));
         self.transactions.lose_coordinators(&self.env, &mut self.queues, link_id);
         if link.peer.outbound && self.peers.outbound.get(&link.peer.node) == Some(&link_id) {
             self.peers.outbound.remove(&link.peer.node);

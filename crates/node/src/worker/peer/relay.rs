@@ -66,6 +66,24 @@ impl Sender<'_> {
         Some(NextHop::Relay(link, node))
     }
 
+    /// The next hop for events and the messages of scripts; `None` also if they could overtake earlier ones.
+    pub(crate) fn next_hop_in_order(&mut self, node: NodeId) -> Option<NextHop> {
+        let hop = self.next_hop(node, self.env.discarded_reply())?;
+        let PeerLinks { relayed_messages, forwards, .. } = &mut *self.peers;
+        match (hop, relayed_messages.contains(&node)) {
+            (NextHop::Relay(..), false) => relayed_messages.push(node),
+            (NextHop::Link(_), true) => {
+                let mut in_flight = forwards.keys().into_iter().filter_map(|key| forwards.get(key));
+                if in_flight.any(|it| it.relay == Some(node) && it.request.scope.is_notice()) {
+                    return None;
+                }
+                relayed_messages.retain(|other| *other != node);
+            }
+            _ => {}
+        }
+        Some(hop)
+    }
+
     /// Relays a request to its destination; refuses it if there is no link to that node.
     pub(crate) fn relay_request(
         &mut self,

@@ -1,9 +1,11 @@
 //! A worker tells the other nodes what its clients subscribe to ([`crate::shared::remote_subscriptions`]).
 
 use crate::base::{Argv, SlabId};
+use crate::shared::remote_subscriptions::RELAY_PERIOD;
 use crate::wire::Scope;
 use crate::wire::query::{Topic, change_code};
 use crate::worker::{PeerLinks, Sender};
+use cluster::FeatureLevel;
 use stdx::NodeId;
 
 /// Most subscriptions in one query, when all of them are sent on a new link.
@@ -12,6 +14,7 @@ const SUBSCRIPTIONS_PER_QUERY: usize = 1_000;
 impl Sender<'_> {
     /// Sends all subscriptions on the links that lack them: new ones, and all when the feature level rises.
     pub(crate) fn tell_subscriptions(&mut self) {
+        self.renew_relayed_subscriptions();
         let links = self.peers.links_by_subscriptions(false);
         if links.is_empty() || !self.env.routing.has_queries() {
             return;
@@ -39,10 +42,61 @@ impl Sender<'_> {
             return Vec::new();
         }
         let mut query = Topic::Subscriptions.query(&[]);
-        query.append(&std::mem::take(&mut self.queues.subscription_changes));
-        let (nodes, links): (_, Vec<SlabId>) = self.peers.links_by_subscriptions(true).into_iter().unzip();
-        links.into_iter().for_each(|link| self.tell(link, Scope::Query, query.clone()));
+        let changes = std::mem::take(&mut self.queues.subscription_changes);
+        query.append(&changes);
+        let mut nodes = self.relay_subscriptions(&changes, false);
+        for (node, link) in self.peers.links_by_subscriptions(true) {
+            self.tell(link, Scope::Query, query.clone());
+            nodes.push(node);
+        }
         nodes
+    }
+
+    /// Neither end notices when a relay fails, so all subscriptions are repeated, and expire otherwise.
+    fn renew_relayed_subscriptions(&mut self) {
+        if self.env.now < self.peers.relay_subscriptions_at {
+            return;
+        }
+        self.peers.relay_subscriptions_at = self.env.now + RELAY_PERIOD;
+        if self.env.index == 0 && self.env.shared.remote_subscriptions.read().has_relayed() {
+            self.env.shared.remote_subscriptions.write().expire_relayed(self.env.now);
+        }
+        if self.unlinked().is_empty() {
+            return;
+        }
+        // The registry already includes these.
+        self.tell_subscription_changes();
+        let mut all = Argv::default();
+        for (kind, name) in self.env.shared.registry.of_worker(self.env.worker()) {
+            all.append(&Argv::copy_of(&[&change_code(kind, true), &name]));
+        }
+        if all.count > 0 {
+            self.relay_subscriptions(&all, true);
+        }
+    }
+
+    /// Sends subscriptions to the nodes that only a relay reaches, and returns those.
+    fn relay_subscriptions(&mut self, changes: &Argv, is_whole: bool) -> Vec<NodeId> {
+        let mut nodes = self.unlinked();
+        nodes.retain(|node| {
+            let Some(hop) = self.next_hop(*node, self.env.discarded_reply()) else { return false };
+            let (me, worker) = (self.env.routing.me.0.to_le_bytes(), self.env.worker().to_le_bytes());
+            let mut query = Topic::RelayedSubscriptions.query(&[&me, &worker, &[u8::from(is_whole)]]);
+            query.append(changes);
+            self.tell(hop, Scope::Query, query);
+            true
+        });
+        nodes
+    }
+
+    /// The live nodes without a link, if they take relayed subscriptions.
+    fn unlinked(&self) -> Vec<NodeId> {
+        let routing = &self.env.routing;
+        if routing.map.feature_level() < FeatureLevel::V0_2 {
+            return Vec::new();
+        }
+        let partners = routing.map.partners_of(routing.me).map(|member| member.node);
+        partners.filter(|node| self.peers.link_to(*node).is_none()).collect()
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::base::{Delivery, Owner, ReplyTo};
 use crate::shared::Mail;
+use crate::shared::remote_subscriptions::Link;
 use crate::wire::query::{Topic, decode_change};
 use crate::worker::Worker;
 use commands::acl::User;
@@ -11,6 +12,7 @@ use protocol::{Reply, Version};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use stdx::NodeId;
 
 const YES: &[u8] = b":1\r\n";
 const NO: &[u8] = b":0\r\n";
@@ -58,9 +60,13 @@ impl Worker {
                 found.into_iter().for_each(|body| reply.bulk(body));
                 Some(())
             }
-            Some(topic @ (Topic::Subscriber | Topic::Subscriptions | Topic::Monitored | Topic::AtRisk)) => {
-                self.note_on_link(topic, &arguments, reply_to).map(|()| reply.ok())
-            }
+            Some(
+                topic @ (Topic::Subscriber
+                | Topic::Subscriptions
+                | Topic::RelayedSubscriptions
+                | Topic::Monitored
+                | Topic::AtRisk),
+            ) => self.note_on_link(topic, &arguments, reply_to).map(|()| reply.ok()),
             None => None,
         };
         if understood.is_none() {
@@ -99,7 +105,7 @@ impl Worker {
     /// Takes what the worker at the other end of the query's link says about itself.
     fn note_on_link(&mut self, topic: Topic, arguments: &[&[u8]], reply_to: ReplyTo) -> Option<()> {
         let Owner::Link(link_id) = reply_to.owner else { return None };
-        let (link, place) = (self.peers.link_mut(link_id)?, (reply_to.worker, link_id));
+        let (link, place) = (self.peers.link_mut(link_id)?, Link::Direct(reply_to.worker, link_id));
         let mut subscriptions = self.env.shared.remote_subscriptions.write();
         match (topic, arguments) {
             (Topic::Monitored, [[is_monitored]]) => link.is_monitored = *is_monitored == 1,
@@ -109,6 +115,14 @@ impl Worker {
             (Topic::Subscriptions, changes) => {
                 for [code, name] in changes.as_chunks().0 {
                     subscriptions.change(place, decode_change(code)?, name);
+                }
+            }
+            (Topic::RelayedSubscriptions, [node, worker, [is_whole], changes @ ..]) => {
+                let node = NodeId(u64::from_le_bytes(*node.first_chunk()?));
+                let sender = (node, u16::from_le_bytes(*worker.first_chunk()?));
+                subscriptions.begin_relayed(sender, *is_whole == 1, self.env.now);
+                for [code, name] in changes.as_chunks().0 {
+                    subscriptions.change(Link::Relayed(sender), decode_change(code)?, name);
                 }
             }
             (Topic::AtRisk, [worker, [is_whole], channels @ ..]) => {
