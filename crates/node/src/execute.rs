@@ -243,7 +243,7 @@ impl<'a> Executor<'a> {
         if let [(id, state)] = &mut states[..] {
             self.check_lock(state, ALL_KEYS, mode)?;
             if mode == Mode::Shared {
-                self.expire_listed(*id, state, wall);
+                self.expire_listed(*id, state, wall)?;
             }
             run(db, wall, partitions, access(*id, state, self.encodes));
         }

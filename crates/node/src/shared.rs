@@ -285,7 +285,7 @@ impl Shared {
         if !state.serves(primary_epoch) || is_outdated || state.dirty_counter(db, hash) > 0 {
             return None;
         }
-        let wall = self.wall_at(self.clock.mono());
+        let wall = self.clock.wall();
         if state.store.due_since(db, key, hash, wall).is_some() {
             return None;
         }

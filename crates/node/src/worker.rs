@@ -183,7 +183,7 @@ impl Worker {
     pub fn begin_turn(&mut self) {
         self.env.now = self.env.shared.clock.mono();
         self.env.turn_began = self.env.now;
-        self.env.wall = self.env.shared.wall_at(self.env.now);
+        self.env.wall = self.env.shared.clock.wall();
         self.env.shared.turn_begun(self.env.index, self.env.now);
         self.queues.overdue.append(&mut self.queues.unfinished);
         if self.env.limits_version != self.env.shared.limits_version.load(Ordering::Acquire) {

@@ -59,7 +59,7 @@ impl Executor<'_> {
         {
             states.iter_mut().try_for_each(|(_, state)| self.check_lock(state, ALL_KEYS, mode))?;
             if super::expiry::lists_keys(command) {
-                states.iter_mut().for_each(|(id, state)| self.expire_listed(*id, state, wall));
+                states.iter_mut().try_for_each(|(id, state)| self.expire_listed(*id, state, wall))?;
             }
             return Ok(());
         }
@@ -71,6 +71,7 @@ impl Executor<'_> {
                 let is_due = state.store.due_since(db, key, hash, wall).is_some();
                 self.check_lock(state, hash, mode.max(Mode::exclusive_if(is_due)))?;
                 if is_due {
+                    self.may_expire(wall)?;
                     self.expire_key(id, state, key);
                 }
             }

@@ -5,8 +5,8 @@
 //! every lock on the key. Fast paths leave such keys to the general path.
 
 use crate::execute::Executor;
-use crate::partition::State;
 use crate::partition::expiry::Removal;
+use crate::partition::{Refusal, State};
 use commands::{Command, Flags, Merge, Run};
 use stdx::{PartitionId, Wall, planted};
 
@@ -14,6 +14,11 @@ use stdx::{PartitionId, Wall, planted};
 const REMOVED_MAX: usize = 128;
 
 impl Executor<'_> {
+    /// Whether a command may find a key expired as of `wall`.
+    pub(super) fn may_expire(&self, wall: Wall) -> Result<(), Refusal> {
+        if self.shared.has_stepped_past_leases(wall) { Err(Refusal::NotNow) } else { Ok(()) }
+    }
+
     /// Removes a key, or the fields of it, that have expired. No other transaction may have locked it.
     #[cold]
     pub(super) fn expire_key(&mut self, id: PartitionId, state: &mut State, key: &[u8]) {
@@ -25,8 +30,14 @@ impl Executor<'_> {
     }
 
     /// Prepares a partition for a command that lists its keys as of `wall`.
-    pub(super) fn expire_listed(&mut self, id: PartitionId, state: &mut State, wall: Wall) {
+    pub(super) fn expire_listed(
+        &mut self,
+        id: PartitionId,
+        state: &mut State,
+        wall: Wall,
+    ) -> Result<(), Refusal> {
         if state.store.may_have_due(self.db, wall) {
+            self.may_expire(wall)?;
             self.remove(id, state, wall, |state, removal| {
                 state.remove_due_keys(REMOVED_MAX, removal);
             });
@@ -34,6 +45,7 @@ impl Executor<'_> {
         if state.store.may_have_due(self.db, wall) {
             state.branches.history.note_hidden(wall);
         }
+        Ok(())
     }
 
     fn remove(

@@ -333,7 +333,9 @@ impl Executor<'_> {
                 let mut states = locked.states(&[route]);
                 self.admit_step(&step.header, &[route], &states)?;
                 let time = self.time_of_step(step, &states);
-                states.iter_mut().for_each(|(id, state)| self.expire_listed(*id, state, time));
+                for (id, state) in &mut states {
+                    self.expire_listed(*id, state, time).map_err(|_| Stop::Wait(None))?;
+                }
             }
         }
         let Run::Partitions { local, merge, .. } = command.run else {
@@ -407,6 +409,9 @@ impl Executor<'_> {
             let due = key.filter(|key| states[at].1.store.due_since(self.db, key, hash, time).is_some());
             if due.is_some() && step.is_unlocked() {
                 return Err(Stop::Refused(Refused::NeedsLocks));
+            }
+            if due.is_some() {
+                self.may_expire(time).map_err(|_| Stop::Wait(None))?;
             }
             self.take_lock(step, states[at].1, *wanted, mode.max(Mode::exclusive_if(due.is_some())), time)?;
             self.note_attempt(step, states[at].1, wanted.lock);

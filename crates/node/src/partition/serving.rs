@@ -19,7 +19,7 @@ pub(crate) enum Refusal {
     Stale,
     /// The map of this node is older than the one the command was routed by.
     Behind,
-    /// No lease, or a hand-over is in progress; retry soon.
+    /// No lease, a hand-over is in progress, or read leases must run out first; retry soon.
     NotNow,
     /// One of its keys is locked, or reserved for a woken client. This worker is woken when that ends.
     Locked(Blocker),

@@ -26,7 +26,7 @@ const PAUSE: Duration = Duration::from_secs(30);
 pub(crate) struct ReadLeases {
     /// When the last one ends, in monotonic nanoseconds.
     until: AtomicU64,
-    /// Until then the wall clock is at most this many milliseconds ahead of the monotonic one.
+    /// They promise that the wall clock is at most this many milliseconds ahead of the monotonic one.
     lead_ms: AtomicU64,
     review: Mutex<Review>,
     /// The nodes that have reported `acks insync`, with their incarnations.
@@ -49,16 +49,11 @@ impl Shared {
         now.0 < self.read_leases.until.load(Ordering::Acquire)
     }
 
-    /// The time by which keys expire: the wall clock, without a forward step during read leases.
-    #[inline]
-    pub(crate) fn wall_at(&self, now: Mono) -> Wall {
-        self.expiry_time(self.clock.wall(), now)
-    }
-
-    /// [`Shared::wall_at`] for a reading of the wall clock that the caller has taken.
-    #[inline]
-    pub(crate) fn expiry_time(&self, wall: Wall, now: Mono) -> Wall {
-        if self.has_readers(now) { wall.min(self.wall_max(now)) } else { wall }
+    /// Whether the wall clock has stepped past what running leases promise. Until they have run out, replicas
+    /// may answer with keys that have expired by `wall`, so no command may report those as missing.
+    pub(crate) fn has_stepped_past_leases(&self, wall: Wall) -> bool {
+        let now = self.clock.mono();
+        self.has_readers(now) && wall > self.wall_max(now)
     }
 
     fn wall_max(&self, at: Mono) -> Wall {

@@ -169,13 +169,32 @@ fn the_primary_decides_about_keys_and_fields_that_expire_soon() {
 }
 
 #[test]
-fn a_step_of_the_clock_expires_keys_only_after_the_leases() {
+fn a_key_that_a_step_of_the_clock_has_expired_is_not_found_at_a_replica_afterwards() {
+    for (read, reply) in
+        [("GET $", "nil"), ("KEYS $", "[]"), ("EVAL_RO return(redis.call('GET',KEYS[1])) 1 $", "nil")]
+    {
+        let mut scene = Scene::leased(Setup::default());
+        scene.call(scene.writer, "EXPIRE $ 100");
+        // Nothing is removed during a pause, so the replica keeps the key.
+        scene.call(scene.writer, "CLIENT PAUSE 900000 WRITE");
+        scene.cluster.clock.set_wall(Wall(scene.cluster.clock.wall().0 + 200_000));
+        let end = scene.cluster.now() + Duration::from_millis(650);
+        assert_eq!(scene.call(scene.writer, read), reply);
+        assert_eq!(scene.read("GET $").0, "nil");
+        assert!(scene.cluster.now() < end, "{read} waits only for the lease");
+    }
+}
+
+#[test]
+fn a_key_that_is_written_after_a_step_of_the_clock_has_its_whole_ttl() {
     let mut scene = Scene::leased(Setup::default());
     scene.call(scene.writer, "EXPIRE $ 100");
     scene.cluster.clock.set_wall(Wall(scene.cluster.clock.wall().0 + 200_000));
-    assert_eq!(scene.call(scene.writer, "GET $"), "\"old\"");
     let end = scene.cluster.now() + Duration::from_millis(650);
+    scene.call(scene.writer, "SET {$}lock v NX EX 100");
     while scene.read("GET $").0 != "nil" {
         assert!(scene.cluster.now() < end, "reads must not renew the lease");
     }
+    scene.cluster.run(Duration::from_secs(1));
+    assert_eq!(scene.call(scene.writer, "TTL {$}lock"), "(99)");
 }

@@ -34,7 +34,7 @@ impl Executor<'_> {
     /// Begins a step, or continues one that has waited.
     pub(super) fn resume_time(&mut self, step: &mut Step) -> Result<(), Stop> {
         // The turn may have begun long ago.
-        self.wall = self.shared.wall_at(self.now);
+        self.wall = self.shared.clock.wall();
         if let Some((since, lock)) = step.time.waiting
             && self.now.since(since) > WAIT_MAX.max(step.header.elapsed)
             && !planted("keep-the-time-while-waiting")

@@ -36,7 +36,7 @@ impl Executor<'_> {
     /// Takes the time for `TIME` and for expiry in one reading, under the mutexes of the declared keys.
     pub(super) fn begin_script_time(&mut self) -> ScriptTime {
         let clock_us = self.shared.clock.wall_us();
-        self.wall = self.shared.expiry_time(Wall(clock_us / 1_000), self.now);
+        self.wall = Wall(clock_us / 1_000);
         ScriptTime { clock_us, ..ScriptTime::default() }
     }
 
