@@ -60,7 +60,9 @@ fn step(core: &Arc<Core>) {
         return;
     }
     let are_all_up = map.members.values().all(|member| member.state == MemberState::Up);
-    let voters = if are_all_up { Vec::new() } else { core.raft.status().voters };
+    let has_stops =
+        with_leader_term(core, leadership, |leader_term| leader_term.stopping.has_recent(core.clock.mono()));
+    let voters = if are_all_up && !has_stops { Vec::new() } else { core.raft.status().voters };
     let is_serving = !core.is_retired() && !core.is_stuck();
     let actions = with_leader_term(core, leadership, |leader_term| {
         (leader_term.is_serving, leader_term.voters) = (is_serving, voters);
@@ -203,15 +205,27 @@ impl Core {
         answer.unwrap_or_else(|| self.not_leader())
     }
 
+    /// Answers [`Request::Stopping`].
+    pub(super) fn note_stopping(&self, asker: Asker) -> Answer {
+        let noted =
+            self.with_stopping(|stopping, presence, now| stopping.note(presence.map, asker.node, now));
+        noted.map_or_else(|| self.not_leader(), |()| Answer::Here)
+    }
+
     /// Answers [`Request::Goodbye`]: the member is marked down, unless the quorum ends with it.
     pub(super) async fn take_goodbye(self: &Arc<Self>, asker: Asker) -> Answer {
-        let goes_on =
-            self.with_stopping(|stopping, presence, now| stopping.goes_on_without(presence, asker.node, now));
+        let answer = self.with_stopping(|stopping, presence, now| {
+            match stopping.goes_on_without(presence, asker.node, now) {
+                true if presence.knows_all_stops() => None,
+                true => Some(Answer::Busy),
+                false => Some(Answer::Here),
+            }
+        });
         let down = MapCommand::NodesDown(vec![(asker.node, asker.incarnation)]);
-        match goes_on {
+        match answer {
             None => self.not_leader(),
-            Some(true) => self.answer(self.raft.propose(down).await),
-            Some(false) => Answer::Here,
+            Some(None) => self.answer(self.raft.propose(down).await),
+            Some(Some(answer)) => answer,
         }
     }
 

@@ -58,6 +58,7 @@ impl Core {
             Request::Propose(command) => self.propose(command).await,
             Request::Stop => self.let_stop(asker, false),
             Request::StopWithData => self.let_stop(asker, true),
+            Request::Stopping => self.note_stopping(asker),
             Request::Goodbye => self.take_goodbye(asker).await,
             Request::KeyCounts => Answer::KeyCounts(self.off_thread(|plane| plane.key_counts()).await),
             Request::Bootstrap => self.vote_on_bootstrap(asker.node).await,

@@ -60,6 +60,8 @@ pub(super) enum Request {
     Stop,
     /// Like [`Request::Stop`], from a node that keeps its data on disk.
     StopWithData,
+    /// To the leader: the asking node, which keeps its data on disk, is stopping and cannot be held back.
+    Stopping,
     /// To the leader: the asking node, which keeps its data on disk, has stopped serving.
     Goodbye,
     /// The number of keys in each complete copy that the node has.
@@ -214,7 +216,9 @@ impl Request {
         match self {
             Request::FeatureLevel | Request::RequireFeatureLevel(_) => Version::FEATURE_LEVELS,
             Request::OlderCopies(_) => Version::FLOW_CONTROL,
-            Request::StopWithData | Request::Goodbye | Request::KeyCounts => Version::V0_2,
+            Request::StopWithData | Request::Stopping | Request::Goodbye | Request::KeyCounts => {
+                Version::V0_2
+            }
             Request::Bootstrap => Version::BOOTSTRAP,
             Request::AwaitMap(_) => Version::OPERATIONS,
             Request::Password { .. } => Version::V0_2,

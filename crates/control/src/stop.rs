@@ -19,6 +19,8 @@ const LAST_COPIES_PERIOD: Duration = Duration::from_millis(20);
 const GOODBYE_MAX: Duration = Duration::from_millis(700);
 /// Longest wait for the leader's permission to stop: another may have to be elected first.
 const LET_GO_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time between a stopping node's notices to the leader, and the longest wait for an answer.
+const NOTICE_PERIOD: Duration = Duration::from_millis(100);
 /// How long a stopping leader waits for its last commit to propagate: two heartbeats at the default rate.
 const LAST_NEWS_TIME: Duration = Duration::from_millis(100);
 
@@ -81,7 +83,7 @@ impl Core {
         }
     }
 
-    /// Whether this process may exit without losing data that others count on. True if no leader answers.
+    /// Whether this process may exit without losing data that others count on.
     async fn may_stop(self: &Arc<Self>) -> bool {
         let request = if self.may_stay_in_sync() { Request::StopWithData } else { Request::Stop };
         if self.last_copies() > 0 {
@@ -89,7 +91,27 @@ impl Core {
         }
         let answer = self.ask_leader(request, LET_GO_TIMEOUT).await;
         self.are_all_stopping.store(matches!(answer, Ok(Answer::AllAreStopping)), Ordering::Relaxed);
-        !matches!(answer, Ok(Answer::Refused(_)))
+        match answer {
+            Ok(answer) => !matches!(answer, Answer::Refused(_)),
+            // An election may be under way, and the missing copies may need this node's vote.
+            Err(_) => self.awaited_copies() == 0,
+        }
+    }
+
+    /// Tells every leader from now on that this node is stopping.
+    pub(super) fn announce_stop(self: &Arc<Self>) {
+        if !self.may_stay_in_sync() {
+            return;
+        }
+        let core = Arc::clone(self);
+        self.tasks.spawn(async move {
+            loop {
+                // Without an answer it has waited already.
+                if core.ask_leader(Request::Stopping, NOTICE_PERIOD + core.round_trip()).await.is_ok() {
+                    sleep(NOTICE_PERIOD).await;
+                }
+            }
+        });
     }
 
     /// Reports what a stop leaves with too few copies, once it has given up waiting for more.

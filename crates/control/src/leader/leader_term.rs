@@ -6,7 +6,7 @@
 //! that one may have restarted without its data, leaving the failed member with the last copy.
 
 use super::returning::{Admission, Returning};
-use super::stopping::Stopping;
+use super::stopping::{Presence, Stopping};
 use cluster::lease::LeaseGranter;
 use cluster::planner::{PlanLimits, drained, has_new_homes, is_left_to_primary, plan};
 use cluster::{ClusterMap, FeatureLevel, Member, MemberState, PartitionChange, PartitionOp};
@@ -87,6 +87,7 @@ pub(in super::super) struct LeaderTerm {
     pub(super) keeps_log: bool,
     /// How often members renew their leases.
     renew: Duration,
+    since: Mono,
     stepped_at: Mono,
     /// Each live member's incarnation, and since when this term has seen it alive.
     alive_since: BTreeMap<NodeId, (u64, Mono)>,
@@ -128,6 +129,7 @@ impl LeaderTerm {
             forget_after: Duration::MAX,
             keeps_log: true,
             renew,
+            since,
             stepped_at: since,
             alive_since: BTreeMap::new(),
             probes: BTreeMap::new(),
@@ -387,10 +389,21 @@ impl LeaderTerm {
         silent
     }
 
+    /// Whether the quorum lasts only until members that are stopping have exited. A failover would then leave
+    /// partitions to one disk, with no time to copy them.
+    fn is_quorum_ending(&self, map: &ClusterMap, now: Mono) -> bool {
+        self.keeps_log && self.stopping.has_recent(now) && {
+            let silent = self.overdue(map, now);
+            let presence =
+                Presence { map, voters: &self.voters, silent: &silent, led_for: now.since(self.since) };
+            !self.stopping.leaves_a_quorum(&presence, now)
+        }
+    }
+
     /// Proposes the failure of all members that have certainly stopped serving, in one command, so that two
     /// that share a partition do not each leave it to the other. The next command waits for its outcome.
     fn fail_over(&mut self, map: &ClusterMap, me: NodeId, now: Mono, actions: &mut Vec<Action>) {
-        if !self.failing.is_empty() {
+        if !self.failing.is_empty() || self.is_quorum_ending(map, now) {
             return;
         }
         let silent = self.silent_holders(map, me, now);

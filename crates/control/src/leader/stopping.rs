@@ -6,6 +6,9 @@
 //! A stop that ends the quorum ends the service too. Taking that member out of the in-sync sets would gain
 //! nothing, and leave all data to one disk. So if it keeps its data it stays in sync, as after a power
 //! failure, and so do all that stop after it. It first waits until every partition has two copies.
+//!
+//! Such members exit one after the other, so the quorum outlasts the first of them. The leader fails no member
+//! over meanwhile. Each repeats that it is stopping, so that a new leader knows it too.
 
 use cluster::{Assignment, ClusterMap, Member};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +19,10 @@ use stdx::{Mono, NodeId, planted};
 const GOES_WITHIN: Duration = Duration::from_secs(20);
 /// A member that an earlier leader has allowed to stop has said goodbye, or is overdue, after this long.
 const EARLIER_STOPS_END_WITHIN: Duration = Duration::from_secs(2);
+/// A new leader has heard from all members that are stopping after this long.
+const NOTICES_ARRIVE_WITHIN: Duration = Duration::from_millis(300);
+/// A member that has not repeated for this long that it is stopping has exited.
+const EXITS_WITHIN: Duration = Duration::from_secs(1);
 
 /// The members allowed to stop, with incarnation and time.
 #[derive(Default)]
@@ -31,7 +38,19 @@ pub(super) struct Presence<'a> {
     pub(super) led_for: Duration,
 }
 
+impl Presence<'_> {
+    /// Whether the members that an earlier leader has allowed to stop have had time to say so.
+    pub(super) fn knows_all_stops(&self) -> bool {
+        self.led_for >= NOTICES_ARRIVE_WITHIN
+    }
+}
+
 impl Stopping {
+    /// Whether a member that is stopping may still be running.
+    pub(super) fn has_recent(&self, now: Mono) -> bool {
+        self.0.values().any(|(_, at)| now.since(*at) < EXITS_WITHIN)
+    }
+
     /// Like [`Stopping::may_go`], for a member that keeps its data on disk.
     pub(super) fn may_go_with_data(&mut self, presence: &Presence<'_>, node: NodeId, now: Mono) -> bool {
         let map = presence.map;
@@ -69,7 +88,8 @@ impl Stopping {
         has_quorum(presence.voters, |voter| staying.contains(voter))
     }
 
-    fn note(&mut self, map: &ClusterMap, node: NodeId, now: Mono) {
+    /// Notes that a member is stopping.
+    pub(super) fn note(&mut self, map: &ClusterMap, node: NodeId, now: Mono) {
         self.0.extend(map.member(node).map(|member| (node, (member.incarnation, now))));
     }
 

@@ -329,3 +329,16 @@ fn a_leader_that_serves_no_more_is_failed_over_together_with_whom_it_shares_with
         assert_eq!(proposed, if is_serving { vec![OTHER] } else { vec![ME, OTHER] });
     }
 }
+
+#[test]
+fn no_member_is_failed_over_while_the_quorum_is_stopping() {
+    let (mut leader_term, map) = (leader_term(), map());
+    leader_term.voters = vec![ME];
+    for second in [0, 1_000, 2_000] {
+        leader_term.stopping.note(&map, ME, at(second));
+        let seen = run(&mut leader_term, &map, (second, second + 975), false, false);
+        assert!(seen.iter().all(|(_, action)| matches!(action, Action::Condemned(_))), "{seen:?}");
+    }
+    let seen = run(&mut leader_term, &map, (3_000, 3_100), false, false);
+    assert_eq!(seen, [(3_000, Action::NodesDown(vec![(OTHER, 1)]))], "the stop is no longer announced");
+}
