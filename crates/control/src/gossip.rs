@@ -54,11 +54,22 @@ struct Seen {
 }
 
 impl View {
-    /// A view that is never updated: these members always count as alive.
+    /// A view without gossip: these members count as alive until they are replaced.
     #[cfg(feature = "test-support")]
     pub(super) fn fixed(members: Vec<Identity>) -> View {
         let members = members.into_iter().map(|member| (member.node, (member, MemberState::Alive)));
         View(Arc::new(RwLock::new(Seen { members: members.collect(), ..Seen::default() })))
+    }
+
+    /// Puts `node` in the place of the member of a fixed view that had its address.
+    #[cfg(feature = "test-support")]
+    pub(super) fn replace(&self, node: NodeId, http: SocketAddr) {
+        let members = &mut self.0.write().members;
+        let former = members.extract_if(.., |_, (identity, _)| identity.http == http).next();
+        if let Some((_, (mut identity, state))) = former {
+            identity.node = node;
+            members.insert(node, (identity, state));
+        }
     }
 
     /// Gossip's state of `node`, if it is known.

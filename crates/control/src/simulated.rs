@@ -133,6 +133,11 @@ impl Control {
         wire::answer(&self.core, Asker { node, incarnation, version: Version::LATEST }, request).await
     }
 
+    /// Does what gossip does when `node` answers at the address of an acquaintance: forgets the former one.
+    pub fn see_node(&self, node: NodeId, http: SocketAddr) {
+        self.core.gossip.replace(node, http);
+    }
+
     /// The map as this node's Raft group has applied it.
     pub fn map(&self) -> Arc<cluster::ClusterMap> {
         self.core.raft.map()

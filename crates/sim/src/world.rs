@@ -277,6 +277,13 @@ impl World {
         let outbox = std::sync::Arc::clone(&self.messages.outbox);
         self.machines[node].start(&self.setup, &outbox, self.now);
         self.tell(&format!("node {node} starts"));
+        // A machine that has lost its disk has a new id. The former one would look like a node about to join.
+        let running = || self.machines.iter().enumerate().filter(|(_, machine)| machine.process.is_some());
+        for process in self.machines.iter().filter_map(|machine| machine.process.as_ref()) {
+            for (index, machine) in running().filter(|(index, it)| it.id.0 != *index as u64 + 1) {
+                process.control.see_node(machine.id, crate::machine::addresses(index).http);
+            }
+        }
         let process = self.machines[node].process.as_ref().expect("just started");
         let (workers, incarnation) = (process.workers.len(), process.incarnation);
         for worker in 0..workers {
