@@ -221,7 +221,8 @@ impl Streams {
 
 fn read(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
     let request = Request::parse(args, false)?;
-    let starts = request.streams().map(|(key, id)| first_to_read(stream_of(ctx.peek(key))?, id));
+    // As in Redis, checking a stream and reading it each count as a hit or miss.
+    let starts = request.streams().map(|(key, id)| first_to_read(stream_of(ctx.get(key))?, id));
     let starts = starts.collect::<Outcome<Vec<_>>>()?;
     let mut streams = Streams::begin(reply);
     for (key, start) in request.keys.iter().zip(starts) {
@@ -334,7 +335,7 @@ fn read_group(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
     let from = from.collect::<Outcome<Vec<From>>>()?;
     let mut streams = Streams::begin(reply);
     for (key, from) in request.keys.iter().zip(from) {
-        let (stream, group) = group_of(ctx.peek(key), (key, request.group))?;
+        let (stream, group) = group_of(ctx.read(key), (key, request.group))?;
         let read = match from {
             From::Pending(after) => {
                 streams.next(reply, key);
