@@ -366,3 +366,25 @@ fn only_the_renamed_key_waits_for_a_late_rename_from_and_not_for_ever() {
     cluster.run(Duration::from_millis(1_200));
     assert_eq!(heard(&mut cluster, listener), [message("rename_to", &to), message("del", &to)]);
 }
+
+#[test]
+fn sort_over_several_nodes_counts_every_read() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let (client, listener) = (cluster.connect(0), cluster.connect(1));
+    cluster.check(client, "CONFIG SET notify-keyspace-events Em", "OK");
+    cluster.call(listener, "PSUBSCRIBE *");
+    let (found, missing) = (cluster.key_on(1, "found"), cluster.key_on(2, "missing"));
+    cluster.check(client, &format!("RPUSH list {found} {found} {missing}"), "(3)");
+    cluster.check(client, &format!("SET {found} 1"), "OK");
+    for (line, hits, misses) in [
+        ("SORT list BY *", 3, 1),
+        ("SORT_RO list BY * GET * GET *", 7, 3),
+        ("SORT_RO list ALPHA GET * LIMIT 0 1", 2, 0),
+        ("SORT list BY * GET * GET # LIMIT 0 2 STORE out", 4, 2),
+    ] {
+        let before = lookups(&mut cluster);
+        assert!(!cluster.call(client, line).is_error(), "{line}");
+        assert_eq!(heard(&mut cluster, listener), vec![message("keymiss", &missing); misses], "{line}");
+        assert_eq!(lookups(&mut cluster), [before[0] + hits, before[1] + misses], "{line}");
+    }
+}

@@ -16,6 +16,7 @@ use protocol::Reply;
 use request::Request;
 pub(crate) use rows::COMMANDS;
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use store::{EntryRef, ValueRef};
 
 /// Longest weight in bytes; a longer text is not accepted as a number.
@@ -79,17 +80,37 @@ pub fn derives_keys(args: Args<'_>) -> bool {
     Request::parse(args, true, &|_| true).map_or(true, |request| request.patterns().any(elsewhere))
 }
 
-/// The keys that BY and GET make of the elements of what SORT sorts.
-pub fn derived_keys(args: Args<'_>, source: Option<EntryRef<'_>>) -> Vec<Vec<u8>> {
-    let Ok(mut request) = Request::parse(args, true, &|_| true) else { return Vec::new() };
-    let Ok(elements) = elements_of(source, &mut request) else { return Vec::new() };
-    let mut keys: Vec<Vec<u8>> = request
-        .patterns()
-        .flat_map(|pattern| elements.iter().filter_map(move |element| pattern.key(element)))
-        .collect();
-    keys.sort();
-    keys.dedup();
+/// The keys that BY and GET make of the elements of what SORT sorts, each with whether it is read whichever
+/// elements LIMIT selects.
+pub fn derived_keys(args: Args<'_>, source: Option<EntryRef<'_>>) -> BTreeMap<Vec<u8>, bool> {
+    let mut keys = BTreeMap::new();
+    let Ok(mut request) = Request::parse(args, true, &|_| true) else { return keys };
+    let Ok(elements) = elements_of(source, &mut request) else { return keys };
+    let selects_all = request.range(elements.len()).len() == elements.len();
+    for pattern in request.patterns() {
+        let is_read = selects_all || (!request.keeps_order() && request.by == Some(pattern));
+        for key in elements.iter().filter_map(|element| pattern.key(element)) {
+            *keys.entry(key).or_default() |= is_read;
+        }
+    }
     keys
+}
+
+/// The key of every read that BY and GET make, given the entries of all keys.
+pub fn derived_reads<'e>(args: Args<'_>, entry_of: impl Fn(&[u8]) -> Option<EntryRef<'e>>) -> Vec<Vec<u8>> {
+    let mut reads = Vec::new();
+    let Ok(mut request) = Request::parse(args, true, &|_| true) else { return reads };
+    let Ok(elements) = elements_of(entry_of(args.at(1)), &mut request) else { return reads };
+    let look = &mut |pattern: Pattern<'_>, element: &[u8]| {
+        let key = pattern.key(element)?;
+        let value = pattern.value(entry_of(&key));
+        reads.push(key);
+        value
+    };
+    if let Ok(sorted) = sorted(elements, &request, look) {
+        each_value(&sorted, &request, look, &mut |_| {});
+    }
+    reads
 }
 
 /// The elements, in their own order where that is the one that is asked for.

@@ -19,6 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const SMALL_BYTES_MAX: u64 = 16 * 1024;
 /// Most keys that follow from the content of others (SORT with BY or GET).
 const DERIVED_KEYS_MAX: usize = 4 * 1024 * 1024;
+/// Most keys of one operation that counts reads.
+const COUNTED_KEYS_MAX: usize = 1_024;
 const TOO_MANY_KEYS: &str = "ERR BY and GET of SORT name too many keys of other slots: at most 4194304";
 const CORRUPT: &str = "ERR a node sent a value that is corrupt";
 
@@ -28,6 +30,8 @@ pub(crate) struct Copies {
     operands: Vec<Operand>,
     /// The keys that follow from the first one's content have not been fetched yet.
     derives_keys: bool,
+    /// Once they have been asked for: those whose fetch counts as a hit or miss.
+    counted: Option<BTreeSet<Vec<u8>>>,
     /// The participant that runs it, once that is known, unless the coordinator does.
     host: Option<usize>,
     /// Its result there.
@@ -111,23 +115,21 @@ impl Copies {
         let scratch = Scratch::single(&self.copies(), planner.hash_seed, planner.wall).ok_or(CORRUPT)?;
         let now = scratch.time_before_expiry(planner.wall);
         let entry = scratch.store.peek(db, source, scratch.store.hash(source), now);
-        let mut derived: BTreeSet<Vec<u8>> = sort::derived_keys(planner.args, entry).into_iter().collect();
+        let mut derived = sort::derived_keys(planner.args, entry);
         if derived.len() > DERIVED_KEYS_MAX {
             return Err(TOO_MANY_KEYS);
         }
         // The destination may be among them, and then its value matters.
-        self.operands.retain(|it| matches!(it.value, Value::Copy(_)) || !derived.contains(&it.key));
+        self.operands.retain(|it| matches!(it.value, Value::Copy(_)) || !derived.contains_key(&it.key));
         for operand in &self.operands {
             derived.remove(&operand.key);
         }
         planner.rounds.takes_locks = true;
-        for key in &derived {
-            self.add(
-                planner,
-                cross_shard::Operand { db, key, is_overwritten: false, is_source: true },
-                u64::MAX,
-            );
+        for (key, &is_source) in &derived {
+            self.add(planner, cross_shard::Operand { db, key, is_overwritten: false, is_source }, u64::MAX);
         }
+        self.counted =
+            Some(derived.into_iter().filter_map(|(key, is_read)| is_read.then_some(key)).collect());
         Ok(())
     }
 
@@ -156,12 +158,15 @@ impl Copies {
         record.take()
     }
 
-    fn run_here(&self, planner: &mut Planner<'_>) -> Next {
+    fn run_here(&mut self, planner: &mut Planner<'_>) -> Next {
         let Some(mut scratch) = Scratch::single(&self.copies(), planner.hash_seed, planner.wall) else {
             return planner.error(CORRUPT);
         };
         scratch.set_default_ttls(&planner.routing.map);
         let now = scratch.time_before_expiry(planner.wall);
+        if let Some(counted) = self.counted.take() {
+            count_derived_reads(planner, &scratch, counted);
+        }
         let at = (planner.operation.db, now);
         let reply = planner.reply(|reply| scratch.run(planner.command, planner.args, at, reply));
         let reply = match planner.command.run {
@@ -198,6 +203,22 @@ fn fetch(
 ) -> Value {
     let operation = Operation { action: Action::Fetch, db, is_uncounted: !is_counted, ..planner.operation };
     Value::Asked(planner.rounds.push(participant, operation, &[b"FETCH", key, &bytes_max.to_le_bytes()]))
+}
+
+/// Has the primaries count the hits and misses of SORT's BY and GET, but for one read of each `counted` key.
+fn count_derived_reads(planner: &mut Planner<'_>, scratch: &Scratch, mut counted: BTreeSet<Vec<u8>>) {
+    let (store, now) = (&scratch.store, scratch.time_before_expiry(planner.wall));
+    let operation = Operation { action: Action::Run, is_uncounted: false, ..planner.operation };
+    let reads = sort::derived_reads(planner.args, |key| store.peek(operation.db, key, store.hash(key), now));
+    let mut by_participant: BTreeMap<usize, Vec<&[u8]>> = BTreeMap::new();
+    for key in reads.iter().filter(|key| !counted.remove(*key)) {
+        by_participant.entry(planner.participant_of(key)).or_default().push(key);
+    }
+    for (participant, keys) in by_participant {
+        for keys in keys.chunks(COUNTED_KEYS_MAX) {
+            planner.rounds.push_blind(participant, operation, &[&[&b"EXISTS"[..]], keys].concat());
+        }
+    }
 }
 
 /// Has each primary run the command on its own keys, so that their TTL counts from its clock. A condition that

@@ -9,6 +9,7 @@ use crate::transaction::{Rounds, Watched, decode_transaction};
 use crate::wire::Scope;
 use crate::wire::calls::Calls;
 use crate::worker::{Env, Invocation, Meta};
+use commands::generic::sort;
 use commands::{Args, Command, ConnectionOp, Flags, Merge, Properties, Run};
 use protocol::{Reply, Version};
 use scripting::Libraries;
@@ -158,6 +159,8 @@ impl Member {
         let is_cheap = |it: &Statement| match it.command.run {
             Run::Partitions { merge, .. } => matches!(merge, Merge::Sum | Merge::AnyOne),
             Run::Script(_) | Run::Scan | Run::Connection(ConnectionOp::Sync) => false,
+            // Fetching derived keys takes a second round, which needs locks.
+            _ if it.command.derives_keys() => !sort::derives_keys(Args::new(&it.arguments())),
             _ => !it.command.has(Properties::READS_CLOCK),
         };
         self.watches.is_empty() && !self.has_pauses && !self.writes() && self.statements.iter().all(is_cheap)
