@@ -25,11 +25,10 @@ pub(super) fn are_comparable(line: &Line) -> bool {
     !line.sets_expired() && !check_of(&line.words).is_conversation() && line.pause_ms == 0 && !may_fail
 }
 
-/// An event whose fields, if it has any (`hset|1:b,1:a`), are sorted and named once.
+/// An event whose fields, if it has any (`hset|1:b,1:a`), are sorted.
 fn with_sorted_fields(event: &[u8]) -> Value {
     let mut parts: Vec<&[u8]> = event.split(|byte| b"|,".contains(byte)).collect();
     parts[1..].sort_unstable();
-    parts.dedup();
     Value::Bulk(parts.join(&b' '))
 }
 

@@ -59,7 +59,7 @@ impl<'a> Before<'a> {
             events.push(Event::new(ctx.db, key, "xgroup-createconsumer", Events::STREAM));
         }
         if let Some(last_fields) = self.last_fields {
-            name_last_fields(&last_fields, events);
+            name_deleted_fields(&last_fields, events);
         }
         if let Some(types) = self.types {
             *events = with_key_events(events, &types, ctx);
@@ -111,13 +111,15 @@ fn last_fields<'a>(ctx: &WriteCtx<'_>, key: &[u8], args: Args<'a>) -> Vec<&'a [u
     }
 }
 
-/// The effect that removes a whole hash names no fields. They are those that it had, or has just been given.
-fn name_last_fields(last_fields: &[&[u8]], events: &mut [Event]) {
-    let Some(at) = events.iter().position(|it| it.name == "hdel" && it.fields.is_empty()) else { return };
-    events[at].fields = match events.iter().find(|event| event.name == "hset") {
-        Some(set) => set.fields.clone(),
-        None => last_fields.iter().map(|field| field.to_vec()).collect(),
-    };
+/// Completes `hdel`. After `hset` it has that event's fields, repeats included. The effect that removes a
+/// whole hash names no fields: they are those that it had.
+fn name_deleted_fields(last_fields: &[&[u8]], events: &mut [Event]) {
+    let Some(at) = events.iter().position(|event| event.name == "hdel") else { return };
+    if let Some(set) = events.iter().find(|event| event.name == "hset") {
+        events[at].fields = set.fields.clone();
+    } else if events[at].fields.is_empty() {
+        events[at].fields = last_fields.iter().map(|field| field.to_vec()).collect();
+    }
 }
 
 /// Consumers in all groups of a stream.

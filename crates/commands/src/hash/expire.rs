@@ -12,6 +12,7 @@ use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Run, WriteCtx};
 use effect::Kind;
 use protocol::Reply;
+use smallvec::SmallVec;
 use std::collections::HashSet;
 use stdx::Wall;
 
@@ -177,7 +178,9 @@ fn set_deadlines(
         });
     }
     let len = hash.map_or(0, |hash| hash.len());
-    let changed = distinct(fields.iter().copied().filter(|field| changed.contains(field)));
+    // Subkey events name a field once for each change.
+    let changed = fields.iter().zip(&outcomes).filter(|(_, outcome)| matches!(**outcome, SET | DELETED));
+    let changed: SmallVec<[&[u8]; 4]> = changed.map(|(field, _)| *field).collect();
     if !changed.is_empty() {
         if is_past {
             ctx.drop_elements(key, Kind::Hash, &changed, len);

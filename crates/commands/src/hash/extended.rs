@@ -11,6 +11,7 @@ use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
 use effect::{Effect, Kind};
 use protocol::Reply;
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use stdx::Wall;
 
@@ -149,7 +150,9 @@ fn hgetex(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outc
     let (Some(hash), Some(_)) = (hash, ttl) else { return Ok(()) };
     let changes =
         |field: &&[u8]| hash.get(field).is_some() && (at.is_some() || hash.deadline(field).is_some());
-    let changed = distinct(fields.iter().copied().filter(changes));
+    let changed = fields.iter().copied().filter(changes);
+    // Subkey events name a field once for each change, and a TTL can be removed only once.
+    let changed = if at.is_some() { changed.collect() } else { distinct(changed) };
     if !changed.is_empty() {
         ctx.expire_fields(key, &changed, at);
     }
@@ -182,7 +185,7 @@ fn take_fields(ctx: &mut WriteCtx<'_>, key: &[u8], fields: &[&[u8]], reply: &mut
 fn hsetex(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
     let (key, request) = (args.at(1), Request::parse(args, true, ctx.now)?);
     let hash = hash_of(ctx.get(key))?;
-    let names = distinct(request.fields.iter().step_by(2).copied());
+    let names: SmallVec<[&[u8]; 4]> = request.fields.iter().step_by(2).copied().collect();
     let has = |field: &[u8]| hash.is_some_and(|hash| hash.get(field).is_some());
     // A hash whose fields have all expired may still be stored.
     let (is_stored, len) = (hash.is_some(), hash.map_or(0, |hash| hash.len()));
@@ -204,7 +207,7 @@ fn hsetex(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
     match request.ttl {
         Some(Ttl::Until(at)) if at <= ctx.now => {
             let len = hash_of(ctx.peek(key))?.map_or(0, |hash| hash.len());
-            ctx.drop_elements(key, Kind::Hash, &names, len);
+            ctx.drop_elements(key, Kind::Hash, &distinct(names.into_iter()), len);
         }
         Some(Ttl::Until(at)) => ctx.expire_fields(key, &names, Some(at)),
         _ => kept.iter().for_each(|(at, fields)| ctx.expire_fields(key, fields, Some(*at))),

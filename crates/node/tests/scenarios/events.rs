@@ -388,3 +388,35 @@ fn sort_over_several_nodes_counts_every_read() {
         assert_eq!(lookups(&mut cluster), [before[0] + hits, before[1] + misses], "{line}");
     }
 }
+
+/// Runs each command, and compares the messages that `channel` gets with these `letters`.
+fn check_channel(letters: &str, channel: &str, cases: &[(&str, &[&str])]) {
+    let mut cluster = Cluster::settled(Setup::default());
+    let (client, listener) = (cluster.connect(0), cluster.connect(1));
+    cluster.check(client, &format!("CONFIG SET notify-keyspace-events {letters}"), "OK");
+    cluster.call(listener, "PSUBSCRIBE *");
+    for (line, events) in cases {
+        assert!(!cluster.call(client, line).is_error(), "{line}");
+        let expected: Vec<String> = events.iter().map(|event| message(channel, event)).collect();
+        assert_eq!(heard(&mut cluster, listener), expected, "{line}");
+    }
+}
+
+#[test]
+fn a_subkey_event_names_a_field_once_for_each_change() {
+    check_channel(
+        "Sh",
+        "__subkeyspace@0__:k",
+        &[
+            ("HSET k a 1 b 1 a 2", &["hset|1:a,1:b,1:a"]),
+            ("HEXPIRE k 100 FIELDS 3 a b a", &["hexpire|1:a,1:b,1:a"]),
+            ("HEXPIRE k 200 GT FIELDS 3 a b a", &["hexpire|1:a,1:b"]),
+            ("HPERSIST k FIELDS 2 a a", &["hpersist|1:a"]),
+            ("HGETEX k EX 100 FIELDS 3 a b a", &["hexpire|1:a,1:b,1:a"]),
+            ("HGETEX k PERSIST FIELDS 2 a a", &["hpersist|1:a"]),
+            ("HSETEX k EX 100 FIELDS 2 a 1 a 2", &["hset|1:a,1:a", "hexpire|1:a,1:a"]),
+            ("HSETEX k PXAT 1 FIELDS 2 a 1 a 2", &["hset|1:a,1:a", "hdel|1:a,1:a"]),
+            ("HEXPIRE k 0 FIELDS 2 b b", &["hdel|1:b"]),
+        ],
+    );
+}
