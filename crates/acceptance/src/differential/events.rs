@@ -22,7 +22,7 @@ const MARK: &str = "~mark:";
 /// string that `BITFIELD ... OVERFLOW FAIL` has only lengthened.
 pub(super) fn are_comparable(line: &Line) -> bool {
     let may_fail = line.words.iter().any(|word| word.eq_ignore_ascii_case(b"FAIL"));
-    !line.sets_expired() && !check_of(&line.words).is_conversation() && line.pause_ms == 0 && !may_fail
+    !check_of(&line.words).is_conversation() && line.pause_ms == 0 && !may_fail
 }
 
 /// An event whose fields, if it has any (`hset|1:b,1:a`), are sorted.

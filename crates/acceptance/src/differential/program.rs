@@ -31,17 +31,6 @@ pub(super) struct Line {
     pub(super) is_edge: bool,
 }
 
-impl Line {
-    /// Whether it sets a string that has expired already. Redis deletes the key instead.
-    pub(super) fn sets_expired(&self) -> bool {
-        let is_past = |pair: &[Vec<u8>]| {
-            [b"EXAT", b"PXAT"].iter().any(|option| pair[0].eq_ignore_ascii_case(*option))
-                && pair[1].starts_with(b"1")
-        };
-        self.words[0].eq_ignore_ascii_case(b"SET") && self.words.windows(2).any(is_past)
-    }
-}
-
 /// A whole program.
 #[derive(Clone, Debug)]
 pub(super) struct Program {
@@ -188,9 +177,6 @@ impl Maker {
             if self.random.chance(0.6) {
                 let connection = usize::from(self.random.chance(0.6));
                 self.add_command(connection);
-                if self.lines.last().is_some_and(Line::sets_expired) {
-                    self.lines.pop();
-                }
             }
         }
         self.push_edge("MULTI");

@@ -232,12 +232,35 @@ fn set_with(
             return Ok(());
         }
     }
-    options.set(ctx, key, value, expire_at);
-    options.attributes.apply(ctx, key);
+    if expire_at.is_some_and(|at| at <= ctx.now) && !options.keep_deadline {
+        set_expired(ctx, key, value, expire_at, &options.attributes);
+    } else {
+        options.set(ctx, key, value, expire_at);
+        options.attributes.apply(ctx, key);
+    }
     if !options.get {
         reply.ok();
     }
     Ok(())
+}
+
+/// A write whose expiry time has passed deletes the key, unless the value may still be served as stale.
+#[cold]
+fn set_expired(
+    ctx: &mut WriteCtx<'_>,
+    key: &[u8],
+    value: &[u8],
+    expire_at: Option<Wall>,
+    attributes: &AttributeOptions<'_>,
+) {
+    if attributes.stale_ms > 0 {
+        ctx.set_string(key, value, expire_at);
+        attributes.apply(ctx, key);
+    } else if ctx.peek(key).is_some() {
+        ctx.remove(key);
+    } else {
+        ctx.remove_stale(key);
+    }
 }
 
 fn setnx(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {

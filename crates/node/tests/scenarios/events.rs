@@ -420,3 +420,27 @@ fn a_subkey_event_names_a_field_once_for_each_change() {
         ],
     );
 }
+
+#[test]
+fn set_with_a_time_in_the_past_only_deletes() {
+    check_channel(
+        "KAno",
+        "__keyspace@0__:k",
+        &[
+            ("SET k v PXAT 1", &[]),
+            ("SET k v", &["new", "set"]),
+            ("SET k v NX EXAT 1", &[]),
+            ("SET k v EXAT 1 GET", &["del"]),
+        ],
+    );
+    let mut cluster = Cluster::settled(Setup::default());
+    let client = cluster.connect(0);
+    for line in ["WATCH k", "SET k v PXAT 1", "MULTI"] {
+        cluster.check(client, line, "OK");
+    }
+    cluster.check(client, "EXEC", "[]");
+    cluster.check(client, "SET k v PXAT 1 STALE 9000000000", "OK");
+    cluster.check(client, "CACHE.GET k LEASE 0", r#"["stale" "v" nil]"#);
+    cluster.check(client, "SET k v PXAT 1", "OK");
+    cluster.check(client, "CACHE.GET k LEASE 0", r#"["miss" nil nil]"#);
+}
