@@ -18,11 +18,9 @@ const MARKS: usize = 48;
 const MARK: &str = "~mark:";
 
 /// Whether a line leaves both servers' events comparable. Conversations write to only one server; Redis's
-/// events for an expired key depend on whether it has noticed the expiry; and it publishes nothing for a
-/// string that `BITFIELD ... OVERFLOW FAIL` has only lengthened.
+/// events for an expired key depend on whether it has noticed the expiry.
 pub(super) fn are_comparable(line: &Line) -> bool {
-    let may_fail = line.words.iter().any(|word| word.eq_ignore_ascii_case(b"FAIL"));
-    !check_of(&line.words).is_conversation() && line.pause_ms == 0 && !may_fail
+    !check_of(&line.words).is_conversation() && line.pause_ms == 0
 }
 
 /// An event whose fields, if it has any (`hset|1:b,1:a`), are sorted.

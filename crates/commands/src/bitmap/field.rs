@@ -25,7 +25,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "3.2.0",
         complexity: "O(1) for each subcommand specified",
         summary: "Performs arbitrary bitfield integer operations on strings.",
-        event: EventRule::OWN.named("setbit"),
+        event: EventRule { is_silent: all_writes_fail, ..EventRule::OWN.named("setbit") },
         permission: Permission::WritesUnlessGets,
         run: Run::Write(|ctx, args, reply| answer(run_all(ctx, args, reply), reply)),
         ..ROW
@@ -207,6 +207,12 @@ fn run_one(ctx: &mut WriteCtx<'_>, key: &[u8], operation: Operation) -> Option<i
     }
     // SET returns the old value.
     Some(if matches!(operation.action, Action::Set(_)) { former } else { result })
+}
+
+/// Whether OVERFLOW FAIL refuses every write, so that the string is at most extended.
+fn all_writes_fail(ctx: &WriteCtx<'_>, args: Args<'_>) -> bool {
+    let fails = |it: &Operation| it.result(it.read(window_of(ctx, args.at(1), it.at()))).is_none();
+    parse(args).is_ok_and(|operations| operations.iter().filter(|it| it.writes()).all(fails))
 }
 
 fn length_of(ctx: &WriteCtx<'_>, key: &[u8]) -> u64 {

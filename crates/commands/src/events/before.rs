@@ -21,6 +21,8 @@ pub struct Before<'a> {
     last_fields: Option<Vec<&'a [u8]>>,
     /// Its streams, with the number of their consumers, if it may add one.
     consumers: SmallVec<[(&'a [u8], usize); 1]>,
+    /// The class of its own events, if this call has none.
+    silenced: Option<u32>,
 }
 
 impl<'a> Before<'a> {
@@ -30,7 +32,8 @@ impl<'a> Before<'a> {
             command.key_positions(args).filter_map(|at| args.get(at)).collect();
         keys.sort_unstable();
         keys.dedup();
-        let mut before = Before::default();
+        let silenced = command.group.event_class().filter(|_| (command.event.is_silent)(ctx, args));
+        let mut before = Before { silenced, ..Before::default() };
         if wanted.has_any(Events::NEW | Events::OVERWRITTEN | Events::TYPE_CHANGED) {
             let keys = operands(command, args, ctx.db).into_iter().map(|it| (it.db, it.key));
             before.types = Some(keys.filter_map(|key| Some((key, type_of(ctx, key)?))).collect());
@@ -63,6 +66,9 @@ impl<'a> Before<'a> {
         }
         if let Some(types) = self.types {
             *events = with_key_events(events, &types, ctx);
+        }
+        if let Some(class) = self.silenced {
+            events.retain(|event| event.class != class);
         }
     }
 }

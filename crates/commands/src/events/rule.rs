@@ -1,7 +1,7 @@
 //! What a command's row says about its keyspace events.
 
-use crate::Args;
 use crate::cross_shard::ListEnds;
+use crate::{Args, WriteCtx};
 use effect::Effect;
 
 /// The keyspace events of a command. Most rows keep the default, one event named after the command.
@@ -22,6 +22,8 @@ pub struct EventRule {
     pub(crate) changes_tags: bool,
     /// It may create a stream consumer.
     pub(crate) adds_consumer: bool,
+    /// Whether a call that is about to run has no event of its own, even if it has effects.
+    pub(crate) is_silent: fn(&WriteCtx<'_>, Args<'_>) -> bool,
     /// The event when it writes a consumer group's position.
     pub(crate) on_put_group: Option<&'static str>,
     /// The event when it deletes stream entries by id.
@@ -54,6 +56,7 @@ impl EventRule {
         follows_expire: false,
         changes_tags: false,
         adds_consumer: false,
+        is_silent: |_, _| false,
         on_put_group: None,
         on_delete_entries: "xdel",
         on_set_id: Some("xsetid"),

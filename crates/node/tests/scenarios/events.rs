@@ -444,3 +444,16 @@ fn set_with_a_time_in_the_past_only_deletes() {
     cluster.check(client, "SET k v PXAT 1", "OK");
     cluster.check(client, "CACHE.GET k LEASE 0", r#"["miss" nil nil]"#);
 }
+
+#[test]
+fn bitfield_has_no_event_if_all_its_writes_fail() {
+    check_channel(
+        "KAn",
+        "__keyspace@0__:k",
+        &[
+            ("BITFIELD k OVERFLOW FAIL SET u2 0 9", &["new"]),
+            ("BITFIELD k OVERFLOW FAIL INCRBY u2 80 9 GET u2 0", &[]),
+            ("BITFIELD k OVERFLOW FAIL SET u2 160 9 SET u2 0 0", &["setbit"]),
+        ],
+    );
+}
