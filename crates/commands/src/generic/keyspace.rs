@@ -6,7 +6,7 @@ use crate::error::CommandError;
 use crate::table::{Categories, Group};
 use crate::{Args, Command, Flags, Gather, Merge, Run, WriteCtx, glob};
 use effect::{Effect, RecordBuilder};
-use stdx::limits;
+use stdx::{Slot, limits};
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
@@ -137,13 +137,22 @@ fn dbsize(ctx: &mut WriteCtx<'_>, _args: Args<'_>, gather: &mut Gather) {
 }
 
 fn flushdb(ctx: &mut WriteCtx<'_>, _args: Args<'_>, _gather: &mut Gather) {
+    announce_empty_flush(ctx);
     flush(ctx, ctx.db);
 }
 
 fn flushall(ctx: &mut WriteCtx<'_>, _args: Args<'_>, _gather: &mut Gather) {
     ctx.void_tokens_of_prefix(None, b"");
+    announce_empty_flush(ctx);
     for db in ctx.only().used_databases() {
         flush(ctx, db);
+    }
+}
+
+/// Tracking clients get an invalidation even if there are no keys. The effect of one partition is enough.
+fn announce_empty_flush(ctx: &mut WriteCtx<'_>) {
+    if ctx.only().len(ctx.db) == 0 && ctx.holds(Some(Slot(0))) {
+        ctx.emit(Effect::Flush { db: ctx.db });
     }
 }
 

@@ -116,8 +116,9 @@ fn replies(text: &str) -> Vec<Vec<&str>> {
         }
     }
     blocks.iter_mut().for_each(|block| block.sort_unstable());
-    // An invalidation is one effect in each partition that it may concern.
-    blocks.iter_mut().for_each(|block| block.dedup_by(|a, b| a == b && a.starts_with("~ invalidate-")));
+    // An invalidation or flush is one effect in each partition that it may concern.
+    let is_repeated = |line: &str| line.starts_with("~ invalidate-") || line.starts_with("~ flush ");
+    blocks.iter_mut().for_each(|block| block.dedup_by(|a, b| a == b && is_repeated(a)));
     blocks
 }
 

@@ -304,3 +304,19 @@ fn what_a_client_reads_behind_its_own_write_it_may_keep() {
         assert_eq!(told(&mut cluster, client), [format!("[\"{key}\"]")]);
     }
 }
+
+#[test]
+fn a_flush_without_keys_and_every_change_of_a_cached_reply_invalidate() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let writer = cluster.connect(1);
+    let clients = [0, 1, 2].map(|node| tracker(&mut cluster, node, ""));
+    for line in ["FLUSHDB", "FLUSHALL", "XADD s 1 f v", "XGROUP CREATE s g 0", "SWAPDB 0 1"] {
+        for client in clients {
+            cluster.call(client, "XINFO GROUPS s");
+        }
+        assert!(!cluster.call(writer, line).is_error(), "{line}");
+        for client in clients {
+            assert_eq!(told(&mut cluster, client).len(), 1, "{line}");
+        }
+    }
+}
