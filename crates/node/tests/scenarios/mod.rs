@@ -13,6 +13,7 @@ mod commit;
 mod contention;
 mod coordinator;
 mod cross_shard;
+mod element_order;
 mod events;
 mod feature_level;
 mod filters;

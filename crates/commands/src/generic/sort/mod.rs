@@ -72,6 +72,12 @@ fn store(ctx: &mut WriteCtx<'_>, key: &[u8], stored: &ElementsBuilder) -> Outcom
     Ok(count as i64)
 }
 
+/// The arguments with which a script's SORT runs, if they differ: there, BY a constant sorts a set.
+pub fn in_script(args: Args<'_>) -> Option<Vec<&[u8]>> {
+    let request = Request::parse(args, true, &|_| true).ok()?;
+    request.keeps_order().then(|| [args.as_slice(), &[b"BY", request::IN_SCRIPT]].concat())
+}
+
 /// Whether BY or GET derives keys that may lie outside the slot of the sorted key.
 pub fn derives_keys(args: Args<'_>) -> bool {
     let own = args.get(1).map(stdx::crc16::slot_of);

@@ -9,6 +9,7 @@ use crate::base::transaction_id::Mode;
 use crate::execute::{Executor, INLINE_MAX, LockSet, NodeHost, Rules};
 use crate::wire::calls::LastError;
 use commands::acl::{check_command, without_token};
+use commands::generic::sort;
 use commands::{Args, Command, Flags, Placed, Properties};
 use protocol::Reply;
 use scripting::{Host, Level, Refusal, Tick};
@@ -158,6 +159,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         if layout.closed() == Some(db) {
             return None;
         }
+        let (mut args, mut marked) = (args, None);
         let (mut states, placed) = if let Some(location) = self.location_of(command, args) {
             let state = (location.partition, self.reached.one(location.partition)?);
             (
@@ -168,6 +170,11 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
             let ids = self.reach_keys(command, args)?;
             if self.executor.is_too_early(self.reached, command, args) {
                 return None;
+            }
+            if command.derives_keys()
+                && let Some(argv) = sort::in_script(args)
+            {
+                args = Args::new(marked.insert(argv));
             }
             (self.reached.some(&ids), None)
         };

@@ -13,6 +13,7 @@ use crate::transaction::plan::{Answer, Next};
 use crate::wire::Scope;
 use crate::wire::calls::Calls;
 use crate::worker::{Env, TransactionRunner, Transactions};
+use commands::generic::sort;
 use commands::{Args, Command, FastOp, Flags, Properties, Run};
 use protocol::Reply;
 use smallvec::SmallVec;
@@ -196,27 +197,21 @@ impl TransactionRunner<'_> {
         let first_slot = attempt.rounds.next_slot();
         let context = context_of_call(context, script, &called);
         let next = if !command.run.is_keyed() {
-            let mut host = NodeHost {
-                script_time_us,
-                ..NodeHost::new(
-                    &self.env.shared,
-                    context.reply_to.worker,
-                    &mut attempt.outgoing,
-                    self.env.now,
-                )
-            };
-            script.rules.ask_node(
-                &mut host,
-                &mut script.db,
-                &mut attempt.published,
-                (command, args),
-                &mut reply,
-            );
+            let host =
+                NodeHost::new(&self.env.shared, context.reply_to.worker, &mut attempt.outgoing, self.env.now);
+            let host = &mut NodeHost { script_time_us, ..host };
+            script.rules.ask_node(host, &mut script.db, &mut attempt.published, (command, args), &mut reply);
             Next::Done(Answer::Known(bytes))
         } else if command.fast_op(args.len()) == FastOp::Set {
             self.env.planner(&mut attempt.rounds, command, args, context).write_blindly();
             reply.ok();
             Next::Done(Answer::Known(bytes))
+        } else if command.derives_keys()
+            && let Some(marked) = sort::in_script(args)
+        {
+            let next = self.env.planner(&mut attempt.rounds, command, Args::new(&marked), context).begin();
+            let called = Called { argv: crate::base::Argv::copy_of(&marked), version: called.version };
+            return take_next(&mut self.queues.calls, script, attempt, (command, called, first_slot), next);
         } else {
             self.env.planner(&mut attempt.rounds, command, args, context).begin()
         };
