@@ -34,7 +34,7 @@ pub use check::{Denial, Permission, check_command, is_secret, outlives_subscript
 pub(crate) use commands::ACL;
 pub use log::{AclLog, LogContext, Refused};
 pub use password::Digest;
-pub use rule::RuleError;
+pub use rule::{RuleError, has_inner_parenthesis};
 pub use selector::Reason;
 pub use token::without_token;
 pub use user::{DEFAULT_USER, User};

@@ -84,6 +84,15 @@ pub(super) fn merge_selectors<'a>(argv: &[&'a [u8]]) -> Result<Vec<std::borrow::
     }
 }
 
+/// Whether a user's description has a selector in which a rule ends in a parenthesis. Release 0.1 refuses it.
+pub fn has_inner_parenthesis(description: &[u8]) -> bool {
+    let argv: Vec<&[u8]> = description.split(|byte| *byte == b' ').collect();
+    merge_selectors(&argv).unwrap_or_default().iter().any(|rule| match &rule[..] {
+        [b'(', rules @ .., b')'] => rules.split(u8::is_ascii_whitespace).any(|rule| rule.ends_with(b")")),
+        _ => false,
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -139,10 +139,6 @@ impl User {
                     let mut selector = Selector::none(all_channels);
                     for rule in rules.split(|byte| byte.is_ascii_whitespace()).filter(|rule| !rule.is_empty())
                     {
-                        // In the serialised user, this parenthesis would end the selector.
-                        if rule.ends_with(b")") {
-                            return Err(RuleError::Syntax);
-                        }
                         selector.apply(rule)?;
                     }
                     self.selectors.push(selector);
@@ -227,7 +223,11 @@ impl User {
         text.extend_from_slice(&self.root.describe(form));
         for selector in &self.selectors {
             text.extend_from_slice(b" (");
-            text.extend_from_slice(&selector.describe(form));
+            for byte in selector.describe(form) {
+                // A parenthesis before a space would end the selector. A tab separates only rules within one.
+                let would_end = form == Form::Stored && byte == b' ' && text.ends_with(b")");
+                text.push(if would_end { b'\t' } else { byte });
+            }
             text.push(b')');
         }
         text
@@ -263,7 +263,16 @@ mod tests {
 
     #[test]
     fn a_selector_can_be_read_again() {
-        assert_eq!(User::new(b"u", false).apply(b"(~a) +get)", false), Err(RuleError::Syntax));
+        check(
+            "(~a) &b) +get)",
+            "off sanitize-payload resetchannels -@all (~a) resetchannels &b) -@all +get)",
+        );
+        let mut users = crate::acl::Users::default();
+        let user =
+            users.changed(b"u", &[b"~r)", b"(~a) ~b &c) +get)", b"(+select|1))"], false).expect("rules");
+        assert_eq!(crate::acl::described(b"u", &user.rules(), false).as_ref(), Ok(&user));
+        users.put(user);
+        assert_eq!(crate::acl::Users::from_file("f", &users.to_file(), false), Ok(users));
     }
 
     #[test]

@@ -38,3 +38,16 @@ fn a_new_command_is_refused_on_every_path_until_all_nodes_know_it() {
     }
     cluster.check(client, &format!("MGET {here} {there}"), "[\"2\" \"2\"]");
 }
+
+#[test]
+fn a_pattern_of_a_selector_may_end_in_a_parenthesis_once_all_nodes_read_it() {
+    let mut cluster = Cluster::settled(Setup { is_mixed: true, ..Setup::default() });
+    raise(&mut cluster, FeatureLevel::OPERATIONS);
+    let (client, other, line) = (cluster.connect(0), cluster.connect(1), "ACL SETUSER u (+get ~f(*))");
+    assert!(text(&cluster.call(client, line)).starts_with("-TRYAGAIN This command or option"));
+    raise(&mut cluster, FeatureLevel::LATEST);
+    cluster.check(client, line, "OK");
+    cluster.run(Duration::from_millis(100));
+    cluster.check(other, "ACL DRYRUN u GET f(1)", "OK");
+    assert_ne!(text(&cluster.call(other, "ACL DRYRUN u GET f(1")), "OK");
+}

@@ -5,10 +5,13 @@
 //! reachable node has applied it. So a revoked permission is revoked everywhere, and `AUTH` as a new user, or
 //! FCALL of a new function, works on every node.
 
+use crate::base::errors::TOO_NEW;
 use crate::base::proposal::command_of;
 use crate::shared::{Answered, Mail};
 use crate::worker::{Env, Invocation, Outcome, Worker};
+use cluster::FeatureLevel;
 use commands::Args;
+use commands::acl::has_inner_parenthesis;
 use commands::agree::Subject;
 use commands::table::PlanFn;
 use protocol::{Reply, Version};
@@ -45,6 +48,17 @@ impl Worker {
             return Some(Outcome::Ready);
         }
         let subject = plan.change.subject;
+        if subject == Subject::Users
+            && self.env.routing.map.feature_level() < FeatureLevel::V0_2
+            && plan
+                .change
+                .entries
+                .iter()
+                .any(|(_, rules)| rules.as_deref().is_some_and(has_inner_parenthesis))
+        {
+            Reply::new(out, meta.version).error(TOO_NEW);
+            return Some(Outcome::Ready);
+        }
         let expected = versions.iter().find(|(of, _)| *of == subject).map_or(0, |(_, version)| *version);
         let (shared, worker) = (Arc::clone(&self.env.shared), self.env.index);
         let (request, deadline) = (meta.request(args), meta.deadline);
