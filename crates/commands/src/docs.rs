@@ -74,8 +74,8 @@ const NOTES: &[(Group, &str)] = &[
         keys that it touches and runs [between the turns of other clients](design/0012-lua.md#scripts-that-take-long), for a minute at most. \
         Clients that need one of these keys wait, and get `BUSY` after `forward-timeout-ms`. SCRIPT KILL and FUNCTION KILL end it from any node, \
         also if it has written, and it leaves no trace.\n\n\
-        The global `server` is another name for `redis`, as in Valkey. `os.clock()` returns the seconds of a \
-        monotonic clock, not CPU time. The flag `allow-key-locking` is accepted and changes nothing.\n\n\
+        The global `server` is another name for `redis`, as in Valkey. `os.clock()` returns the CPU seconds \
+        of the node that runs the script. The flag `allow-key-locking` is accepted and changes nothing.\n\n\
         What a script publishes reaches subscribers on every node; PUBLISH \
         returns how many there are on the node where it runs. Every command is checked against the user who runs the script, \
         wherever it runs; refusals are in the `ACL LOG` of the node that was asked.\n\n\

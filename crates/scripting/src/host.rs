@@ -47,7 +47,7 @@ pub trait Host {
     /// Writes a line to the node's log (`redis.log`); what is below the log's level is the host's to drop.
     fn log(&mut self, level: Level, text: &[u8]);
 
-    /// A monotonic time since any origin that is fixed for this run (`os.clock`).
+    /// The CPU time of the process (`os.clock`).
     fn clock(&mut self) -> Duration;
 
     /// Asked every [`crate::TICK_INSTRUCTIONS`] instructions of Lua. The place to look at the clock, to serve

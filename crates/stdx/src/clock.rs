@@ -85,17 +85,22 @@ impl Manual {
 }
 
 /// Not `Instant`: that stands still while the machine is suspended, and a lease would outlast its failover.
-#[allow(unsafe_code)]
 fn since_boot_ns() -> u64 {
     #[cfg(all(target_os = "linux", not(miri)))]
     const CLOCK: libc::clockid_t = libc::CLOCK_BOOTTIME;
     // On macOS this one runs on during sleep. Miri has no other.
     #[cfg(any(not(target_os = "linux"), miri))]
     const CLOCK: libc::clockid_t = libc::CLOCK_MONOTONIC;
+    read_ns(CLOCK)
+}
+
+#[allow(unsafe_code)]
+#[inline]
+fn read_ns(clock: libc::clockid_t) -> u64 {
     let mut now = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the call writes one `timespec` through the pointer, which is valid for that.
-    let result = unsafe { libc::clock_gettime(CLOCK, &raw mut now) };
-    assert_eq!(result, 0, "Linux has had this clock since 2.6.39, macOS since 10.12");
+    let result = unsafe { libc::clock_gettime(clock, &raw mut now) };
+    assert_eq!(result, 0, "Linux has had these clocks since 2.6.39, macOS since 10.12");
     now.tv_sec.unsigned_abs() * 1_000_000_000 + now.tv_nsec.unsigned_abs()
 }
 
@@ -126,6 +131,14 @@ impl Clock {
             }
             Source::Manual(manual) => manual.mono(),
         }
+    }
+
+    /// The CPU time of this process. A manual clock counts all its time as such.
+    pub fn cpu_time(&self) -> Duration {
+        Duration::from_nanos(match &self.0 {
+            Source::System(_) => read_ns(libc::CLOCK_PROCESS_CPUTIME_ID),
+            Source::Manual(manual) => manual.mono().0,
+        })
     }
 
     /// Reads the wall clock.

@@ -144,7 +144,7 @@ impl Host for Loading<'_> {
     }
 
     fn clock(&mut self) -> Duration {
-        self.clock.mono().since(self.began)
+        self.clock.cpu_time()
     }
 
     fn tick(&mut self) -> Tick {

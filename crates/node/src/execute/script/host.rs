@@ -73,7 +73,7 @@ impl Host for ScriptHost<'_, '_> {
     }
 
     fn clock(&mut self) -> Duration {
-        self.executor.shared.clock.mono().since(Mono::default())
+        self.executor.shared.clock.cpu_time()
     }
 
     fn tick(&mut self) -> Tick {

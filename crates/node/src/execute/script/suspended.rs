@@ -233,7 +233,7 @@ impl Host for Asking<'_> {
     }
 
     fn clock(&mut self) -> Duration {
-        self.clock.mono().since(Mono::default())
+        self.clock.cpu_time()
     }
 
     fn tick(&mut self) -> Tick {
