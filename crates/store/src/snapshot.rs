@@ -199,6 +199,13 @@ fn elements_digest(seed: u64, kind: Kind, elements: Elements<'_>) -> u64 {
         Kind::Hash | Kind::SortedSet => elements
             .pairs()
             .fold(0, |sum, (first, second)| sum.wrapping_add(mix64(hash64(hash64(seed, first), second)))),
+        Kind::Stream => {
+            let mut digest = seed;
+            // Of an invalid stream, what could be read counts.
+            let _ =
+                crate::Stream::visit_sorted(elements, &mut |element| digest = mix64(hash64(digest, element)));
+            digest
+        }
         _ => elements.iter().fold(seed, |digest, element| mix64(hash64(digest, element))),
     }
 }

@@ -6,7 +6,6 @@
 use super::checks::{Check, check_of};
 use super::compare::{Verdict, sorted};
 use super::link::Words;
-use super::times::released_entries;
 use super::value::Value;
 
 /// An allowed difference.
@@ -178,16 +177,6 @@ pub(super) const RULES: &[Rule] = &[
                 && call.ours.error().is_some_and(|text| {
                     text.ends_with(b"cannot contain spaces, newlines or special characters.")
                 })
-        },
-    },
-    Rule {
-        name: "claim-order",
-        parts: true,
-        explains: |call| {
-            let entries = released_entries(call.theirs);
-            call.is_one_of(&["XREADGROUP"])
-                && entries.contains(&None)
-                && entries == released_entries(call.ours)
         },
     },
     Rule {

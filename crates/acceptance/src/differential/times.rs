@@ -36,16 +36,6 @@ pub(super) fn without_times(value: &Value) -> Value {
     }
 }
 
-/// The entries in a reply of XREADGROUP with CLAIM; `None` for each whose place may depend on the time.
-pub(super) fn released_entries(value: &Value) -> Vec<Option<Value>> {
-    match value.elements() {
-        Some([_, Value::Array(_), Value::Integer(idle), _]) => {
-            vec![(*idle >= RELEASED_IDLE_MIN).then(|| without_times(value))]
-        }
-        elements => elements.into_iter().flatten().flat_map(released_entries).collect(),
-    }
-}
-
 fn without_own(elements: &[Value]) -> Vec<Value> {
     let mut kept = Vec::with_capacity(elements.len());
     let mut rest = elements.iter();

@@ -2,7 +2,7 @@
 //!
 //! A pending entry is indexed by id in its group and in its consumer, and by the time of its delivery. One
 //! that was released has no consumer, and is indexed by its rank instead. Deliveries of one millisecond keep
-//! their order by a sequence number. Like Redis, no snapshot or dump has that.
+//! their order by a sequence number. As in Redis, a dump does not have that.
 
 use effect::{Delivery, Release, StreamId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -207,6 +207,11 @@ impl Pending {
     /// When it was delivered last; zero if it was released.
     pub fn at(&self) -> Wall {
         Wall(if self.consumer.is_some() { self.order } else { 0 })
+    }
+
+    /// Orders the deliveries of one millisecond.
+    pub(super) fn sequence(&self) -> u64 {
+        self.sequence
     }
 
     /// Its state, given that it was released.

@@ -1,7 +1,7 @@
 //! What a stream remembers of idempotent producers: which entry each of their idempotent ids (iids) has made.
 //!
 //! An iid is indexed by name, to find duplicates; by the order of recording within its producer, for the limit
-//! on their number; and by entry, for expiry and snapshots, which do not have that order. Nothing here removes
+//! on their number; and by entry, for expiry and for the parts of a snapshot. Nothing here removes
 //! an iid of its own accord. Readers pass over those that have expired, until an effect removes them.
 
 use super::{SHARED_NAME_BYTES, share_of};
@@ -100,11 +100,13 @@ impl Producers {
         (self.by_name.len() - last_ones.count(), self.by_entry.len() - expired)
     }
 
-    /// The producers in name order, each with its iids and their entries, oldest first.
+    /// The producers in name order, each with its iids and their entries in the order of recording.
     pub fn all(
         &self,
     ) -> impl ExactSizeIterator<Item = (&[u8], impl ExactSizeIterator<Item = (&[u8], StreamId)>)> {
-        self.by_name.iter().map(|(name, it)| (&**name, it.by_entry.iter().map(|(id, iid)| (&**iid, *id))))
+        self.by_name
+            .iter()
+            .map(|(name, it)| (&**name, it.by_sequence.values().map(|iid| (&**iid, it.by_iid[iid].id))))
     }
 
     /// Entry, producer and iid of what is stored for these entries, in order.
@@ -157,11 +159,7 @@ impl Producers {
     }
 
     /// The iids of these entries, as the changes that store them.
-    pub(super) fn for_each_change(
-        &self,
-        ids: RangeInclusive<StreamId>,
-        visit: &mut dyn FnMut(StreamChange<'_>),
-    ) {
+    fn for_each_change(&self, ids: RangeInclusive<StreamId>, visit: &mut dyn FnMut(StreamChange<'_>)) {
         self.range(ids).for_each(|(id, producer, iid)| visit(StreamChange::PutIid { producer, iid, id }));
     }
 

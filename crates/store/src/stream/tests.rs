@@ -332,3 +332,28 @@ fn a_rollback_restores_the_order_of_deliveries_and_of_iids() {
         assert_eq!(stream.producers().displaced_by(b"p", b"third"), Some(&b"first"[..]), "{change:?}");
     }
 }
+
+#[test]
+fn the_order_of_deliveries_is_copied_but_not_compared() {
+    let serialized = |order: [u64; 3]| {
+        let (mut stream, mut whole, group) = (Stream::new(), ElementsBuilder::new(), &b"g"[..]);
+        stream.put_group(group, StreamId::MIN, None);
+        for ms in order {
+            let (consumer, deliveries) =
+                (&ms.to_be_bytes(), [Delivery { id: id(ms, 0), at: Wall(5), count: 1 }]);
+            stream.change_group(StreamChange::PutPending {
+                group,
+                consumer,
+                deliveries: Items::new(&deliveries),
+            });
+            stream.change_producers(StreamChange::PutIid { producer: b"p", iid: consumer, id: id(ms, 0) });
+        }
+        stream.push_whole(&mut whole);
+        whole
+    };
+    let (ascending, shuffled, mut sorted) =
+        (serialized([1, 2, 3]), serialized([3, 1, 2]), ElementsBuilder::new());
+    assert_ne!(shuffled.elements(), ascending.elements());
+    assert_eq!(Stream::visit_sorted(shuffled.elements(), &mut |element| sorted.push(element)), Some(()));
+    assert_eq!(sorted.elements(), ascending.elements());
+}

@@ -14,9 +14,10 @@
 //! released: numbers: id, rank, how often
 //! ```
 //! An id is two numbers. Numbers are little-endian `u64`s, one element per line above; unknown is `u64::MAX`.
-//! Groups, consumers and pending entries are sorted, so equal streams give equal elements.
+//! Pending entries and iids are listed so that reading them restores the order in which they were made. For
+//! that, a consumer may be listed several times.
 
-use super::Stream;
+use super::{Group, Stream};
 use effect::{
     Delivery, Elements, ElementsBuilder, Idempotence, IdempotenceLimits, Items, Release, StreamChange,
     StreamId,
@@ -27,6 +28,15 @@ use stdx::Wall;
 
 /// Unknown, or never set.
 const NONE: u64 = u64::MAX;
+
+/// How pending entries and iids are listed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Order {
+    /// As they were delivered or recorded.
+    History,
+    /// By id, which is the same in every copy of a stream, even one that was sent in parts.
+    Id,
+}
 
 impl Stream {
     /// Serializes the whole stream.
@@ -43,25 +53,64 @@ impl Stream {
                 out.push(value);
             }
         }
+        self.push_groups(Order::History, out);
+        self.push_appendix(Order::History, out);
+    }
+
+    /// Visits the elements of a serialized stream with its pending entries and iids sorted by id, so that equal
+    /// streams give equal elements. `None` if they are invalid.
+    pub(crate) fn visit_sorted(whole: Elements<'_>, visit: &mut dyn FnMut(&[u8])) -> Option<()> {
+        let mut elements = whole.iter();
+        let mut next = || elements.next().inspect(|element| visit(element));
+        let [.., entries, groups] = numbers::<7>(next()?)?;
+        for _ in 0..entries {
+            let [_, _, pairs] = numbers(next()?)?;
+            for _ in 0..pairs.checked_mul(2)? {
+                next()?;
+            }
+        }
+        let (mut rest, mut sorted) = (Stream::new(), ElementsBuilder::new());
+        rest.put_groups(groups, &mut elements)?;
+        rest.put_appendix(elements)?;
+        rest.push_groups(Order::Id, &mut sorted);
+        rest.push_appendix(Order::Id, &mut sorted);
+        sorted.elements().iter().for_each(visit);
+        Some(())
+    }
+
+    fn push_groups(&self, order: Order, out: &mut ElementsBuilder) {
         for (name, group) in self.groups() {
+            let mut batches = batches(group, StreamId::MIN..=StreamId::MAX, order);
+            for (name, _) in group.consumers() {
+                batches.entry((0, name)).or_default();
+            }
             out.push(name);
             let (last, read) = (group.last_id(), group.entries_read().unwrap_or(NONE));
-            push(out, &[last.ms, last.seq, read, group.consumers_len() as u64]);
-            for (name, consumer) in group.consumers() {
+            push(out, &[last.ms, last.seq, read, batches.len() as u64]);
+            for ((_, name), deliveries) in batches {
+                let consumer = group.consumer(name).expect("pending entries go with their consumer");
                 out.push(name);
                 let active = consumer.active().map_or(NONE, |at| at.0);
-                push(out, &[consumer.seen().0, active, consumer.pending_len() as u64]);
-                for id in consumer.pending_range(StreamId::MIN..=StreamId::MAX) {
-                    let (at, count) =
-                        group.pending(id).map_or((0, 0), |pending| (pending.at().0, pending.count()));
-                    push(out, &[id.ms, id.seq, at, count]);
+                push(out, &[consumer.seen().0, active, deliveries.len() as u64]);
+                for Delivery { id, at, count } in deliveries {
+                    push(out, &[id.ms, id.seq, at.0, count]);
                 }
             }
         }
-        self.push_appendix(out);
     }
 
-    fn push_appendix(&self, out: &mut ElementsBuilder) {
+    /// Entry, producer and iid of what is stored for these entries.
+    fn iids(&self, ids: RangeInclusive<StreamId>, order: Order) -> Vec<(StreamId, &[u8], &[u8])> {
+        let mut iids: Vec<_> = self.producers().range(ids).collect();
+        if order == Order::History {
+            iids.sort_by_cached_key(|(_, producer, iid)| {
+                (*producer, self.producers().sequence_of(producer, iid))
+            });
+        }
+        iids
+    }
+
+    fn push_appendix(&self, order: Order, out: &mut ElementsBuilder) {
         let groups: Vec<_> = self.groups().filter(|(_, group)| group.released().len() > 0).collect();
         let producers = self.producers();
         if groups.is_empty() && producers.is_initial() {
@@ -69,7 +118,7 @@ impl Stream {
         }
         let (Idempotence { limits, added, duplicates }, iids) = (producers.state(), producers.iids_len());
         push(out, &[limits.seconds, limits.iids, added, duplicates, iids as u64, groups.len() as u64]);
-        for (id, producer, iid) in producers.range(StreamId::MIN..=StreamId::MAX) {
+        for (id, producer, iid) in self.iids(StreamId::MIN..=StreamId::MAX, order) {
             out.push(producer);
             out.push(iid);
             push(out, &[id.ms, id.seq]);
@@ -117,21 +166,16 @@ impl Stream {
         ids: &RangeInclusive<StreamId>,
         visit: &mut dyn FnMut(StreamChange<'_>),
     ) {
-        self.producers().for_each_change(ids.clone(), visit);
+        for (id, producer, iid) in self.iids(ids.clone(), Order::History) {
+            visit(StreamChange::PutIid { producer, iid, id });
+        }
         for (group, state) in self.groups() {
-            let mut releases = Vec::new();
-            let mut by_consumer: BTreeMap<&[u8], Vec<Delivery>> = BTreeMap::new();
-            for (id, pending) in state.pending_range(ids.clone()) {
-                let delivery = Delivery { id, at: pending.at(), count: pending.count() };
-                match pending.consumer() {
-                    Some(consumer) => by_consumer.entry(consumer).or_default().push(delivery),
-                    None => releases.push(pending.as_release(id)),
-                }
-            }
+            let released = state.pending_range(ids.clone()).filter(|(_, it)| it.consumer().is_none());
+            let releases: Vec<_> = released.map(|(id, pending)| pending.as_release(id)).collect();
             if !releases.is_empty() {
                 visit(StreamChange::PutReleased { group, releases: Items::new(&releases) });
             }
-            for (consumer, deliveries) in by_consumer {
+            for ((_, consumer), deliveries) in batches(state, ids.clone(), Order::History) {
                 visit(StreamChange::PutPending { group, consumer, deliveries: Items::new(&deliveries) });
             }
         }
@@ -154,6 +198,11 @@ impl Stream {
         self.last = StreamId { ms: last_ms, seq: last_seq };
         self.deleted = StreamId { ms: deleted_ms, seq: deleted_seq };
         self.added = added;
+        self.put_groups(groups, &mut elements)?;
+        self.put_appendix(elements)
+    }
+
+    fn put_groups<'e>(&mut self, groups: u64, elements: &mut impl Iterator<Item = &'e [u8]>) -> Option<()> {
         for _ in 0..groups {
             let group = elements.next()?;
             let [ms, seq, read, consumers] = numbers(elements.next()?)?;
@@ -172,7 +221,7 @@ impl Stream {
                 }
             }
         }
-        self.put_appendix(elements)
+        Some(())
     }
 
     fn put_appendix<'e>(&mut self, mut elements: impl Iterator<Item = &'e [u8]>) -> Option<()> {
@@ -194,6 +243,32 @@ impl Stream {
         }
         Some(())
     }
+}
+
+/// The deliveries of these ids, by pass and consumer. One that followed a later consumer's in the same
+/// millisecond goes into a further pass over the consumers.
+fn batches(
+    group: &Group,
+    ids: RangeInclusive<StreamId>,
+    order: Order,
+) -> BTreeMap<(usize, &[u8]), Vec<Delivery>> {
+    let mut all: Vec<_> = group.pending_range(ids).collect();
+    if order == Order::History {
+        all.sort_by_key(|(_, pending)| (pending.at(), pending.sequence()));
+    }
+    let mut batches: BTreeMap<_, Vec<Delivery>> = BTreeMap::new();
+    let (mut pass, mut previous) = (0, None);
+    for (id, pending) in all {
+        let (at, Some(consumer)) = (pending.at(), pending.consumer()) else { continue };
+        pass = match previous.replace((at, consumer)) {
+            Some((then, other)) if then == at && order == Order::History => {
+                pass + usize::from(consumer < other)
+            }
+            _ => 0,
+        };
+        batches.entry((pass, consumer)).or_default().push(Delivery { id, at, count: pending.count() });
+    }
+    batches
 }
 
 fn push(out: &mut ElementsBuilder, numbers: &[u64]) {

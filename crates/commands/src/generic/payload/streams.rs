@@ -299,18 +299,28 @@ fn read_group(code: u8, reader: &mut Reader<'_>, scratch: &mut Scratch) -> Optio
         let (at, count) = (Wall(u64::from_le_bytes(reader.array()?)), reader.length()? as u64);
         pending.insert(id, Delivery { id, at, count });
     }
+    let (mut consumers, mut delivered) = (Vec::new(), Vec::new());
     for _ in 0..reader.length()? {
         let (consumer, seen) = (reader.string()?, u64::from_le_bytes(reader.array()?));
         let active = if code >= STREAM_3 { u64::from_le_bytes(reader.array()?) } else { seen };
         let active = Some(Wall(active)).filter(|at| at.0 != NONE);
-        let (group, consumer) = (&group[..], &consumer[..]);
-        scratch.change(StreamChange::PutConsumer { group, consumer, seen: Wall(seen), active });
-        let mut deliveries = Vec::new();
+        scratch.change(StreamChange::PutConsumer {
+            group: &group,
+            consumer: &consumer,
+            seen: Wall(seen),
+            active,
+        });
         for _ in 0..reader.length()? {
             // Each is pending in the group, and for one consumer.
-            deliveries.push(pending.remove(&id_of(reader.take(16)?)?)?);
+            delivered.push((pending.remove(&id_of(reader.take(16)?)?)?, consumers.len()));
         }
-        scratch.change(StreamChange::PutPending { group, consumer, deliveries: Items::new(&deliveries) });
+        consumers.push(consumer);
+    }
+    // As in Redis, the deliveries of one millisecond get the order of their ids.
+    delivered.sort_unstable_by_key(|(delivery, _)| delivery.id);
+    for (delivery, owner) in &delivered {
+        let deliveries = Items::new(std::slice::from_ref(delivery));
+        scratch.change(StreamChange::PutPending { group: &group, consumer: &consumers[*owner], deliveries });
     }
     if code == STREAM_5 {
         let mut releases = Vec::new();
