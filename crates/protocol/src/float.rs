@@ -1,35 +1,15 @@
 //! Floating-point numbers as Redis reads and writes them.
 //!
-//! Redis writes a double in two ways, and both are kept:
-//! - [`format_double`] is `d2string` (scores, RESP3 doubles): the shortest digits that read back as the same
-//!   number, laid out as the `fpconv` library does, with an exponent for very large and very small numbers.
-//! - [`format_long_double_human`] is `ld2string` in its human mode (INCRBYFLOAT, HINCRBYFLOAT): never an
-//!   exponent, at most 17 digits after the point, no trailing zeros.
-//!
-//! The second is meant for an 80-bit long double, which this language does not have. Written with 17 decimals
-//! a 64-bit 10.6 would come out as 10.59999999999999964, so the shortest digits that read back are written
-//! instead; for numbers that people type, that is what Redis shows. Sums are another matter: 0.1 + 0.2 is 0.3
-//! in 80 bits and 0.30000000000000004 in 64. [`add_floats`] therefore adds the two decimal texts exactly
-//! whenever they fit 20 digits before and 17 after the point, and falls back to 64-bit addition outside of
-//! that.
+//! [`format_double`] is `d2string` (scores, RESP3 doubles): the shortest digits that read back as the same
+//! number, laid out as the `fpconv` library does, with an exponent for very large and very small numbers.
 
-use crate::FloatError;
 use crate::limits::FLOAT_BYTES_MAX;
 use std::fmt::Write as _;
-use std::io::Write as _;
 
-/// Digits after the point of the human form.
-const HUMAN_DECIMALS: usize = 17;
-/// 10^[`HUMAN_DECIMALS`]: the unit of exact sums.
-const HUMAN_UNIT: u128 = 10u128.pow(17);
-/// Operands of an exact sum stay below this many units, so that two of them fit `i128` with room to spare.
-const EXACT_UNITS_MAX: u128 = 10u128.pow(37);
 /// Whole doubles within this bound are written as integers, as Redis's `double2ll` does (2^62).
 const WHOLE_MAX: f64 = (1u64 << 62) as f64;
 /// Longest text that a double is written as: sign, 17 digits, point, `e-308`, with room to spare.
 pub(crate) const DOUBLE_BYTES_MAX: usize = 40;
-
-const _: () = assert!(EXACT_UNITS_MAX < (i128::MAX as u128) / 2);
 
 /// The number that `text` writes: decimal with optional sign, point and exponent, hexadecimal (`0x1.8p3`), or
 /// `inf`/`infinity` in any case.
@@ -93,101 +73,6 @@ fn parse_hexadecimal(text: &[u8]) -> Option<f64> {
 /// Appends `value` as Redis 7.2's `d2string` writes it: `3`, `0.1`, `1e+21`, `inf`, `-inf`, `nan`.
 pub fn format_double(value: f64, out: &mut Vec<u8>) {
     out.extend_from_slice(DoubleText::new(value).as_bytes());
-}
-
-/// Appends `value` without exponent and without trailing zeros: `10.6`, `5000`, `3`. See the module's essay.
-pub fn format_long_double_human(value: f64, out: &mut Vec<u8>) {
-    if !value.is_finite() {
-        return format_double(value, out);
-    }
-    let start = out.len();
-    write!(out, "{value}").expect("a vector takes any bytes");
-    let written = out.get(start..).unwrap_or_default();
-    let decimals = memchr::memchr(b'.', written).map_or(0, |point| written.len() - point - 1);
-    if decimals > HUMAN_DECIMALS {
-        out.truncate(start);
-        write!(out, "{value:.HUMAN_DECIMALS$}").expect("a vector takes any bytes");
-        trim_fraction(out);
-    }
-    if out.get(start..) == Some(b"-0") {
-        out.truncate(start);
-        out.push(b'0');
-    }
-}
-
-/// Appends the sum of two numbers, given and written as texts, the way INCRBYFLOAT and HINCRBYFLOAT do.
-/// Fails if one text is not a number, or the sum is not finite; nothing is appended then.
-pub fn add_floats(current: &[u8], increment: &[u8], out: &mut Vec<u8>) -> Result<(), FloatError> {
-    let left = parse_f64(current).ok_or(FloatError::NotFloat)?;
-    let right = parse_f64(increment).ok_or(FloatError::NotFloat)?;
-    let sum = left + right;
-    if !sum.is_finite() {
-        return Err(FloatError::NotFinite);
-    }
-    match (exact_units(current), exact_units(increment)) {
-        (Some(left), Some(right)) => format_units(left + right, out),
-        _ => format_long_double_human(sum, out),
-    }
-    Ok(())
-}
-
-/// A valid decimal text as a number of 10^-17, if it is one exactly and not too large.
-fn exact_units(text: &[u8]) -> Option<i128> {
-    let (negative, text) = match text {
-        [b'-', rest @ ..] => (true, rest),
-        [b'+', rest @ ..] => (false, rest),
-        rest => (false, rest),
-    };
-    let mut parts = text.splitn(2, |byte| matches!(byte, b'e' | b'E'));
-    let mantissa = parts.next()?;
-    let exponent: i64 = match parts.next() {
-        Some(text) => std::str::from_utf8(text).ok()?.parse().ok()?,
-        None => 0,
-    };
-    let mut units: u128 = 0;
-    let mut decimals: i64 = 0;
-    let mut after_point = false;
-    for byte in mantissa {
-        match byte {
-            b'.' => after_point = true,
-            b'0'..=b'9' => {
-                units = units.checked_mul(10)?.checked_add(u128::from(byte - b'0'))?;
-                decimals += i64::from(after_point);
-            }
-            _ => return None,
-        }
-    }
-    if units == 0 {
-        return Some(0);
-    }
-    let shift = exponent.checked_add(17)?.checked_sub(decimals)?;
-    let factor = 10u128.checked_pow(u32::try_from(shift.unsigned_abs()).ok()?)?;
-    let units = if shift >= 0 {
-        units.checked_mul(factor)?
-    } else if units.is_multiple_of(factor) {
-        units / factor
-    } else {
-        return None;
-    };
-    let units = i128::try_from(units).ok().filter(|units| units.unsigned_abs() < EXACT_UNITS_MAX)?;
-    Some(if negative { -units } else { units })
-}
-
-fn format_units(units: i128, out: &mut Vec<u8>) {
-    let sign = if units < 0 { "-" } else { "" };
-    let (whole, fraction) = (units.unsigned_abs() / HUMAN_UNIT, units.unsigned_abs() % HUMAN_UNIT);
-    write!(out, "{sign}{whole}.{fraction:0HUMAN_DECIMALS$}").expect("a vector takes any bytes");
-    trim_fraction(out);
-}
-
-/// Removes the trailing zeros of a text with a decimal point, and the point when nothing follows it.
-fn trim_fraction(out: &mut Vec<u8>) {
-    while out.last() == Some(&b'0') {
-        out.pop();
-    }
-    if out.last() == Some(&b'.') {
-        out.pop();
-    }
 }
 
 /// The text of a double, on the stack: a RESP2 reply needs its length before its bytes.
@@ -272,19 +157,6 @@ mod tests {
         assert_eq!(std::str::from_utf8(DoubleText::new(value).as_bytes()), Ok(expect), "{value:e}");
     }
 
-    fn check_human(value: f64, expect: &str) {
-        let mut out = b"x".to_vec();
-        format_long_double_human(value, &mut out);
-        assert_eq!(String::from_utf8_lossy(&out), format!("x{expect}"), "{value:e}");
-    }
-
-    fn check_sum(current: &str, increment: &str, expect: Result<&str, FloatError>) {
-        let mut out = b"x".to_vec();
-        let result = add_floats(current.as_bytes(), increment.as_bytes(), &mut out);
-        let text = String::from_utf8_lossy(out.get(1..).unwrap_or_default()).into_owned();
-        assert_eq!(result.map(|()| text.as_str()), expect, "{current} + {increment}");
-    }
-
     #[test]
     fn doubles_are_written_as_redis_writes_them() {
         for (value, expect) in [
@@ -319,43 +191,6 @@ mod tests {
         ] {
             check_double(value, expect);
         }
-    }
-
-    #[test]
-    fn human_form_has_no_exponent() {
-        for (value, expect) in [
-            (10.5 + 0.1, "10.6"),
-            (5.0e3, "5000"),
-            (3.0, "3"),
-            (-0.0, "0"),
-            (1e-20, "0"),
-            (-1e-20, "0"),
-            (1.5e-16, "0.00000000000000015"),
-            (1e22, "10000000000000000000000"),
-            (f64::NEG_INFINITY, "-inf"),
-        ] {
-            check_human(value, expect);
-        }
-    }
-
-    #[test]
-    fn sums_are_exact_decimals() {
-        check_sum("10.5", "0.1", Ok("10.6"));
-        check_sum("0.1", "0.2", Ok("0.3"));
-        check_sum("5.0e3", "2.0e2", Ok("5200"));
-        check_sum("3.0", "0", Ok("3"));
-        check_sum("-1.5", "+1.25", Ok("-0.25"));
-        check_sum("-.5", "5.e-1", Ok("0"));
-        check_sum("1", "1e-17", Ok("1.00000000000000001"));
-        check_sum("9007199254740993", "1", Ok("9007199254740994"));
-        check_sum("1.000000000000000000000000", "1", Ok("2"));
-        check_sum("1e30", "1", Ok("1000000000000000000000000000000"));
-        check_sum("1e-30", "0", Ok("0"));
-        check_sum("abc", "1", Err(FloatError::NotFloat));
-        check_sum("1", " 1", Err(FloatError::NotFloat));
-        check_sum("inf", "1", Err(FloatError::NotFinite));
-        check_sum("inf", "-inf", Err(FloatError::NotFinite));
-        check_sum("1.7e308", "1.7e308", Err(FloatError::NotFinite));
     }
 
     #[test]

@@ -62,6 +62,8 @@ impl Call<'_> {
 
 /// The relative error in the last digits of a double.
 const DOUBLE_PRECISION: f64 = 1e-15;
+/// Sums of two exact decimals are below this.
+const EXACT_SUM_MAX: f64 = 2e20;
 /// Coordinates have 17 decimals here.
 const COORDINATE_PRECISION: f64 = 1e-17;
 
@@ -264,11 +266,11 @@ pub(super) const RULES: &[Rule] = &[
             )
         },
     },
-    Rule { name: "long-double", parts: true, explains: is_beyond_doubles },
+    Rule { name: "exact-decimals", parts: true, explains: is_exact_sum },
 ];
 
-/// Whether an increment differs only because a number has more range or digits than a double.
-fn is_beyond_doubles(call: &Call<'_>) -> bool {
+/// Whether an increment differs only because Redis has rounded a decimal.
+fn is_exact_sum(call: &Call<'_>) -> bool {
     if !(call.is_one_of(&["INCRBYFLOAT", "HINCRBYFLOAT"])
         || call.is_one_of(&["INCREX"]) && call.has("BYFLOAT"))
     {
@@ -283,14 +285,7 @@ fn is_beyond_doubles(call: &Call<'_>) -> bool {
         return is_same_in_numbers(theirs, ours, precision)
             && is_same_in_numbers(their_step, our_step, precision);
     }
-    let sum = call.theirs.elements().and_then(<[Value]>::first).unwrap_or(call.theirs);
-    let is_huge = call.words.iter().any(|word| word.ends_with(b"400"))
-        || sum.bytes().is_some_and(|sum| sum.len() > 300)
-        || call.theirs_is_error("ERR increment would produce NaN or Infinity");
-    // The old value is negligible compared with the increment.
-    let is_tiny = call.words.last().is_some_and(|by| is_nearly(sum, &Value::Bulk(by.clone())));
-    let is_refused = call.ours.error().is_some_and(|text| text.ends_with(b" float"));
-    (is_huge || is_tiny) && is_refused || is_nearly(sum, call.ours)
+    number(call.ours).is_some_and(|sum| sum.abs() < EXACT_SUM_MAX) && is_nearly(call.theirs, call.ours)
 }
 
 fn number(value: &Value) -> Option<f64> {

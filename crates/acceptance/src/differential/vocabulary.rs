@@ -288,8 +288,7 @@ impl Vocabulary {
             50..60 => (random.below(2_000) as i64 - 1_000).to_string().into_bytes(),
             60..78 => bytes(random.below(24) as usize, random),
             78..90 => "x".repeat(random.below(100) as usize).into_bytes(),
-            // Numbers that only fit a long double are not values: their rejection could not be explained.
-            90..95 => Some(odd(random)).filter(|word| !word.ends_with(b"400")).unwrap_or_default(),
+            90..95 => odd(random),
             95..98 => bytes(random.below(3_000) as usize, random),
             _ if self.has_big_values => bytes(BIG_BYTES, random),
             _ => member(random),

@@ -6,7 +6,7 @@ use crate::error::{CommandError, Outcome, answer, reply_numbers};
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Run, WriteCtx};
 use effect::Effect;
-use protocol::{Reply, Version, parse_f64, parse_i64};
+use protocol::{FloatCounter, Reply, Version, parse_i64};
 use stdx::Wall;
 
 pub(crate) const COMMANDS: &[Command] = &[Command {
@@ -29,28 +29,28 @@ const NOT_INTEGER: &str = "is not an integer or out of range";
 const NOT_FLOAT: &str = "is not a valid float";
 
 #[derive(Clone, Copy)]
-enum Increment<'a> {
+enum Increment {
     Integer(i64),
-    /// As text, so that decimal fractions add up exactly.
-    Float(&'a [u8]),
+    Float(FloatCounter),
 }
 
-impl<'a> Increment<'a> {
-    fn parse(text: &'a [u8], is_float: bool) -> Outcome<Increment<'a>> {
+impl Increment {
+    fn parse(text: &[u8], is_float: bool) -> Outcome<Increment> {
         let invalid = |why| CommandError::Echo(format!("Increment {why}"));
         if !is_float {
             return parse_i64(text).map(Increment::Integer).ok_or_else(|| invalid(NOT_INTEGER));
         }
-        if parse_f64(text).ok_or_else(|| invalid(NOT_FLOAT))?.is_infinite() {
+        let by = FloatCounter::parse(text).ok_or_else(|| invalid(NOT_FLOAT))?;
+        if !by.is_finite() {
             return Err(CommandError::Other("BYFLOAT increment cannot be Infinity"));
         }
-        Ok(Increment::Float(text))
+        Ok(Increment::Float(by))
     }
 }
 
 #[derive(Default)]
 struct Options<'a> {
-    increment: Option<Increment<'a>>,
+    increment: Option<Increment>,
     lower: Option<&'a [u8]>,
     upper: Option<&'a [u8]>,
     /// A result beyond a bound becomes the bound; otherwise it changes nothing.
@@ -166,39 +166,36 @@ fn add_integer(ctx: &mut WriteCtx<'_>, key: &[u8], by: i64, options: &Options<'_
     Ok([new, applied])
 }
 
-fn add_float(ctx: &mut WriteCtx<'_>, key: &[u8], by: &[u8], options: &Options<'_>) -> Outcome<[Vec<u8>; 2]> {
-    const INFINITE: CommandError = CommandError::Other("applied increment would be Infinity");
-    let (lower, upper) = options.bounds(parse_f64, (f64::MIN, f64::MAX), NOT_FLOAT)?;
+fn add_float(
+    ctx: &mut WriteCtx<'_>,
+    key: &[u8],
+    by: FloatCounter,
+    options: &Options<'_>,
+) -> Outcome<[Vec<u8>; 2]> {
+    let largest = FloatCounter::largest();
+    let (lower, upper) = options.bounds(FloatCounter::parse, (-largest, largest), NOT_FLOAT)?;
     let deadline = options.deadline(ctx.now)?;
     let old = match ctx.get(key) {
-        None => b"0".to_vec(),
-        Some(entry) => {
-            let (string, mut buffer) = (string_of(&entry)?, [0; INTEGER_TEXT_BYTES_MAX]);
-            let text = string.as_bytes(&mut buffer);
-            parse_f64(text).ok_or(CommandError::NotFloat)?;
-            sum(text, b"0").ok_or(CommandError::Other("value cannot be Infinity"))?
-        }
+        None => FloatCounter::ZERO,
+        Some(entry) => FloatCounter::parse(string_of(&entry)?.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX]))
+            .ok_or(CommandError::NotFloat)?,
     };
-    let unbounded = sum(&old, by);
-    let overflow = if by.starts_with(b"-") { f64::NEG_INFINITY } else { f64::INFINITY };
-    let number = unbounded.as_deref().and_then(parse_f64).unwrap_or(overflow);
-    let new = match unbounded {
-        Some(text) if (lower..=upper).contains(&number) => text,
-        _ if options.saturates => {
-            let bound = if number < lower { options.lower } else { options.upper };
-            let widest = number.clamp(lower, upper).to_string();
-            sum(bound.unwrap_or(widest.as_bytes()), b"0").ok_or(INFINITE)?
-        }
-        _ => return Ok([old, b"0".to_vec()]),
+    if !old.is_finite() {
+        return Err(CommandError::Other("value cannot be Infinity"));
+    }
+    let new = match old + by {
+        sum if sum.is_finite() && (lower..=upper).contains(&sum) => sum,
+        _ if !options.saturates => return Ok([text_of(old)?, b"0".to_vec()]),
+        sum if sum <= lower => lower,
+        _ => upper,
     };
-    let negated = old.strip_prefix(b"-").map_or_else(|| [b"-", &old[..]].concat(), <[u8]>::to_vec);
-    let applied = sum(&new, &negated).ok_or(INFINITE)?;
-    options.store(ctx, key, &new, deadline);
-    Ok([new, applied])
+    let (value, applied) = (text_of(new)?, text_of(new + -old)?);
+    options.store(ctx, key, &value, deadline);
+    Ok([value, applied])
 }
 
-/// The sum of two valid numbers as INCRBYFLOAT writes it; `None` if it is not finite.
-fn sum(left: &[u8], right: &[u8]) -> Option<Vec<u8>> {
+fn text_of(number: FloatCounter) -> Outcome<Vec<u8>> {
     let mut text = Vec::new();
-    protocol::add_floats(left, right, &mut text).ok().map(|()| text)
+    number.format(&mut text).map_err(|_| CommandError::Other("applied increment would be Infinity"))?;
+    Ok(text)
 }
