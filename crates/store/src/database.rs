@@ -90,7 +90,7 @@ impl Database {
     /// An empty one whose keys are hashed under `hash_seed`.
     pub(crate) fn new(hash_seed: u64) -> Database {
         Database {
-            table: Table::new(),
+            table: Table::padded(),
             hash_seed,
             record_bytes: 0,
             deadlines: Deadlines::default(),

@@ -30,6 +30,11 @@ const RANDOM_TRIES_MAX: usize = 100;
 /// Homes walked in search of a record that is accepted.
 const RANDOM_WALK_MAX: usize = 16 * 1024;
 
+/// The fewest segments, and entries of the directory, that fill whole cache lines. The allocator aligns such blocks.
+const LINE_SEGMENTS: usize = 8;
+const LINE_ENTRIES: usize = 16;
+const _: () = assert!((LINE_SEGMENTS * size_of::<Segment>()).is_multiple_of(64));
+
 /// All records of one database.
 // What a look-up needs comes first, within one cache line.
 #[derive(Debug)]
@@ -56,6 +61,16 @@ impl Table {
             segment_bytes,
             index_bytes: 0,
         };
+        table.count_index();
+        table
+    }
+
+    /// A table whose index shares no cache line with other memory. Every request to a partition reads the index
+    /// of its keys, and every new key writes it, while other workers do the same in other partitions.
+    pub(crate) fn padded() -> Table {
+        let mut table = Table::new();
+        table.segments.reserve_exact(LINE_SEGMENTS - 1);
+        table.directory.reserve_exact(LINE_ENTRIES - 1);
         table.count_index();
         table
     }
@@ -300,7 +315,9 @@ impl Table {
         let index = self.index(mark);
         let depth = self.segments[index].depth();
         if depth == self.depth {
-            self.directory = self.directory.iter().flat_map(|&segment| [segment, segment]).collect();
+            let mut doubled = Vec::with_capacity(self.directory.capacity().max(2 * self.directory.len()));
+            doubled.extend(self.directory.iter().flat_map(|&segment| [segment, segment]));
+            self.directory = doubled;
             self.depth += 1;
         }
         let upper = self.segments[index].split(mark_of_key);

@@ -94,8 +94,6 @@ fn alone(context: &Context, program: &Path) -> Result<Report> {
     let sets: Vec<String> =
         (0..CACHED_KEYS).map(|number| format!("SET old:{number} value EX 1000")).collect();
     sets.chunks(500).try_for_each(|sets| count.send(0, &sets.join("; ")))?;
-    // One worker has made all tables, so those of two partitions may be neighbours, as may two records.
-    count.sharers_min = WORKERS;
     count.check("below maxmemory", STRINGS)?;
     count.fill()?;
     let before = count.clients[0].figure("stats", "evicted_keys")?;

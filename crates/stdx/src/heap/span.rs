@@ -18,6 +18,8 @@ const STEP_BYTES: u32 = 64 << 10;
 const OFFER_BYTES: u32 = 16 << 10;
 /// Less room above the top is not worth splitting a huge page.
 const PURGED_BYTES_MIN: u32 = 2 * STEP_BYTES;
+/// Blocks up to this size lie in one or two cache lines, which they share with their neighbours.
+const LINE_BYTES: u32 = 64;
 
 /// The header of a span.
 #[repr(C, align(64))]
@@ -40,6 +42,8 @@ pub(super) struct Span {
     limit: AtomicU32,
     freed_since_offer: AtomicU32,
     purges: AtomicU32,
+    /// The place of the newest block of at most [`LINE_BYTES`].
+    newest_small: AtomicU32,
     blocks: UnsafeCell<Blocks>,
 }
 
@@ -71,6 +75,7 @@ impl Span {
                 limit: 0.into(),
                 freed_since_offer: 0.into(),
                 purges: 0.into(),
+                newest_small: u32::MAX.into(),
                 blocks: Blocks::new(base).into(),
             });
         }
@@ -212,8 +217,33 @@ impl Locked<'_> {
         };
         span.live.store(span.live.load(Relaxed) + size, Relaxed);
         span.top.store(self.blocks().top(), Relaxed);
+        if size <= LINE_BYTES {
+            span.newest_small.store(at, Relaxed);
+        }
         // SAFETY: the block lies within the span.
         Some(unsafe { span.base.add(at as usize + TAG_BYTES) })
+    }
+
+    /// Like [`Locked::allocate`], for a thread that takes the span over. Its block and the newest of the former
+    /// user are likely to be used at the same time, so they get different cache lines if there is room.
+    pub(super) fn allocate_first(&mut self, thread: usize, size: u32) -> Option<NonNull<u8>> {
+        if size > LINE_BYTES || self.0.is_used_by(thread) {
+            return self.allocate(size);
+        }
+        self.allocate_away_from(self.0.newest_small.load(Relaxed), size).or_else(|| self.allocate(size))
+    }
+
+    /// Holds the blocks that are too near `other` until one is not: at most 16 of the smallest.
+    fn allocate_away_from(&mut self, other: u32, size: u32) -> Option<NonNull<u8>> {
+        let block = self.allocate(size)?;
+        let offset = (block.addr().get() % SPAN_BYTES) as u32;
+        if offset.abs_diff(other) >= 2 * LINE_BYTES {
+            return Some(block);
+        }
+        let further = self.allocate_away_from(other, size);
+        // SAFETY: the block was made above with this size, and is not handed out.
+        unsafe { self.free(offset, size) };
+        further
     }
 
     /// Raises the limit so that a block fits above the top, unless the span ends before.

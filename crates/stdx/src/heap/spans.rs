@@ -88,7 +88,7 @@ impl Spans {
         (next..len).chain(0..next).take(SEARCHED_MAX).find_map(|index| {
             cursor.searched.set(index + 1);
             let span = self.get(index).filter(|span| span.take_offer(size))?;
-            Some((span, span.try_lock()?.allocate(size)?))
+            Some((span, span.try_lock()?.allocate_first(ptr::from_ref(cursor).addr(), size)?))
         })
     }
 
@@ -100,7 +100,7 @@ impl Spans {
                 let mut tries = (0..SPINS_MAX).inspect(|_| std::hint::spin_loop());
                 if let Some(mut locked) = tries.find_map(|_| span.try_lock()) {
                     locked.grow(size);
-                    if let Some(block) = locked.allocate(size) {
+                    if let Some(block) = locked.allocate_first(grower, size) {
                         return (span, block);
                     }
                 }

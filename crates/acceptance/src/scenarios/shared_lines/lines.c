@@ -18,15 +18,12 @@
 #include "pub_tool_stacktrace.h"
 #include "pub_tool_threadstate.h"
 
-enum { LINE_BITS = 6, THREADS_MAX = 512, WORKERS_MAX = 8, FRAMES = 10 };
-/* A worker that fetched a line less than once in this many writes does not count as using it. */
-enum { WRITES_PER_FETCH_MAX = 32 };
+enum { LINE_BITS = 6, THREADS_MAX = 512, FRAMES = 10 };
 
 typedef struct Line {
     struct Line *next;
     UWord number;
-    UInt holders; /* workers, as bits */
-    UInt fetches[WORKERS_MAX];
+    UInt users, holders; /* workers, as bits */
     UInt writes;
     Addr frames[FRAMES]; /* of the last write that was counted */
 } Line;
@@ -57,7 +54,6 @@ static void switch_to(ThreadId id, ULong blocks) {
 
 static void enter_tick(Addr sp) {
     if (!running->bit) {
-        tl_assert(workers < WORKERS_MAX);
         running->bit = 1u << workers++;
         running->stack_bytes = VG_(thread_get_stack_size)(running - threads);
         running->stack_start = VG_(thread_get_stack_max)(running - threads) - running->stack_bytes;
@@ -82,14 +78,13 @@ static void touch(Addr address, UWord bytes, UWord is_write) {
             line->number = number;
             VG_(HT_add_node)(lines, line);
         }
-        if (is_write ? line->holders != running->bit : !(line->holders & running->bit))
-            line->fetches[__builtin_ctz(running->bit)]++;
         if (is_write && line->holders & ~running->bit) {
             line->writes++;
             line->holders = 0;
             VG_(get_StackTrace)(running - threads, line->frames, FRAMES, NULL, NULL, 0);
         }
         line->holders |= running->bit;
+        line->users |= running->bit;
     }
 }
 
@@ -162,10 +157,7 @@ static Bool answer(ThreadId id, UWord *request, UWord *result) {
     for (Line *line; (line = VG_(HT_Next)(lines));) {
         /* A single write is memory that changes its owner. */
         if (line->writes < 2) continue;
-        Int users = 0;
-        for (UInt at = 0; at < workers; at++)
-            users += line->fetches[at] * WRITES_PER_FETCH_MAX >= line->writes;
-        VG_(gdb_printf)("%u %d ", line->writes, users);
+        VG_(gdb_printf)("%u %d ", line->writes, __builtin_popcount(line->users));
         const HChar *name;
         for (Int at = 0; at < FRAMES; at++)
             if (VG_(get_fnname)(VG_(current_DiEpoch)(), line->frames[at], &name))
