@@ -5,7 +5,7 @@
 //! back with less than it had. So a node that has kept its copies waits until, for each of them:
 //!
 //! - another holder has renewed its lease; or
-//! - another holder is back with a copy that is as new, by epoch and sequence; or
+//! - another holder is back with a copy that is as new, by epoch and sequence, and is not giving it up; or
 //! - all holders have been failed over, and the others are back with older copies or have had their time.
 //!
 //! It registers without the copies that another holder has newer. Only in-sync holders are compared: any
@@ -57,6 +57,8 @@ struct Asker {
     at: Mono,
     /// It has to wait.
     waits: bool,
+    /// When it was last allowed to register. The map shows that only once Raft has committed it.
+    granted_at: Option<Mono>,
 }
 
 /// What becomes of one copy of a returning node.
@@ -69,6 +71,11 @@ enum Verdict {
 }
 
 impl Asker {
+    /// Whether its registration may be on its way, which gives its copies up.
+    fn is_registering(&self, now: Mono) -> bool {
+        self.granted_at.is_some_and(|at| now.since(at) < ASKS_WITHIN)
+    }
+
     fn position(&self, partition: PartitionId) -> Option<Seq> {
         Some(self.positions.as_ref()?.get(&partition).copied().unwrap_or_default())
     }
@@ -113,6 +120,7 @@ impl Returning {
             since: now,
             at: now,
             waits: false,
+            granted_at: None,
         });
         let (mut offered, mut absent) = (asker.copies.clone(), BTreeSet::new());
         let mut waits = false;
@@ -142,6 +150,9 @@ impl Returning {
         }
         let needs_positions = asker.positions.is_none();
         (asker.at, asker.waits) = (now, waits);
+        if !waits {
+            asker.granted_at = Some(now);
+        }
         self.askers.insert(member.node, asker);
         match waits {
             true => Admission::Deferred { needs_positions, absent },
@@ -179,7 +190,8 @@ impl Returning {
         }
         if others.iter().any(|other| other.is_alive()) {
             // Registering gives the copy up. If it is the best, the others have to register or fail first.
-            return if best.is_some_and(|best| best.is_eq()) { Verdict::Offer } else { Verdict::Wait };
+            let is_kept = rivals.iter().any(|rival| order(rival).is_eq() && !rival.is_registering(now));
+            return if is_kept { Verdict::Offer } else { Verdict::Wait };
         }
         // Registering continues with this copy, and voids the others. Two that agree are proof enough.
         let is_expected = |other: &&Member| {

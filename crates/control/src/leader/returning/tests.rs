@@ -121,3 +121,15 @@ fn an_absent_holder_is_waited_for_longer_while_it_loads() {
         assert_eq!(outage.in_sync(), [ONE]);
     }
 }
+
+#[test]
+fn two_equal_copies_are_not_given_up_for_each_other() {
+    let mut outage = Outage::new();
+    outage.map.apply(&MapCommand::Register { member: member(NodeId(3)) });
+    outage.map.assignments[0].in_sync.push(NodeId(3));
+    let committed = outage.map.clone();
+    assert!(!outage.ask(ONE, at(1, 9)));
+    assert!(outage.ask(TWO, at(1, 9)));
+    outage.map = committed;
+    assert!(!outage.ask(ONE, at(1, 9)), "only the third copy would be left, and its disk may be lost");
+}
