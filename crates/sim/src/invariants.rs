@@ -6,7 +6,6 @@
 
 use crate::world::World;
 use cluster::ClusterMap;
-use effect::Effect;
 use node::Shared;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -137,10 +136,7 @@ fn content(shared: &Shared, partition: PartitionId) -> Vec<String> {
         Ok(pieces) => pieces,
         Err(missing) => return vec![format!("{missing:?}")],
     };
-    // For keys with a TTL, one replica may be a moment ahead.
-    let lasts =
-        |effect: &Result<Effect<'_>, _>| !matches!(effect, Ok(Effect::SetString { expire_at: Some(_), .. }));
-    let effects = pieces.iter().flat_map(|piece| effect::decode(piece)).filter(lasts);
+    let effects = pieces.iter().flat_map(|piece| effect::decode(piece));
     let mut effects: Vec<String> = effects.map(|effect| format!("{effect:?}")).collect();
     effects.sort_unstable();
     effects

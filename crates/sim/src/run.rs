@@ -111,6 +111,10 @@ fn phases(world: &mut World) -> Result<(), String> {
     if !world.read_all(ANSWERS_WITHIN) {
         return Err(format!("a key cannot be read: {}", state(world)));
     }
+    // Keys go on expiring, so a removal may be on its way to a replica.
+    if !world.until(ANSWERS_WITHIN, |world| is_whole(world, world.setup.nodes)) {
+        return Err(format!("replicas do not catch up: {}", state(world)));
+    }
     world.compare_copies();
     if world.setup.skews_clocks {
         world.run_with_skewed_clocks();
