@@ -7,6 +7,7 @@ use cluster::{Assignment, FeatureLevel, MapCommand};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::core::Core;
@@ -93,9 +94,22 @@ impl Core {
         self.are_all_stopping.store(matches!(answer, Ok(Answer::AllAreStopping)), Ordering::Relaxed);
         match answer {
             Ok(answer) => !matches!(answer, Answer::Refused(_)),
-            // An election may be under way, and the missing copies may need this node's vote.
-            Err(_) => self.awaited_copies() == 0,
+            // The next leader may commit a change that this node has not seen, and need its vote for new copies.
+            Err(_) => !self.may_stay_in_sync() || !self.can_elect().await,
         }
+    }
+
+    /// Whether a majority of the voters is still running.
+    async fn can_elect(&self) -> bool {
+        let (map, voters) = (self.raft.map(), self.raft.status().voters);
+        let mut probes = JoinSet::new();
+        for member in voters.iter().filter(|node| **node != self.me.node).filter_map(|node| map.member(*node))
+        {
+            let target = self.target_of(member.node, member.http);
+            probes.spawn(self.peers.ask(target, &Request::Probe, NOTICE_PERIOD + self.round_trip()));
+        }
+        let others = probes.join_all().await.iter().filter(|answer| answer.is_ok()).count();
+        2 * (others + usize::from(voters.contains(&self.me.node))) > voters.len()
     }
 
     /// Tells every leader from now on that this node is stopping.
