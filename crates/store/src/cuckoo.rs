@@ -182,7 +182,7 @@ impl CuckooFilter {
                 return grown;
             }
             Step::Shrunk(sub_filter) => self.sub_filters.push(*sub_filter),
-            Step::Deleted => self.deleted -= 1,
+            Step::Deleted => self.deleted = self.deleted.wrapping_sub(1),
         }
         None
     }
@@ -241,7 +241,7 @@ impl CuckooFilter {
             sub_filter.remove(place, &mut |slot| note(Step::Written(index, slot)))
         });
         if removed {
-            self.deleted += 1;
+            self.deleted = self.deleted.wrapping_add(1);
             note(Step::Deleted);
             self.shrink(note);
         }
@@ -258,10 +258,10 @@ impl CuckooFilter {
         self.buckets() * SLOTS as u64
     }
 
-    /// Incremented by every insert or delete that changes the filter.
+    /// Incremented by every insert or delete that changes the filter. It wraps around.
     pub fn revision(&self) -> u64 {
         // An insert adds an item; a delete takes one and is counted.
-        self.items() + 2 * self.deleted
+        self.items().wrapping_add(self.deleted.wrapping_mul(2))
     }
 
     /// Bytes that the filter takes on the heap.

@@ -280,7 +280,7 @@ impl FilterMut<'_> {
     /// Of the changes that start at `revision`, one revision each, those not yet applied; none if earlier
     /// changes are missing.
     fn not_made<'h>(&self, revision: u64, hashes: Hashes<'h>) -> impl Iterator<Item = u64> + use<'h> {
-        let made = self.filter.revision().checked_sub(revision).unwrap_or(u64::MAX);
+        let made = self.filter.revision().wrapping_sub(revision);
         hashes.iter().skip(usize::try_from(made).unwrap_or(usize::MAX))
     }
 }

@@ -78,3 +78,21 @@ fn a_learner_gets_whole_filters_under_writes() {
         cluster.check(client, &format!("CF.EXISTS {{{key}}}7 {}", "x".repeat(100)), "(1)");
     }
 }
+
+#[test]
+fn a_loaded_filter_stays_valid_whatever_its_count_of_deletes() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let client = cluster.connect(0);
+    for deleted in [1 << 60, u64::MAX / 2, u64::MAX] {
+        let header = [&b"\x01\x09\x01\x01\0"[..], &u64::to_le_bytes(deleted), b"\x02\0\0\0"].concat();
+        cluster.check(client, "FLUSHALL", "OK");
+        for (iterator, chunk) in [(&b"1"[..], &header[..]), (b"10", &[0; 9])] {
+            cluster.send_words(client, &[b"CF.LOADCHUNK", b"a", iterator, chunk]);
+            assert!(!cluster.wait(client).is_error());
+        }
+        for command in ["CF.ADD a x", "CF.ADD a y", "CF.DEL a x", "COPY a {a}b", "CF.EXISTS {a}b y"] {
+            cluster.check(client, command, "(1)");
+        }
+        assert!(!cluster.call(client, "CF.INFO a").is_error());
+    }
+}

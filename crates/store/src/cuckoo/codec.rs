@@ -13,8 +13,6 @@ use crate::FilterDecodeError;
 pub(crate) const FORMAT: u8 = 1;
 /// Bytes that give a sub-filter's number of buckets.
 const COUNT_BYTES: usize = size_of::<u32>();
-/// Limit of the delete counter: never reached in practice, and far from overflow.
-const DELETED_MAX: u64 = 1 << 60;
 
 impl CuckooFilter {
     /// Bytes that [`CuckooFilter::encode`] appends.
@@ -136,10 +134,8 @@ impl Header {
             return Err(FilterDecodeError::Invalid("number of sub-filters"));
         }
         let expansion = u16::from_le_bytes(array(input)?);
+        // Any count is valid: one at a limit would make the filter unreadable with its next delete.
         let deleted = u64::from_le_bytes(array(input)?);
-        if deleted > DELETED_MAX {
-            return Err(FilterDecodeError::Invalid("number of deletes"));
-        }
         let mut buckets: Vec<u32> = Vec::with_capacity(sub_filters);
         let mut total = 0u64;
         for _ in 0..sub_filters {
