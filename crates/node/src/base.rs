@@ -27,7 +27,7 @@ pub(crate) use self::key_location::KeyLocation;
 pub(crate) use self::merge::{ScanPlan, merge_parts};
 pub(crate) use self::platform::Limits;
 pub(crate) use self::proposal::{ProposalOutcome, difference};
-pub(crate) use self::reply_to::{Delivery, Owner, ReplyTo, wakes};
+pub(crate) use self::reply_to::{Delivery, Owner, ReplyTo, Wake, wakes};
 pub(crate) use self::slab::{IdHasher, Slab, SlabId};
 pub(crate) use self::stats::{Counter, Stats, denied};
 pub(crate) use self::subscriptions::{Outgoing, Published, Subscriber};

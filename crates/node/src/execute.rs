@@ -17,7 +17,7 @@ pub(crate) use self::participant::Stop;
 pub(crate) use self::script::{INLINE_MAX, LockSet, Prepared, Rules, Runner, ScriptCall, Suspended};
 
 use crate::base::transaction_id::Mode;
-use crate::base::{KeyLocation, Limits, Outgoing, Published, ReplyTo, Stats};
+use crate::base::{KeyLocation, Limits, Outgoing, Published, ReplyTo, Stats, Wake};
 use crate::partition::{ALL_KEYS, Locked, LockedState, PartitionLocks, Refusal, State};
 use crate::shared::Shared;
 use crate::shared::telemetry::logged_arguments;
@@ -90,7 +90,7 @@ pub(crate) struct Executor<'a> {
     /// ACL denials in scripts.
     pub(crate) refused: &'a mut Vec<Refused>,
     /// Blocked clients that may find data now.
-    pub(crate) woken: &'a mut Vec<ReplyTo>,
+    pub(crate) woken: &'a mut Vec<Wake>,
     /// Whether hits and misses are counted.
     pub(crate) counts_lookups: bool,
     /// The limits that a new stream gets.
@@ -538,7 +538,9 @@ impl<'a> Executor<'a> {
             executed.garbage.push(state.store.take_garbage());
         }
         if !state.blocked.is_empty() {
+            let before = self.woken.len();
             state.wake_blocked(self.wall, self.woken);
+            executed.gates += state.blocked.await_moves(&self.woken[before..], self.reply_to);
         }
         // A new record is later than everything that the command read.
         counter

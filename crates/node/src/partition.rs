@@ -47,7 +47,7 @@ use self::running_invalidations::RunningInvalidations;
 use self::stop::Stopped;
 use self::unpersisted::Unpersisted;
 use self::watched_keys::Watches;
-use crate::base::ReplyTo;
+use crate::base::{ReplyTo, Wake};
 use commands::context::Touched;
 use effect::RecordBuilder;
 use replication::{ChunkSource, Follower, FollowerStage, Message, Primary};
@@ -162,7 +162,7 @@ pub(crate) struct RoleChange {
     /// Replies whose writes are committed after all.
     pub(crate) released: Vec<ReplyTo>,
     /// Blocked clients that have to retry at the new primary.
-    pub(crate) woken: Vec<ReplyTo>,
+    pub(crate) woken: Vec<Wake>,
     /// Data to drop.
     pub(crate) garbage: Option<Garbage>,
     /// Whether there is something to send.

@@ -48,7 +48,19 @@ pub(crate) enum Delivery {
     },
 }
 
-/// The empty delivery that makes a blocked client retry when there may be data.
-pub(crate) fn wakes(reply_to: ReplyTo) -> (ReplyTo, Delivery) {
-    (reply_to, Delivery::Bytes(Vec::new()))
+/// What the blocked clients of a key let go on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Wake {
+    /// A blocked client that may find data, or a worker that has held commands back.
+    Waiter(ReplyTo),
+    /// The reply of a write, now that the client which it has woken has moved its element.
+    Writer(ReplyTo),
+}
+
+/// The delivery for it. An empty reply tells a waiter to try again.
+pub(crate) fn wakes(wake: Wake) -> (ReplyTo, Delivery) {
+    match wake {
+        Wake::Waiter(reply_to) => (reply_to, Delivery::Bytes(Vec::new())),
+        Wake::Writer(reply_to) => (reply_to, Delivery::Released),
+    }
 }

@@ -29,6 +29,8 @@ impl Executor<'_> {
         if is_ready && blocking.takes.is_none() && blocking.wants_token.is_none() {
             return Ok(true);
         }
+        let mut client = client.clone();
+        client.moves = command.key_positions(args).count() > command.awaited().key_positions(args).count();
         self.each_key(command, args, &mut states, |executor, state, place, key| {
             state.blocked.add(place, key, client.clone());
             if is_ready {

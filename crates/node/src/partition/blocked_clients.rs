@@ -8,7 +8,8 @@
 //! A woken client fetches its data itself, which may take a round trip. Until then it has a *reservation*:
 //! other commands on the key wait as for a lock, so they find what they would if the client had been served
 //! as part of the write. Woken clients wait for older ones. A reservation ends with the client's attempt,
-//! with its cancel, or after a few sweeps; the next client is woken in the same step.
+//! with its cancel, or after a few sweeps; the next client is woken in the same step. The destination of a
+//! BLMOVE may be on another node and has no reservation, so the writer's reply waits for the move.
 //!
 //! The periodic sweep also notices what no write announces: a lease that has run out, or an entry that has
 //! become claimable. The queues are under the partition's lock and do not migrate: when this node stops being
@@ -20,7 +21,7 @@ mod tests;
 
 use self::queue::{Queue, Reservation, View};
 use crate::base::transaction_id::Mode;
-use crate::base::{Owner, ReplyTo, SlabId, TransactionId};
+use crate::base::{Owner, ReplyTo, SlabId, TransactionId, Wake};
 use crate::partition::State;
 use crate::partition::running_invalidations::Target;
 use commands::context::{TOUCHED_ALL, Touched};
@@ -89,6 +90,8 @@ pub(crate) struct Client {
     key: Option<ClientKey>,
     /// What it pops.
     take: Option<Take>,
+    /// Whether it pushes that to another key.
+    pub(crate) moves: bool,
     /// The consumer group that it reads for.
     group: Option<Arc<[u8]>>,
     /// The least idle time of the pending entries that it claims.
@@ -115,6 +118,7 @@ impl Client {
             reply_to,
             key: ClientKey::of(reply_to, tag),
             take: blocking.takes.map(|take| take(args)),
+            moves: false,
             group: consuming.map(|it| it.group.into()),
             claim: consuming.and_then(|it| it.claim),
             kind: blocking.kind,
@@ -139,6 +143,19 @@ impl BlockedClients {
     pub(crate) fn keys(&self) -> (u64, u64) {
         let is_missed = |queue: &&Queue| queue.clients().iter().any(|client| client.kind.is_none());
         (self.queues.len() as u64, self.queues.values().filter(is_missed).count() as u64)
+    }
+
+    /// Whether a client waits to move an element of this key.
+    pub(crate) fn has_mover(&self, place: Place) -> bool {
+        self.queues.get(&place).is_some_and(|queue| {
+            queue.clients().iter().any(|client| client.moves && client.reservation.is_none())
+        })
+    }
+
+    /// Makes a write's reply wait for the clients that it has `woken` to move elements; returns how many.
+    pub(crate) fn await_moves(&mut self, woken: &[Wake], writer: ReplyTo) -> u32 {
+        let places = self.reserved.iter().take_while(|_| !woken.is_empty());
+        places.filter_map(|place| Some(self.queues.get_mut(place)?.await_moves(woken, writer))).sum()
     }
 
     /// One more client waits for a key.
@@ -243,8 +260,19 @@ impl State {
         }
     }
 
+    /// Whether the commit of a prepared transaction may wake a client that moves an element.
+    #[inline]
+    pub(crate) fn will_wake_mover(&self, id: TransactionId, now: Wall) -> bool {
+        let wakes = |&Touched { place, .. }: &Touched| {
+            self.blocked.has_mover(place)
+                && self.store.peek(place.0, self.blocked.queues[&place].key(), place.1, now).is_some()
+        };
+        !self.blocked.is_empty()
+            && self.branches.open.iter().any(|it| it.id == id && it.touched().iter().any(wakes))
+    }
+
     /// Wakes the clients of changed keys that may find data now.
-    pub(crate) fn wake_blocked(&mut self, now: Wall, woken: &mut Vec<ReplyTo>) {
+    pub(crate) fn wake_blocked(&mut self, now: Wall, woken: &mut Vec<Wake>) {
         let mut changed = std::mem::take(&mut self.blocked.changed);
         let view = View { store: &self.store, now };
         for place in changed.drain(..) {
@@ -255,14 +283,14 @@ impl State {
     }
 
     /// A transaction has released its locks.
-    pub(crate) fn wake_blocked_on_unlocked(&mut self, now: Wall, woken: &mut Vec<ReplyTo>) {
+    pub(crate) fn wake_blocked_on_unlocked(&mut self, now: Wall, woken: &mut Vec<Wake>) {
         for place in std::mem::take(&mut self.blocked.locked) {
             self.wake_blocked_on(place, now, woken);
         }
     }
 
     /// Wakes the clients for what a key holds already, as soon as it is not locked.
-    pub(crate) fn wake_blocked_on(&mut self, place: Place, now: Wall, woken: &mut Vec<ReplyTo>) {
+    pub(crate) fn wake_blocked_on(&mut self, place: Place, now: Wall, woken: &mut Vec<Wake>) {
         // A locked key may show data that is not committed.
         if self.branches.locks.is_locked(place.1) {
             self.blocked.locked.extend(self.blocked.queues.contains_key(&place).then_some(place));
@@ -274,18 +302,12 @@ impl State {
     }
 
     /// Removes a client that has made its attempt from a key's queue.
-    pub(crate) fn end_attempt(
-        &mut self,
-        place: Place,
-        client: ClientKey,
-        now: Wall,
-        woken: &mut Vec<ReplyTo>,
-    ) {
+    pub(crate) fn end_attempt(&mut self, place: Place, client: ClientKey, now: Wall, woken: &mut Vec<Wake>) {
         self.dequeue(place, |other| other.key == Some(client), now, woken);
     }
 
     /// Like [`State::end_attempt`], for the attempts of a transaction that has committed.
-    pub(crate) fn end_attempts_of(&mut self, id: TransactionId, now: Wall, woken: &mut Vec<ReplyTo>) {
+    pub(crate) fn end_attempts_of(&mut self, id: TransactionId, now: Wall, woken: &mut Vec<Wake>) {
         let attempts: Vec<_> = self.blocked.attempts.extract_if(.., |attempt| attempt.0 == id).collect();
         for (_, place, client) in attempts {
             self.end_attempt(place, client, now, woken);
@@ -293,13 +315,7 @@ impl State {
     }
 
     /// Removes the client of this await from a key's queue.
-    pub(crate) fn cancel_await(
-        &mut self,
-        place: Place,
-        reply_to: ReplyTo,
-        now: Wall,
-        woken: &mut Vec<ReplyTo>,
-    ) {
+    pub(crate) fn cancel_await(&mut self, place: Place, reply_to: ReplyTo, now: Wall, woken: &mut Vec<Wake>) {
         self.dequeue(place, |client| client.reply_to == reply_to, now, woken);
     }
 
@@ -309,7 +325,7 @@ impl State {
         worker: u16,
         link: SlabId,
         now: Wall,
-        woken: &mut Vec<ReplyTo>,
+        woken: &mut Vec<Wake>,
     ) {
         let is_lost = |it: &Client| (it.reply_to.worker, it.reply_to.owner) == (worker, Owner::Link(link));
         for place in self.blocked.places() {
@@ -319,7 +335,7 @@ impl State {
     }
 
     /// Ends old reservations, and wakes clients for whatever they could find.
-    pub(crate) fn sweep_blocked(&mut self, now: Wall, woken: &mut Vec<ReplyTo>) {
+    pub(crate) fn sweep_blocked(&mut self, now: Wall, woken: &mut Vec<Wake>) {
         self.blocked.attempts.retain(|(id, ..)| self.branches.has(*id));
         for place in self.blocked.places() {
             // The woken clients of a locked key may be waiting for the lock.
@@ -331,18 +347,12 @@ impl State {
     }
 
     /// Dequeues all clients.
-    pub(crate) fn wake_all_blocked(&mut self, woken: &mut Vec<ReplyTo>) {
+    pub(crate) fn wake_all_blocked(&mut self, woken: &mut Vec<Wake>) {
         std::mem::take(&mut self.blocked).queues.into_values().for_each(|queue| queue.dissolve(woken));
         self.refresh_access_state();
     }
 
-    fn dequeue(
-        &mut self,
-        place: Place,
-        is_it: impl Fn(&Client) -> bool,
-        now: Wall,
-        woken: &mut Vec<ReplyTo>,
-    ) {
+    fn dequeue(&mut self, place: Place, is_it: impl Fn(&Client) -> bool, now: Wall, woken: &mut Vec<Wake>) {
         let view = View { store: &self.store, now };
         self.blocked.change(place, |queue| {
             if queue.remove(is_it, woken) {

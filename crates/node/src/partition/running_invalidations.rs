@@ -4,7 +4,7 @@
 //! partition that the first had not reached. So such commands wait for it, and take effect after the
 //! invalidation. Correctness never depends on that: when a hold ends early, further passes catch what it missed.
 
-use crate::base::{Owner, ReplyTo};
+use crate::base::{Owner, ReplyTo, Wake};
 use crate::partition::State;
 use commands::{Args, Command, Flags, Run};
 use smallvec::SmallVec;
@@ -123,16 +123,17 @@ impl State {
     }
 
     /// An invalidation has made a later pass. `woken` gets the workers that are to retry.
-    pub(crate) fn end_invalidation(&mut self, target: &Target, woken: &mut Vec<ReplyTo>) {
+    pub(crate) fn end_invalidation(&mut self, target: &Target, woken: &mut Vec<Wake>) {
         // Equal invalidations need not be told apart: as many holds remain as second passes are to come.
         let all = &mut *self.running_invalidations;
         let Some(at) = all.running.iter().position(|(other, _)| **other == *target) else { return };
         all.running.remove(at);
-        woken.extend(all.held_workers.drain(..).map(|worker| ReplyTo {
-            worker,
-            owner: Owner::Retry,
-            slot: 0,
-        }));
+        woken.extend(
+            all.held_workers
+                .drain(..)
+                .map(|worker| ReplyTo { worker, owner: Owner::Retry, slot: 0 })
+                .map(Wake::Waiter),
+        );
         self.note_fewer_invalidations();
     }
 

@@ -186,8 +186,8 @@ impl Shared {
         for reply_to in change.released {
             mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Released));
         }
-        for reply_to in change.woken {
-            mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Bytes(Vec::new())));
+        for (reply_to, delivery) in change.woken.into_iter().map(crate::base::wakes) {
+            mail[usize::from(reply_to.worker)].push((reply_to, delivery));
         }
         change.garbage.into_iter().for_each(|garbage| self.free(garbage));
     }

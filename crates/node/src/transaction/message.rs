@@ -96,6 +96,8 @@ pub(crate) struct Header {
     /// It was in use before this round.
     pub(crate) is_continued: bool,
     pub(crate) read_time: Option<ReadTime>,
+    /// Of a commit: a client waits for the response.
+    pub(crate) is_awaited: bool,
 }
 
 /// What `TIME` has answered the scripts of a transaction.
@@ -120,6 +122,7 @@ impl Header {
             uses_time: false,
             is_continued: false,
             read_time: None,
+            is_awaited: false,
         }
     }
 
@@ -134,8 +137,14 @@ impl Header {
         bytes[0] = place_in(&KINDS, self.kind);
         bytes[1..17].copy_from_slice(&self.id.to_bytes());
         bytes[17..25].copy_from_slice(&self.age_us.to_le_bytes());
-        bytes[25] =
-            bits([self.holds_locks, self.has_all_locks, self.needs_room, self.uses_time, self.is_continued]);
+        bytes[25] = bits([
+            self.holds_locks,
+            self.has_all_locks,
+            self.needs_room,
+            self.uses_time,
+            self.is_continued,
+            self.is_awaited,
+        ]);
         let millis = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX).to_le_bytes();
         bytes[26..30].copy_from_slice(&millis(self.patience));
         bytes[30..HEADER_BYTES].copy_from_slice(&millis(self.elapsed));
@@ -159,7 +168,7 @@ impl Header {
             }
             _ => return None,
         };
-        let [holds_locks, has_all_locks, needs_room, uses_time, is_continued] = flags_of(*flags);
+        let [holds_locks, has_all_locks, needs_room, uses_time, is_continued, is_awaited] = flags_of(*flags);
         let time = |millis: [u8; 4]| Duration::from_millis(u32::from_le_bytes(millis).into());
         Some(Header {
             kind: *KINDS.get(usize::from(*kind))?,
@@ -173,6 +182,7 @@ impl Header {
             uses_time,
             is_continued,
             read_time,
+            is_awaited,
         })
     }
 }
@@ -369,6 +379,16 @@ impl Response<'_> {
         bytes[1..DONE_BYTES].copy_from_slice(&nanos.to_le_bytes());
     }
 
+    /// From feature level 8: adds to a completed prepare that the commit will wake a client that moves an element.
+    pub(crate) fn announce_move(bytes: &mut [u8]) {
+        bytes[0] = b'M';
+    }
+
+    /// Whether [`Response::announce_move`] has marked it.
+    pub(crate) fn announces_move(bytes: &[u8]) -> bool {
+        bytes.starts_with(b"M")
+    }
+
     pub(crate) fn refusal(refused: Refused) -> Vec<u8> {
         match refused {
             Refused::Conflict(conflict) => [&b"x"[..], &conflict.to_bytes()].concat(),
@@ -391,7 +411,7 @@ impl Response<'_> {
 
     pub(crate) fn decode(bytes: &[u8]) -> Response<'_> {
         let refused = match bytes {
-            [code @ (b'C' | b'D'), rest @ ..] => {
+            [code @ (b'C' | b'D' | b'M'), rest @ ..] => {
                 let Some((nanos, results)) = rest.split_first_chunk() else { return Response::Unknown };
                 let unchanged_for = Duration::from_nanos(u64::from_le_bytes(*nanos));
                 return Response::Done { is_committed: *code == b'C', unchanged_for, results };

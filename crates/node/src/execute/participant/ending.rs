@@ -8,6 +8,7 @@ use crate::execute::{Executed, Executor, Stop};
 use crate::partition::{ALL_KEYS, LockedState, State, Vote, Votes};
 use crate::transaction::message::{End, Kind, Response, decode_partitions};
 use crate::wire::Route;
+use cluster::FeatureLevel;
 use std::time::Duration;
 use stdx::{PartitionId, planted};
 
@@ -35,10 +36,15 @@ impl Executor<'_> {
             }
             _ => self.commit_branches(id, &mut states),
         };
+        let wakes_mover = states.iter().any(|(_, state)| state.will_wake_mover(id, self.wall))
+            && self.routing.map.feature_level() >= FeatureLevel::V0_2;
         let has_stopped = states.iter().any(|(_, state)| state.is_stopped());
         drop(states);
         let executed = self.finish(locked, executed);
         Response::complete(&mut step.out, is_committed, unchanged_for);
+        if wakes_mover {
+            Response::announce_move(&mut step.out);
+        }
         if executed.lease_lost || has_stopped {
             // Reads may be stale by now, and writes may or may not survive.
             step.out.clear();
@@ -137,10 +143,10 @@ impl Executor<'_> {
     }
 
     /// Commits the prepared branches. Returns how many commits to wait for; `None` if not primary of all.
-    pub(crate) fn commit(&mut self, id: TransactionId, routes: &[Route]) -> Option<u32> {
+    pub(crate) fn commit(&mut self, id: TransactionId, routes: &[Route], is_awaited: bool) -> Option<u32> {
         let (mut gates, mut is_whole) = (0, true);
         // With `acks primary`, WAIT counts the replicas that do not lag.
-        self.defers_replication = self.shared.config.wait_for_in_sync;
+        self.defers_replication = self.shared.config.wait_for_in_sync && !is_awaited;
         for route in routes {
             let is_done = self.at_primary(*route, |executor, partition, state| {
                 let mut states = [(partition, state)];
@@ -151,8 +157,9 @@ impl Executor<'_> {
                     states[0].1.trust_last_record();
                     states[0].1.change_times.stamp(|| executor.shared.clock.mono());
                 }
-                if executed.gates == 0 {
-                    executed.gates = executor.gate_last(states[0].1);
+                // Without that setting, it waits at most for woken clients so far.
+                if executed.gates == 0 || !executor.waits_for_replicas {
+                    executed.gates += executor.gate_last(states[0].1);
                 }
                 gates += executed.gates;
                 // The others must keep their outcome records for this partition's next primary.

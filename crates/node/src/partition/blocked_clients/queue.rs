@@ -2,7 +2,7 @@
 
 use super::{Client, ClientKey, Intent, Place};
 use crate::base::transaction_id::Mode;
-use crate::base::{Owner, ReplyTo, TransactionId};
+use crate::base::{Owner, ReplyTo, TransactionId, Wake};
 use commands::Properties;
 use effect::{Kind, StreamId};
 use smallvec::SmallVec;
@@ -25,6 +25,8 @@ pub(super) struct Reservation {
     mode: Mode,
     made_at: Wall,
     sweeps: u8,
+    /// The reply that waits for it to end.
+    writer: Option<ReplyTo>,
 }
 
 /// The key as the clients would find it.
@@ -91,13 +93,13 @@ impl Queue {
     }
 
     /// Removes the first such client. Returns whether something that was reserved for it is free again.
-    pub(super) fn remove(&mut self, is_it: impl Fn(&Client) -> bool, woken: &mut Vec<ReplyTo>) -> bool {
+    pub(super) fn remove(&mut self, is_it: impl Fn(&Client) -> bool, woken: &mut Vec<Wake>) -> bool {
         let client = self.clients.iter().position(is_it).and_then(|at| self.clients.remove(at));
         client.is_some_and(|client| self.end_reservation(&client, woken))
     }
 
     /// Removes all such clients.
-    pub(super) fn remove_all(&mut self, is_it: impl Fn(&Client) -> bool, woken: &mut Vec<ReplyTo>) {
+    pub(super) fn remove_all(&mut self, is_it: impl Fn(&Client) -> bool, woken: &mut Vec<Wake>) {
         for client in std::mem::take(&mut self.clients) {
             if is_it(&client) {
                 self.end_reservation(&client, woken);
@@ -154,17 +156,17 @@ impl Queue {
     }
 
     /// Wakes the clients that may find data now.
-    pub(super) fn wake(&mut self, view: View<'_>, has_changed: bool, woken: &mut Vec<ReplyTo>) {
+    pub(super) fn wake(&mut self, view: View<'_>, has_changed: bool, woken: &mut Vec<Wake>) {
         let mut leaving = HashSet::new();
         for (at, mode) in self.due(view, has_changed) {
             let client = &mut self.clients[at];
-            woken.push(client.reply_to);
+            woken.push(Wake::Waiter(client.reply_to));
             // Readers come back at once, and would otherwise keep a write waiting for ever.
             if client.key.is_none() || (mode == Mode::Shared && !self.held_workers.is_empty()) {
                 leaving.insert(client.reply_to);
                 continue;
             }
-            client.reservation = Some(Reservation { mode, made_at: view.now, sweeps: 0 });
+            client.reservation = Some(Reservation { mode, made_at: view.now, sweeps: 0, writer: None });
             self.reserved += 1;
             self.exclusive += usize::from(mode == Mode::Exclusive);
         }
@@ -173,8 +175,20 @@ impl Queue {
         }
     }
 
+    /// Makes a reply wait for those of the `woken` clients that move their elements; returns how many.
+    pub(super) fn await_moves(&mut self, woken: &[Wake], writer: ReplyTo) -> u32 {
+        let takers = self.clients.iter_mut().filter(|client| client.is_exclusive()).take(self.exclusive);
+        let movers = takers.filter(|client| client.moves && woken.contains(&Wake::Waiter(client.reply_to)));
+        let mut gates = 0;
+        for reservation in movers.filter_map(|client| client.reservation.as_mut()) {
+            reservation.writer = Some(writer);
+            gates += 1;
+        }
+        gates
+    }
+
     /// Ends the reservations of clients that have not come.
-    pub(super) fn expire(&mut self, woken: &mut Vec<ReplyTo>) {
+    pub(super) fn expire(&mut self, woken: &mut Vec<Wake>) {
         self.held_pushes = 0;
         let mut silent = HashSet::new();
         for client in &mut self.clients {
@@ -190,13 +204,16 @@ impl Queue {
         // The other clients of a silent link would hold up the key in turn. They register again if they can.
         let is_silent = |client: &Client| silent.contains(&(client.reply_to.worker, client.reply_to.owner));
         let asleep = self.clients.iter().filter(|client| is_silent(client) && client.reservation.is_none());
-        woken.extend(asleep.map(|client| client.reply_to));
+        woken.extend(asleep.map(|client| Wake::Waiter(client.reply_to)));
         self.remove_all(is_silent, woken);
     }
 
     /// Wakes all clients that are not yet, and the held workers.
-    pub(super) fn dissolve(mut self, woken: &mut Vec<ReplyTo>) {
-        woken.extend(self.clients.iter().filter(|it| it.reservation.is_none()).map(|it| it.reply_to));
+    pub(super) fn dissolve(mut self, woken: &mut Vec<Wake>) {
+        woken.extend(
+            self.clients.iter().filter(|it| it.reservation.is_none()).map(|it| Wake::Waiter(it.reply_to)),
+        );
+        woken.extend(self.clients.iter().filter_map(Client::waiting_writer));
         self.wake_workers(woken);
     }
 
@@ -206,7 +223,8 @@ impl Queue {
     }
 
     /// Accounts for a client that has left; returns whether it had an exclusive reservation.
-    fn end_reservation(&mut self, client: &Client, woken: &mut Vec<ReplyTo>) -> bool {
+    fn end_reservation(&mut self, client: &Client, woken: &mut Vec<Wake>) -> bool {
+        woken.extend(client.waiting_writer());
         self.reserved -= usize::from(client.reservation.is_some());
         self.exclusive -= usize::from(client.is_exclusive());
         if client.is_exclusive() || self.reserved == 0 {
@@ -215,12 +233,13 @@ impl Queue {
         client.is_exclusive()
     }
 
-    fn wake_workers(&mut self, woken: &mut Vec<ReplyTo>) {
-        woken.extend(self.held_workers.drain(..).map(|worker| ReplyTo {
-            worker,
-            owner: Owner::Retry,
-            slot: 0,
-        }));
+    fn wake_workers(&mut self, woken: &mut Vec<Wake>) {
+        woken.extend(
+            self.held_workers
+                .drain(..)
+                .map(|worker| ReplyTo { worker, owner: Owner::Retry, slot: 0 })
+                .map(Wake::Waiter),
+        );
     }
 
     /// The positions of the clients to wake, each with the mode of its reservation.
@@ -284,6 +303,10 @@ impl Queue {
 }
 
 impl Client {
+    fn waiting_writer(&self) -> Option<Wake> {
+        self.reservation?.writer.map(Wake::Writer)
+    }
+
     fn is_exclusive(&self) -> bool {
         self.reservation.is_some_and(|it| it.mode == Mode::Exclusive)
     }

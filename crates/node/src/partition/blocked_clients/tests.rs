@@ -21,6 +21,7 @@ fn taker(number: u32) -> Client {
         reply_to,
         key: ClientKey::of(reply_to, 0),
         take: Some(Take { count: 1, pushes_behind: None }),
+        moves: false,
         group: None,
         claim: None,
         kind: Some(Kind::SortedSet),
@@ -47,10 +48,15 @@ impl Fixture {
     }
 
     /// The numbers of the clients that `step` wakes.
-    fn woken_by(&mut self, step: impl FnOnce(&mut State, &mut Vec<ReplyTo>)) -> Vec<u64> {
+    fn woken_by(&mut self, step: impl FnOnce(&mut State, &mut Vec<Wake>)) -> Vec<u64> {
         let mut woken = Vec::new();
         step(&mut self.state, &mut woken);
-        woken.iter().filter(|it| it.owner != Owner::Retry).map(|it| it.slot).collect()
+        woken
+            .into_iter()
+            .map(|it| crate::base::wakes(it).0)
+            .filter(|it| it.owner != Owner::Retry)
+            .map(|it| it.slot)
+            .collect()
     }
 
     fn apply(&mut self, effect: &Effect<'_>) -> Vec<u64> {

@@ -193,7 +193,7 @@ impl BlockedCommands {
             // An empty result is not sent to the client yet, so it need not wait.
             let round = self.blocked.get(key).map_or(0, |blocked| blocked.round);
             let reply_to = env.reply_to(Owner::Blocked(key), round);
-            return queues.deliveries.push_back(wakes(reply_to));
+            return queues.deliveries.push_back(wakes(crate::base::Wake::Waiter(reply_to)));
         }
         if let Some(blocked) = self.blocked.get_mut(key) {
             let by = match &mut blocked.state {

@@ -19,7 +19,7 @@ use self::replies::publish;
 pub(crate) use self::tally::Tally;
 use super::parsed_batch::{Argv, FEW_ARGS, Step};
 use super::reads::is_due;
-use crate::base::{Counter, KeyLocation, Owner, ReplyTo, SlabId, Stats, wakes};
+use crate::base::{Counter, KeyLocation, Owner, ReplyTo, SlabId, Stats, Wake, wakes};
 use crate::execute::access;
 use crate::partition::{CachedGuard, PartitionLocks, State};
 use crate::shared::store_limits::grown_database;
@@ -78,7 +78,7 @@ pub(crate) struct CommitContext<'w> {
     pub(crate) garbage: SmallVec<[Garbage; 1]>,
     pub(crate) wall: Wall,
     /// Blocked clients that may find data now.
-    pub(crate) woken: Vec<ReplyTo>,
+    pub(crate) woken: Vec<Wake>,
 }
 
 impl FastPath<'_> {
@@ -339,7 +339,7 @@ impl<'w> BatchRunner<'w> {
 
     /// Unlocks, and frees what was removed. Returns hits and misses, and the blocked clients to wake.
     #[inline(always)]
-    pub(super) fn finish(self) -> ((u64, u64), Vec<ReplyTo>) {
+    pub(super) fn finish(self) -> ((u64, u64), Vec<Wake>) {
         drop(self.lock);
         self.commit.garbage.into_iter().for_each(|garbage| self.shared.free(garbage));
         (self.lookups, self.commit.woken)
@@ -430,6 +430,9 @@ impl<'w> BatchRunner<'w> {
             return None;
         }
         let has_blocked = !state.blocked.is_empty();
+        if has_blocked && state.blocked.has_mover((db, location.locator.hash())) {
+            return None;
+        }
         let mut access = [access(location.partition, state, false)];
         let placed = [Placed { key: args.at(1), locator: location.locator, access: 0 }];
         let mut reply = Reply::new(out, self.version);

@@ -41,8 +41,8 @@ pub(crate) enum Kind {
     Round(SlabId),
     /// The same for an MGET on the fast path.
     SplitRead(SlabId),
-    /// The participants of a transaction, in these partitions, commit it.
-    Commit(TransactionId, Vec<PartitionId>),
+    /// The participants of a transaction commit it.
+    Commit(Commit),
     /// The participants are asked for the outcome of a transaction.
     Recovery(Box<Recovery>),
     /// One reply for the backup of a connection: from a node, or from the transaction that begins it.
@@ -55,6 +55,16 @@ pub(crate) enum Kind {
     Scan(ScanPlan),
     /// A transaction: part 0 is its keyed commands, the others follow.
     Exec(ExecPlan),
+}
+
+/// A commit that is on its way.
+pub(crate) struct Commit {
+    pub(crate) id: TransactionId,
+    pub(crate) partitions: Vec<PartitionId>,
+    /// The replies that wait for it.
+    pub(crate) replies: Vec<(ReplyTo, Delivery)>,
+    /// Whether they then wait until the other nodes have the transaction's messages.
+    pub(crate) has_messages: bool,
 }
 
 /// A command whose parts are in flight.
@@ -288,7 +298,7 @@ impl Worker {
             }
             Kind::Round(transaction) => return self.transaction_runner().round_ended(transaction, parts),
             Kind::SplitRead(read) => return self.transaction_runner().split_read_ended(read, &parts),
-            Kind::Commit(id, partitions) => return self.transactions.commit_ended(id, &partitions, &parts),
+            Kind::Commit(commit) => return self.transaction_runner().commit_ended(commit, &parts),
             Kind::Recovery(recovery) => return self.transaction_runner().recovery_ended(&recovery, &parts),
             Kind::Backup { connection, from } => {
                 return self.backup_answered(connection, from, parts.pop().unwrap_or_default());

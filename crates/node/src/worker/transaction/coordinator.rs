@@ -7,21 +7,21 @@ use super::member::Member;
 use crate::base::errors::UPGRADING;
 use crate::base::{
     CLUSTER_DOWN, Counter, Delivery, FENCED, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId, TRY_AGAIN,
-    TransactionId,
 };
 use crate::partition::{NO_REPLICAS, locked_out};
 use crate::transaction::Rounds;
 use crate::transaction::message::{End, Header, Kind, Refused, Response};
 use crate::wire::frame::Argv;
 use crate::wire::{Request, Route, Scope};
-use crate::worker::multi_node::scatter_gather;
+use crate::worker::multi_node::scatter_gather::{self, Commit};
 use crate::worker::notify::tracking::Part;
+use crate::worker::poll::{Poll, Then};
 use crate::worker::{Env, TransactionRunner, Transactions};
 use commands::error::TOO_MUCH;
 use protocol::Version;
 use smallvec::SmallVec;
 use std::time::Duration;
-use stdx::{Mono, NodeId, PartitionId, planted};
+use stdx::{Mono, NodeId, planted};
 
 /// How long scripts run at a time when their transaction starts, or a round has ended.
 pub(super) const SLICE: Duration = Duration::from_millis(1);
@@ -223,6 +223,7 @@ impl TransactionRunner<'_> {
             match response_of(bytes) {
                 Response::Refused(refused) => return Turn::Retry(refused),
                 Response::Done { is_committed: has_committed, unchanged_for, results } => {
+                    attempt.wakes_mover |= Response::announces_move(bytes);
                     is_unknown |= !attempt.rounds.take_results(*at, results);
                     (is_committed, unchanged) = (has_committed, unchanged.min(unchanged_for));
                 }
@@ -252,11 +253,11 @@ impl TransactionRunner<'_> {
 
     /// Answers the requests of a committed transaction, and notifies its participants if it `is_prepared`.
     fn succeed(&mut self, group: &mut Group, is_prepared: bool) -> Turn {
-        if is_prepared {
-            self.send_commit(group);
+        if is_prepared && !group.attempt.wakes_mover {
+            self.send_commit(group, Vec::new());
         }
         self.queues.outgoing.append(&mut group.attempt.outgoing);
-        let first_reply = self.queues.deliveries.len();
+        let mut first_reply = self.queues.deliveries.len();
         for member in &mut group.members {
             let stats = self.env.shared.stats.of(self.env.index);
             let reply = member.reply(&mut group.attempt.rounds, |statement, reply| {
@@ -267,22 +268,49 @@ impl TransactionRunner<'_> {
             self.env.note_script_outcome(member, &group.attempt, is_prepared);
             self.answer_member(member, reply);
         }
+        if group.attempt.wakes_mover {
+            let replies = self.queues.deliveries.drain(first_reply..).collect();
+            self.send_commit(group, replies);
+            first_reply = self.queues.deliveries.len();
+        }
         if !group.attempt.published.is_empty() {
             self.notify.publish_committed(self.env, self.queues, &group.attempt.published, first_reply);
         }
         Turn::Ended
     }
 
-    fn send_commit(&mut self, group: &Group) {
-        let Attempt { id, rounds, .. } = &group.attempt;
-        let kind = scatter_gather::Kind::Commit(*id, rounds.partitions().collect());
+    /// Tells the participants to commit. The `replies` go out when they have.
+    fn send_commit(&mut self, group: &Group, replies: Vec<(ReplyTo, Delivery)>) {
+        let Attempt { id, rounds, published, .. } = &group.attempt;
+        let header = Header { is_awaited: !replies.is_empty(), ..Header::of(Kind::Commit, *id) };
+        let partitions = rounds.partitions().collect();
+        let kind = scatter_gather::Kind::Commit(Commit {
+            id: *id,
+            partitions,
+            replies,
+            has_messages: !published.is_empty(),
+        });
         let asker = group.client().unwrap_or_else(|| self.env.discarded_reply());
         let op = self.multi_node_ops.begin(asker, Version::Resp2, kind, rounds.participants.len());
         for (part, participant) in (0..).zip(&rounds.participants) {
-            let (argv, reply_to) =
-                (Header::of(Kind::Commit, *id).message(), self.env.reply_to(Owner::MultiNodeOp(op), part));
+            let (argv, reply_to) = (header.message(), self.env.reply_to(Owner::MultiNodeOp(op), part));
             self.notify.note_part(self.multi_node_ops, Part::MultiNodeOp(op), reply_to);
             self.send_message(participant.node, participant.routes.clone(), argv, reply_to);
+        }
+    }
+
+    /// Handles the responses to a commit. If all participants replicated it, none will ask for the outcome.
+    pub(crate) fn commit_ended(&mut self, commit: Commit, responses: &[Vec<u8>]) {
+        let Commit { id, partitions, replies, has_messages } = commit;
+        if responses.iter().all(|bytes| matches!(Response::decode(bytes), Response::Done { .. })) {
+            self.transactions.forgettable.extend(partitions.iter().map(|partition| (*partition, id)));
+        }
+        if has_messages && !replies.is_empty() {
+            self.sender().send_messages();
+            let nodes = self.env.routing.map.partners_of(self.env.routing.me).map(|member| member.node);
+            self.queues.polls.push(Poll::of_receipt(self.env, nodes, Then::Deliver(replies)));
+        } else {
+            self.queues.deliveries.extend(replies);
         }
     }
 
@@ -444,18 +472,6 @@ impl Transactions {
             return Turn::Fail(locked_out(crate::partition::key_locks::Blocker::Running).to_vec());
         }
         Turn::Plan
-    }
-
-    /// Handles the responses to a commit. If all participants replicated it, none will ask for the outcome.
-    pub(crate) fn commit_ended(
-        &mut self,
-        id: TransactionId,
-        partitions: &[PartitionId],
-        responses: &[Vec<u8>],
-    ) {
-        if responses.iter().all(|bytes| matches!(Response::decode(bytes), Response::Done { .. })) {
-            self.forgettable.extend(partitions.iter().map(|partition| (*partition, id)));
-        }
     }
 }
 

@@ -51,6 +51,8 @@ pub(crate) struct Attempt {
     pub(crate) began_us: u64,
     /// The version of the stores when it began.
     pub(crate) stores_version: u64,
+    /// Its commit wakes a client that moves an element, and its replies wait for that move.
+    pub(crate) wakes_mover: bool,
 
     pub(crate) heartbeat_at: Mono,
     /// It reads without locks.

@@ -77,6 +77,17 @@ impl TransactionRunner<'_> {
         None
     }
 
+    /// `None` unless this node is the primary of all these partitions.
+    fn take_commit(&mut self, header: &Header, routes: &Routes, reply_to: ReplyTo) -> Option<Taken> {
+        let meta = self.env.new_meta(0, Version::Resp2);
+        let gates = self
+            .local()
+            .executor(&meta, reply_to, |executor| executor.commit(header.id, routes, header.is_awaited))?;
+        let mut done = Response::begin();
+        Response::complete(&mut done, true, Duration::ZERO);
+        Some((done, gates))
+    }
+
     /// `None` for a step that waits.
     fn take_transaction_message(
         &mut self,
@@ -116,10 +127,7 @@ impl TransactionRunner<'_> {
                 return taken;
             }
             Kind::Commit => {
-                let gates = self.local().executor(&meta, reply_to, |executor| executor.commit(id, &routes));
-                let mut done = Response::begin();
-                Response::complete(&mut done, true, Duration::ZERO);
-                return Some(gates.map_or_else(unavailable, |gates| (done, gates)));
+                return Some(self.take_commit(&header, &routes, reply_to).unwrap_or_else(unavailable));
             }
             Kind::Query => {
                 let voted = self.local().executor(&meta, reply_to, |executor| executor.vote(id, &routes));

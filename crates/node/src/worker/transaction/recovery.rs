@@ -83,7 +83,9 @@ impl TransactionRunner<'_> {
                 Some(node) => {
                     self.send_message(node, routes, Header::of(Kind::Query, id).message(), reply_to);
                 }
-                None => self.queues.deliveries.push_back(crate::base::reply_to::wakes(reply_to)),
+                None => {
+                    self.queues.deliveries.push_back((reply_to, crate::base::Delivery::Bytes(Vec::new())));
+                }
             }
         }
     }
@@ -107,7 +109,7 @@ impl TransactionRunner<'_> {
         } else if votes.has(Vote::Committed) || (is_complete && !votes.has(Vote::Absent)) {
             self.env.stat(Counter::TransactionRecoveries, 1);
             // A partition that has a new primary by now is recovered by that primary.
-            self.local().executor(&meta, discarded_reply, |executor| executor.commit(*id, routes));
+            self.local().executor(&meta, discarded_reply, |executor| executor.commit(*id, routes, false));
         } else if votes.has(Vote::Absent) {
             self.env.stat(Counter::TransactionRecoveries, 1);
             self.local().executor(&meta, discarded_reply, |executor| executor.abort(*id, routes, false));

@@ -223,3 +223,23 @@ fn xread_resolves_all_its_dollars_at_one_moment() {
         assert!(reply == both(2 * round + 1) || reply == both(2 * round + 2), "{reply}");
     }
 }
+
+#[test]
+fn a_woken_move_has_reached_its_destination_when_the_push_is_answered() {
+    let mut scene = Scene::new(0);
+    for (waiting, writing) in (0..3).flat_map(|waiting| (0..3).map(move |writing| (waiting, writing))) {
+        for push in [
+            "RPUSH KEY x",
+            "MULTI; RPUSH KEY x; EXEC",
+            "MULTI; PUBLISH c m; DEL FAR; RPUSH KEY x; EXEC",
+            "RPUSH NEAR x; LMOVE NEAR KEY LEFT LEFT",
+        ] {
+            let client = scene.block(waiting, "BLMOVE KEY FAR LEFT LEFT 0");
+            let began = scene.cluster.now();
+            scene.run(writing, push);
+            assert_eq!(scene.run(1, "LPOP FAR"), "x", "{push} at {writing}, the move at {waiting}");
+            assert_eq!(scene.reply(client), "x");
+            assert!(scene.cluster.now().since(began) < Duration::from_millis(100));
+        }
+    }
+}
