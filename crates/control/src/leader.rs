@@ -196,6 +196,9 @@ impl Core {
                 true => stopping.may_go_with_data(presence, asker.node, now),
                 false => stopping.may_go(presence.map, asker.node, now),
             };
+            if may_go && !keeps_data {
+                stopping.note_departure(presence.map, asker.node);
+            }
             match (may_go, are_all_stopping) {
                 (true, true) => Answer::AllAreStopping,
                 (true, false) => Answer::Here,
@@ -216,7 +219,10 @@ impl Core {
     pub(super) async fn take_goodbye(self: &Arc<Self>, asker: Asker) -> Answer {
         let answer = self.with_stopping(|stopping, presence, now| {
             match stopping.goes_on_without(presence, asker.node, now) {
-                true if presence.knows_all_stops() => None,
+                true if presence.knows_all_stops() => {
+                    stopping.note_departure(presence.map, asker.node);
+                    None
+                }
                 true => Some(Answer::Busy),
                 false => Some(Answer::Here),
             }

@@ -19,14 +19,23 @@ use stdx::{Mono, NodeId, planted};
 const GOES_WITHIN: Duration = Duration::from_secs(20);
 /// A member that an earlier leader has allowed to stop has said goodbye, or is overdue, after this long.
 const EARLIER_STOPS_END_WITHIN: Duration = Duration::from_secs(2);
-/// A new leader has heard from all members that are stopping after this long.
-const NOTICES_ARRIVE_WITHIN: Duration = Duration::from_millis(300);
+/// After this long a new leader has heard from all members that are stopping, and misses those that have exited.
+const NOTICES_ARRIVE_WITHIN: Duration = Duration::from_millis(700);
+/// A member that waits for permission repeats its request well within this time.
+const ASKS_WITHIN: Duration = Duration::from_millis(200);
 /// A member that has not repeated for this long that it is stopping has exited.
 const EXITS_WITHIN: Duration = Duration::from_secs(1);
 
-/// The members allowed to stop, with incarnation and time.
+/// The members that stop.
 #[derive(Default)]
-pub(super) struct Stopping(BTreeMap<NodeId, (u64, Mono)>);
+pub(super) struct Stopping {
+    /// Those that may, with incarnation and time.
+    allowed: BTreeMap<NodeId, (u64, Mono)>,
+    /// When those that keep their data have last asked.
+    asked_at: BTreeMap<NodeId, Mono>,
+    /// The incarnations whose copies go with them: they have no log, or are being marked down.
+    departed: BTreeMap<NodeId, u64>,
+}
 
 /// The members as the leader sees them.
 pub(super) struct Presence<'a> {
@@ -48,11 +57,15 @@ impl Presence<'_> {
 impl Stopping {
     /// Whether a member that is stopping may still be running.
     pub(super) fn has_recent(&self, now: Mono) -> bool {
-        self.0.values().any(|(_, at)| now.since(*at) < EXITS_WITHIN)
+        self.allowed.values().any(|(_, at)| now.since(*at) < EXITS_WITHIN)
     }
 
     /// Like [`Stopping::may_go`], for a member that keeps its data on disk.
     pub(super) fn may_go_with_data(&mut self, presence: &Presence<'_>, node: NodeId, now: Mono) -> bool {
+        self.asked_at.insert(node, now);
+        if self.may_go_together(presence, now) {
+            return true;
+        }
         let map = presence.map;
         let staying = self.staying(presence, now);
         let holders = map.holders().iter().filter(|member| staying.contains(&member.node)).count();
@@ -76,6 +89,30 @@ impl Stopping {
         may_go
     }
 
+    /// Lets all members go that are asking, if they end the quorum and every partition has two copies that
+    /// will then stay in sync. No new copy is needed, for which there may be no memory.
+    fn may_go_together(&mut self, presence: &Presence<'_>, now: Mono) -> bool {
+        let Presence { map, voters, silent, .. } = *presence;
+        self.asked_at.retain(|_, at| now.since(*at) < ASKS_WITHIN);
+        let staying = self.staying(presence, now);
+        let is_kept = |node: &&NodeId| {
+            let member = map.member(**node).filter(|member| member.is_alive() && !silent.contains(node));
+            member.is_some_and(|member| self.departed.get(node) != Some(&member.incarnation))
+        };
+        let may_go =
+            !has_quorum(voters, |voter| staying.contains(voter) && !self.asked_at.contains_key(voter))
+                && map.assignments.iter().all(|held| held.in_sync.iter().filter(is_kept).count() >= 2);
+        if may_go {
+            std::mem::take(&mut self.asked_at).into_keys().for_each(|node| self.note(map, node, now));
+        }
+        may_go
+    }
+
+    /// Notes that a member's copies will not stay in sync.
+    pub(super) fn note_departure(&mut self, map: &ClusterMap, node: NodeId) {
+        self.departed.extend(map.member(node).map(|member| (node, member.incarnation)));
+    }
+
     /// Notes that a member has stopped serving. Returns whether the cluster goes on without it.
     pub(super) fn goes_on_without(&mut self, presence: &Presence<'_>, node: NodeId, now: Mono) -> bool {
         self.note(presence.map, node, now);
@@ -90,13 +127,13 @@ impl Stopping {
 
     /// Notes that a member is stopping.
     pub(super) fn note(&mut self, map: &ClusterMap, node: NodeId, now: Mono) {
-        self.0.extend(map.member(node).map(|member| (node, (member.incarnation, now))));
+        self.allowed.extend(map.member(node).map(|member| (node, (member.incarnation, now))));
     }
 
     /// The members that serve and have not been allowed to stop.
     fn staying(&self, presence: &Presence<'_>, now: Mono) -> BTreeSet<NodeId> {
         let is_going = |member: &Member| {
-            let allowed = self.0.get(&member.node);
+            let allowed = self.allowed.get(&member.node);
             allowed.is_some_and(|(of, at)| *of == member.incarnation && now.since(*at) < GOES_WITHIN)
         };
         let stays = |member: &&Member| {
@@ -110,9 +147,9 @@ impl Stopping {
         if map.member(node).is_none() {
             return true;
         }
-        self.0.retain(|_, (_, at)| now.since(*at) < GOES_WITHIN);
+        self.allowed.retain(|_, (_, at)| now.since(*at) < GOES_WITHIN);
         let is_going =
-            |other: &Member| self.0.get(&other.node).is_some_and(|(of, _)| *of == other.incarnation);
+            |other: &Member| self.allowed.get(&other.node).is_some_and(|(of, _)| *of == other.incarnation);
         let stays = |other: &NodeId| {
             *other != node && map.is_alive(*other) && map.member(*other).is_some_and(|other| !is_going(other))
         };
@@ -153,6 +190,7 @@ mod tests {
         for node in [one, two] {
             assert!(stopping.may_go_with_data(&presence, node, now));
             assert!(stopping.goes_on_without(&presence, node, now));
+            stopping.note_departure(&map, node);
         }
         assert!(!stopping.may_go_with_data(&presence, three, now), "only one copy would be in sync");
         map.assignments[0].in_sync = vec![four, five];
@@ -169,6 +207,26 @@ mod tests {
         assert!(Stopping::default().may_go_with_data(&presence, one, now), "the quorum goes on");
         let presence = Presence { led_for: Duration::ZERO, ..presence };
         assert!(!Stopping::default().may_go_with_data(&presence, one, now), "others may be going");
+    }
+
+    #[test]
+    fn members_that_end_the_quorum_together_need_no_new_copies() {
+        let mut map = ClusterMap::default();
+        map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 2, replication_factor: 2 });
+        let voters = [1, 2, 3, 4, 5].map(NodeId);
+        let [one, two, three, ..] = voters;
+        for node in voters {
+            map.apply(&MapCommand::Register { member: member(node) });
+        }
+        for (held, replica) in map.assignments.iter_mut().zip([two, three]) {
+            (held.primary, held.in_sync) = (Some(one), vec![one, replica]);
+        }
+        let (mut stopping, now) = (Stopping::default(), Mono::default());
+        let presence =
+            Presence { map: &map, voters: &voters, silent: &[], led_for: EARLIER_STOPS_END_WITHIN };
+        let answers = [one, two, three, two].map(|node| stopping.may_go_with_data(&presence, node, now));
+        assert_eq!(answers, [true, false, true, true]);
+        assert!(!stopping.goes_on_without(&presence, one, now), "the first stays in sync too");
     }
 
     #[test]
