@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use stdx::{Epoch, MapVersion, Mono, NodeId, PartitionId};
+use stdx::{Epoch, MapVersion, Mono, NodeId, PartitionId, Seq};
 use tokio::time::sleep;
 
 use super::core::Core;
@@ -29,6 +29,17 @@ pub(super) struct NewestCopy {
 }
 
 impl NewestCopy {
+    /// Whether it has records after this one.
+    pub(super) fn is_beyond(&self, end: Seq) -> bool {
+        self.last > (end.epoch, end.counter)
+    }
+
+    /// Whether its process is a living member.
+    pub(super) fn is_registered(&self, map: &ClusterMap) -> bool {
+        map.member(self.node)
+            .is_some_and(|member| member.is_alive() && member.incarnation == self.incarnation)
+    }
+
     /// The change that makes its partition continue with it.
     pub(super) fn adoption(&self) -> PartitionOp {
         PartitionOp::Adopt { primary: self.node, incarnation: self.incarnation }
@@ -41,6 +52,19 @@ pub(super) struct Survey {
     pub(super) newest: BTreeMap<PartitionId, NewestCopy>,
     /// Why a member has not told its copies, if one has not.
     pub(super) obstacle: Option<RoundError>,
+}
+
+impl Survey {
+    /// Takes the copies of one process, but for those of a partition that has begun anew since.
+    pub(super) fn add(&mut self, map: &ClusterMap, node: NodeId, incarnation: u64, copies: &[OlderCopy]) {
+        let is_current =
+            |copy: &&OlderCopy| map.assignment(copy.partition).is_some_and(|it| it.born == copy.born);
+        for copy in copies.iter().filter(is_current) {
+            let offer = NewestCopy { last: copy.last, node, incarnation };
+            let best = self.newest.entry(copy.partition).or_insert(offer);
+            *best = offer.max(*best);
+        }
+    }
 }
 
 /// The event for partitions that begin empty.
@@ -150,13 +174,7 @@ impl Core {
                     continue;
                 }
             };
-            let is_current =
-                |copy: &&OlderCopy| map.assignment(copy.partition).is_some_and(|it| it.born == copy.born);
-            for copy in copies.iter().filter(is_current) {
-                let offer = NewestCopy { last: copy.last, node: member.node, incarnation };
-                let best = survey.newest.entry(copy.partition).or_insert(offer);
-                *best = offer.max(*best);
-            }
+            survey.add(map, member.node, incarnation, &copies);
         }
         survey
     }

@@ -4,6 +4,7 @@
 //! through Raft, so a leader that has been replaced without knowing can change nothing.
 
 mod admission;
+mod last_copies;
 mod leader_term;
 mod returning;
 mod stopping;

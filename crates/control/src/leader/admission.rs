@@ -13,7 +13,7 @@ use crate::core::Core;
 use crate::rpc::{Answer, Request};
 
 /// Longest wait for a returning node to tell where its copies end. It asks again well within a second.
-const POSITIONS_TIMEOUT: Duration = Duration::from_millis(400);
+pub(super) const POSITIONS_TIMEOUT: Duration = Duration::from_millis(400);
 
 impl Core {
     /// The member as it may register now without displacing a better copy; `None` if it has to ask again.
@@ -28,6 +28,8 @@ impl Core {
             Admission::Deferred { needs_positions, absent } => {
                 if needs_positions {
                     self.ask_for_positions(leadership.term, &member).await;
+                } else {
+                    self.compare_last_copies(leadership.term, &member).await;
                 }
                 self.look_for_loaders(leadership.term, absent).await;
             }

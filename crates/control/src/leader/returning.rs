@@ -8,14 +8,14 @@
 //! - another holder is back with a copy that is as new, by epoch and sequence, and is not giving it up; or
 //! - all holders have been failed over, and the others are back with older copies or have had their time.
 //!
-//! It registers without the copies that another holder has newer. Only in-sync holders are compared: any
-//! other copy may have writes that were never acknowledged and that the cluster has decided against since.
+//! It registers without the copies that another holder has newer. A copy that alone is in sync is first
+//! compared with those of all other members (`last_copies`).
 
 #[cfg(test)]
 mod tests;
 
 use cluster::raft::{LATE_START_MAX, LOADING_MAX};
-use cluster::{Assignment, ClusterMap, Member};
+use cluster::{Assignment, ClusterMap, FeatureLevel, LastCopyPolicy, Member};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use stdx::{Epoch, Mono, NodeId, PartitionId, Seq, planted};
@@ -52,6 +52,8 @@ struct Asker {
     incarnation: u64,
     copies: BTreeSet<(PartitionId, Epoch)>,
     positions: Option<Positions>,
+    /// The partitions that had no other in-sync copy when it first asked, until they have been compared.
+    last_copies: Vec<PartitionId>,
     /// When it asked first, and last.
     since: Mono,
     at: Mono,
@@ -70,7 +72,28 @@ enum Verdict {
     Wait,
 }
 
+/// The partitions of which only this member is in sync, if others may have older copies.
+fn last_copies(map: &ClusterMap, member: &Member) -> Vec<PartitionId> {
+    let has_others = map.members.values().any(|other| other.node != member.node && !other.is_witness());
+    if !has_others || map.replication_factor < 2 || map.feature_level() < FeatureLevel::V0_2 {
+        return Vec::new();
+    }
+    // An old directory lacks the partitions that its node has got since. That is the shortest of logs, and no
+    // reason to discard other copies. A node without any data is a case for `on-last-copy-lost`.
+    let includes_missing = !member.recovered.is_empty() && map.last_copy_policy() == LastCopyPolicy::Empty;
+    let is_last = |(partition, held): &(PartitionId, &Assignment)| {
+        held.in_sync == [member.node]
+            && (includes_missing || member.recovered.contains(&(*partition, held.born)))
+    };
+    map.iter().filter(is_last).map(|(partition, _)| partition).collect()
+}
+
 impl Asker {
+    /// Longest wait for the comparison of its last copies, which cannot begin without its positions.
+    fn patience(&self) -> Duration {
+        if self.positions.is_some() { LOADING_MAX } else { LATE_START_MAX }
+    }
+
     /// Whether its registration may be on its way, which gives its copies up.
     fn is_registering(&self, now: Mono) -> bool {
         self.granted_at.is_some_and(|at| now.since(at) < ASKS_WITHIN)
@@ -95,6 +118,19 @@ impl Returning {
         }
     }
 
+    /// Where a node's last copies end, if they are still to be compared; and since when all nodes could have
+    /// told theirs.
+    pub(super) fn last_copies_of(&self, node: NodeId) -> Option<(Positions, Mono)> {
+        let asker = self.askers.get(&node).filter(|asker| !asker.last_copies.is_empty())?;
+        let ends = asker.last_copies.iter().map(|partition| Some((*partition, asker.position(*partition)?)));
+        Some((ends.collect::<Option<_>>()?, self.loading_at.values().copied().fold(asker.since, Mono::max)))
+    }
+
+    /// Lets a node continue with its last copies.
+    pub(super) fn accept_last_copies(&mut self, node: NodeId) {
+        self.askers.entry(node).and_modify(|asker| asker.last_copies.clear());
+    }
+
     /// Notes that a node is loading its data, so that it will ask soon.
     pub(super) fn note_loading(&mut self, node: NodeId, now: Mono) {
         self.loading_at.insert(node, now);
@@ -117,13 +153,14 @@ impl Returning {
             incarnation: member.incarnation,
             copies: member.recovered.iter().copied().collect(),
             positions: None,
+            last_copies: last_copies(map, member),
             since: now,
             at: now,
             waits: false,
             granted_at: None,
         });
         let (mut offered, mut absent) = (asker.copies.clone(), BTreeSet::new());
-        let mut waits = false;
+        let mut waits = !asker.last_copies.is_empty() && now.since(asker.since) < asker.patience();
         for (partition, assignment) in map.iter() {
             let copy = (partition, assignment.born);
             if !assignment.in_sync.contains(&member.node) || !asker.copies.contains(&copy) {

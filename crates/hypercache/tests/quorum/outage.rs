@@ -190,3 +190,15 @@ fn forget_discards_older_copies_when_told_to() {
     assert!(said.contains(&format!("with {KEYS} keys had older copies, which are discarded")), "{said}");
     wait_until(&first, |first| first.client().ask(&["DBSIZE"]) == "0");
 }
+
+#[test]
+fn the_only_copy_in_sync_loses_against_an_older_one_that_has_more() {
+    let [mut first, mut second, _witness] = with_witness_and(FLAGS);
+    write(&first, 0..KEYS);
+    first.terminate();
+    second.terminate();
+    change_log(&second, |bytes, used| bytes.truncate(used / 2));
+    second.restart();
+    first.restart();
+    check_all(&second);
+}

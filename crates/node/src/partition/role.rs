@@ -31,7 +31,7 @@ impl State {
         self.read_lease = ReadLease::default();
         if new_primary_epoch || role != self.map_role() {
             self.leave_role(role, void || (role == MapRole::None && !keep), assignment, &mut change);
-            self.restart_cache_leases(assignment, now, wall);
+            self.restart_cache_leases(assignment, is_alone, now, wall);
             if self.primary().is_some() {
                 self.change_times.note(commands::context::TOUCHED_ALL);
                 self.recover_branches(now, wall);

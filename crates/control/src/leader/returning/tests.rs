@@ -38,6 +38,8 @@ impl Outage {
         let back = Member { incarnation: 2, recovered, ..member(node) };
         let heard = self.heard;
         loop {
+            // No member that is out of sync has a copy.
+            self.returning.accept_last_copies(node);
             match self.returning.ask(&self.map, &back, self.now, |node| Some(node) == heard) {
                 Admission::Granted(recovered) => {
                     self.map.apply(&MapCommand::Register { member: Member { recovered, ..back } });
@@ -132,4 +134,13 @@ fn two_equal_copies_are_not_given_up_for_each_other() {
     assert!(outage.ask(TWO, at(1, 9)));
     outage.map = committed;
     assert!(!outage.ask(ONE, at(1, 9)), "only the third copy would be left, and its disk may be lost");
+}
+
+#[test]
+fn a_partition_that_an_old_directory_lacks_is_looked_for_elsewhere() {
+    let mut map = Outage::new().map;
+    map.assignments[0].in_sync = vec![ONE];
+    let with_other_data = Member { recovered: vec![(PartitionId(1), Epoch(1))], ..member(ONE) };
+    assert_eq!(last_copies(&map, &with_other_data), [PARTITION]);
+    assert_eq!(last_copies(&map, &member(ONE)), [], "it has lost everything");
 }
