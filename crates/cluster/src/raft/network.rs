@@ -200,14 +200,22 @@ impl<T: RaftTransport> RaftNetwork<TypeConfig> for Client<T> {
         option: RPCOption,
     ) -> Result<VoteResponse<u64>, RPCError<u64, RaftNode, RaftError<u64>>> {
         let own_log = rpc.last_log_id;
-        match self.call(Call::Vote(rpc), option.hard_ttl()).await? {
-            Answer::Vote(Ok(answer)) if answer.last_log_id > own_log => {
-                self.candidacy.has_shorter_log.store(true, Ordering::Relaxed);
-                Ok(answer)
-            }
-            Answer::Vote(answer) => answer.map_err(|error| self.remote(error)),
-            other => Err(Self::unexpected(other)),
+        let candidate = rpc.vote.leader_id;
+        let mut answer = match self.call(Call::Vote(rpc), option.hard_ttl()).await? {
+            Answer::Vote(answer) => answer.map_err(|error| self.remote(error))?,
+            other => return Err(Self::unexpected(other)),
+        };
+        if answer.last_log_id > own_log {
+            self.candidacy.has_shorter_log.store(true, Ordering::Relaxed);
         }
+        // A node with an old directory can meet a vote for itself in a term that it has forgotten. The library
+        // would take that vote but go on counting those of the lower term, and panic if it wins. Another
+        // node's vote makes it take the term and end its candidacy.
+        let voted_for = answer.vote.leader_id;
+        if voted_for.node_id == candidate.node_id && voted_for.term > candidate.term {
+            answer.vote = Vote::new(voted_for.term, self.target);
+        }
+        Ok(answer)
     }
 
     async fn full_snapshot(
