@@ -282,7 +282,12 @@ impl Settings {
         let (document, errors) = DeTable::parse_recoverable(text);
         for error in &errors {
             let offset = error.span().map_or(0, |span| span.start);
-            mistakes.push(Mistake { place: place(offset), text: format!("not TOML: {}", error.message()) });
+            let line_start = text.get(..offset).and_then(|before| before.rfind('\n')).map_or(0, |at| at + 1);
+            let line = text[line_start..].lines().next().unwrap_or_default();
+            let has_odd_space = line.contains(|it: char| it.is_whitespace() && !it.is_ascii());
+            let hint = if has_odd_space { "; the line has a no-break or other special space" } else { "" };
+            mistakes
+                .push(Mistake { place: place(offset), text: format!("not TOML: {}{hint}", error.message()) });
         }
         let mut count = 0;
         let mut entries: Vec<_> = document.get_ref().iter().collect();

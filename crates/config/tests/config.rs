@@ -277,6 +277,8 @@ fn what_is_not_toml_is_explained_too() {
     assert_eq!(mistakes.len(), 2, "{mistakes:?}");
     let mistakes = texts(&check_text(Path::new("f"), "port = 1\nport = 2\n").mistakes);
     assert!(mistakes.iter().any(|text| text.starts_with("f:2:1: not TOML: duplicate key")), "{mistakes:?}");
+    let mistakes = texts(&check_text(Path::new("f"), "hz = 10\nport =\u{a0}1\n").mistakes);
+    assert!(mistakes[0].ends_with("no-break or other special space"), "{mistakes:?}");
     let mistakes = texts(&config::check_file(Path::new("/nowhere/at-all.toml")).mistakes);
     assert!(mistakes[0].starts_with("/nowhere/at-all.toml:1:1: cannot be read: "), "{mistakes:?}");
 }

@@ -113,6 +113,12 @@ impl Users {
                     errors.push_str(&format!("WARNING: Duplicate user '{name}' found on line {number}. "));
                 }
                 Ok(user) => users.put(user),
+                Err(error)
+                    if String::from_utf8_lossy(line)
+                        .contains(|it: char| it.is_whitespace() && !it.is_ascii()) =>
+                {
+                    errors.push_str(&format!("{error}The line has a no-break or other special space. "));
+                }
                 Err(error) => errors.push_str(&error),
             }
         }
@@ -219,6 +225,8 @@ mod tests {
              effect. Try 'resetkeys' to start with an empty list of patterns. \
              WARNING: ACL errors detected, no change to the previously active ACL rules was performed";
         assert_eq!(Users::from_file("f", file, false), Err(expected.to_owned()));
+        let pasted = Users::from_file("f", "user\u{a0}a on".as_bytes(), false);
+        assert!(pasted.is_err_and(|error| error.contains("no-break")));
     }
 
     #[test]
