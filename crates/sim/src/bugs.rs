@@ -34,7 +34,7 @@ pub const BUGS: &[Bug] = &[
         what: "a lost replica is not waited for before the map drops it",
         seed: None,
     },
-    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(6) },
+    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(18) },
     Bug { name: "serve-without-lease", what: "a node serves although its lease is over", seed: Some(0) },
     Bug { name: "vote-for-two-founders", what: "two nodes each create a cluster", seed: Some(77) },
     Bug { name: "count-the-lease-from-receipt", what: "a lease counts from its arrival", seed: None },
@@ -44,7 +44,7 @@ pub const BUGS: &[Bug] = &[
         what: "a node is failed over while its lease may still hold",
         seed: Some(4),
     },
-    Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(12) },
+    Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(13) },
     Bug { name: "keep-the-old-membership", what: "a node without its memory keeps its roles", seed: Some(0) },
     Bug {
         name: "delete-the-source-early",
@@ -157,7 +157,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "recover-without-locks",
         what: "a new primary serves keys of transactions that are undecided",
-        seed: Some(17),
+        seed: Some(18),
     },
     Bug {
         name: "skip-the-watch",
@@ -167,14 +167,14 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "skip-validation",
         what: "a read of several nodes gives up its locks at once, without the round that validates them",
-        seed: Some(6),
+        seed: Some(9),
     },
     Bug {
         name: "trust-an-unlocked-read",
         what: "a read of several nodes counts although its keys have just changed",
-        seed: Some(59),
+        seed: Some(35),
     },
-    Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: Some(5) },
+    Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: Some(6) },
     Bug {
         name: "run-a-command-through-locks",
         what: "a command outside of transactions ignores locks",
@@ -193,32 +193,32 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "abort-what-is-in-doubt",
         what: "a coordinator starts again although all participants may have prepared",
-        seed: Some(8),
+        seed: Some(19),
     },
     Bug {
         name: "abort-a-prepare-alone",
         what: "a participant aborts a prepared transaction without asking the others",
-        seed: Some(7),
+        seed: Some(11),
     },
     Bug {
         name: "commit-without-all-votes",
         what: "a participant commits although others have not answered",
-        seed: Some(6),
+        seed: Some(14),
     },
     Bug {
         name: "commit-without-prepare",
         what: "a primary logs a write to several partitions without a prepare",
-        seed: Some(2),
+        seed: Some(44),
     },
     Bug {
         name: "acknowledge-an-unconfirmed-prepare",
         what: "a prepare counts before the replicas have it",
-        seed: Some(20),
+        seed: Some(22),
     },
     Bug {
         name: "forget-the-outcome-at-once",
         what: "a participant keeps no record that it has committed",
-        seed: Some(2),
+        seed: Some(5),
     },
     Bug {
         name: "prepare-behind-the-fence",
@@ -228,7 +228,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "copy-what-is-not-committed",
         what: "a copy of a partition has changes of open transactions",
-        seed: Some(14),
+        seed: Some(38),
     },
     Bug {
         name: "drop-the-slow-replica",
@@ -263,12 +263,12 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "invalidate-without-replicas",
         what: "an invalidation of tags or of a prefix is not replicated",
-        seed: Some(1),
+        seed: Some(2),
     },
     Bug {
         name: "read-without-a-read-lease",
         what: "a replica answers reads although its read lease is over",
-        seed: Some(86),
+        seed: Some(523),
     },
     Bug {
         name: "read-unconfirmed-at-a-replica",
@@ -278,12 +278,12 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "read-past-a-prepare",
         what: "a replica answers for keys that a prepared transaction writes",
-        seed: Some(2),
+        seed: Some(6),
     },
     Bug {
         name: "overtake-at-the-replica",
         what: "a replica answers a read ahead of its connection's forwarded write",
-        seed: Some(3),
+        seed: Some(10),
     },
     Bug {
         name: "trust-the-shorter-log",
@@ -293,7 +293,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "leave-all-to-the-last-to-stop",
         what: "a node leaves the in-sync sets although its stop ends the quorum",
-        seed: Some(2),
+        seed: Some(4),
     },
     Bug {
         name: "elect-the-first-to-return",
