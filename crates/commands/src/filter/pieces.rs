@@ -121,10 +121,12 @@ fn load_cuckoo(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
         protocol::parse_i64(args.at(2)).filter(|position| *position > 0).ok_or(INVALID_POSITION)?;
     let lens = loading(ctx, key, FilterKind::Cuckoo)?;
     if position == HEADER {
-        let is_free = lens.is_none();
-        return is_free
-            .then(|| load_header(ctx, key, bytes, FilterKind::Cuckoo, CommandError::Bare("Invalid header")))
-            .ok_or(ITEM_EXISTS)?;
+        let invalid = CommandError::Bare("Invalid header");
+        return match lens {
+            Some(_) => Err(ITEM_EXISTS),
+            None if !store::cuckoo::CuckooFilter::is_plausible_header(bytes) => Err(invalid),
+            None => load_header(ctx, key, bytes, FilterKind::Cuckoo, invalid),
+        };
     }
     let lens = lens.ok_or(NOT_FOUND)?.ok_or(NOT_LOADED)?;
     let offset = lens.offset(position, bytes).ok_or(NOT_LOADED)?;

@@ -80,10 +80,10 @@ fn a_learner_gets_whole_filters_under_writes() {
 }
 
 #[test]
-fn a_loaded_filter_stays_valid_whatever_its_count_of_deletes() {
+fn a_loaded_filter_stays_valid_past_the_most_deletes_that_can_be_loaded() {
     let mut cluster = Cluster::settled(Setup::default());
     let client = cluster.connect(0);
-    for deleted in [1 << 60, u64::MAX / 2, u64::MAX] {
+    for deleted in [(1 << 60) - 1, 1 << 60] {
         let header = [&b"\x01\x09\x01\x01\0"[..], &u64::to_le_bytes(deleted), b"\x02\0\0\0"].concat();
         cluster.check(client, "FLUSHALL", "OK");
         for (iterator, chunk) in [(&b"1"[..], &header[..]), (b"10", &[0; 9])] {

@@ -13,8 +13,15 @@ use crate::FilterDecodeError;
 pub(crate) const FORMAT: u8 = 1;
 /// Bytes that give a sub-filter's number of buckets.
 const COUNT_BYTES: usize = size_of::<u32>();
+/// More deletes than this are never reached in practice.
+const PLAUSIBLE_DELETES_MAX: u64 = 1 << 60;
 
 impl CuckooFilter {
+    /// Whether a header that comes without a checksum is valid, and has a count of deletes that use can reach.
+    pub fn is_plausible_header(bytes: &[u8]) -> bool {
+        Header::read(bytes).is_ok_and(|(header, _)| header.deleted <= PLAUSIBLE_DELETES_MAX)
+    }
+
     /// Bytes that [`CuckooFilter::encode`] appends.
     pub fn encoded_len(&self) -> usize {
         self.header().len() + self.sub_filters.iter().map(|part| part.data().len()).sum::<usize>()
