@@ -13,6 +13,8 @@ use stdx::{Clock, Wall, planted};
 
 /// How many expired keys a partition remembers.
 const EXPIRED_KEYS_MAX: usize = 256;
+/// They are forgotten once none has expired for this long. Few transactions are older.
+const EXPIRED_LIFE_MS: u64 = 1_000;
 /// A `TIME` this far ahead of the primary's clock came from a wrong clock, and does not hold later ones back.
 const SKEW_US_MAX: u64 = 60_000_000;
 /// The two clocks are not read at one instant. No client gets a reply and sends a write in this time.
@@ -48,6 +50,14 @@ impl History {
         }
         self.expired.push_back((hash, at));
         self.expired_at = self.expired_at.max(at);
+    }
+
+    /// Frees the list of expired keys once it is old.
+    pub(crate) fn forget_expired(&mut self, now: Wall) {
+        if !self.expired.is_empty() && now.0.saturating_sub(self.expired_at.0) > EXPIRED_LIFE_MS {
+            self.forgotten_until = self.forgotten_until.max(self.expired_at).min(now);
+            self.expired = VecDeque::new();
+        }
     }
 
     /// A command has seen the keys that expired by `now` as missing, and has not removed them all.

@@ -140,6 +140,7 @@ impl Cron {
         state.maintain_cache_leases(env.wall);
         state.expire_invalidations(env.now);
         state.change_times.stamp(|| env.shared.clock.mono());
+        state.branches.history.forget_expired(env.wall);
         state.shrink_if_empty();
         let mut notes = env.shared.events().is_on().then_some(notify.buffers().0);
         if let Some(notes) = &mut notes {
