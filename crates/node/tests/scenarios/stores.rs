@@ -166,3 +166,16 @@ fn users_are_limited_to_stores_by_name() {
     converse(&mut cluster, admin, "STORE DROP Mine -> OK\n STORE CREATE later DB 3 -> OK");
     converse(&mut cluster, named, "GET k -> -NOPERM");
 }
+
+#[test]
+fn without_stores_only_a_queued_store_command_makes_select_take_a_name() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let client = cluster.connect(0);
+    let lines = "MULTI -> OK
+        FUNCTION FLUSH -> QUEUED
+        ACL SETUSER u -> QUEUED
+        SELECT x -> QUEUED
+        STORE CREATE x -> QUEUED
+        SELECT x -> -ERR no such store";
+    converse(&mut cluster, client, lines);
+}

@@ -12,7 +12,7 @@ use crate::transaction::Watched;
 use crate::wire::frame::Argv;
 use crate::worker::Pending;
 use commands::session::{ReplyMode, Session};
-use commands::{Command, ConnectionOp, Flags};
+use commands::{Command, ConnectionOp, Flags, Properties, Run};
 use protocol::{Args as ParsedArgs, Parser};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
@@ -55,6 +55,13 @@ pub(crate) struct Queued {
     pub(crate) command: &'static Command,
     pub(crate) db: u8,
     pub(crate) argv: Argv,
+}
+
+impl Queued {
+    /// Whether it creates, changes or drops a store.
+    pub(crate) fn changes_store(&self) -> bool {
+        matches!(self.command.run, Run::Agree(_)) && self.command.has(Properties::NEEDS_STORES)
+    }
 }
 
 /// MULTI's queue.

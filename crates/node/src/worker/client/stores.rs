@@ -1,11 +1,11 @@
 //! Connections and stores: names that are not known yet, and connections whose store was dropped.
 
-use super::connection::Connection;
+use super::connection::{Connection, Queued};
 use crate::partition::WatchToken;
 use crate::worker::{Clients, Env};
 use commands::session::Selection;
 use commands::stores::{DROPPED, no_such_store};
-use commands::{Args, Command, Properties, Run};
+use commands::{Args, Command, Properties};
 use stdx::stores::{DEFAULT_STORE, Stores, is_store_name};
 use stdx::{DatabaseSet, SlotMap};
 
@@ -58,8 +58,7 @@ impl Env {
         if let Some((queue, name)) = queue.zip(selected_name(command, args)) {
             // The commands behind it would go to the wrong store. Without stores, it fails as in Redis.
             let stores = self.shared.stores();
-            let has_stores =
-                stores.version() > 0 || queue.iter().any(|it| matches!(it.command.run, Run::Agree(_)));
+            let has_stores = stores.version() > 0 || queue.iter().any(Queued::changes_store);
             return (has_stores && stores.named(name).is_none()).then(|| no_such_store(name));
         }
         let is_elsewhere =

@@ -172,9 +172,7 @@ impl Env {
     /// transactions, or if one changes a store, which waits for the transactions that use it.
     #[inline]
     pub(super) fn keeps_places(&self, queue: &[Queued]) -> bool {
-        let changes_store =
-            |it: &Queued| matches!(it.command.run, Run::Agree(_)) && it.command.has(Properties::NEEDS_STORES);
-        self.shared.has_transactions() && !queue.iter().any(changes_store)
+        self.shared.has_transactions() && !queue.iter().any(Queued::changes_store)
     }
 }
 
