@@ -108,7 +108,8 @@ impl Worker {
             return self.env.answer(connection, Err(texts::EXEC_ABORTED), mode);
         }
         self.show_queue(conn_id, connection, &transaction.queue);
-        let keeps_places = self.env.keeps_places(&transaction.queue);
+        // While some node knows no transactions, the commands without keys run last.
+        let keeps_places = self.env.shared.has_transactions();
         let unremembered =
             if keeps_places { Vec::new() } else { tracking::unremembered_reads(&transaction.queue) };
         let has_callers = self.scripts.complete_scripts(&self.env, connection, &mut transaction.queue);

@@ -6,17 +6,19 @@
 //! | TIME beside a keyed command or a script, from feature level 8 | the same, so that all share one time |
 //! | any other after the last keyed command | on the client's node, once those have committed |
 //! | one whose place the keyed commands cannot tell (PING, SELECT, FUNCTION LOAD) | the same, at the latest |
+//! | a change of a store, and STORE commands behind it | the same: it would wait for its own transaction |
 //! | any other (HELLO, CLIENT, CONFIG, INFO) | there too, while the transaction pauses with its keys locked |
 
 use crate::base::{Argv, SlabId};
 use crate::transaction::Watched;
 use crate::transaction::multi::{command_header, encode_watches, is_publish, split_array};
-use crate::worker::{Env, Queued};
+use crate::worker::Queued;
 use commands::session::Session;
 use commands::table::Group;
 use commands::{Args, Command, Flags, Properties, Run};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
+use std::collections::VecDeque;
 use stdx::{Layout, PartitionId};
 
 /// For the keyed commands of a MULTI that started again, and then found a watched key changed.
@@ -65,6 +67,10 @@ pub(crate) struct ExecPlan {
     /// Replies of the commands run here, and the index in `entries` to continue from.
     pub(super) rest: Vec<Vec<u8>>,
     looked_at: usize,
+    /// The index in `entries` of each of those replies.
+    places: Vec<usize>,
+    /// The STORE commands that a pause has passed over, with their indices.
+    postponed: VecDeque<(usize, Queued)>,
     /// One of those may have changed the connection or the cluster.
     has_side_effects: bool,
 }
@@ -108,6 +114,8 @@ impl ExecPlan {
             is_caching: session.tracking.as_ref().is_some_and(|tracking| tracking.caching),
             rest: Vec::new(),
             looked_at: 0,
+            places: Vec::new(),
+            postponed: VecDeque::new(),
             has_side_effects: false,
         }
     }
@@ -131,14 +139,26 @@ impl ExecPlan {
 
     /// The next command to be run here; in a pause, only up to the keyed command that waits.
     pub(super) fn next(&mut self) -> Option<Queued> {
+        if let Some((at, queued)) = self.postponed.pop_front_if(|_| self.paused.is_none()) {
+            self.places.push(at);
+            return Some(queued);
+        }
         loop {
-            let entry = self.entries.get_mut(self.looked_at)?;
+            let at = self.looked_at;
+            let entry = self.entries.get_mut(at)?;
             self.looked_at += 1;
             match entry {
                 Entry::Here { command, db, argv } => {
+                    let queued = Queued { command, db: *db, argv: std::mem::take(argv) };
+                    let follows_change = !self.postponed.is_empty() && command.has(Properties::NEEDS_STORES);
+                    if self.paused.is_some() && (queued.changes_store() || follows_change) {
+                        self.postponed.push_back((at, queued));
+                        continue;
+                    }
                     // Scripts, which can be undone, may not call such commands either.
                     self.has_side_effects |= command.flags.has(Flags::NOSCRIPT);
-                    return Some(Queued { command, db: *db, argv: std::mem::take(argv) });
+                    self.places.push(at);
+                    return Some(queued);
                 }
                 Entry::Keyed { follows_pause: true, .. } if self.paused.is_some() => return None,
                 Entry::Keyed { .. } | Entry::Refused(_) => {}
@@ -151,7 +171,10 @@ impl ExecPlan {
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, version);
         reply.array(self.entries.len());
-        let (mut keyed, mut rest) = (self.keyed.into_iter().flatten(), self.rest.into_iter());
+        let mut rest: Vec<(usize, Vec<u8>)> = self.places.into_iter().zip(self.rest).collect();
+        rest.sort_unstable_by_key(|(at, _)| *at);
+        let mut rest = rest.into_iter().map(|(_, reply)| reply);
+        let mut keyed = self.keyed.into_iter().flatten();
         for entry in &self.entries {
             let part = match entry {
                 Entry::Keyed { .. } => keyed.next(),
@@ -164,15 +187,6 @@ impl ExecPlan {
             reply.raw(&part.unwrap_or_default());
         }
         bytes
-    }
-}
-
-impl Env {
-    /// False if all commands without keys have to run after the keyed ones: while some node knows no
-    /// transactions, or if one changes a store, which waits for the transactions that use it.
-    #[inline]
-    pub(super) fn keeps_places(&self, queue: &[Queued]) -> bool {
-        self.shared.has_transactions() && !queue.iter().any(Queued::changes_store)
     }
 }
 

@@ -123,3 +123,20 @@ fn a_failure_after_a_pause_is_reported_for_each_keyed_command() {
     let reply = text(&outcome(&mut cluster, client, &commands));
     assert!(reply.starts_with("[OK ") && reply.contains(" -INDOUBT "), "{reply}");
 }
+
+#[test]
+fn a_change_of_a_store_moves_no_other_command() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let (client, subscriber) = (cluster.connect(0), cluster.connect(1));
+    cluster.call(subscriber, "SUBSCRIBE c");
+    let script = "EVAL return(redis.call('publish','c','second')) 1 k";
+    let commands =
+        ["STORE CREATE s", "STORE INFO s", "ECHO a", "PUBLISH c first", script, "STORE SET s TTL 9"];
+    let created = replies(&mut cluster, client, &commands);
+    assert_eq!([0, 2, 3, 4, 5].map(|at| text(&created[at])), ["OK", "\"a\"", "(1)", "(1)", "OK"]);
+    assert!(!created[1].is_error(), "{created:?}");
+    assert_eq!(payloads(&mut cluster, subscriber), ["first", "second"]);
+    cluster.check(client, "SELECT s", "OK");
+    let dropped = exec(&mut cluster, client, &["INCR n", "STORE DROP s", "CLIENT GETNAME", "INCR n"]);
+    assert_eq!(text(&dropped), "[(1) OK nil (2)]");
+}
