@@ -13,8 +13,6 @@ pub const TAG_BYTES_MAX: usize = 1_024;
 pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
 /// Longest stale window: its milliseconds fit 63 bits, as those of a TTL.
 const STALE_SECONDS_MAX: u64 = i64::MAX as u64 / 1_000;
-/// The feature level of attributes and invalidations.
-pub(crate) const FEATURE_LEVEL: u32 = 6;
 
 /// The options that a command was given. Of a repeated one the last counts.
 #[derive(Default)]

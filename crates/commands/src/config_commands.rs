@@ -55,7 +55,6 @@ const SUBCOMMANDS: &[Command] = &[
         summary: "Sets configuration parameters in-flight.",
         tips: ALL_NODES_SUCCEED,
         is_secret: crate::secrets::in_config_set,
-        feature_level: |args| if sets_newer_events(args) { 5 } else { 1 },
         properties: Properties::SETS_CONFIG,
         run: Run::Session(set),
         ..BASE
@@ -161,14 +160,6 @@ fn rewrite(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
         Ok(()) => reply.ok(),
         Err(reason) => reply.error(&format!("ERR {reason}")),
     }
-}
-
-/// Whether CONFIG SET names classes of keyspace events that nodes below feature level 5 would not adopt.
-fn sets_newer_events(args: Args<'_>) -> bool {
-    args.tail(2).chunks_exact(2).any(|pair| {
-        pair[0].eq_ignore_ascii_case(b"notify-keyspace-events")
-            && pair[1].iter().any(|letter| b"ocaSTIV".contains(letter))
-    })
 }
 
 /// Parses bytes in Redis's units: `1k` is 1000, `1kb` is 1024, and so on for m and g; case does not matter.

@@ -85,7 +85,6 @@ pub const COMMANDS: &[Command] = &[
         summary: "Changes the selected database.",
         properties: Properties::CHANGES_CLIENT_INFO.with(Properties::SELECTS_DB),
         permission: Permission::DatabasesFrom(1),
-        feature_level: crate::dialect::level_of_databases,
         run: Run::Session(select),
         ..BASE
     },

@@ -156,11 +156,6 @@ impl Command {
     }
 }
 
-/// The feature level of a command that names databases.
-pub(crate) fn level_of_databases(args: Args<'_>) -> u32 {
-    if databases_from(DATABASES_DEFAULT, args).is_empty() { 1 } else { 5 }
-}
-
 /// The indices of the arguments that name a database from `first` on.
 fn databases_from(first: u16, args: Args<'_>) -> Vec<usize> {
     let Some(from) = lookup::lookup(args.name()).and_then(Command::first_database) else {

@@ -69,8 +69,9 @@ pub struct Command {
     pub event: EventRule,
     /// How it runs when its keys have several primaries.
     pub cross_shard: CrossShard,
-    /// The cluster's feature level that a call with these arguments needs. Below it, the call is refused.
-    pub feature_level: fn(Args<'_>) -> u32,
+    /// Whether the previous release lacks this command, or an option among these arguments. Such a call is
+    /// refused until every member is upgraded.
+    pub is_new: fn(Args<'_>) -> bool,
     /// First version of Redis that has it.
     pub since: &'static str,
     /// Cost in COMMAND DOCS.
@@ -307,7 +308,7 @@ impl Command {
         stores: |_| Stores::Perhaps,
         event: EventRule::OWN,
         cross_shard: CrossShard::Copies,
-        feature_level: |_| 1,
+        is_new: |_| false,
     };
 
     /// The row of a container's HELP, with the group and categories of this row.

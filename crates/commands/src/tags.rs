@@ -1,6 +1,6 @@
 //! Tags and prefixes: the TAG commands and DELPREFIX.
 
-use crate::attributes::{FEATURE_LEVEL, check_tags, stale_ms};
+use crate::attributes::{check_tags, stale_ms};
 use crate::distinct::distinct;
 use crate::error::{CommandError, Outcome, answer_integer};
 use crate::table::{Categories, EventRule, KeyFlags, KeySpec, Keys, Permission};
@@ -18,7 +18,6 @@ pub const PREFIX_BYTES_MAX: usize = 4_096;
 const BASE: Command = Command {
     flags: Flags::WRITE,
     categories: Categories::KEYSPACE,
-    feature_level: |_| FEATURE_LEVEL,
     event: EventRule { changes_tags: true, ..EventRule::OWN },
     since: "0.1.0",
     complexity: "O(N) where N is the number of tags.",

@@ -108,11 +108,6 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     control::refuse_copy(&last_map, disk.node_id, addresses.http)?;
     let users = shared.users();
     shared.follow_settings(&last_map);
-    if last_map.feature_level() < cluster::FeatureLevel::REDIS_8
-        && (last_map.is_bootstrapped() || !config.join.is_empty())
-    {
-        shared.expect_older_nodes();
-    }
     let persistence = Persistence::with_or_without_log(&config, &shared)?;
     durability::miss_no_log(&config, disk.node_id, disk.log_kept.as_deref(), &last_map)?;
     platform.set_persistence(Arc::clone(&persistence));

@@ -106,7 +106,6 @@ const SUBCOMMANDS: &[Command] = &[
         summary: "Creates and modifies an ACL user and its rules.",
         tips: ALL_NODES_SUCCEED,
         is_secret: |_, index| index >= 2,
-        feature_level: super::databases::feature_level,
         run: Run::Agree(plan::set_user),
         ..OPERATOR
     },

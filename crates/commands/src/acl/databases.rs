@@ -80,15 +80,3 @@ impl Databases {
         }
     }
 }
-
-/// The feature level that `ACL SETUSER` needs for its rules on databases, also inside a selector.
-pub(super) fn feature_level(args: Args<'_>) -> u32 {
-    let words = args.tail(3).iter().flat_map(|arg| arg.split(u8::is_ascii_whitespace));
-    let rules = words.map(|word| word.strip_prefix(b"(").unwrap_or(word).to_ascii_lowercase());
-    let level = |rule: Vec<u8>| match rule.strip_prefix(b"db=") {
-        Some(list) if list.iter().any(u8::is_ascii_alphabetic) => 6,
-        None if !rule.starts_with(b"resetdbs") => 1,
-        _ => 5,
-    };
-    rules.map(level).max().unwrap_or(1)
-}

@@ -23,7 +23,6 @@ pub(crate) const COMMANDS: &[Command] = &[Command {
     complexity: "O(N) where N is the number of keys examined.",
     summary: "Iterates over the key names of all nodes.",
     tips: &["nondeterministic_output", "request_policy:special", "response_policy:special"],
-    feature_level: |_| 5,
     run: Run::Scan,
     ..ROW
 }];

@@ -2,7 +2,7 @@
 
 use super::ROW;
 use super::payload::{self, PayloadError, Restored};
-use crate::attributes::{AttributeOptions, FEATURE_LEVEL};
+use crate::attributes::AttributeOptions;
 use crate::error::{CommandError, Outcome, answer, integer};
 use crate::string::{INTEGER_TEXT_BYTES_MAX, signed};
 use crate::table::{Categories, Find, KeyFlags, KeySpec, Keys};
@@ -60,7 +60,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.6.0",
         complexity: RESTORE_COST,
         summary: "Creates a key from the serialized representation of a value.",
-        feature_level: level_of_restore,
         run: Run::Write(restore),
         ..ROW
     },
@@ -73,7 +72,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "3.0.0",
         complexity: RESTORE_COST,
         summary: "An internal command for migrating keys in a cluster.",
-        feature_level: level_of_restore,
         run: Run::Write(restore),
         ..ROW
     },
@@ -150,15 +148,6 @@ impl Options<'_> {
             }
         }
         Ok(options)
-    }
-}
-
-fn level_of_restore(args: Args<'_>) -> u32 {
-    match args.get(3) {
-        _ if Options::parse(args).is_ok_and(|options| options.attributes.is_given) => FEATURE_LEVEL,
-        Some(bytes) if payload::is_stream_of_redis_8(bytes) => crate::stream::REDIS_8,
-        Some(bytes) if payload::holds_json(bytes) => crate::json::FEATURE_LEVEL,
-        _ => 1,
     }
 }
 

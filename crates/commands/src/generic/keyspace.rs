@@ -82,7 +82,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(N) where N is the count of clients watching or blocking on keys from both databases.",
         summary: "Swaps two Redis databases.",
         permission: Permission::DatabasesFrom(1),
-        feature_level: crate::dialect::level_of_databases,
         run: Run::Partitions { local: swapdb, merge: Merge::Ok, validate: swap_arguments },
         ..ROW
     },

@@ -60,7 +60,6 @@ const SUBCOMMANDS: &[Command] = &[
     Command {
         name: "object|contenttype",
         since: "0.1.0",
-        feature_level: |_| crate::attributes::FEATURE_LEVEL,
         summary: "Returns the content type that a value was stored with.",
         tips: &[],
         run: Run::Read(content_type),
@@ -69,7 +68,6 @@ const SUBCOMMANDS: &[Command] = &[
     Command {
         name: "object|pttl",
         since: "0.1.0",
-        feature_level: |_| crate::attributes::FEATURE_LEVEL,
         summary: "Returns what PTTL does, without counting a hit or a miss.",
         run: Run::Read(pttl),
         ..BASE

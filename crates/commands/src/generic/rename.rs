@@ -59,7 +59,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         event: EventRule::OWN.named("copy_to"),
         cross_shard: CrossShard::CopiesToDb(destination_of_copy),
         permission: Permission::DatabasesFrom(3),
-        feature_level: crate::dialect::level_of_databases,
         run: Run::Write(|ctx, args, reply| answer_integer(copy_key(ctx, args).map(i64::from), reply)),
         ..ROW
     },
@@ -74,7 +73,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         event: EventRule::key_move("move_from", "move_to"),
         properties: Properties::WAKES_CLIENTS,
         permission: Permission::DatabasesFrom(2),
-        feature_level: crate::dialect::level_of_databases,
         run: Run::Write(|ctx, args, reply| answer_integer(move_to(ctx, args).map(i64::from), reply)),
         ..ROW
     },

@@ -28,7 +28,6 @@ const BASE: Command = Command {
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "hgetex",
-        feature_level: |_| 5,
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))
             .noted("RW and UPDATE because it changes the TTL")]),
         summary: "Returns the values of fields of a hash, and sets or removes their expiration time.",
@@ -37,7 +36,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "hsetex",
-        feature_level: |_| 5,
         arity: -6,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE))]),
@@ -48,7 +46,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "hgetdel",
-        feature_level: |_| 5,
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::DELETE))]),
         summary: "Returns the values of fields of a hash and deletes them.",
         run: Run::Write(|ctx, args, reply| answer(hgetdel(ctx, args, reply), reply)),

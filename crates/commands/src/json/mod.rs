@@ -23,9 +23,6 @@ use protocol::Reply;
 use store::json::{Json, Limit};
 use store::{EntryRef, ValueRef};
 
-/// The cluster's feature level from which all nodes know JSON.
-pub(crate) const FEATURE_LEVEL: u32 = 5;
-
 /// Defaults for a row that reads.
 const READ: Command = Command {
     flags: Flags::READONLY,
@@ -34,7 +31,6 @@ const READ: Command = Command {
     group: Group::Json,
     since: "1.0.0",
     complexity: "O(N) where N is the number of values that the path visits.",
-    feature_level: |_| FEATURE_LEVEL,
     ..Command::BLANK
 };
 /// Defaults for a row that may make a document larger.

@@ -17,12 +17,8 @@ use stdx::stores::{STORE_NAME_BYTES_MAX, StoreRequest};
 pub const DROPPED: &str = "ERR no such store: the selected one was dropped; SELECT another";
 
 const ROW: Command = Command { group: Group::Server, since: "8.8.0", complexity: "O(1)", ..Command::BLANK };
-const READS: Command = Command {
-    flags: Flags::STALE.with(Flags::NOSCRIPT),
-    properties: Properties::NEEDS_STORES,
-    feature_level: |_| 6,
-    ..ROW
-};
+const READS: Command =
+    Command { flags: Flags::STALE.with(Flags::NOSCRIPT), properties: Properties::NEEDS_STORES, ..ROW };
 const CHANGES: Command =
     Command { flags: Flags::ADMIN.with(Flags::NOSCRIPT), permission: Permission::AllDatabases, ..READS };
 

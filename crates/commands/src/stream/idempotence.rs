@@ -3,7 +3,7 @@
 //! A producer gives each message an idempotent id (iid). While the stream remembers the iid, sending the
 //! message again adds nothing and returns the id of the first entry.
 
-use super::{REDIS_8, ROW, change, ids, stream_of};
+use super::{ROW, change, ids, stream_of};
 use crate::error::{CommandError, Outcome, answer, integer};
 use crate::table::{KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Run, WriteCtx};
@@ -17,7 +17,6 @@ use xxhash_rust::xxh3::Xxh3Default;
 const BASE: Command = Command {
     flags: Flags::WRITE.with(Flags::FAST),
     keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE))]),
-    feature_level: |_| REDIS_8,
     ..ROW
 };
 
@@ -175,20 +174,5 @@ mod tests {
         assert_eq!(iid_of(&[b"a", b"b", b"c", b"d"]), expected);
         assert_eq!(iid_of(&[b"c", b"d", b"a", b"b"]), expected);
         assert_eq!(iid_of(&[b"a", b"b", b"a", b"b"]), b"$.\x89\xab\xe8K;\xb5\xc4N\xcc\rk\xac\xf7S");
-    }
-
-    #[test]
-    fn only_the_new_options_need_the_new_feature_level() {
-        for (line, level) in [
-            ("xadd s idmp p i * f v", REDIS_8),
-            ("xadd s maxlen 1 idmpauto p * f v", REDIS_8),
-            ("xadd idmp * idmp idmpauto", 1),
-            ("xreadgroup group g c claim 5 streams s >", REDIS_8),
-            ("xreadgroup group claim claim streams claim >", 1),
-        ] {
-            let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-            let command = crate::table::lookup(argv[0]).expect("a command");
-            assert_eq!((command.feature_level)(Args::new(&argv)), level, "{line}");
-        }
     }
 }

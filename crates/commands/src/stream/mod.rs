@@ -26,9 +26,6 @@ use store::{EntryRef, Group, Stream, StreamEntry, ValueRef};
 pub(crate) const ROW: Command =
     Command { categories: Categories::STREAM, group: Family::Stream, ..Command::BLANK };
 
-/// The feature level of released entries, claiming reads and idempotent producers.
-pub(crate) const REDIS_8: u32 = 5;
-
 /// The stream that an entry holds, or WRONGTYPE; `None` for no entry.
 #[inline(always)]
 pub(crate) fn stream_of<'e>(entry: Option<EntryRef<'e>>) -> Outcome<Option<&'e Stream>> {

@@ -2,8 +2,7 @@
 
 use super::pending::one_more;
 use super::{
-    REDIS_8, ROW, change, group_of, ids, lag, reply_entries, reply_entry, reply_id, reply_id_and_fields,
-    stream_of,
+    ROW, change, group_of, ids, lag, reply_entries, reply_entry, reply_id, reply_id_and_fields, stream_of,
 };
 use crate::blocking::{milliseconds, null_array, wait};
 use crate::error::{CommandError, Outcome, answer, integer};
@@ -45,7 +44,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Returns new or historical messages from a stream for a consumer in a group. Blocks until a \
             message is available otherwise.",
         event: EventRule { adds_consumer: true, ..EventRule::OWN },
-        feature_level: |args| if consuming(args).claim.is_some() { REDIS_8 } else { 1 },
         run: Run::Blocking(&XREADGROUP),
         ..ROW
     },

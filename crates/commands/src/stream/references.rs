@@ -19,7 +19,6 @@ const BASE: Command = Command {
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "xdelex",
-        feature_level: |_| 5,
         arity: -5,
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::DELETE))]),
         summary: "Deletes messages from a stream, with regard to its consumer groups.",
@@ -28,7 +27,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "xackdel",
-        feature_level: |_| 5,
         arity: -6,
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE).with(KeyFlags::DELETE))]),
         summary: "Acknowledges messages for a consumer group and deletes them from the stream.",

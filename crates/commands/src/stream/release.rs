@@ -1,7 +1,7 @@
 //! XNACK: a consumer gives entries back to its group, where any consumer may claim them at once.
 
 use super::pending::DELIVERIES_MAX;
-use super::{REDIS_8, ROW, change, group_of, ids};
+use super::{ROW, change, group_of, ids};
 use crate::error::{CommandError, Outcome, answer_integer, at_least, integer};
 use crate::table::{KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Run, WriteCtx};
@@ -17,7 +17,6 @@ pub(crate) const COMMANDS: &[Command] = &[Command {
     since: "8.8.0",
     complexity: "O(log N) for each ID, with N pending messages in the group.",
     summary: "Gives pending messages back to a consumer group, for any consumer to claim.",
-    feature_level: |_| REDIS_8,
     run: Run::Write(|ctx, args, reply| answer_integer(release(ctx, args), reply)),
     ..ROW
 }];

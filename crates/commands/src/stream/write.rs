@@ -3,7 +3,7 @@
 use super::idempotence::{self, Message, iid_of, non_empty};
 use super::ids::{self, NewId};
 use super::references::{References, trim_acked, trim_with_pending};
-use super::{REDIS_8, ROW, change, reply_id, stream_of};
+use super::{ROW, change, reply_id, stream_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
@@ -26,10 +26,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Appends a new message to a stream. Creates the key if it doesn't exist.",
         tips: &["nondeterministic_output"],
         properties: Properties::USUALLY_CONSTANT_TIME.with(Properties::APPENDS_ENTRY),
-        feature_level: |args| match Options::parse(args, true) {
-            Ok(Options { producer: Some(_), .. }) => REDIS_8,
-            _ => 1,
-        },
         run: Run::Write(|ctx, args, reply| answer(add(ctx, args, reply), reply)),
         ..BASE
     },

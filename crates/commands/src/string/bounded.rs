@@ -11,7 +11,6 @@ use stdx::Wall;
 
 pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "increx",
-    feature_level: |_| 5,
     arity: -2,
     flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
     keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),

@@ -2,7 +2,7 @@
 //! may fill the key unless that has been invalidated since.
 
 use super::{INTEGER_TEXT_BYTES_MAX, ROW, Unit, string_of};
-use crate::attributes::{AttributeOptions, FEATURE_LEVEL};
+use crate::attributes::AttributeOptions;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::table::{Blocking, EventRule, KeyFlags, KeySpec, Keys, Permission, Wait};
 use crate::{Args, Command, Flags, Properties, ReadCtx, Run, WriteCtx};
@@ -20,7 +20,6 @@ const BASE: Command = Command {
     keys: Keys(&[KeySpec::at(1, KeyFlags::OW.with(KeyFlags::UPDATE))]),
     since: "0.1.0",
     complexity: "O(1)",
-    feature_level: |_| FEATURE_LEVEL,
     ..ROW
 };
 

@@ -21,7 +21,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "delex",
-        feature_level: |_| 5,
         arity: -2,
         flags: Flags::WRITE.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::DELETE).with(KeyFlags::VARIABLE_FLAGS))]),
@@ -34,7 +33,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "digest",
-        feature_level: |_| 5,
         arity: 2,
         flags: Flags::READONLY.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS))]),

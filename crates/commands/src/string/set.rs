@@ -2,7 +2,7 @@
 
 use super::compare::Comparison;
 use super::{ROW, Unit, reply_string};
-use crate::attributes::{AttributeOptions, FEATURE_LEVEL};
+use crate::attributes::AttributeOptions;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys, Permission, Stores};
 use crate::{Args, Command, Flags, Run, WriteCtx};
@@ -28,7 +28,6 @@ pub(crate) const COMMANDS: &[Command] = &[
             exist.",
         event: EventRule { sets_ttl: true, ..EventRule::OWN },
         permission: Permission::ReadsWithGet,
-        feature_level: |args| if options_with_attributes(args).is_some() { FEATURE_LEVEL } else { 1 },
         stores: set_stores,
         run: Run::Write(set),
         ..BASE
@@ -78,7 +77,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "msetex",
-        feature_level: |_| 5,
         arity: -4,
         flags: BASE.flags.with(Flags::MOVABLE_KEYS),
         keys: Keys(&[KeySpec::counted_pairs(1, KeyFlags::OW.with(KeyFlags::UPDATE))]),

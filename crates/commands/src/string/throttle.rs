@@ -12,7 +12,6 @@ use stdx::Wall;
 
 pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "cl.throttle",
-    feature_level: |_| 5,
     arity: -5,
     flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
     keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),

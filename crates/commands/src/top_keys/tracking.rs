@@ -67,7 +67,6 @@ const BASE: Command = Command {
     flags: Flags::ADMIN.with(Flags::NOSCRIPT),
     since: "8.6.0",
     tips: &["request_policy:special"],
-    feature_level: |_| 5,
     properties: Properties::PER_SHARD,
     ..EMPTY
 };

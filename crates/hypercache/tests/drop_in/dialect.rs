@@ -86,19 +86,6 @@ fn commands_have_the_names_of_the_node_that_takes_them() {
 }
 
 #[test]
-fn high_databases_wait_for_the_feature_level() {
-    let seed = start(&[]);
-    ready(&seed);
-    seed.pause();
-    let node = Process::start("server", "b", Some(&seed), &["--databases", "17"]);
-    crate::process::wait_until(&node, Process::has_clients_port);
-    node.client().check(&[("SELECT 15", "OK")]);
-    has(&node.client().ask(&["SELECT", "16"]), "-TRYAGAIN");
-    seed.resume();
-    ready(&node).check(&[("SELECT 16", "OK")]);
-}
-
-#[test]
 fn without_the_json_mark_redis_clients_use_what_http_wrote() {
     use serde_json::json;
     let node = start(&["--http-json-mark", "no"]);

@@ -24,10 +24,6 @@ pub(crate) const NO_QUORUM: &[u8] =
 pub(crate) const BUSY: &[u8] =
     b"-BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.\r\n";
 
-/// The reply to a multi-node request while some node runs a release without transactions.
-pub(crate) const UPGRADING: &[u8] =
-    b"-TRYAGAIN Commands with keys on several nodes are refused until all nodes of the cluster are upgraded\r\n";
-
 /// The error for a call that needs a higher feature level than the cluster's.
 pub(crate) const TOO_NEW: &str =
     "TRYAGAIN This command or option is refused until all nodes of the cluster are upgraded";

@@ -284,7 +284,7 @@ impl Host for NodeHost<'_> {
     fn ask_nodes(&mut self, question: Question<'_>) -> Asked {
         if let Some(answers) = self.answers.take() {
             Asked::Answered(answers)
-        } else if self.connection.is_some() && self.shared.routing().can_query() {
+        } else if self.connection.is_some() && self.shared.routing().has_partners() {
             self.query = Some(question.into());
             Asked::Pending
         } else {

@@ -391,12 +391,7 @@ impl Executor<'_> {
         let mut states = locked.states(&routes);
         self.admit_step(&step.header, &routes, &states)?;
         if step.is_write && states.iter().any(|(_, state)| state.lacks_replicas(self.limits, self.now)) {
-            // An older coordinator does not know this refusal; make it start again.
-            return Err(if self.shared.has_flow_control() || step.link.is_none() {
-                Stop::Refused(Refused::NoReplicas)
-            } else {
-                UNAVAILABLE
-            });
+            return Err(Stop::Refused(Refused::NoReplicas));
         }
         self.give_way(step, &mut states, locks, mode)?;
         let time = self.time_of_step(step, &states);

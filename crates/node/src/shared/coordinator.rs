@@ -251,10 +251,7 @@ impl Coordinator {
     ) -> Option<PartitionOp> {
         let Some(slow) = assignment.slow else {
             let node = lagging(primary, now).filter(|_| now >= self.drop_from)?;
-            // Members of an older release could not replace it.
-            let is_waited_for = assignment.replicas().count() == 1
-                && self.shared.has_flow_control()
-                && !planted("drop-the-slow-replica");
+            let is_waited_for = assignment.replicas().count() == 1 && !planted("drop-the-slow-replica");
             return Some(match is_waited_for {
                 true => PartitionOp::ReportReplica(Some(SlowReplica { node, is_given_up: false })),
                 false => PartitionOp::DropInSync(node),

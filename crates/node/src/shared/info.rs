@@ -172,8 +172,7 @@ impl Shared {
         let members: Vec<_> = map.members.values().filter(|member| !member.is_witness()).collect();
         let index_of = |node: NodeId| members.iter().position(|other| other.node == node);
         // A node knows its own port a moment before the map does.
-        let has_ports = map.feature_level() >= cluster::FeatureLevel::REDIS_8;
-        let shard_port_of = |node| match has_ports && node == self.me() {
+        let shard_port_of = |node| match node == self.me() {
             true => self.platform.advertised_shard_port(),
             false => map.shard_port_of(node),
         };

@@ -4,7 +4,7 @@ use crate::base::Counter;
 use crate::partition::State;
 use crate::partition::readers::{HONOURED, Readers};
 use crate::shared::Shared;
-use cluster::{Assignment, ClusterMap, FeatureLevel};
+use cluster::{Assignment, ClusterMap};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -97,15 +97,14 @@ impl Shared {
     pub(super) fn inherit_readers(
         &self,
         state: &mut State,
-        map: &ClusterMap,
-        (before, assignment): (Option<&Assignment>, &Assignment),
+        before: Option<&Assignment>,
+        assignment: &Assignment,
     ) {
         let predecessor = before.filter(|it| it.epoch.0 + 1 == assignment.reign.0).and_then(|it| it.primary);
         if assignment.primary == Some(self.me())
             && before.is_none_or(|it| it.reign != assignment.reign)
             && assignment.replicas().any(|node| Some(node) != predecessor)
             && self.config.wait_for_in_sync
-            && map.feature_level() >= FeatureLevel::REPLICA_READS
             && !planted("forget-inherited-read-leases")
         {
             let (_review, now) = (self.read_leases.review.lock(), self.clock.mono());

@@ -52,6 +52,8 @@ impl Routing {
         let alive =
             |node: &NodeId| map.members.get(node).is_some_and(|member| member.state != MemberState::Down);
         let own = |a: &Assignment| (a.primary.filter(alive) == Some(me)).then_some(a.reign);
+        // A map from an old directory is below this level until every member is back. Meanwhile a node of 0.1.0
+        // would drop a replica without waiting for its read lease.
         let reads = map.feature_level() >= cluster::FeatureLevel::REPLICA_READS;
         let followed =
             |a: &Assignment| a.primary.filter(|_| reads && a.role_of(me) == Role::InSync).filter(alive);
@@ -83,14 +85,9 @@ impl Routing {
         self.map.version
     }
 
-    /// Whether every member understands [`crate::wire::query`] and [`crate::wire::calls`].
-    pub(crate) fn has_queries(&self) -> bool {
-        self.map.feature_level() >= cluster::FeatureLevel::REDIS_8
-    }
-
     /// Whether there are other nodes to query.
-    pub(crate) fn can_query(&self) -> bool {
-        self.has_queries() && self.map.partners_of(self.me).next().is_some()
+    pub(crate) fn has_partners(&self) -> bool {
+        self.map.partners_of(self.me).next().is_some()
     }
 
     /// Number of partitions; 0 before the cluster exists.

@@ -10,7 +10,7 @@ use crate::base::platform::Ended;
 use crate::base::proposal::ProposalOutcome;
 use crate::shared::{Mail, Shared};
 use cluster::map::{REPLICATION_FACTOR, Setting};
-use cluster::{ClusterMap, ClusterSettings, FeatureLevel, MapCommand};
+use cluster::{ClusterMap, ClusterSettings, MapCommand};
 use commands::host::ConfigError;
 use std::sync::atomic::Ordering;
 
@@ -69,9 +69,9 @@ impl Shared {
 
     /// Whether a client should wait until the other nodes have these `changes`.
     pub(crate) fn can_propose(&self, changes: &ClusterSettings) -> bool {
-        let can = self.map().feature_level() >= FeatureLevel::OPERATIONS && !self.is_cut_off();
+        let can = self.map().is_bootstrapped() && !self.is_cut_off();
         if !can && !changes.is_empty() {
-            warn_pending("it has no quorum, or a member runs an older release");
+            warn_pending("it has no quorum");
         }
         can && !changes.is_empty()
     }

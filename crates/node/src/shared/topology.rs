@@ -7,7 +7,7 @@ use cluster::{Assignment, ClusterMap, FeatureLevel, MemberState};
 use commands::{Args, Command};
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use stdx::{Epoch, NodeId, PartitionId, Seq};
 
 /// Deliveries for the clients of each worker.
@@ -22,10 +22,8 @@ pub(crate) struct Topology {
     routing_version: AtomicU64,
     /// By partition: whether it was last told to keep its data if it has no role.
     keeps: Mutex<Vec<bool>>,
-    /// The number of the feature level; 0 until this node knows its cluster.
-    feature_level: AtomicU32,
-    /// See [`Shared::expect_older_nodes`].
-    expects_older_nodes: AtomicBool,
+    /// Some member may run the previous release. False until this node knows its cluster.
+    is_upgrading: AtomicBool,
 }
 
 impl Topology {
@@ -36,8 +34,7 @@ impl Topology {
             routing: RwLock::new(Arc::new(Routing::new(Arc::default(), config.node))),
             routing_version: AtomicU64::new(0),
             keeps: Mutex::default(),
-            feature_level: AtomicU32::new(0),
-            expects_older_nodes: AtomicBool::new(false),
+            is_upgrading: AtomicBool::new(false),
         }
     }
 }
@@ -65,8 +62,8 @@ impl Shared {
         if !is_sole {
             self.serving.is_sole_member.store(false, Ordering::Release);
         }
-        let level = if map.is_bootstrapped() { map.feature_level().number() } else { 0 };
-        self.topology.feature_level.store(level, Ordering::Relaxed);
+        let is_upgrading = map.is_bootstrapped() && map.feature_level() < FeatureLevel::LATEST;
+        self.topology.is_upgrading.store(is_upgrading, Ordering::Relaxed);
         self.count(self.config.workers, Counter::LastCopiesLost, map.lost_since(&before) as u64);
         self.with_store_limits(&map, || {
             self.apply_store_rules(&map);
@@ -126,7 +123,7 @@ impl Shared {
                 state.born() != assignment.born && state.is_whole().is_some() && !state.store.is_empty();
             let mut change = state.assign(self.me(), assignment, (keep, is_alone), (now, self.clock.wall()));
             change.unconfirmed.extend(given_up);
-            self.inherit_readers(&mut state, map, (before.assignment(cell.id), assignment));
+            self.inherit_readers(&mut state, before.assignment(cell.id), assignment);
             let has_emptied = state.empty_databases(map.stores(), (now, self.clock.wall()));
             let void = has_emptied.then(|| state.store.take_garbage());
             self.count(self.config.workers, Counter::OlderCopiesDiscarded, u64::from(is_discarded));
@@ -243,33 +240,11 @@ impl Shared {
         *cells = Arc::new(made);
     }
 
-    /// Whether every member is at [`cluster::FeatureLevel::FLOW_CONTROL`].
-    #[inline]
-    pub(crate) fn has_flow_control(&self) -> bool {
-        self.topology.feature_level.load(Ordering::Relaxed) >= FeatureLevel::FLOW_CONTROL.number()
-    }
-
-    /// Whether every member understands the messages and records of transactions.
-    #[inline]
-    pub(crate) fn has_transactions(&self) -> bool {
-        self.topology.feature_level.load(Ordering::Relaxed) >= FeatureLevel::TRANSACTIONS.number()
-    }
-
-    /// Refuses databases above 15 until the feature level is known, because no primary checks a SELECT again.
-    pub fn expect_older_nodes(&self) {
-        self.topology.expects_older_nodes.store(true, Ordering::Relaxed);
-    }
-
     /// Whether some member may not understand this call. A node that does not know its cluster yet lets the
     /// call pass, so the primary checks writes again.
     #[inline]
     pub(crate) fn is_too_new(&self, command: &Command, args: Args<'_>) -> bool {
-        let level = self.topology.feature_level.load(Ordering::Relaxed);
-        if level == 0 && command.first_database().is_some() {
-            return self.topology.expects_older_nodes.load(Ordering::Relaxed)
-                && (command.feature_level)(args) > 1;
-        }
-        (1..FeatureLevel::LATEST.number()).contains(&level) && (command.feature_level)(args) > level
+        self.topology.is_upgrading.load(Ordering::Relaxed) && (command.is_new)(args)
     }
 }
 

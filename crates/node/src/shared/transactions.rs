@@ -19,9 +19,8 @@ pub(super) fn no_partitions() -> PartitionBits {
 impl Shared {
     /// Whether a write to several partitions needs a transaction, lest a failure keep only part of it.
     pub(crate) fn needs_prepare(&self) -> bool {
-        self.has_transactions()
-            && (!self.serving.is_sole_member.load(Ordering::Acquire)
-                || self.durability.has_journal.load(Ordering::Acquire))
+        !self.serving.is_sole_member.load(Ordering::Acquire)
+            || self.durability.has_journal.load(Ordering::Acquire)
     }
 
     /// A partition has a branch or an outcome record. Its mutex must be held.

@@ -81,28 +81,24 @@ pub(crate) struct Route {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Status {
     /// Executed; the body is the reply.
-    Done,
+    Done = 0,
     /// Not executed: the routes are out of date.
-    Stale,
-    /// Not executed: a script also needs other nodes' keys. Sent only by releases without transactions.
-    Elsewhere,
-    /// Not executed: resend the script as long-running. Sent only by releases without transactions.
-    TakesLong,
+    Stale = 1,
     /// No answer yet: the request waits for a lock or memory, or is in a transaction. Its timeout restarts.
-    Working,
+    Working = 4,
     /// Not executed: the client has too many replies in flight. The body is the size of a reply that needs a
     /// memory reservation first, or empty.
-    Throttled,
+    Throttled = 5,
     /// No answer yet: memory is reserved for a long request whose head has arrived; send the rest.
-    Proceed,
+    Proceed = 6,
     /// No answer yet: the body lists commands that the request has run ([`crate::wire::calls`]).
-    Calls,
+    Calls = 7,
 }
 
 impl Status {
     /// Whether the request was refused for now, and with it those behind it on the same partitions.
     pub(crate) fn is_refusal(self) -> bool {
-        matches!(self, Status::Stale | Status::TakesLong | Status::Throttled)
+        matches!(self, Status::Stale | Status::Throttled)
     }
 }
 
@@ -309,8 +305,6 @@ pub(crate) fn encode_request_head(out: &mut Vec<u8>, id: u64, era: u64, routes: 
         Scope::Notice(Notice::Refused) => 16,
         Scope::Copy => 19,
         Scope::Relay => 21,
-        Scope::LongRunning => 22,
-        Scope::LongRunningLimited => 23,
         Scope::Reattempt => 24,
         Scope::LastAttempt => 26,
         Scope::Transact => 25,
@@ -320,7 +314,6 @@ pub(crate) fn encode_request_head(out: &mut Vec<u8>, id: u64, era: u64, routes: 
         Scope::Query => 32,
         Scope::FirstPass => 33,
         Scope::Notice(Notice::Rename) => 34,
-        Scope::Retired => unreachable!("such a request is refused where it arrives"),
     };
     out.push(scope);
     out.push(request.db);

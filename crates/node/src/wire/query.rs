@@ -1,4 +1,4 @@
-//! Queries: requests about a node itself and not about keys, from feature level 5.
+//! Queries: requests about a node itself and not about keys.
 //!
 //! The first argument is the topic, as one byte; the answer is a RESP2 value. A query is never deferred,
 //! refused or sent in pieces, so those of one link are served in their order.
@@ -28,9 +28,9 @@ pub(crate) enum Topic {
     Replicated = 7,
     /// Answered with 1 once all that the node has logged so far is on disk; with 0 if it has no log.
     Durable = 8,
-    /// From level 6: the sender's usage of the stores with a limit; answered with the receiver's.
+    /// The sender's usage of the stores with a limit; answered with the receiver's.
     StoreUsage = 9,
-    /// From level 6: a database, as one byte. Answered with little-endian words: its four counters, then for
+    /// A database, as one byte. Answered with little-endian words: its four counters, then for
     /// each whole copy 1 at the primary, the partition, keys, keys with a TTL and bytes.
     StoreFigures = 10,
     /// From level 8: answered at once with a [`crate::base::wait::Confirmed`] for all that the node has written.

@@ -9,7 +9,6 @@ use crate::wire::{Request, Scope};
 use crate::worker::client::connection::Connection;
 use crate::worker::multi_node::scatter_gather::Kind;
 use crate::worker::{Env, Flush, Hints, Invocation, Outcome, Routes, Worker};
-use cluster::FeatureLevel;
 use commands::Args;
 use commands::generic::payload::backup::{self as file, Checksum};
 use commands::server::sync::{NO_SYNC, SyncOptions};
@@ -26,7 +25,6 @@ const UNREAD_BYTES_MAX: usize = 256 * 1024;
 const STALL_MAX: Duration = Duration::from_secs(60);
 const KEEP_PERIOD: Duration = Duration::from_secs(1);
 
-const UPGRADING: &str = "ERR a backup needs all nodes to run this release: finish the upgrade first";
 const NOT_READY: &str = "CLUSTERDOWN this node has not joined its cluster yet";
 const HAS_MESSAGES: &str = "ERR SYNC is not allowed on a connection that receives messages";
 
@@ -207,10 +205,8 @@ impl Env {
             Some(refusal)
         } else if session.monitoring || session.tracking.is_some() || session.subscriptions.total() > 0 {
             Some(HAS_MESSAGES)
-        } else if self.routing.partitions() == 0 {
-            Some(NOT_READY)
         } else {
-            (self.routing.map.feature_level() < FeatureLevel::OPERATIONS).then_some(UPGRADING)
+            (self.routing.partitions() == 0).then_some(NOT_READY)
         }
     }
 

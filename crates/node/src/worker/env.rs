@@ -4,8 +4,6 @@ use crate::base::Limits;
 use crate::partition::PartitionLocks;
 use crate::shared::{Routing, Shared};
 use crate::worker::CHOKE_BYTES;
-use cluster::FeatureLevel;
-use effect::IdempotenceLimits;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use stdx::{Mono, Random, Wall};
@@ -63,17 +61,6 @@ impl Env {
             is_configuring: shared.store_progress.is_configuring.load(Ordering::Acquire),
             shard_views: Vec::new(),
             shared,
-        }
-    }
-
-    /// The limits that a new stream gets. The directives wait until every member can store them.
-    #[inline]
-    pub(crate) fn idempotence(&self) -> IdempotenceLimits {
-        let (wanted, initial) = (self.limits.idempotence, IdempotenceLimits::INITIAL);
-        if wanted != initial && self.routing.map.feature_level() >= FeatureLevel::REDIS_8 {
-            wanted
-        } else {
-            initial
         }
     }
 }

@@ -17,7 +17,6 @@ use super::client::connection::{Connection, Fetch};
 use super::client::order::Path;
 use super::multi_node::scatter_gather::Kind;
 use super::notify::monitor_lines::Shown;
-use super::notify::tracking;
 use super::poll::{Poll, Then};
 use crate::base::{Delivery, Owner, SlabId};
 use crate::transaction::Watched;
@@ -108,10 +107,6 @@ impl Worker {
             return self.env.answer(connection, Err(texts::EXEC_ABORTED), mode);
         }
         self.show_queue(conn_id, connection, &transaction.queue);
-        // While some node knows no transactions, the commands without keys run last.
-        let keeps_places = self.env.shared.has_transactions();
-        let unremembered =
-            if keeps_places { Vec::new() } else { tracking::unremembered_reads(&transaction.queue) };
         let has_callers = self.scripts.complete_scripts(&self.env, connection, &mut transaction.queue);
         if self.env.routing.partitions() == 0 {
             return self.env.answer(connection, Err("CLUSTERDOWN The cluster has not been formed yet"), mode);
@@ -120,14 +115,8 @@ impl Worker {
         let mut keyed = Keyed::new(&watches, layout, has_callers);
         let refusal =
             |db, command: &Command, args: Args<'_>| self.env.refusal_in_exec(connection, db, command, args);
-        let entries = entries_of(
-            transaction.queue,
-            layout,
-            &mut keyed,
-            keeps_places,
-            self.env.routing.orders_time(),
-            refusal,
-        );
+        let entries =
+            entries_of(transaction.queue, layout, &mut keyed, self.env.routing.orders_time(), refusal);
         // A command that names no keys after all runs anywhere.
         if keyed.partitions.is_empty() && keyed.commands > 0 {
             keyed.partitions.push(self.env.any_partition());
@@ -141,9 +130,6 @@ impl Worker {
             return Some(self.exec_keyed(conn_id, connection, &keyed, mode));
         }
         self.exec_in_parts(conn_id, connection, entries, keyed, mode);
-        if !unremembered.is_empty() {
-            connection.invalidated.push((connection.next_slot(), Some(unremembered.into())));
-        }
         Some(false)
     }
 
@@ -168,7 +154,7 @@ impl Worker {
             let digests = transaction.queue.iter().filter(by_digest).filter_map(|it| it.argv.iter().nth(1));
             let missing: Vec<_> =
                 digests.filter(|it| self.env.shared.scripts.get(self.env.index, it).is_none()).collect();
-            if !missing.is_empty() && self.env.routing.can_query() {
+            if !missing.is_empty() && self.env.routing.has_partners() {
                 let query = Question::Scripts(&missing).into();
                 self.queues.polls.push(Poll::of_question(&self.env, query, Then::Exec(conn_id)));
                 transaction.fetch = Fetch::Pending;

@@ -9,11 +9,10 @@ mod proposal;
 
 use self::configured::Configured;
 use self::proposal::Proposal;
-use crate::base::errors::TOO_NEW;
 use crate::base::{Delivery, ReplyTo};
 use crate::shared::Routing;
-use crate::worker::{Env, Invocation, Outcome, Worker, refuse};
-use cluster::{FeatureLevel, StoreCommand, StoreError};
+use crate::worker::{Env, Invocation, Outcome, Worker};
+use cluster::{StoreCommand, StoreError};
 use commands::agree::Subject;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -73,17 +72,9 @@ impl StoreChanges {
 
 impl Worker {
     /// Begins the change that a client asks for; `None` before there is a cluster.
-    pub(super) fn change_stores(
-        &mut self,
-        call: &Invocation<'_>,
-        request: StoreRequest,
-        out: &mut Vec<u8>,
-    ) -> Option<Outcome> {
+    pub(super) fn change_stores(&mut self, call: &Invocation<'_>, request: StoreRequest) -> Option<Outcome> {
         if self.env.routing.partitions() == 0 || self.env.is_configuring || self.env.shared.is_cut_off() {
             return None;
-        }
-        if self.env.routing.map.feature_level() < FeatureLevel::STORES {
-            return Some(refuse(TOO_NEW, call.meta, out));
         }
         self.stores.asked.push((Proposal::new(&mut self.env, request), call.reply_to));
         Some(Outcome::Deferred)

@@ -53,8 +53,6 @@ pub(crate) struct Setup {
     pub(crate) waits_for_in_sync: bool,
     pub(crate) redirects: bool,
     pub(crate) has_strict_pipelines: bool,
-    /// The feature level is that of a cluster with nodes of the first release.
-    pub(crate) is_mixed: bool,
     /// The feature level is that of a cluster with nodes of release 0.1.0.
     pub(crate) is_upgrading: bool,
     /// The slow log takes every command.
@@ -88,7 +86,6 @@ impl Default for Setup {
             waits_for_in_sync: true,
             redirects: false,
             has_strict_pipelines: false,
-            is_mixed: false,
             is_upgrading: false,
             logs_all: false,
             output_bytes_max: 0,
@@ -190,11 +187,8 @@ impl Cluster {
             setup,
         };
         let (partitions, copies) = (setup.partitions, setup.copies);
-        cluster.commit(&match setup.is_mixed {
-            true => MapCommand::BootstrapBase { cluster_id: 1, partitions, replication_factor: copies },
-            false if setup.is_upgrading => {
-                MapCommand::BootstrapAtLevel7 { cluster_id: 1, partitions, replication_factor: copies }
-            }
+        cluster.commit(&match setup.is_upgrading {
+            true => MapCommand::BootstrapAtLevel7 { cluster_id: 1, partitions, replication_factor: copies },
             false => MapCommand::Bootstrap { cluster_id: 1, partitions, replication_factor: copies },
         });
         for index in 0..setup.nodes {

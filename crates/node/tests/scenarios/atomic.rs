@@ -2,7 +2,7 @@
 
 use crate::harness::client::{ClientId, code, text};
 use crate::harness::{Cluster, Setup, id};
-use cluster::map::{MapCommand, PartitionOp};
+use cluster::map::PartitionOp;
 use std::time::Duration;
 use store::eviction::Policy;
 
@@ -375,25 +375,6 @@ fn a_replica_that_is_made_meanwhile_gets_nothing_uncommitted() {
     cluster.fail_over(0);
     let reader = cluster.connect(1);
     cluster.check(reader, &format!("GET {held}"), "\"10\"");
-}
-
-#[test]
-fn while_some_node_has_no_transactions_commands_over_several_are_split_or_refused() {
-    let mut cluster = Cluster::settled(Setup { is_mixed: true, ..Setup::default() });
-    let ([a, b], client) = (keys(&cluster), cluster.connect(2));
-    cluster.check(client, &format!("MSET {a} 1 {b} 2"), "OK");
-    let commands = multi([format!("INCR {a}"), format!("INCR {b}")]);
-    for refused in [&commands[..], &[format!("RENAME {a} {b}")], &[format!("EVAL {TRANSFER} 1 {a} {b}")]] {
-        assert!(
-            call_all(&mut cluster, client, refused).starts_with("-TRYAGAIN Commands with keys on several")
-        );
-    }
-    cluster.check(client, &format!("MGET {a} {b}"), "[\"1\" \"2\"]");
-    assert_eq!(leftovers(&cluster), 0);
-    let members = cluster.control.map.incarnations();
-    cluster.commit(&MapCommand::RaiseFeatureLevel { level: cluster::FeatureLevel::TRANSACTIONS, members });
-    cluster.run(Duration::from_millis(20));
-    assert_eq!(call_all(&mut cluster, client, &commands), "[(2) (3)]");
 }
 
 #[test]

@@ -8,7 +8,6 @@ mod wait;
 
 use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup};
-use cluster::{FeatureLevel, map::MapCommand};
 use std::time::Duration;
 
 /// Long enough for all that is in flight to arrive, and shorter than any timeout.
@@ -37,11 +36,4 @@ fn block(cluster: &mut Cluster, client: ClientId, command: &str) {
     cluster.send(client, command);
     cluster.run(MOMENT);
     assert_eq!(cluster.reply(client), None, "{command}");
-}
-
-fn raise_level(cluster: &mut Cluster, level: FeatureLevel) {
-    let members = cluster.control.map.incarnations();
-    cluster.commit(&MapCommand::RaiseFeatureLevel { level, members });
-    cluster.until_settled();
-    cluster.run(MOMENT);
 }

@@ -114,7 +114,7 @@ fn a_replica_answers_reads_of_content_as_its_primary_does() {
 fn no_replica_answers_where_that_is_off_or_unsafe() {
     let usual = Setup { copies: 3, ..Setup::default() };
     let hasty = (0..3).map(|node| Setup { hasty: Some(node), ..usual });
-    for setup in hasty.chain([Setup { replica_reads: false, ..usual }, Setup { is_mixed: true, ..usual }]) {
+    for setup in hasty.chain([Setup { replica_reads: false, ..usual }]) {
         assert!(!Scene::new(setup).comes_to_answer("GET $"));
     }
     for command in ["CLIENT TRACKING ON BCAST", "CONFIG SET notify-keyspace-events KEA"] {

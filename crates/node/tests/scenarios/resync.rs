@@ -26,7 +26,6 @@ const KEEPS: Setup = Setup {
     waits_for_in_sync: true,
     redirects: false,
     has_strict_pipelines: false,
-    is_mixed: false,
     is_upgrading: false,
     logs_all: false,
     output_bytes_max: 0,

@@ -77,8 +77,6 @@ fn mistakes_are_named() {
         SET k v -> QUEUED
         EXEC -> -EXECABORT";
     converse(&mut cluster, client, lines);
-    let (mut mixed, [client, ..]) = cluster_with_clients(Setup { is_mixed: true, ..Setup::default() });
-    converse(&mut mixed, client, "STORE CREATE a -> -TRYAGAIN\n ACL SETUSER u db=a -> -TRYAGAIN");
 }
 
 #[test]

@@ -320,17 +320,6 @@ fn limits_are_named() {
 }
 
 #[test]
-fn they_are_refused_until_all_nodes_know_them() {
-    let mut cluster = Cluster::settled(Setup { is_mixed: true, ..Setup::default() });
-    let client = cluster.connect(0);
-    for line in INVALIDATIONS.into_iter().chain(["SET k v TAGS 1 t", "TAG.ADD k t", "RESTORE k 0 v STALE 1"])
-    {
-        assert_eq!(code(&cluster.call(client, line)), "TRYAGAIN", "{line}");
-    }
-    cluster.check(client, "SET k tags EX 10", "OK");
-}
-
-#[test]
 fn dbsize_leaves_out_invalidated_keys_before_and_after_they_are_freed() {
     let mut cluster = Cluster::settled(Setup::default());
     let client = cluster.connect(0);

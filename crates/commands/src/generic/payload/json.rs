@@ -35,12 +35,6 @@ pub(super) fn is_json(id: usize) -> bool {
     id >> VERSION_BITS == NAME
 }
 
-/// Whether a payload claims to hold a document.
-pub(crate) fn holds_json(payload: &[u8]) -> bool {
-    let reader = &mut Reader(payload);
-    extent::type_byte(reader) == Some(MODULE) && reader.length().is_some_and(is_json)
-}
-
 /// The document that follows the type byte, or why there is none.
 pub(super) fn restore(reader: &mut Reader<'_>) -> Result<ElementsBuilder, String> {
     const DAMAGED: &str = "its encoding is damaged";

@@ -27,10 +27,8 @@ mod streams;
 pub use cbor::parse_cbor;
 pub use collections::{dump_collection, with_field_deadlines};
 pub use functions::{dump_libraries, restore_libraries};
-pub(crate) use json::holds_json;
 pub use rdb::{Part, RdbError, RdbReader, Record, lacking_type, payload_of, rdb_value};
 pub use streams::dump_stream;
-pub(crate) use streams::is_stream_of_redis_8;
 
 use crc::{CRC_64_REDIS, Crc, Table};
 use effect::{Effect, ElementsBuilder, Kind};

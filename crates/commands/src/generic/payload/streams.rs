@@ -63,14 +63,6 @@ fn code_of(stream: &Stream) -> u8 {
     }
 }
 
-/// Whether a payload holds a stream with released entries or any state of producers.
-pub(crate) fn is_stream_of_redis_8(payload: &[u8]) -> bool {
-    let reader = &mut Reader(payload);
-    let code = super::extent::type_byte(reader).filter(|code| matches!(*code, STREAM_4 | STREAM_5));
-    let scratch = code.and_then(|code| read_stream(code, reader));
-    scratch.as_ref().and_then(Scratch::stream).is_some_and(|stream| code_of(stream) > STREAM_3)
-}
-
 /// The payload of a stream.
 pub fn dump_stream(stream: &Stream) -> Vec<u8> {
     let (mut blocks, mut count) = (Vec::new(), 0);
@@ -491,7 +483,6 @@ mod tests {
         let stream = scratch.stream().expect("a stream");
         assert_eq!(stream.producers().entry(b"p", b"i", Wall(1)).map(|id| id.seq), Some(2));
         assert_eq!(dump_stream(stream), with_footer(&STREAM_OF_REDIS_8[..STREAM_OF_REDIS_8.len() - 10]));
-        assert!(is_stream_of_redis_8(STREAM_OF_REDIS_8) && !is_stream_of_redis_8(STREAM_OF_REDIS));
     }
 
     #[test]

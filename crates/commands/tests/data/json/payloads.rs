@@ -2,7 +2,6 @@
 
 use super::{ask, run};
 use crate::harness::{Cluster, json_text, render};
-use commands::Args;
 use commands::generic::payload::{RdbReader, Record, finish, parse_cbor};
 use protocol::Value;
 
@@ -36,8 +35,6 @@ fn versions_2_to_4_are_restored_and_3_is_dumped() {
         assert_eq!(restore(&encoded), "OK");
         assert_eq!(ask(cluster, &["JSON.GET", "k"]), text);
         assert_eq!(run(cluster, &["DUMP", "k"]).0, Value::Bulk(payload(&value(3, text.as_bytes(), b""))));
-        let level = commands::table::lookup(b"restore").unwrap().feature_level;
-        assert_eq!(level(Args::new(&[b"RESTORE", b"k", b"0", &payload(&encoded)])), 5);
     }
 }
 

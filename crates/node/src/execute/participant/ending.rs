@@ -71,9 +71,7 @@ impl Executor<'_> {
                 has_readers |= state.readers.exist(self.now);
             }
         }
-        (written > 1 && is_kept || is_spread && has_readers)
-            && self.shared.has_transactions()
-            && !planted("commit-without-prepare")
+        (written > 1 && is_kept || is_spread && has_readers) && !planted("commit-without-prepare")
     }
 
     fn check_unchanged(

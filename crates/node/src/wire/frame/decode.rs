@@ -10,9 +10,6 @@ use protocol::Version;
 use smallvec::SmallVec;
 use stdx::{Epoch, PartitionId};
 
-/// Scope flag of releases without transactions: eight more bytes precede the arguments.
-const WITH_PASS: u8 = 0x80;
-
 fn versions_of(bits: u8) -> (Version, bool) {
     (if bits & 1 == 1 { Version::Resp3 } else { Version::Resp2 }, bits & 2 != 0)
 }
@@ -64,8 +61,6 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, Malform
             let status = match reader.u8()? {
                 0 => Status::Done,
                 1 => Status::Stale,
-                2 => Status::Elsewhere,
-                3 => Status::TakesLong,
                 4 => Status::Working,
                 5 => Status::Throttled,
                 6 => Status::Proceed,
@@ -95,9 +90,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, Malform
 fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
     let id = reader.u64()?;
     let era = reader.u64()?;
-    let scope = reader.u8()?;
-    let has_pass = scope & WITH_PASS != 0;
-    let scope = match scope {
+    let scope = match reader.u8()? {
         KEYS => Scope::Keys,
         1 => Scope::Partitions,
         2 => Scope::Node,
@@ -115,8 +108,6 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
         16 => Scope::Notice(Notice::Refused),
         19 => Scope::Copy,
         21 => Scope::Relay,
-        22 => Scope::LongRunning,
-        23 => Scope::LongRunningLimited,
         24 => Scope::Reattempt,
         26 => Scope::LastAttempt,
         25 => Scope::Transact,
@@ -126,7 +117,6 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
         32 => Scope::Query,
         33 => Scope::FirstPass,
         34 => Scope::Notice(Notice::Rename),
-        8 | 9 | 17 | 18 | 20 | WITH_PASS.. => Scope::Retired,
         _ => return Err(Malformed),
     };
     let db = reader.u8()?;
@@ -141,9 +131,6 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
             return Err(Malformed);
         }
         routes.push(route);
-    }
-    if has_pass {
-        reader.u64()?;
     }
     let count = reader.u32()?;
     let argv = reader.bytes;

@@ -7,11 +7,6 @@ pub(crate) enum Scope {
     Keys,
     /// A script of a restricted user; the arguments of [`crate::base::script_caller`] are appended.
     Limited,
-    /// Like [`Scope::Keys`], for a script that a release without transactions has found to be long-running:
-    /// its client has nothing else in flight until it is answered.
-    LongRunning,
-    /// Like `LongRunning`, for a restricted user.
-    LongRunningLimited,
     /// A command over partitions, on exactly the routed ones.
     Partitions,
     /// Like `Partitions`, for the first of an invalidation's passes: [`crate::partition::running_invalidations`].
@@ -51,8 +46,6 @@ pub(crate) enum Scope {
     Correlation,
     /// A request about the node itself: [`crate::wire::query`].
     Query,
-    /// A step by which a release without transactions runs a command over several nodes. It is refused.
-    Retired,
 }
 
 /// A message between nodes that is no command, and expects no answer.
@@ -104,17 +97,7 @@ impl Scope {
 
     /// Whether the arguments of [`crate::base::script_caller`] follow the script's own.
     pub(crate) fn has_caller(self) -> bool {
-        matches!(self, Scope::Limited | Scope::LongRunningLimited)
-    }
-
-    /// Whether it is a script whose client waits for it, however long it takes.
-    pub(crate) fn is_long_running(self) -> bool {
-        matches!(self, Scope::LongRunning | Scope::LongRunningLimited)
-    }
-
-    /// The corresponding scope for a script that is known to be long-running.
-    pub(crate) fn long_running(self) -> Scope {
-        if self.has_caller() { Scope::LongRunningLimited } else { Scope::LongRunning }
+        self == Scope::Limited
     }
 
     pub(crate) fn is_notice(self) -> bool {

@@ -29,7 +29,7 @@ impl Worker {
     /// may be on its way, or the write that emptied the client's keys may be unconfirmed.
     pub(super) fn stop_waiting(&mut self, key: SlabId, end: End) {
         let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
-        if end == End::TimedOut && self.env.shared.has_transactions() {
+        if end == End::TimedOut {
             (blocked.request.scope, blocked.end) = (Scope::LastAttempt, Some(End::Nothing));
             return self.begin_round(key);
         }

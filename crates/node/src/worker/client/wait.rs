@@ -93,7 +93,7 @@ impl Env {
     /// What the nodes must confirm first, if anything.
     fn first_to_confirm(&self, wanted: Wanted) -> Option<Topic> {
         match wanted {
-            _ if !self.routing.has_queries() || !self.shared.depends_on_other_nodes(wanted) => None,
+            _ if !self.shared.depends_on_other_nodes(wanted) => None,
             // Without a log there is nothing to confirm, and with one that is synced at once only replicas.
             Wanted::Logs { position: u64::MAX, .. } => None,
             Wanted::Logs { replicas: 0, .. } if !self.shared.syncs_later() => None,

@@ -47,7 +47,7 @@ impl Cron {
                 self.is_evicting_stores |= count > 0 && env.shared.store_verdict(db) != Verdict::Go;
             }
         }
-        if env.routing.can_query()
+        if env.routing.has_partners()
             && let Some(report) = env.shared.begin_usage_round(env.now)
         {
             queues.polls.push(Poll::of_usage(env, &report));

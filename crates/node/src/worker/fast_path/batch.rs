@@ -459,7 +459,7 @@ impl<'w> BatchRunner<'w> {
             }
             Run::Write(write) => {
                 let mut context = WriteCtx::new(db, now, partitions, &mut access);
-                context.idempotence = self.env.idempotence();
+                context.idempotence = self.env.limits.idempotence;
                 context.touch = touch;
                 context.place(&placed);
                 write(&mut context, args, &mut reply);

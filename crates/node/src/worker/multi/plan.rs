@@ -196,7 +196,6 @@ pub(super) fn entries_of(
     queue: Vec<Queued>,
     layout: &Layout,
     keyed: &mut Keyed,
-    keeps_places: bool,
     orders_time: bool,
     refusal: impl Fn(u8, &Command, Args<'_>) -> Option<String>,
 ) -> Vec<Entry> {
@@ -207,7 +206,7 @@ pub(super) fn entries_of(
     };
     let has_keys =
         |queued: &Queued| queued.command.run.is_keyed() || matches!(queued.command.run, Run::Script(_));
-    let shares_time = keeps_places && orders_time && queue.iter().any(has_keys);
+    let shares_time = orders_time && queue.iter().any(has_keys);
     let mut entries = Vec::with_capacity(queue.len());
     let mut needs_pause = false;
     for (at, Queued { command, db, argv }) in queue.into_iter().enumerate() {
@@ -220,8 +219,8 @@ pub(super) fn entries_of(
         }
         let is_shared_time = shares_time && command.has(Properties::READS_CLOCK);
         if !command.run.is_keyed() && !matches!(command.run, Run::Script(_)) && !is_shared_time {
-            if !(keeps_places && at < messages_end && is_publish(command)) {
-                needs_pause |= keeps_places && !runs_anywhere_in_order(command);
+            if !(at < messages_end && is_publish(command)) {
+                needs_pause |= !runs_anywhere_in_order(command);
                 drop(list);
                 entries.push(Entry::Here { command, db, argv });
                 continue;

@@ -39,7 +39,7 @@ impl Worker {
             }
         };
         if let Some(request) = plan.store {
-            return self.change_stores(call, request, out);
+            return self.change_stores(call, request);
         }
         let mut bytes = Vec::new();
         plan.answer.write(&mut Reply::new(&mut bytes, meta.version));

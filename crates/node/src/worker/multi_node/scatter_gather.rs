@@ -27,8 +27,6 @@ use stdx::{Mono, NodeId, PartitionId};
 
 /// How the parts become one reply.
 pub(crate) enum Kind {
-    /// Parts hold shares of the keys; for `Merge::PerKey`, the places of each part's elements.
-    Keys { merge: Merge, places: Vec<Vec<usize>>, writes: bool },
     /// Parts hold partitions.
     Partitions { merge: Merge, writes: bool },
     /// Parts are this node and the others; a node that does not answer counts as empty.
@@ -84,29 +82,6 @@ pub(crate) enum Part {
 }
 
 impl Worker {
-    /// Splits a command by primary, without a transaction: only while some node runs a release without them.
-    pub(crate) fn scatter_keys(
-        &mut self,
-        call: &Invocation<'_>,
-        (group, merge): (usize, Merge),
-    ) -> Option<Outcome> {
-        let Invocation { command, args, meta, reply_to } = *call;
-        let mut shares: BTreeMap<NodeId, (Argv, Vec<usize>)> = BTreeMap::new();
-        for (place, argv) in args.tail(1).chunks(group).enumerate() {
-            let key = argv.first().copied().unwrap_or_default();
-            let primary = self.env.routing.primary(self.env.routing.layout().partition_of(meta.db, key))?;
-            let (share, places) =
-                shares.entry(primary).or_insert_with(|| (Argv::copy_of(&[args.name()]), Vec::new()));
-            argv.iter().for_each(|arg| share.push(arg));
-            places.push(place);
-        }
-        let (shares, places): (Vec<Argv>, Vec<Vec<usize>>) = shares.into_values().unzip();
-        let kind = Kind::Keys { merge, places, writes: command.flags.has(Flags::WRITE) };
-        let key = self.multi_node_ops.begin(reply_to, meta.version, kind, shares.len());
-        let shares = shares.into_iter().map(|argv| Request { argv, ..meta.request(args) });
-        Some(self.start_parts(key, command, shares, meta.deadline))
-    }
-
     /// Splits a command over partitions by primary, unless all of them have the same one.
     pub(crate) fn scatter_partitions(
         &mut self,
@@ -151,7 +126,6 @@ impl Worker {
         let Invocation { args, meta, reply_to, .. } = *call;
         if let Run::Nodes { local, .. } = call.command.run
             && call.command.has(Properties::COUNTS_DISTINCT_NAMES)
-            && self.env.routing.has_queries()
         {
             let mut host = self.queues.host(&self.env, None);
             host.counts_all_subscribers = true;
@@ -272,10 +246,9 @@ impl Worker {
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, version);
         match kind {
-            Kind::Keys { writes: true, .. } | Kind::Partitions { writes: true, .. } if half_done(&parts) => {
+            Kind::Partitions { writes: true, .. } if half_done(&parts) => {
                 reply.raw(IN_DOUBT);
             }
-            Kind::Keys { merge, places, .. } => merge_parts(merge, &parts, &places, false, &mut reply),
             Kind::Partitions { merge, .. } => merge_parts(merge, &parts, &[], false, &mut reply),
             Kind::Nodes { merge, others, is_publish: true }
                 if parts.iter().any(|part| part.starts_with(b"-"))

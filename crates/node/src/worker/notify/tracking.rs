@@ -167,21 +167,6 @@ impl Notifier<'_> {
     }
 }
 
-/// The keys that a MULTI reads after a queued CLIENT TRACKING or CACHING. They are invalidated at once where
-/// that command cannot keep its place, and so takes effect only after the reads.
-pub(crate) fn unremembered_reads(queue: &[Queued]) -> Vec<Vec<u8>> {
-    let is_before = |queued: &&Queued| !queued.command.has(Properties::CHANGES_TRACKING);
-    let mut keys = Vec::new();
-    for Queued { command, argv, .. } in queue.iter().skip_while(is_before) {
-        if command.flags.has(Flags::READONLY) || matches!(command.run, Run::Script(_)) {
-            let argv: Vec<&[u8]> = argv.iter().collect();
-            let named = command.key_positions(Args::new(&argv)).filter_map(|at| argv.get(at));
-            keys.extend(named.map(|key| key.to_vec()));
-        }
-    }
-    keys
-}
-
 impl Env {
     /// This worker, or the peer of one of its links, as a listener for changes.
     pub(crate) fn listener(&self, link: Option<SlabId>) -> Listener {

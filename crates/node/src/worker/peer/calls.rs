@@ -12,7 +12,7 @@ use cluster::FeatureLevel;
 impl Sender<'_> {
     /// Tells a peer, ahead of the next request, that this node has got or lost its MONITOR clients.
     pub(super) fn tell_monitored(&mut self, link_id: SlabId) {
-        let is_monitored = self.env.shared.is_monitored() && self.env.routing.has_queries();
+        let is_monitored = self.env.shared.is_monitored();
         if let Some(link) = self.peers.link_mut(link_id)
             && std::mem::replace(&mut link.is_monitored, is_monitored) != is_monitored
         {
@@ -24,7 +24,7 @@ impl Sender<'_> {
 impl PeerLinks {
     /// Whether the calls of this request are wanted for MONITOR.
     pub(crate) fn is_monitored(&self, env: &Env, reply_to: ReplyTo) -> bool {
-        match link_to_client(env, reply_to) {
+        match link_to_client(reply_to) {
             Some(link) => self.link(link).is_some_and(|link| link.is_monitored),
             None => env.shared.is_monitored(),
         }
@@ -35,7 +35,7 @@ impl PeerLinks {
         if queues.calls.is_empty() {
             return;
         }
-        match link_to_client(env, reply_to) {
+        match link_to_client(reply_to) {
             Some(link) => {
                 if queues.calls.failures.is_some() && env.routing.map.feature_level() < FeatureLevel::V0_2 {
                     queues.calls.failures = None;
@@ -61,10 +61,10 @@ impl PeerLinks {
     }
 }
 
-/// The link that a request came on, if its other end takes reports.
-fn link_to_client(env: &Env, reply_to: ReplyTo) -> Option<SlabId> {
+/// The link that a request came on.
+fn link_to_client(reply_to: ReplyTo) -> Option<SlabId> {
     match reply_to.owner {
-        Owner::Link(link) if env.routing.has_queries() => Some(link),
+        Owner::Link(link) => Some(link),
         _ => None,
     }
 }

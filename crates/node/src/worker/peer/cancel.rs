@@ -21,11 +21,12 @@ impl Sender<'_> {
                 theirs.push((self.multi_node_ops.root(forward.reply_to).slot, key, may_run_script(forward)));
             }
         }
-        // Last first, or ending the script would let later ones run. The first release cancels only scripts.
+        if !theirs.iter().any(|(.., is_script)| *is_script) {
+            return;
+        }
+        // Last first, or ending the script would let later ones run.
         theirs.sort_unstable_by_key(|(slot, ..)| std::cmp::Reverse(*slot));
-        let cancels_all =
-            self.env.shared.has_transactions() && theirs.iter().any(|(.., is_script)| *is_script);
-        for (_, key, _) in theirs.into_iter().filter(|(.., is_script)| *is_script || cancels_all) {
+        for (_, key, _) in theirs {
             if let Some(forward) = self.peers.take_forward(key) {
                 self.cancel_forward(key, &forward);
                 self.queues.deliveries.push_back((forward.reply_to, Delivery::Bytes(IN_DOUBT.to_vec())));

@@ -5,16 +5,13 @@
 use crate::base::Argv;
 use crate::wire::Scope;
 use crate::worker::Sender;
-use cluster::FeatureLevel;
 use commands::Args;
 use stdx::NodeId;
 
 impl Sender<'_> {
     /// Sends the id, the command's name and this node's name, unless the primary cannot be reached.
     pub(crate) fn tell_correlation(&mut self, primary: NodeId, argv: Argv) {
-        if self.env.routing.map.feature_level() >= FeatureLevel::OPERATIONS
-            && let Some(hop) = self.next_hop(primary, self.env.discarded_reply())
-        {
+        if let Some(hop) = self.next_hop(primary, self.env.discarded_reply()) {
             self.tell(hop, Scope::Correlation, argv);
         }
     }

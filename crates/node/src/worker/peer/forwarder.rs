@@ -6,6 +6,7 @@ use crate::base::{IdHasher, Owner, ReplyTo, Slab, SlabId};
 use crate::shared::Routing;
 use crate::wire::frame;
 use crate::worker::peer::batching::Batching;
+use crate::worker::peer::forwards::tag_of;
 use crate::worker::peer::links::Link;
 use crate::worker::{Env, Forward, PeerLinks};
 use protocol::Version;
@@ -38,7 +39,7 @@ impl PeerLinks {
     #[inline(always)]
     pub(crate) fn forwarder<'w>(&'w mut self, env: &'w Env, client: Owner) -> Forwarder<'w> {
         Forwarder {
-            tag: if self.outbound.is_empty() { 0 } else { env.tag_of(client) },
+            tag: if self.outbound.is_empty() { 0 } else { tag_of(client) },
             routing: &env.routing,
             peers: &self.outbound,
             links: &mut self.links,

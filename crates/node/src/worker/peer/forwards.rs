@@ -11,8 +11,6 @@ use std::collections::HashMap;
 use std::time::Duration;
 use stdx::{Mono, NodeId, planted};
 
-/// How long a release without transactions lets a long-running script run.
-const LONG_RUNNING_MAX: Duration = Duration::from_secs(60);
 /// Lowest assumed rate at which primary and replica copy a large value to store and log, silent meanwhile.
 const COPIED_BYTES_PER_SECOND: u64 = 32 * 1024 * 1024;
 /// Bits that mark the numbers of clients that are not connections.
@@ -22,10 +20,8 @@ const OF_LINK: u32 = 3 << 22;
 impl Forward {
     /// Whether it has timed out. It may be queued behind a long frame, which last moved at `progress_at`.
     fn is_over(&self, now: Mono, progress_at: Mono, timeout: Duration) -> bool {
-        let more = if self.request.scope.is_long_running() { LONG_RUNNING_MAX } else { Duration::ZERO };
         let copying = Duration::from_secs(self.request.argv.len_bytes() as u64 / COPIED_BYTES_PER_SECOND);
-        self.deadline + more + copying <= now
-            && (progress_at.0 == 0 || progress_at + timeout + copying <= now)
+        self.deadline + copying <= now && (progress_at.0 == 0 || progress_at + timeout + copying <= now)
     }
 }
 
@@ -69,32 +65,12 @@ impl Worker {
                 let deadline = self.env.deadline();
                 self.reroute(Forward { deadline, ..forward });
             }
-            Status::Elsewhere => match forward.reply_to {
-                ReplyTo { owner: Owner::Link(link), slot, .. } => {
-                    self.peers.respond(&self.env, &mut self.queues, link, slot, status, &[]);
-                }
-                reply_to => self
-                    .queues
-                    .deliveries
-                    .push_back((reply_to, Delivery::Bytes(crate::base::errors::UPGRADING.to_vec()))),
-            },
-            Status::TakesLong => self.resend_as_long_running(forward),
         }
-    }
-
-    /// Resends a script that was aborted as long-running so as not to stall other clients. It is sent once
-    /// its client has nothing else in flight, so that nothing can overtake it.
-    fn resend_as_long_running(&mut self, mut forward: Forward) {
-        if let Owner::Link(link) = forward.reply_to.owner {
-            return self.peers.refuse_long_script(&self.env, &mut self.queues, link, forward.reply_to.slot);
-        }
-        forward.request.scope = forward.request.scope.long_running();
-        self.reroute(forward);
     }
 
     /// Defers a forwarded command that was not executed, to route it again.
     pub(crate) fn reroute(&mut self, forward: Forward) {
-        let Forward { request, routes, reply_to, mut deadline, .. } = forward;
+        let Forward { request, routes, reply_to, deadline, .. } = forward;
         if request.scope.is_never_resent() {
             return self.queues.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new())));
         }
@@ -111,10 +87,6 @@ impl Worker {
         if request.scope == Scope::Transact {
             // Its coordinator starts again.
             return self.queues.deliveries.push_back((reply_to, Delivery::Bytes(TRY_AGAIN.to_vec())));
-        }
-        if request.scope.is_long_running() {
-            // How long it has run does not count.
-            deadline = self.env.deadline();
         }
         if self.env.needs_quorum(&request) {
             self.peers.note_missed_part(&self.env, &self.multi_node_ops, reply_to, &request);
@@ -235,7 +207,6 @@ impl Sender<'_> {
         let part_of = match (reply_to.owner, root.owner) {
             _ if request.scope == Scope::Transact => None,
             (Owner::MultiNodeOp(_), Owner::Connection(connection)) => Some(connection),
-            (Owner::Connection(connection), _) if request.scope.is_long_running() => Some(connection),
             _ => None,
         };
         if let Some(connection) = part_of {
@@ -253,7 +224,7 @@ impl Sender<'_> {
         });
         let id = key.to_bits();
         self.notify.note_part(self.multi_node_ops, tracking::Part::Request(id), reply_to);
-        let tag = self.env.tag_of(self.multi_node_ops.root(self.blocking.client_of(root)).owner);
+        let tag = tag_of(self.multi_node_ops.root(self.blocking.client_of(root)).owner);
         self.peers.send_request(self.env, key, tag);
         self.peers.queue_link_flush(self.queues, link);
         key
@@ -282,7 +253,7 @@ impl PeerLinks {
             batch,
         });
         env.stat(Counter::Forwarded, 1);
-        self.send_request(env, key, env.tag_of(client));
+        self.send_request(env, key, tag_of(client));
     }
 
     /// Extends a request's deadline: the receiver is still working on it, or has reserved memory for it.
@@ -320,22 +291,15 @@ impl PeerLinks {
     }
 }
 
-impl Env {
-    /// The tag that identifies a client to another node; 0 while some node does not support tags.
-    #[inline]
-    pub(crate) fn tag_of(&self, client: Owner) -> u64 {
-        if !self.shared.has_transactions() {
-            return 0;
-        }
-        frame::tag_of(match client {
-            Owner::Connection(key) => key.index % (OF_CALL - 1) + 1,
-            Owner::Link(key) => OF_LINK | (key.index % (1 << 22)),
-            Owner::Call(key) | Owner::MultiNodeOp(key) | Owner::Blocked(key) => {
-                OF_CALL | (key.index % (1 << 22))
-            }
-            Owner::Retry => OF_CALL,
-        })
-    }
+/// The tag that identifies a client to another node.
+#[inline]
+pub(crate) fn tag_of(client: Owner) -> u64 {
+    frame::tag_of(match client {
+        Owner::Connection(key) => key.index % (OF_CALL - 1) + 1,
+        Owner::Link(key) => OF_LINK | (key.index % (1 << 22)),
+        Owner::Call(key) | Owner::MultiNodeOp(key) | Owner::Blocked(key) => OF_CALL | (key.index % (1 << 22)),
+        Owner::Retry => OF_CALL,
+    })
 }
 
 /// Whether a request may write; an unknown command counts as a write.

@@ -533,7 +533,7 @@ impl PeerLinks {
         }
         let (links, peers, batching) = (&mut self.links, &self.outbound, &mut self.batching);
         let (piece_bytes, mut has_sent_parts) = (env.limits.piece_bytes, false);
-        if let Some(primary) = state.primary().filter(|_| env.shared.has_flow_control()) {
+        if let Some(primary) = state.primary() {
             primary.send_in_parts(piece_bytes);
         }
         let mut unreachable: SmallVec<[NodeId; 4]> = SmallVec::new();

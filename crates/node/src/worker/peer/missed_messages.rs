@@ -106,7 +106,7 @@ impl PeerLinks {
         node: NodeId,
         channels: impl Iterator<Item = Option<&'a [u8]>>,
     ) {
-        let Some(member) = env.routing.map.member(node).filter(|_| env.shared.has_flow_control()) else {
+        let Some(member) = env.routing.map.member(node) else {
             return;
         };
         let missed = self.missed.entry(node).or_default();

@@ -181,12 +181,12 @@ impl Env {
     /// Longest request or reply that goes on a link in one frame.
     #[inline]
     pub(crate) fn whole_bytes_max(&self) -> usize {
-        if self.shared.has_flow_control() { PIECES_MIN * self.limits.piece_bytes } else { usize::MAX }
+        PIECES_MIN * self.limits.piece_bytes
     }
 
     /// Whether the replies to `client`, as its node numbers it, are now limited to a share of the link.
     fn limits_replies(&self, link: &Link, client: u32) -> bool {
-        client != 0 && self.shared.has_flow_control() && (self.is_pressed || link.is_congested())
+        client != 0 && (self.is_pressed || link.is_congested())
     }
 }
 

@@ -5,7 +5,6 @@ use crate::partition::CachedGuard;
 use crate::wire::Malformed;
 use crate::wire::replica_reads::{Ask, Grant, Message, Read, Settings};
 use crate::worker::{Env, PeerLinks, Queues};
-use cluster::FeatureLevel;
 use smallvec::SmallVec;
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
@@ -30,9 +29,6 @@ pub(crate) struct ForPrimary {
 impl PeerLinks {
     /// Sends this node's settings on the links that do not have them.
     pub(crate) fn tell_settings(&mut self, env: &Env, queues: &mut Queues) {
-        if env.routing.map.feature_level() < FeatureLevel::REPLICA_READS {
-            return;
-        }
         let settings = Settings {
             waits_for_in_sync: env.shared.config.wait_for_in_sync,
             has_strict_pipelines: env.limits.has_strict_pipelines,

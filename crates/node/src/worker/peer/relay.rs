@@ -99,16 +99,6 @@ impl Sender<'_> {
         let link =
             node.filter(|_| !self.peers.overtakes(from, &routes)).and_then(|node| self.peers.link_to(node));
         match (link, inner) {
-            (_, Some((Frame::Request { request, .. }, _))) if request.scope == Scope::Retired => {
-                self.peers.respond(
-                    self.env,
-                    self.queues,
-                    from,
-                    id,
-                    Status::Done,
-                    crate::base::errors::UPGRADING,
-                );
-            }
             (Some(link), Some((Frame::Request { request, .. }, _))) => {
                 let request = request.to_request(&routes.routes);
                 let reply_to = self.env.reply_to(Owner::Link(from), id);

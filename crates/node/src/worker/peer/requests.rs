@@ -82,16 +82,6 @@ impl Worker {
                 let reply = self.env.shared.serve_backup(request.argv(), self.env.now);
                 return self.peers.send_reply(&self.env, &mut self.queues, link_id, id, reply);
             }
-            Scope::Retired => {
-                return self.peers.respond(
-                    &self.env,
-                    &mut self.queues,
-                    link_id,
-                    id,
-                    Status::Done,
-                    crate::base::errors::UPGRADING,
-                );
-            }
             _ => {}
         }
         let is_behind = self.peers.links.get(link_id).is_some_and(|link| link.waiting.has(routes.client));
@@ -126,8 +116,7 @@ impl Worker {
         let mut out = link.map(|link| std::mem::take(&mut link.scratch)).unwrap_or_default();
         let command = find(request.scope, args);
         let is_plain = matches!(request.scope, Scope::Keys | Scope::Limited | Scope::Transaction);
-        // The client of a long-running script has nothing else in flight.
-        let result = if !request.scope.is_long_running() && self.peers.overtakes(link_id, routes) {
+        let result = if self.peers.overtakes(link_id, routes) {
             Err(Refusal::Stale)
         } else if is_plain && self.peers.throttles(&self.env, link_id, routes.client) {
             return self.peers.throttle(&self.env, &mut self.queues, place, routes, &[]);
@@ -484,12 +473,6 @@ impl PeerLinks {
     ) {
         self.remember_refusal(link, routes);
         self.respond(env, queues, link, id, status, &[]);
-    }
-
-    /// Like `refuse_for_link` for a long-running script, which may need any partition.
-    pub(crate) fn refuse_long_script(&mut self, env: &Env, queues: &mut Queues, link: SlabId, id: u64) {
-        let routes: Vec<Route> = env.routing.all().into_iter().map(|id| env.routing.route(id)).collect();
-        self.refuse_for_link(env, queues, link, id, &routes, Status::TakesLong);
     }
 
     pub(crate) fn respond(

@@ -11,7 +11,6 @@ pub(crate) fn find(scope: Scope, args: Args<'_>) -> Option<&'static Command> {
         Scope::Transaction => lookup(b"exec"),
         Scope::Watch => lookup(b"watch"),
         Scope::Keys
-        | Scope::LongRunning
         | Scope::Partitions
         | Scope::FirstPass
         | Scope::Node
@@ -27,10 +26,9 @@ pub(crate) fn find(scope: Scope, args: Args<'_>) -> Option<&'static Command> {
         | Scope::Transact
         | Scope::Backup
         | Scope::Correlation
-        | Scope::Query
-        | Scope::Retired => None,
+        | Scope::Query => None,
         // These have extra arguments after the command's own.
-        Scope::Await | Scope::Cancel | Scope::Limited | Scope::LongRunningLimited => {
+        Scope::Await | Scope::Cancel | Scope::Limited => {
             let more = match scope {
                 Scope::Await => 1,
                 Scope::Cancel => 2,

@@ -12,11 +12,11 @@ use stdx::NodeId;
 const SUBSCRIPTIONS_PER_QUERY: usize = 1_000;
 
 impl Sender<'_> {
-    /// Sends all subscriptions on the links that lack them: new ones, and all when the feature level rises.
+    /// Sends all subscriptions on new links.
     pub(crate) fn tell_subscriptions(&mut self) {
         self.renew_relayed_subscriptions();
         let links = self.peers.links_by_subscriptions(false);
-        if links.is_empty() || !self.env.routing.has_queries() {
+        if links.is_empty() {
             return;
         }
         // The registry already includes these.

@@ -43,7 +43,7 @@ impl Worker {
             (rounds.missed_at, rounds.due_at) = (env.now, Some(env.now));
         }
         let is_due = rounds.due_at.take_if(|at| *at <= env.now).is_some();
-        let can_ask = env.routing.can_query() && env.routing.map.feature_level() >= FeatureLevel::V0_2;
+        let can_ask = env.routing.has_partners() && env.routing.map.feature_level() >= FeatureLevel::V0_2;
         if is_due && (can_ask || is_unknown) {
             rounds.is_open = true;
             let (nodes, then) = (partners(env), Then::Pause { requested_at: env.now });

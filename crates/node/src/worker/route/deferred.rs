@@ -56,16 +56,15 @@ impl Worker {
                 self.deferred.commands.push_back(deferred);
                 continue;
             }
-            let (count, is_long_running) =
-                (self.deferred.commands.len(), deferred.request.scope.is_long_running());
+            let count = self.deferred.commands.len();
             if let Some(deferred) = self.retry(deferred) {
                 blocked.extend(deferred.blocker.map(|_| client));
                 self.clients.end_throttle(root);
 
                 self.deferred.commands.push_back(deferred);
             }
-            if self.deferred.commands.len() > count || is_long_running {
-                // It, or one of its parts, is deferred or awaited: nothing may overtake it.
+            if self.deferred.commands.len() > count {
+                // It, or one of its parts, is deferred: nothing may overtake it.
                 may_go.insert(client, false);
             }
         }

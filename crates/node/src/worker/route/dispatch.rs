@@ -133,10 +133,7 @@ impl Worker {
             }
             (Scope::Keys | Scope::Partitions, Run::Scan) => self.attempt_scan(call, out),
             (Scope::Keys, Run::Blocking(blocking)) => self.attempt_blocking(call, blocking, out),
-            (
-                Scope::Keys | Scope::Limited | Scope::LongRunning | Scope::LongRunningLimited,
-                Run::Script(scripted),
-            ) => self.attempt_script(call, scripted, out),
+            (Scope::Keys | Scope::Limited, Run::Script(scripted)) => self.attempt_script(call, scripted, out),
             // A cluster-aware client asks every node itself.
             (Scope::Keys, Run::Nodes { .. })
                 if command.has(Properties::PER_SHARD) && self.is_shard_for(reply_to) =>
@@ -161,7 +158,7 @@ impl Worker {
                 self.attempt(&Invocation { meta: &Meta { scope: Scope::Keys, ..*meta }, ..*call }, out)
             }
             // These are never rerouted: see `reroute`.
-            (Scope::Relay | Scope::Transact | Scope::Retired, _) => Some(Outcome::Ready),
+            (Scope::Relay | Scope::Transact, _) => Some(Outcome::Ready),
             (scope, _) if scope.is_never_resent() => Some(Outcome::Ready),
             _ => self.attempt_routed(call, out),
         }
@@ -179,9 +176,7 @@ impl Worker {
         }
         let destination = match (reply_to.owner, self.env.routing.destination(&partitions)) {
             (Owner::Connection(key), _) if self.transactions.has_open_group(key) => Destination::Split,
-            _ if self.notify.tracker_of_script(&self.multi_node_ops, reply_to).is_some()
-                && self.env.shared.has_transactions() =>
-            {
+            _ if self.notify.tracker_of_script(&self.multi_node_ops, reply_to).is_some() => {
                 Destination::Split
             }
             (_, Destination::There(_) | Destination::Nowhere) if derives_keys => Destination::Split,
@@ -191,19 +186,16 @@ impl Worker {
             [id] => Routes::from_buf([env.routing.route(id)]),
             _ => partitions.iter().map(|id| env.routing.route(*id)).collect(),
         };
-        match (destination, command.run) {
-            (Destination::Here, _) => self.run_here(call, &routes(&self.env), out).ok(),
-            (Destination::There(node), _) => {
+        match destination {
+            Destination::Here => self.run_here(call, &routes(&self.env), out).ok(),
+            Destination::There(node) => {
                 let hop = self.sender().next_hop(node, reply_to)?;
                 let routes = routes(&self.env);
                 self.sender().forward(hop, routes, meta.request(args), reply_to, meta.deadline);
                 Some(Outcome::Elsewhere)
             }
-            (Destination::Nowhere, _) => None,
-            (Destination::Split, Run::Fanout { group, merge, .. }) if !self.env.shared.has_transactions() => {
-                self.scatter_keys(call, (usize::from(group), merge))
-            }
-            (Destination::Split, _) => {
+            Destination::Nowhere => None,
+            Destination::Split => {
                 Some(self.transaction_runner().begin_transaction(call, Hints::default(), out))
             }
         }
@@ -288,7 +280,7 @@ impl Worker {
         let Invocation { mut command, args, meta, .. } = *call;
         let script = match self.env.script_of(scripted, args, meta.scope)? {
             Ok(script) => script,
-            Err(text) if text == scripting::Refusal::NoScript.text() && self.env.routing.can_query() => {
+            Err(text) if text == scripting::Refusal::NoScript.text() && self.env.routing.has_partners() => {
                 let then = Then::Script {
                     request: meta.request(args),
                     reply_to: call.reply_to,
@@ -313,10 +305,7 @@ impl Worker {
             }
             None => args,
         };
-        match self.attempt_routed(&Invocation { command, args, ..*call }, out)? {
-            Outcome::Elsewhere if meta.scope.is_long_running() => Some(Outcome::Deferred),
-            outcome => Some(outcome),
-        }
+        self.attempt_routed(&Invocation { command, args, ..*call }, out)
     }
 }
 
@@ -347,7 +336,7 @@ impl Env {
         match destination {
             _ if partitions.is_empty() || partitions.len() < usize::from(self.routing.partitions()) => false,
             Destination::Here => !is_count || self.shared.has_readers(self.now),
-            _ => self.shared.has_transactions(),
+            _ => true,
         }
     }
 

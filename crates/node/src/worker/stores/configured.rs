@@ -6,7 +6,7 @@
 
 use super::proposal::{Failure, Proposal};
 use crate::worker::Env;
-use cluster::{FeatureLevel, StoreError};
+use cluster::StoreError;
 use commands::stores::definition::StoreLine;
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -47,19 +47,14 @@ impl Configured {
         if self.left.is_empty() || env.routing.partitions() == 0 || env.now < self.retry_at {
             return;
         }
-        let is_upgrading = env.routing.map.feature_level() < FeatureLevel::STORES;
-        while !is_upgrading && self.settle_first(env).is_some() {
+        while self.settle_first(env).is_some() {
             self.left.pop_front();
         }
-        // A single node raises the level by itself, in a moment.
-        let awaits_others = is_upgrading && !env.routing.map.is_sole_member(env.routing.me);
-        if (self.left.is_empty() || awaits_others || self.failures >= FAILURES_MAX)
+        if (self.left.is_empty() || self.failures >= FAILURES_MAX)
             && env.shared.store_progress.is_configuring.swap(false, Ordering::AcqRel)
         {
             if !self.left.is_empty() {
-                tracing::warn!(
-                    "configured stores wait until all nodes are upgraded and all partitions served"
-                );
+                tracing::warn!("configured stores wait until all partitions are served");
             }
             env.shared.changed();
         }

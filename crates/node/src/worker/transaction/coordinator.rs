@@ -4,7 +4,6 @@ use super::early_locks::EarlyLocks;
 use super::execution::Pause;
 use super::group::{Attempt, Group, Phase};
 use super::member::Member;
-use crate::base::errors::UPGRADING;
 use crate::base::{
     CLUSTER_DOWN, Counter, Delivery, FENCED, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId, TRY_AGAIN,
 };
@@ -157,9 +156,6 @@ impl TransactionRunner<'_> {
     fn send_round(&mut self, key: SlabId, group: &mut Group, end: End) -> Turn {
         let (me, client) = (self.env.routing.me, group.client());
         let rounds = &group.attempt.rounds;
-        if !self.env.shared.has_transactions() && rounds.participants.iter().any(|it| it.node != me) {
-            return Turn::Fail(UPGRADING.to_vec());
-        }
         // This node first: if it refuses, the others need not be asked.
         let mut addressed = rounds.addressed(end);
         addressed.sort_by_key(|at| rounds.participants[*at].node != me);
@@ -398,14 +394,12 @@ impl TransactionRunner<'_> {
     /// Sends a message whose reply is of no interest: participants recover from its loss.
     fn tell_participants(&mut self, rounds: &Rounds, header: Header) {
         for participant in &rounds.participants {
-            if participant.node == self.env.routing.me || self.env.shared.has_transactions() {
-                self.send_message(
-                    participant.node,
-                    participant.routes.clone(),
-                    header.message(),
-                    self.env.discarded_reply(),
-                );
-            }
+            self.send_message(
+                participant.node,
+                participant.routes.clone(),
+                header.message(),
+                self.env.discarded_reply(),
+            );
         }
     }
 

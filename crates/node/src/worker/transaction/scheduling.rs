@@ -127,7 +127,7 @@ impl Transactions {
     fn enqueue(&mut self, env: &Env, member: Member, needs_locks: bool) {
         let keys = if member.goes_first() { SmallVec::new() } else { env.keys_of(&member) };
         let connection = if let Owner::Connection(key) = member.reply_to.owner { Some(key) } else { None };
-        let leads_pipeline = !member.has_scripts() && env.shared.has_transactions();
+        let leads_pipeline = !member.has_scripts();
         let others = || keys.iter().filter_map(|key| self.by_key.get(key).copied());
         let shared = others().find(|key| member.may_share() && self.group(*key).is_some_and(Group::is_open));
         let predecessor = others().find(|key| self.group(*key).is_some_and(|group| group.writes));

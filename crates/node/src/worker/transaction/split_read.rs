@@ -51,7 +51,6 @@ impl TransactionRunner<'_> {
         if command.fast_op(args.len()) != FastOp::GetMany
             || meta.locations.len() != args.len() - 1
             || meta.locations.len() > KEYS_MAX
-            || !self.env.shared.has_transactions()
             || self.env.shared.is_cut_off()
             || self.env.is_configuring
             || meta.locations.iter().any(is_contended)

@@ -1,9 +1,8 @@
 //! CLIENT over all nodes.
 
-use super::{MOMENT, ask, block, multi, raise_level, start};
+use super::{MOMENT, ask, block, multi, start};
 use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup};
-use cluster::FeatureLevel;
 use std::collections::BTreeSet;
 
 fn id_of(cluster: &mut Cluster, client: ClientId) -> i64 {
@@ -123,15 +122,12 @@ fn a_node_without_a_direct_link_is_reached_through_another() {
 }
 
 #[test]
-fn they_stay_on_the_node_for_cluster_clients_and_during_an_upgrade() {
-    for redirects in [true, false] {
-        let (mut cluster, [a, b, _]) = start(Setup { redirects, is_mixed: !redirects, ..Setup::default() });
-        raise_level(&mut cluster, FeatureLevel::OPERATIONS);
-        assert_eq!(listed(&mut cluster, a, "").len(), 1);
-        cluster.check(a, "CLIENT KILL TYPE normal", "(0)");
-        cluster.check(a, "CLIENT PAUSE 600000", "OK");
-        cluster.check(b, "PING", "PONG");
-    }
+fn they_stay_on_the_node_for_cluster_clients() {
+    let (mut cluster, [a, b, _]) = start(Setup { redirects: true, ..Setup::default() });
+    assert_eq!(listed(&mut cluster, a, "").len(), 1);
+    cluster.check(a, "CLIENT KILL TYPE normal", "(0)");
+    cluster.check(a, "CLIENT PAUSE 600000", "OK");
+    cluster.check(b, "PING", "PONG");
 }
 
 #[test]

@@ -1,8 +1,7 @@
 //! INFO and MEMORY STATS.
 
-use super::{MOMENT, ask, multi, raise_level, start};
+use super::{MOMENT, ask, multi, start};
 use crate::harness::Setup;
-use cluster::FeatureLevel;
 
 #[test]
 fn every_line_has_the_keys_of_the_cluster() {
@@ -20,15 +19,6 @@ fn every_line_has_the_keys_of_the_cluster() {
     assert!(ask(&mut cluster, b, "INFO keyspace").contains(lines), "replicas stand in for a silent node");
     cluster.nodes[2].paused = false;
     assert_eq!(multi(&mut cluster, a, &["FLUSHALL", "INFO keyspace"]), "[OK \"# Keyspace\r\n\"]");
-}
-
-#[test]
-fn the_count_is_left_out_during_an_upgrade() {
-    let (mut cluster, [a, ..]) = start(Setup { is_mixed: true, ..Setup::default() });
-    cluster.check(a, &format!("SET {} 1", cluster.key_on(0, "k")), "OK");
-    assert!(ask(&mut cluster, a, "INFO keyspace").contains("keys=1,expires=0,avg_ttl=0\r\n"));
-    raise_level(&mut cluster, FeatureLevel::REDIS_8);
-    assert!(ask(&mut cluster, a, "INFO keyspace").contains(",cluster_keys=1\r\n"));
 }
 
 #[test]

@@ -1,9 +1,8 @@
 //! Scripts: their digests, the subscribers that they count, and where their calls are shown.
 
-use super::{MOMENT, ask, block, multi, raise_level, start};
+use super::{MOMENT, ask, block, multi, start};
 use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup};
-use cluster::FeatureLevel;
 
 /// Runs the command that follows the keys.
 const CALL: &str = "EVAL return(redis.call(unpack(ARGV)))";
@@ -76,14 +75,13 @@ fn scripts_and_multi_count_the_subscribers_of_all_nodes() {
 }
 
 #[test]
-fn the_count_follows_clients_links_and_upgrades() {
-    let (mut cluster, [a, b, c]) = start(Setup { is_mixed: true, ..Setup::default() });
+fn the_count_follows_clients_and_links() {
+    let (mut cluster, [a, b, c]) = start(Setup::default());
     let check = |cluster: &mut Cluster, count: u32| {
         cluster.check(a, &format!("{CALL} 0 PUBSUB NUMSUB news"), &format!("[\"news\" ({count})]"));
     };
     cluster.call(b, "SUBSCRIBE news");
-    check(&mut cluster, 0);
-    raise_level(&mut cluster, FeatureLevel::REDIS_8);
+    check(&mut cluster, 1);
     for (command, count) in [("SUBSCRIBE news", 2), ("UNSUBSCRIBE", 1), ("SUBSCRIBE news", 2)] {
         cluster.call(c, command);
         check(&mut cluster, count);

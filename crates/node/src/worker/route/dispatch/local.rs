@@ -50,7 +50,7 @@ impl LocalRunner<'_> {
             refused: &mut refused,
             woken: &mut woken,
             counts_lookups: true,
-            idempotence: self.env.idempotence(),
+            idempotence: self.env.limits.idempotence,
             limits: &self.env.limits,
             calls: &mut self.queues.calls,
             stats: self.env.shared.stats.of(self.env.index),
