@@ -32,7 +32,7 @@ pub(crate) fn run(dir: &Path, program: &str, arguments: &[&str]) -> Result<()> {
 }
 
 /// Runs a command and returns its standard output, unless that was sent elsewhere.
-#[allow(clippy::disallowed_methods, reason = "this crate has no other, so that it builds in seconds")]
+#[allow(clippy::disallowed_methods, reason = "xtask does not depend on stdx")]
 pub(crate) fn run_command(command: &mut Command) -> Result<String> {
     let words = std::iter::once(command.get_program()).chain(command.get_args());
     let line = words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");

@@ -1,6 +1,6 @@
 //! `cargo xtask`: everything this project automates, one subcommand per job.
 //!
-//! Standard library only, so that it builds in seconds on a cold checkout. What it runs is printed before it
+//! It uses none of our crates, so that it builds quickly, and when they do not. What it runs is printed before it
 //! runs; a step that fails gives the whole command a non-zero exit code. `ci` is continuous integration, so
 //! what passes here passes there.
 
@@ -126,6 +126,9 @@ fn main() -> ExitCode {
 
 /// The workspace's root: two levels above this crate.
 fn root() -> PathBuf {
-    let crate_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    // Checkouts that share a target directory share this program, so what `cargo run` says comes first.
+    let crate_dir =
+        std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
+    let crate_dir = Path::new(&crate_dir);
     crate_dir.ancestors().nth(2).unwrap_or(crate_dir).to_path_buf()
 }

@@ -25,7 +25,7 @@ pub(crate) fn run_all(tests: &[&Executable], path: &OsStr, arguments: &[&str]) -
     if failed.is_empty() { Ok(()) } else { Err(failed.join(", ")) }
 }
 
-#[allow(clippy::disallowed_methods, reason = "this crate has no other, so that it builds in seconds")]
+#[allow(clippy::disallowed_methods, reason = "xtask does not depend on stdx")]
 fn run_one(test: &Executable, path: &OsStr, arguments: &[&str]) -> Result<()> {
     let name = selector(test);
     let start = Instant::now();

@@ -17,7 +17,7 @@ pub(crate) struct Summary {
 
 impl Summary {
     /// Runs a step, records its outcome and returns its value if it passed.
-    #[allow(clippy::disallowed_methods, reason = "this crate has no other, so that it builds in seconds")]
+    #[allow(clippy::disallowed_methods, reason = "xtask does not depend on stdx")]
     pub(crate) fn step<T>(&mut self, name: &str, step: impl FnOnce() -> Result<T>) -> Option<T> {
         println!("== {name}");
         let start = Instant::now();

@@ -1,16 +1,21 @@
-//! House rules that no compiler checks: crate edges, layers, file and function sizes, forbidden words, links.
+//! House rules that no compiler checks: crate edges, layers, import cycles, the place of methods, tuple
+//! parameters, file and function sizes, forbidden words, links.
 //!
-//! Each rule is a function from text to findings, and every finding names its file and line. Exceptions are
+//! Each rule is a function from source to findings, and every finding names its file and line. Exceptions are
 //! written at the place itself, with a reason, never in a list here, so that they are seen in review.
 
+mod cycles;
 mod edges;
 mod layers;
 mod links;
+mod methods;
+mod modules;
 mod rust;
-mod scan;
 
+use self::modules::{Crate, Files};
 use crate::Result;
 use crate::files::read;
+use proc_macro2::TokenStream;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -23,15 +28,17 @@ pub(crate) fn tidy(root: &Path) -> Result<()> {
     collect(root, &mut files)?;
     files.sort();
     let mut findings = edges::check(root)?;
-    let (mut rust_files, mut documents) = (0, 0);
+    let mut parsed = Files::new();
+    let mut documents = 0;
     for path in &files {
         let name = path.strip_prefix(root).unwrap_or(path).display().to_string();
         match path.extension().and_then(|extension| extension.to_str()) {
             Some("rs") => {
-                rust_files += 1;
                 let source = read(path)?;
-                findings.extend(rust::check(&name, &source));
-                findings.extend(layers::check(&name, &source));
+                let unparsable = |error: syn::Error| format!("{name}:{}: {error}", error.span().start().line);
+                let tokens = source.parse::<TokenStream>().map_err(|error| unparsable(error.into()))?;
+                findings.extend(rust::check(&name, &source, tokens.clone()));
+                parsed.insert(name.clone(), syn::parse2(tokens).map_err(unparsable)?);
             }
             Some("md") => {
                 documents += 1;
@@ -40,13 +47,20 @@ pub(crate) fn tidy(root: &Path) -> Result<()> {
             _ => {}
         }
     }
+    for name in parsed.keys().filter(|name| name.ends_with("/src/lib.rs") || name.ends_with("/src/main.rs")) {
+        let tree = Crate::read(name, &parsed);
+        findings.extend(layers::check(&tree));
+        findings.extend(cycles::check(&tree));
+        findings.extend(methods::misplaced_impls(&tree));
+        findings.extend(methods::tuple_parameters(&tree));
+    }
     for finding in &findings {
         println!("{finding}");
     }
     if !findings.is_empty() {
         return Err(format!("{} findings", findings.len()));
     }
-    println!("tidy: {rust_files} source files and {documents} documents are in order");
+    println!("tidy: {} source files and {documents} documents are in order", parsed.len());
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! Rules for one Rust source file.
 
-use super::scan::{code_lines, has_word};
+use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 const FILE_LINES_MAX: usize = 600;
 const FUNCTION_LINES_MAX: usize = 70;
@@ -21,8 +21,8 @@ const UNFINISHED: &[&str] = &[
     concat!("dbg", "!"),
 ];
 
-/// Modules that may hold `unsafe`: each block there has a SAFETY comment and a test, under Miri or shuttle
-/// unless it calls C or the kernel, where neither can follow.
+/// Modules that may hold `unsafe`. Each block there has a SAFETY comment and a test; docs/testing.md says which
+/// tests run under a memory checker.
 const UNSAFE_MODULES: &[&str] = &[
     "crates/instructions/src/entropy.rs",
     "crates/process/src/allocator.rs",
@@ -50,9 +50,8 @@ const UNSAFE_MODULES: &[&str] = &[
 ];
 
 /// All findings of one file.
-pub(crate) fn check(name: &str, source: &str) -> Vec<String> {
+pub(crate) fn check(name: &str, source: &str, tokens: TokenStream) -> Vec<String> {
     let lines: Vec<&str> = source.lines().collect();
-    let code = code_lines(source);
     let mut findings = Vec::new();
     if !source.starts_with("//!") {
         findings.push(format!("{name}:1: does not open with `//!` and the file's job"));
@@ -69,58 +68,59 @@ pub(crate) fn check(name: &str, source: &str) -> Vec<String> {
         findings.extend(
             UNFINISHED.iter().filter(|word| has_word(line, word)).map(|word| format!("{at}: {word}")),
         );
-        let is_unsafe = code.get(index).is_some_and(|code| has_word(code, "unsafe"));
-        if is_unsafe && !UNSAFE_MODULES.contains(&name) {
-            findings.push(format!("{at}: `unsafe` outside the modules that may hold it"));
-        }
     }
-    findings.extend(long_functions(name, &lines, &code));
+    check_tokens(name, &lines, tokens, &mut findings);
     findings
 }
 
-fn long_functions(name: &str, lines: &[&str], code: &[String]) -> Vec<String> {
-    let mut findings = Vec::new();
-    for (start, line) in code.iter().enumerate() {
-        if !has_word(line, "fn") {
-            continue;
-        }
-        let length = function_end(code, start) - start + 1;
-        let above = start.saturating_sub(FUNCTION_REASON_WITHIN);
-        let excused = lines[above..=start].iter().any(|line| has_reason(line, FUNCTION_REASON));
-        if length > FUNCTION_LINES_MAX && !excused {
-            findings.push(format!(
-                "{name}:{}: a function of {length} lines; above {FUNCTION_LINES_MAX} wants `{FUNCTION_REASON}reason`",
-                start + 1
-            ));
+/// Finds `unsafe` and long functions. Unlike the syntax tree, tokens also show what is inside macros.
+fn check_tokens(name: &str, lines: &[&str], tokens: TokenStream, findings: &mut Vec<String>) {
+    let tokens: Vec<TokenTree> = tokens.into_iter().collect();
+    for (index, token) in tokens.iter().enumerate() {
+        match token {
+            TokenTree::Group(group) => check_tokens(name, lines, group.stream(), findings),
+            TokenTree::Ident(word) if word == "unsafe" && !UNSAFE_MODULES.contains(&name) => {
+                let line = word.span().start().line;
+                findings.push(format!("{name}:{line}: `unsafe` outside the modules that may hold it"));
+            }
+            TokenTree::Ident(word) if word == "fn" => {
+                let start = word.span().start().line;
+                let length = body_end(&tokens[index + 1..]).map_or(0, |end| end - start + 1);
+                let above = &lines[start.saturating_sub(FUNCTION_REASON_WITHIN + 1)..start];
+                if length > FUNCTION_LINES_MAX && !above.iter().any(|line| has_reason(line, FUNCTION_REASON))
+                {
+                    findings.push(format!(
+                        "{name}:{start}: a function of {length} lines; above {FUNCTION_LINES_MAX} wants `{FUNCTION_REASON}reason`"
+                    ));
+                }
+            }
+            _ => {}
         }
     }
-    findings
 }
 
-/// The last line of the function that begins at `start`: its closing brace, or its `;` if it has no body.
-///
-/// A `;` inside brackets (an array type among the parameters) ends nothing.
-fn function_end(code: &[String], start: usize) -> usize {
-    let first = code[start].find("fn").unwrap_or_default();
-    let (mut braces, mut brackets) = (0i32, 0i32);
-    for (index, line) in code.iter().enumerate().skip(start) {
-        let from = if index == start { first } else { 0 };
-        for character in line[from..].chars() {
-            match character {
-                '{' => braces += 1,
-                '}' => braces -= 1,
-                '(' | '[' => brackets += 1,
-                ')' | ']' => brackets -= 1,
-                ',' | ';' if braces == 0 && brackets == 0 => return index,
-                _ => {}
+/// The last line of a function, from the tokens after its `fn`. Function types and declarations have none.
+fn body_end(tokens: &[TokenTree]) -> Option<usize> {
+    if let TokenTree::Group(_parameters) = tokens.first()? {
+        return None;
+    }
+    for token in tokens {
+        match token {
+            TokenTree::Group(body) if body.delimiter() == Delimiter::Brace => {
+                return Some(body.span().end().line);
             }
-            // A function type in a struct's field or an argument list ends with what surrounds it.
-            if brackets < 0 || braces < 0 || (character == '}' && braces == 0) {
-                return index;
-            }
+            TokenTree::Punct(end) if end.as_char() == ';' => break,
+            _ => {}
         }
     }
-    code.len().saturating_sub(1)
+    None
+}
+
+fn has_word(line: &str, word: &str) -> bool {
+    let is_part = |c: char| c.is_alphanumeric() || c == '_';
+    line.match_indices(word).any(|(start, _)| {
+        !line[..start].ends_with(is_part) && !line[start + word.len()..].starts_with(is_part)
+    })
 }
 
 fn has_reason(line: &str, marker: &str) -> bool {
@@ -130,6 +130,10 @@ fn has_reason(line: &str, marker: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn check(name: &str, source: &str) -> Vec<String> {
+        super::check(name, source, source.parse().expect(source))
+    }
 
     fn function(lines: usize, above: &str) -> String {
         format!("//! Job.\n{above}\nfn long() {{\n{}}}\n", "    let x = \"{\";\n".repeat(lines - 2))
