@@ -14,7 +14,6 @@ mod hitratio;
 mod peers;
 mod queues;
 mod trace;
-mod transaction_cost;
 
 use harness::{EXIT_USAGE, floor};
 use std::process::ExitCode;
@@ -28,12 +27,9 @@ fn main() -> ExitCode {
         Some(("hitratio", rest)) => hitratio::main(rest),
         Some(("queues", rest)) => queues::main(rest),
         Some(("expiry", rest)) => expiry::main(rest),
-        Some((transaction_cost::NAME, rest)) => transaction_cost::main(rest),
         Some((floor::NAME, rest)) => floor::main(rest),
         _ => {
-            eprintln!(
-                "usage: compare peers|hitratio|durability|backup|expiry|queues|transaction-cost [--help]"
-            );
+            eprintln!("usage: compare peers|hitratio|durability|backup|expiry|queues [--help]");
             ExitCode::from(EXIT_USAGE)
         }
     }

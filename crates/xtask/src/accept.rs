@@ -76,10 +76,7 @@ pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
             }
             return comparison(root, arguments);
         }
-        "transactions" => {
-            install_valkey(root)?;
-            return comparison(root, &with_name("transaction-cost", rest));
-        }
+        "transactions" => return bench(root, &with_name("peers", arguments)),
         "hitratio" | "durability" | "expiry" => {
             install_packages(root, REDIS_PACKAGES)?;
             return comparison(root, arguments);
@@ -99,12 +96,14 @@ pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
 
 /// Compares with other servers; see `crates/bench/src/peers`, `hitratio` and `expiry`.
 fn comparison(root: &Path, arguments: &[String]) -> Result<()> {
-    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let mut options = vec!["--release", "--bin", "compare"];
-    if !arguments.contains(&"--binary") && !arguments.contains(&"--help") {
-        options.extend(["--bin", "hypercache"]);
+    let mut arguments = arguments.to_vec();
+    if !arguments.iter().any(|argument| argument == "--binary" || argument == "--help") {
+        // Published figures are those of the packaged server.
+        let server = Build::run(root, &["--profile", "dist", "--package", "hypercache"])?;
+        arguments.extend(["--binary".to_owned(), server.program("hypercache")?.to_owned()]);
     }
-    run(root, Build::run(root, &options)?.program("compare")?, &arguments)
+    let build = Build::run(root, &["--release", "--package", "bench"])?;
+    run(root, build.program("compare")?, &arguments.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
 fn install_packages(root: &Path, packages: &[(&str, &str)]) -> Result<()> {

@@ -20,11 +20,12 @@ const KEYS: u64 = 100_000;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Name, title, options of `hypercache bench`, and the target for our CPU time over Valkey's.
-const WORKLOADS: &[(&str, &str, &str, f64)] = &[
-    ("cluster-get", "GET", "--command get", 1.3),
-    ("cluster-set", "SET", "--command set", 1.7),
-    ("cluster-set-p16", "SET, pipeline 16", "--command set --pipeline 16", 0.7),
-    ("cluster-mget", "MGET of 10", "--command mget:10", 1.7),
+const WORKLOADS: &[(&str, &str, &str, Option<f64>)] = &[
+    ("cluster-get", "GET", "--command get", Some(1.3)),
+    ("cluster-set", "SET", "--command set", Some(1.7)),
+    ("cluster-get-p16", "GET, pipeline 16", "--command get --pipeline 16", None),
+    ("cluster-set-p16", "SET, pipeline 16", "--command set --pipeline 16", Some(0.7)),
+    ("cluster-mget", "MGET of 10", "--command mget:10", Some(1.7)),
 ];
 
 /// Columns, and the fields of `INFO stats` that they sum over the nodes.
@@ -80,8 +81,8 @@ pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results
         let costs: Vec<f64> = turns.into_iter().map(midmean).collect();
         for (place, (group, us)) in groups.iter().zip(&costs).enumerate() {
             let (mut ratio, mut goal) = (format!("{:.2}x", us / costs[valkey]), String::new());
-            if place < valkey {
-                Bound::AtMost(*target).mark(us / costs[valkey], &mut ratio);
+            if let Some(target) = target.filter(|_| place < valkey) {
+                Bound::AtMost(target).mark(us / costs[valkey], &mut ratio);
                 goal = format!("{target}x");
             }
             let counts = group.counts(perf.is_ok(), || turn(group, settings.rounds))?;

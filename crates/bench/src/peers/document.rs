@@ -1,11 +1,11 @@
-//! Keeps the results: one generated block of `docs/performance.md` for each part, and the plot beside it.
+//! Keeps the results: one generated block of `docs/performance.md` for each part, the plot, and the README.
 //!
 //! Each block says in a comment when and where it was measured. The block `setup` shows these to the reader,
 //! in one line if they agree.
 
 use super::parts::{PARTS, Part};
 use super::results::Results;
-use super::{OURS, Settings, progress};
+use super::{OURS, Settings, progress, readme};
 use harness::Result;
 use harness::servers::Target;
 use std::collections::BTreeMap;
@@ -20,6 +20,8 @@ pub(super) fn write(settings: &Settings, part: &Part, results: &Results, stamp: 
     let (path, text) = if settings.keeps(part) {
         let path = settings.root.join("docs/performance.md");
         let text = spliced(fs::read_to_string(&path)?, part.name, &results.markdown(), stamp)?;
+        let readme_path = settings.root.join("README.md");
+        fs::write(&readme_path, readme::updated(fs::read_to_string(&readme_path)?, &text)?)?;
         (path, text)
     } else {
         let dir = settings.root.join("target/artefacts");
@@ -53,22 +55,25 @@ fn spliced(mut document: String, name: &str, text: &str, stamp: &str) -> Result<
 }
 
 /// What lies between the markers of a block.
-fn block(document: &str, name: &str) -> Result<Range<usize>> {
+pub(super) fn block(document: &str, name: &str) -> Result<Range<usize>> {
     let [begin, end] = ["begin", "end"].map(|edge| format!("<!-- bench peers {name}: {edge} -->\n"));
-    let lost = |marker: &str| format!("docs/performance.md has lost its marker {}", marker.trim());
+    let lost = |marker: &str| format!("the marker {} is missing", marker.trim());
     let start = document.find(&begin).ok_or_else(|| lost(&begin))? + begin.len();
     Ok(start..start + document[start..].find(&end).ok_or_else(|| lost(&end))?)
 }
 
-/// When, where and what is measured.
-pub(super) fn stamp(targets: &[Target]) -> String {
+/// When, where and what is measured. A hash of the program tells builds of one version apart.
+pub(super) fn stamp(settings: &Settings, targets: &[Target]) -> Result<String> {
     let version = |target: &Target| {
         let number = target.version.split([' ', '=']).find(|word| word.contains('.'));
         format!("{} {}", target.name, number.unwrap_or("of an unknown version"))
     };
     let mut versions: Vec<String> = targets.iter().map(version).collect();
+    versions[OURS] += &format!(" (build {:08x})", stdx::hash::hash64(0, &fs::read(&settings.binary)?) >> 32);
     versions[OURS] += if targets[OURS].is_epoll() { " on epoll" } else { " on io_uring" };
-    format!("Measured on {} with {}; {}", output("date", &["-u", "+%F"]), machine(), versions.join(", "))
+    let date = output("date", &["-u", "+%F"]);
+    let turns = format!("{} turns of {} s", settings.rounds, settings.turn.as_secs_f64());
+    Ok(format!("Measured on {date} with {}; {}; {turns}", machine(), versions.join(", ")))
 }
 
 fn machine() -> String {

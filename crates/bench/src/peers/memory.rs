@@ -14,10 +14,9 @@ use std::time::Duration;
 const KEY_BYTES: u64 = 16;
 const MILLION: u64 = 1_000_000;
 /// Powers of two just overflow a size class of most allocators, and round decimal sizes just fit one.
-const SIZES: [u64; 22] = [
-    8, 12, 16, 32, 64, 100, 128, 256, 300, 512, 1_000, 1_024, 2_048, 4_000, 4_096, 8_192, 16_000, 16_384,
-    32_768, 40_000, 64_000, 65_536,
-];
+const SIZES: [u64; 8] = [12, 32, 100, 300, 1_000, 4_096, 16_000, 65_536];
+const MORE_SIZES: [u64; 14] =
+    [8, 16, 64, 128, 256, 512, 1_024, 2_048, 4_000, 8_192, 16_384, 32_768, 40_000, 64_000];
 /// By value size, without and with a TTL. These sizes always have a million keys.
 const TARGETS: [(u64, [Option<f64>; 2]); 5] = [
     (12, [Some(22.0), None]),
@@ -57,9 +56,21 @@ pub(super) fn rows() -> Vec<String> {
     SIZES.map(row_name).to_vec()
 }
 
+pub(super) fn more_rows() -> Vec<String> {
+    MORE_SIZES.map(row_name).to_vec()
+}
+
 pub(super) fn sweep(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
+    by_size(settings, targets, &SIZES, results)
+}
+
+pub(super) fn more(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
+    by_size(settings, targets, &MORE_SIZES, results)
+}
+
+fn by_size(settings: &Settings, targets: &[Target], sizes: &[u64], results: &mut Results) -> Result<()> {
     let (mut grid, mut points) = (grid("value", targets), Vec::new());
-    for size in SIZES.into_iter().filter(|size| settings.wants(&row_name(*size))) {
+    for size in sizes.iter().copied().filter(|size| settings.wants(&row_name(*size))) {
         let goals = TARGETS.iter().find(|(of, _)| *of == size).map(|(_, goals)| *goals);
         let keys = if goals.is_some() { MILLION } else { MILLION.min(POINT_BYTES / size) } / scale(settings);
         let overheads = of_one_size(settings, targets, keys, size)?;

@@ -7,6 +7,7 @@
 mod cluster;
 mod collections;
 mod document;
+mod features;
 mod growth;
 mod hostile_lua;
 mod idle;
@@ -16,11 +17,13 @@ mod pairs;
 mod parts;
 mod persistence;
 mod plot;
+mod readme;
 mod redis_benchmark;
 mod results;
 mod settings;
 mod shifting;
 mod strings;
+mod transactions;
 mod turns;
 mod types;
 
@@ -50,7 +53,7 @@ fn compare(settings: &Settings) -> Result<bool> {
     // A larger machine gives the same figures, also with the default number of threads.
     pin_to_all(&[0, 1])?;
     let targets = targets(settings)?;
-    let stamp = document::stamp(&targets);
+    let stamp = document::stamp(settings, &targets)?;
     println!("{stamp}");
     let mut failures = Vec::new();
     for part in PARTS.iter().filter(|part| settings.runs(part)) {
@@ -80,7 +83,7 @@ fn run_part(settings: &Settings, targets: &[Target], part: &Part, stamp: &str) -
         .map_err(|_| "it panicked")??;
     if settings.short {
         results.missed.clear();
-        results.notes.push("A short run is too small to be held against limits".to_owned());
+        results.notes.push("A short run is too small to be checked against limits".to_owned());
     }
     println!("\n{}", results.markdown());
     if !results.grids.is_empty() {

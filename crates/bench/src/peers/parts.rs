@@ -2,8 +2,8 @@
 
 use super::results::Results;
 use super::{
-    Settings, cluster, collections, growth, hostile_lua, idle, memory, moving, pairs, persistence,
-    redis_benchmark, shifting, strings, types,
+    Settings, cluster, collections, features, growth, hostile_lua, idle, memory, moving, pairs, persistence,
+    redis_benchmark, shifting, strings, transactions, types,
 };
 use harness::Result;
 use harness::servers::Target;
@@ -44,22 +44,27 @@ impl Part {
 pub(super) const PARTS: &[Part] = &[
     Part::new("strings", "GET, SET and MGET on one node", strings::run).memcached().rows(strings::rows),
     Part::new("types", "collections and scripts at pipeline 16", types::run).rows(types::rows),
+    Part::new("features", "the cost of ACL checks and keyspace events", features::run),
     Part::new("cluster", "CPU time per request over three nodes", cluster::run).rows(cluster::rows),
-    Part::new("redis-benchmark", "its default tests, no pipeline", redis_benchmark::plain),
+    Part::new("transactions", "MULTI and scripts over three nodes", transactions::run),
     Part::new("hostile-lua", "latency beside an endless script", hostile_lua::run),
-    Part::new("growth", "the slowest write while tables grow", growth::run),
     Part::new("fsync", "SET with appendfsync always", persistence::fsync),
     Part::new("save", "the slowest write during a save", persistence::save),
     Part::new("shifting", "resident memory while value sizes shift", shifting::run),
-    Part::new("trace-sizes", "memory per key with the sizes of traces", memory::trace_sizes),
-    Part::new("memory", "memory per key from 8 B to 64 KB", memory::sweep).memcached().rows(memory::rows),
+    Part::new("memory", "memory per key from 12 B to 64 KB", memory::sweep).memcached().rows(memory::rows),
     Part::extra("more-strings", "pipeline 64, 1 KiB, zipf", strings::more)
         .memcached()
         .rows(strings::more_rows),
     Part::extra("epoll", "GET and SET without io_uring", strings::on_epoll),
     Part::extra("p99-at-70", "latency at 70% of Valkey's saturation", strings::latency).memcached(),
+    Part::extra("redis-benchmark", "its default tests, no pipeline", redis_benchmark::plain),
     Part::extra("redis-benchmark-p16", "its default tests, pipeline 16", redis_benchmark::pipelined),
+    Part::extra("growth", "the slowest write while tables grow", growth::run),
     Part::extra("growth-20m", "growth to 20 million keys", growth::long),
+    Part::extra("more-sizes", "memory per key at further sizes", memory::more)
+        .memcached()
+        .rows(memory::more_rows),
+    Part::extra("trace-sizes", "memory per key with the sizes of traces", memory::trace_sizes),
     Part::extra("key-counts", "memory per key at up to 5 million keys", memory::key_counts).memcached(),
     Part::extra("collections", "memory per element", collections::memory),
     Part::extra("big-values", "the slowest command beside a million elements", collections::big_values),

@@ -12,16 +12,17 @@ usage: compare peers [NAME]... [--all] [--short] [--rounds N] [--seconds S] [--p
 
   --all          also the parts marked with +
   --short        few keys and turns, to see that it runs
-  --rounds N     turns of each server at a workload (8)
+  --rounds N     turns of each server at a workload (6)
   --seconds S    the length of a turn (0.25)
   --peers        valkey, and any of redis and memcached (valkey,redis)
-  --print-only   leave docs/performance.md alone; otherwise each whole default part rewrites its block
+  --binary PATH  the server to measure, instead of a new build with the profile dist
+  --print-only   leave the docs alone; otherwise each whole default part rewrites its block
 
 A NAME is a part, one of its rows, or the beginning of several:
 ";
 
 const PEERS: [&str; 3] = ["valkey", "redis", "memcached"];
-const ROUNDS: usize = 8;
+const ROUNDS: usize = 6;
 const ROUNDS_SHORT: usize = 2;
 /// A noisy neighbour slows a processor down for seconds or minutes, and must affect all servers equally.
 const TURN: Duration = Duration::from_millis(250);
@@ -57,7 +58,7 @@ impl Settings {
     pub(super) fn parse(arguments: &[String]) -> Result<Settings> {
         let root = harness::context::repository_root();
         let mut settings = Settings {
-            binary: root.join("target/release/hypercache"),
+            binary: root.join("target/dist/hypercache"),
             root,
             short: false,
             rounds: ROUNDS,

@@ -46,8 +46,16 @@ impl Contenders {
         flags: &[&str],
         fill: impl Fn(&Running) -> Result<()>,
     ) -> Result<Contenders> {
+        Contenders::start_each(targets.iter().map(|target| (target, flags)), fill)
+    }
+
+    /// Like [`Contenders::start`], with other flags for each server.
+    pub(super) fn start_each<'a>(
+        targets: impl IntoIterator<Item = (&'a Target, &'a [&'a str])>,
+        fill: impl Fn(&Running) -> Result<()>,
+    ) -> Result<Contenders> {
         let mut servers = Vec::new();
-        for target in targets {
+        for (target, flags) in targets {
             let flags = if target.is_floor() { Vec::new() } else { words(flags) };
             let server = Running::start_with(target, SERVER_PROCESSOR, 1, &flags)?;
             if !target.is_floor() {

@@ -24,11 +24,13 @@ const TARGET: f64 = 2.0;
 const SCRIPT_TARGET: f64 = 1.2;
 
 /// `EVALSHA` names them by their SHA-1.
-const SCRIPTS: [&str; 2] = [
+const SCRIPTS: [&str; 4] = [
     "return redis.call('GET', KEYS[1])",
     "local count = redis.call('INCR', KEYS[1]) \
      if count == 1 then redis.call('PEXPIRE', KEYS[1], ARGV[2]) end \
      return count <= tonumber(ARGV[1]) and 1 or 0",
+    "for i = 1, 100 do redis.call('INCR', KEYS[1]) end",
+    "local count = 0 for _ in string.gmatch(string.rep('word ', 45), '%a+') do count = count + 1 end",
 ];
 
 /// What creates each key, and the words that follow for each of its elements.
@@ -62,6 +64,16 @@ const WORKLOADS: &[(&str, &str, &[&str])] = &[
         "script-limiter",
         "rate limiter script",
         &["EVALSHA cdf0e07a8667159450bc47de71433e50aa0ccbce 1 limit:###### 100 60000"],
+    ),
+    (
+        "script-incrs",
+        "script with 100 INCRs",
+        &["EVALSHA b5051c3296ef0c695ddedb92795043432929ffd5 1 limit:######"],
+    ),
+    (
+        "script-gmatch",
+        "script that matches 45 words",
+        &["EVALSHA e9d7f59601945a02848d54fad11a3a87b32f5da2 0"],
     ),
 ];
 

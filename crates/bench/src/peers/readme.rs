@@ -1,0 +1,64 @@
+//! The README's table: one node beside the default cluster.
+//!
+//! Its cells are copied from two tables of `docs/performance.md`, so either part can be measured alone and
+//! the two pages cannot disagree.
+
+use super::document::block;
+use harness::Result;
+
+const REQUESTS: [&str; 4] = ["GET", "SET", "GET, pipeline 16", "SET, pipeline 16"];
+const HEAD: &str = "| request | one node: requests a second | one node: CPU time | Valkey | \
+                    default cluster: CPU time | Valkey with a replica |\n|---|--:|--:|--:|--:|--:|\n";
+
+/// The README with the figures of `performance`, the text of `docs/performance.md`.
+pub(super) fn updated(mut readme: String, performance: &str) -> Result<String> {
+    let strings = rows(&performance[block(performance, "strings")?]);
+    let cluster = rows(&performance[block(performance, "cluster")?]);
+    let mut table = format!("\n{HEAD}");
+    for request in REQUESTS {
+        let one_node = one_node_cells(&strings, request).ok_or(format!("strings has no row {request}"))?;
+        let cluster = cluster_cells(&cluster, request).unwrap_or_else(|| "not measured | -".to_owned());
+        table += &format!("| {request} | {one_node} | {cluster} |\n");
+    }
+    readme.replace_range(block(&readme, "summary")?, &(table + "\n"));
+    Ok(readme)
+}
+
+/// The cells of a Markdown table, without emphasis.
+fn rows(text: &str) -> Vec<Vec<&str>> {
+    let lines = text.lines().filter_map(|line| line.strip_prefix('|'));
+    lines.map(|line| line.split('|').map(|cell| cell.trim_matches([' ', '*'])).collect()).collect()
+}
+
+/// From cells such as `1,326 (2.07x), 0.75 us`.
+fn one_node_cells(rows: &[Vec<&str>], request: &str) -> Option<String> {
+    let [_, ours, valkey, ..] = rows.iter().find(|row| row[0] == request)?[..] else { return None };
+    let (thousands, _) = ours.split_once(' ')?;
+    Some(format!("{thousands},000 | {} | {}", ours.split_once(", ")?.1, valkey.split_once(", ")?.1))
+}
+
+/// A request has a row for each server, of which only the first names it.
+fn cluster_cells(rows: &[Vec<&str>], request: &str) -> Option<String> {
+    let rows = &rows[rows.iter().position(|row| row[0] == request)?..];
+    let cpu_us = |server: &str| rows.iter().find(|row| row.get(1) == Some(&server))?.get(2);
+    Some(format!("{} us | {} us", cpu_us("HyperCache")?, cpu_us("Valkey")?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_readme_has_the_figures_of_the_performance_page() {
+        let root = harness::context::repository_root();
+        let read = |name| std::fs::read_to_string(root.join(name)).expect("it is committed");
+        let expected = updated(read("README.md"), &read("docs/performance.md")).expect("both have markers");
+        assert_eq!(read("README.md"), expected);
+    }
+
+    #[test]
+    fn a_bold_cell_is_read_too() {
+        let rows = rows("| GET | **1,326 (1.07x), 0.75 us** | 1,240, 0.80 us |");
+        assert_eq!(one_node_cells(&rows, "GET").as_deref(), Some("1,326,000 | 0.75 us | 0.80 us"));
+    }
+}
