@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn users_of_the_configuration() {
+    fn users_are_read_from_the_configuration() {
         let both = users(&[("requirepass", "pw"), ("user", "alice on >a ~* +@all\nbob off")]).expect("right");
         assert_eq!(both.iter().len(), 3);
         assert!(

@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn due_when_both_time_and_changes_are_there() {
+    fn a_save_is_due_after_both_its_time_and_its_changes() {
         let points = SavePoints::parse("3600 1 60 100").expect("right");
         let due = |seconds, changes| points.is_due(Duration::from_secs(seconds), changes);
         assert!(!due(59, 1_000_000) && !due(60, 99) && due(60, 100));

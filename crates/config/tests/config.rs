@@ -270,7 +270,7 @@ fn contradictions_are_explained_at_the_line_that_causes_them() {
 }
 
 #[test]
-fn what_is_not_toml_is_explained_too() {
+fn invalid_toml_is_explained() {
     let mistakes = texts(&check_text(Path::new("f"), "port = 7000\nacks = insync\nhz = 0\n").mistakes);
     assert!(mistakes.iter().any(|text| text.starts_with("f:2:8: not TOML: ")), "{mistakes:?}");
     assert!(mistakes.iter().any(|text| text.starts_with("f:3:6: hz expects")), "{mistakes:?}");
@@ -319,7 +319,7 @@ fn config_get_matches_globs_and_shows_canonical_text() {
 }
 
 #[test]
-fn config_set_speaks_as_redis_does() {
+fn config_set_has_the_errors_of_redis() {
     let directives = directives(&[]);
     let refused = |name: &str, value: &str| directives.set(name, value).expect_err("it is refused");
     assert_eq!(refused("foo", "1"), "Unknown option or number of arguments for CONFIG SET - 'foo'");

@@ -112,7 +112,7 @@ fn a_store_in_the_environment_keeps_the_rules_and_stores_of_the_file() {
 }
 
 #[test]
-fn surprises_get_a_warning() {
+fn surprising_values_get_a_warning() {
     let warnings = |text| load(&Files::new().write("a", text)).expect("valid").warnings.join("\n");
     for text in ["requirepass = '${HUSH}'", "requirepass $HUSH"] {
         assert!(warnings(text).contains("HYPERCACHE_REQUIREPASS") && !warnings(text).contains("HUSH"));
@@ -197,7 +197,7 @@ fn a_rewrite_keeps_everything_else() {
 }
 
 #[test]
-fn config_set_takes_the_words_that_files_take() {
+fn config_set_accepts_the_same_values_as_files() {
     let directives = config::Config::with(&[]).expect("valid").directives;
     assert_eq!(directives.set_all(&[("loglevel", "NOTHING"), ("log-format", "legacy")]), Ok(()));
     assert_eq!(directives.loglevel(), "warning");

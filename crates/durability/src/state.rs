@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn round_trips_and_refuses_what_it_does_not_know() {
+    fn state_round_trips_and_unknown_formats_are_refused() {
         let state =
             PartitionState { cluster_id: 7 << 40, partitions: 256, born: Epoch(3), is_partial: false };
         let mut bytes = state.encode();

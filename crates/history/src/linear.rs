@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_in_doubt_may_happen_late_or_never_but_once() {
+    fn a_write_in_doubt_applies_at_most_once_and_may_be_late() {
         let doubt = (Set(7), 1, 0, DONE);
         assert_eq!(decide(&[doubt, (Get, 3, 4, Seen::Value(None)), (Get, 8, 9, value(7))]), Linearizable);
         assert_eq!(decide(&[doubt, (Get, 3, 4, value(7)), (Get, 8, 9, Seen::Value(None))]), Violated);
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn conditional_writes_tell_what_they_found() {
+    fn results_of_conditional_writes_are_checked() {
         let taken =
             [(SetNx(1), 1, 3, Seen::Number(1)), (SetNx(2), 2, 4, Seen::Number(0)), (Get, 5, 6, value(1))];
         assert_eq!(decide(&taken), Linearizable);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spent_budget_is_no_pass() {
+    fn an_exhausted_search_budget_fails_the_check() {
         let mut operations: Vec<_> = (1..40).map(|number| (Set(number), 1, 0, DONE)).collect();
         operations.push((Get, 2, 3, value(100)));
         assert_eq!(decide(&operations), Undecided);

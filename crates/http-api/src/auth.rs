@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_a_stranger_can_own_are_not_this_machine() {
+    fn public_host_names_do_not_count_as_local() {
         for (host, expected) in [
             ("127.0.0.1:8080", true),
             ("[::1]:8080", true),

@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn room_follows_what_has_arrived() {
+    fn the_buffer_grows_with_the_received_bytes() {
         let mut body = Vec::new();
         make_room(&mut body, 10, 60_000_000);
         assert_eq!(body.capacity(), 10);

@@ -246,7 +246,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     #[test]
-    fn a_long_response_is_no_idleness_as_long_as_it_is_taken() {
+    fn a_client_that_reads_a_long_response_is_not_idle() {
         let activity = Arc::new(Activity::of((Ipv4Addr::LOCALHOST, 0).into()));
         let text = vec![7; 1_000_000];
         let mut response = respond::json(StatusCode::OK, text.clone());

@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fit_ids_are_kept_and_others_replaced() {
+    fn valid_ids_are_kept_and_others_replaced() {
         let source = Source::new();
         let with = |id: &[u8]| {
             let mut headers = HeaderMap::new();

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn says_that_it_loads_and_gives_the_port_back() {
+    fn it_reports_loading_and_releases_the_port() {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.expect("a runtime");
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");

@@ -74,7 +74,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     #[test]
-    fn who_has_left_is_forgotten() {
+    fn closed_connections_are_removed() {
         let slots = Slots::new(10);
         for _ in 0..1_000 {
             assert!(slots.admit(&Arc::new(Activity::of((Ipv4Addr::LOCALHOST, 0).into()))));
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_idle_makes_room_and_who_is_busy_does_not() {
+    fn only_idle_connections_are_closed_to_admit_new_ones() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
         let slots = Slots::new(2);
         let activity = || Arc::new(Activity::of((Ipv4Addr::LOCALHOST, 0).into()));

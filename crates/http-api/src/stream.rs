@@ -141,7 +141,7 @@ mod tests {
     use stdx::Wall;
 
     #[test]
-    fn snapshots_are_shared_for_a_while_and_the_ring_told_when_it_changed() {
+    fn snapshots_are_cached_and_the_ring_is_sent_on_change() {
         let clock = Clock::manual(Wall(1));
         let snapshots = Snapshots::default();
         let take = |ring: &str| Snapshot { status: Bytes::from_static(b"s"), ring: ring.to_owned() };

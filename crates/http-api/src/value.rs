@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn strings_are_their_bytes_and_come_back() {
+    fn strings_round_trip_as_their_bytes() {
         let marked = String::from_utf8_lossy(JSON_MARK).into_owned();
         for text in [
             "",
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_text_are_encoded() {
+    fn binary_values_are_encoded() {
         let encoded = |bytes: &[u8]| json!({"value": STANDARD.encode(bytes), "encoding": "base64"});
         for bytes in [
             &b"\xff"[..],

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_can_be_taken_back_while_others_get_their_copies() {
+    async fn shutdown_can_be_aborted_while_replicas_sync() {
         let (shutdown, waits) = (Arc::new(Shutdown::default()), Arc::new(AtomicUsize::new(0)));
         let (own, counted) = (Arc::clone(&shutdown), Arc::clone(&waits));
         let ends = tokio::spawn(async move {
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_save_that_fails_ends_nothing_unless_it_is_forced_to() {
+    fn a_failed_save_cancels_shutdown_unless_forced() {
         let shutdown = Shutdown::default();
         let (first, told) = asker();
         shutdown.ask_after_save(first);

@@ -57,7 +57,7 @@ fn a_server_with_wrong_values_ends_before_it_opens_a_port() {
 }
 
 #[test]
-fn what_can_be_configured_is_printed() {
+fn all_directives_are_printed() {
     let shown = hypercache(&["config", "show"], &[]);
     assert_eq!(String::from_utf8_lossy(&shown.stdout), hypercache::config::toml_document());
     let docs = hypercache(&["config", "docs"], &[]);

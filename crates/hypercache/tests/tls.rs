@@ -128,7 +128,7 @@ fn clients_with_a_certificate_are_served_and_others_are_not() {
 
 /// The server sees whose connection it is, and a client that has said all it wants to say gets all replies.
 #[test]
-fn who_ends_early_gets_every_reply() {
+fn a_half_closed_client_gets_every_reply() {
     LOOPS.into_iter().for_each(|kind| half_closed(&Server::start("no", kind)));
 }
 
@@ -199,7 +199,7 @@ fn config_set_loads_a_key_that_could_not_be_read_before() {
 }
 
 #[test]
-fn import_speaks_it_to_both_ends() {
+fn import_uses_tls_to_source_and_target() {
     let (source, target) = (Server::start("yes", LOOPS[0]), Server::start("no", LOOPS[1]));
     assert_eq!(source.ask(source.resp, true, b"SET moved over\r\n", 5), Some(b"+OK\r\n".to_vec()));
     let authorities = [&source, &target].map(|server| std::fs::read(server.dir.path().join("ca.crt")));
@@ -280,7 +280,7 @@ fn records_may_arrive_in_any_pieces() {
 }
 
 #[test]
-fn who_does_not_read_is_cut_off_and_holds_nobody_up() {
+fn a_client_that_does_not_read_is_disconnected_and_blocks_no_other() {
     for kind in LOOPS {
         let server = Server::start("no", &format!("{kind} --io-threads 1"));
         let limit = b"CONFIG SET client-output-buffer-limit 'normal 20mb 0 0'\r\n";

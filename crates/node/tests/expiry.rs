@@ -34,7 +34,7 @@ fn words(number: u64, deadline: u64) -> Vec<String> {
 }
 
 #[test]
-fn what_is_due_at_once_goes_in_slices() {
+fn keys_that_expire_together_are_removed_in_slices() {
     for workers in [1, 2] {
         let clock = Clock::manual(START);
         let mut worker = single::single_node(clock.clone(), workers);

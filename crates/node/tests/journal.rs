@@ -169,7 +169,7 @@ fn same(left: &[String], right: &[String]) {
 }
 
 #[test]
-fn nobody_is_told_of_what_the_journal_may_still_lose() {
+fn no_reply_shows_a_write_before_it_is_durable() {
     let book = Book::new(true);
     let mut node = Node::start(&book, &BTreeMap::new());
     let other = node.worker.accept(String::new(), String::new(), 0).expect("room");
@@ -188,7 +188,7 @@ fn nobody_is_told_of_what_the_journal_may_still_lose() {
 }
 
 #[test]
-fn who_applies_a_map_takes_no_news_of_the_disk_from_anybody() {
+fn applying_a_map_loses_no_durability_notification() {
     let mut node = Node::start(&Book::new(true), &BTreeMap::new());
     let shared = Arc::clone(&node.shared);
     let ended = AtomicBool::new(false);
@@ -211,7 +211,7 @@ fn who_applies_a_map_takes_no_news_of_the_disk_from_anybody() {
 }
 
 #[test]
-fn who_waits_for_a_disk_that_failed_is_told() {
+fn a_client_that_waits_for_a_failed_disk_gets_an_error() {
     let mut node = Node::start(&Book::new(true), &BTreeMap::new());
     assert_eq!(node.run(&["SET k 1", "GET k"]), "");
     node.shared.fence();
@@ -257,7 +257,7 @@ fn waitaof_waits_for_the_log_of_this_node() {
 }
 
 #[test]
-fn rule_14_a_crash_after_any_record_leaves_what_moves_in_one_place() {
+fn rule_14_a_move_is_atomic_under_a_crash_after_any_record() {
     for (make, line, count) in [
         ("RPUSH a m", "RENAME a b", "LLEN"),
         ("RPUSH a m", "LMOVE a b LEFT LEFT", "LLEN"),
@@ -290,7 +290,7 @@ fn rule_14_a_crash_after_any_record_leaves_what_moves_in_one_place() {
 }
 
 #[test]
-fn a_restart_finds_what_was_there() {
+fn a_restart_restores_the_data() {
     for seed in 0..5 {
         let mut random = Random::seeded(seed);
         let (book, mut pages) = (Book::new(false), BTreeMap::new());
@@ -375,7 +375,7 @@ fn a_copy_taken_while_commands_run_is_the_partition_at_its_end() {
 }
 
 #[test]
-fn what_is_too_much_for_a_record_is_refused_before_it_is_done() {
+fn a_write_too_large_for_a_record_is_refused_without_effect() {
     let mut node = Node::start(&Book::new(false), &BTreeMap::new());
     // Half of it is one byte after zeros; replicas get the whole value whenever it is renamed.
     let replies = node.run(&[
@@ -395,7 +395,7 @@ fn what_is_too_much_for_a_record_is_refused_before_it_is_done() {
 }
 
 #[test]
-fn a_copy_is_lost_when_its_partition_begins_anew() {
+fn a_copy_is_aborted_when_its_partition_is_reset() {
     let mut node = Node::start(&Book::new(false), &BTreeMap::new());
     for key in 0..500 {
         node.run(&[&format!("SET {{t}}{key} {}", "x".repeat(400))]);

@@ -153,7 +153,7 @@ fn program(random: &mut Random) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn replies_do_not_depend_on_what_arrives_together() {
+fn replies_do_not_depend_on_batching() {
     for seed in 0..6 {
         let mut random = Random::seeded(seed);
         let program = program(&mut random);
@@ -207,7 +207,7 @@ fn clients_with_one_command_each_are_answered_as_one_client_with_all() {
 }
 
 #[test]
-fn a_guess_that_became_wrong_is_only_a_guess() {
+fn a_stale_slot_hint_is_harmless() {
     // Prefetched together, and moved by what runs in between.
     let mut input = Vec::new();
     for round in 0..40 {
@@ -226,7 +226,7 @@ fn a_guess_that_became_wrong_is_only_a_guess() {
 }
 
 #[test]
-fn keys_that_do_not_fit_beside_those_of_others_are_read_all_the_same() {
+fn keys_beyond_the_prefetch_batch_are_still_read() {
     for (clients, keys) in [(7, 20), (3, 63), (3, 64), (3, 65), (2, 300), (1, 5_000)] {
         let (mut worker, first) = client(1);
         let mut connections = vec![first];

@@ -185,7 +185,7 @@ mod tests {
     const SEED: Seed = Seed(7);
 
     #[test]
-    fn kinds_are_what_they_are_numbered() {
+    fn kinds_match_their_numbers() {
         let known = (0..=u8::MAX).filter_map(Kind::of);
         assert!(known.clone().all(|kind| Kind::of(kind as u8) == Some(kind)));
         assert_eq!(known.count(), 16);

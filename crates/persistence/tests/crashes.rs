@@ -34,7 +34,7 @@ fn a_start_relies_on_nothing_that_is_not_durable() {
 }
 
 #[test]
-fn a_disk_that_fails_once_fails_the_log_for_ever() {
+fn one_disk_error_fails_the_log_permanently() {
     for seed in seed()..seed() + 4 {
         let outcome = campaign::faults(seed, 140);
         eprintln!("{outcome:?}");

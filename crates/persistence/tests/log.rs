@@ -45,7 +45,7 @@ fn one_sync_serves_all_that_was_appended_before() {
 }
 
 #[test]
-fn policies_sync_when_they_say() {
+fn each_policy_syncs_on_its_schedule() {
     let clock = Clock::manual(Wall(0));
     for (policy, expected) in [
         (SyncPolicy::Always, [1, 2, 3]),
@@ -77,7 +77,7 @@ fn policies_sync_when_they_say() {
 }
 
 #[test]
-fn an_idle_flusher_leaves_a_mark_and_rests() {
+fn an_idle_flusher_writes_a_mark_and_sleeps() {
     let disk = SimDisk::default();
     let mut log = open(&disk);
     let now = Clock::manual(Wall(0)).mono();
@@ -109,7 +109,7 @@ fn full_segments_are_followed_by_others() {
 }
 
 #[test]
-fn room_ahead_of_the_log_is_neither_torn_nor_damaged() {
+fn preallocated_space_is_neither_torn_nor_damaged() {
     let disk = SimDisk::default();
     let mut log = open_with(&disk, Options { room_bytes: 4_000, ..OPTIONS });
     let length = || {
@@ -136,7 +136,7 @@ fn room_ahead_of_the_log_is_neither_torn_nor_damaged() {
 }
 
 #[test]
-fn what_recovery_would_refuse_is_refused_at_once() {
+fn invalid_frames_are_refused_on_append() {
     let disk = SimDisk::default();
     let log = open(&disk);
     let refused = |result: Result<Position, AppendError>| {
@@ -188,7 +188,7 @@ fn appending_goes_on_while_another_thread_writes_and_syncs() {
 }
 
 #[test]
-fn a_failed_sync_is_said_by_everyone_for_ever() {
+fn a_failed_sync_fails_all_later_calls() {
     let disk = SimDisk::default();
     let mut log = open(&disk);
     log.appender.emptied(partition(0), seq(1, 0), b"").expect("anything may be begun");

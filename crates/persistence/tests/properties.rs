@@ -86,7 +86,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_goes_in_comes_out(
+    fn appended_records_are_recovered(
         steps in vec(step(), 1..60), segment_bytes_max in 50u64..5_000, kept in 1usize..4, compress: bool,
     ) {
         let options = Options { segment_bytes_max, snapshots_kept: kept, compress, ..OPTIONS };

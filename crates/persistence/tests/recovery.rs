@@ -74,7 +74,7 @@ fn damaged_payload_costs_its_partition_only() {
 }
 
 #[test]
-fn what_stands_before_the_damage_can_be_salvaged() {
+fn records_before_the_damage_can_be_salvaged() {
     let disk = three_segments();
     let salvaged = |disk: &SimDisk| {
         let mut model = Model::default();
@@ -95,7 +95,7 @@ fn what_stands_before_the_damage_can_be_salvaged() {
 }
 
 #[test]
-fn a_damaged_header_costs_all_that_does_not_begin_anew_behind_it() {
+fn a_damaged_header_loses_all_partitions_that_are_not_reset_after_it() {
     let disk = three_segments();
     let at = find(&disk, "aof-0000000002.log", b"b");
     let damaged = changed(&disk, "aof-0000000002.log", |bytes| bytes[at - 1] ^= 1);
@@ -150,7 +150,7 @@ fn missing_last_segments_are_noticed() {
 }
 
 #[test]
-fn a_torn_tail_is_cut_and_told() {
+fn a_torn_tail_is_truncated_and_reported() {
     let disk = three_segments();
     let name = "aof-0000000003.log";
     let torn = changed(&disk, name, |bytes| {

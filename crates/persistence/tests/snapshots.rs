@@ -52,7 +52,7 @@ fn a_snapshot_frees_the_log_before_it() {
 }
 
 #[test]
-fn what_was_never_finished_makes_room() {
+fn unfinished_snapshots_are_removed() {
     let (disk, mut log, _) = begun(OPTIONS);
     let mut writer = log.snapshots.begin().expect("a disk that works");
     writer.begin_partition(partition(1), b"").and_then(|()| writer.mark()).expect("held");
@@ -204,7 +204,7 @@ fn large_chunks_are_compressed_and_come_back() {
 }
 
 #[test]
-fn what_a_plan_refuses_a_lenient_one_reads() {
+fn a_lenient_plan_reads_refused_partitions() {
     let (disk, mut log, model) = begun(OPTIONS);
     log.flusher.rotate().expect("a disk that works");
     snapshot(&mut log, &model, &[1, 2]);
@@ -222,7 +222,7 @@ fn what_a_plan_refuses_a_lenient_one_reads() {
 }
 
 #[test]
-fn a_check_tells_sound_from_torn_from_damaged() {
+fn a_check_distinguishes_intact_torn_and_damaged_files() {
     let (disk, mut log, model) = begun(OPTIONS);
     snapshot(&mut log, &model, &[1, 2]);
     let check = |disk: &SimDisk| {

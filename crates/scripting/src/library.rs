@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_tell_all_that_is_known() {
+    fn libraries_round_trip_as_text() {
         let mut library = Library::from_source(b"#!lua name=a\n\n\xff").expect("a valid first line");
         library.set_functions(vec![
             FunctionInfo { name: b"f".to_vec(), description: None, flags: Flags::default() },

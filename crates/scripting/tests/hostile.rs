@@ -162,7 +162,7 @@ fn a_kill_names_the_line() {
 }
 
 #[test]
-fn memory_has_an_end() {
+fn memory_is_limited() {
     let mut fixture = Fixture::new();
     let out = "ERR Error running script ";
     for body in [
@@ -192,7 +192,7 @@ fn memory_has_an_end() {
 }
 
 #[test]
-fn running_out_of_memory_can_be_caught_and_gone_on_from() {
+fn a_script_can_catch_out_of_memory_and_continue() {
     let mut fixture = Fixture::new();
     for body in [
         "local ok, err = pcall(string.rep, 'x', 1e10) return err",
@@ -210,7 +210,7 @@ fn running_out_of_memory_can_be_caught_and_gone_on_from() {
 }
 
 #[test]
-fn depth_has_an_end() {
+fn depth_is_limited() {
     let mut fixture = Fixture::new();
     fixture.check_fails(
         "local function f(n) return 1 + f(n + 1) end return f(1)",
@@ -291,7 +291,7 @@ fn many_arguments_and_many_errors() {
 }
 
 #[test]
-fn nothing_can_be_changed() {
+fn globals_and_libraries_are_read_only() {
     let mut fixture = Fixture::new();
     let read_only = "ERR user_script:1: Attempt to modify a readonly table";
     for body in [
@@ -363,7 +363,7 @@ fn nothing_can_be_changed() {
 }
 
 #[test]
-fn what_is_missing_is_missing() {
+fn removed_functions_are_unavailable() {
     let mut fixture = Fixture::new();
     for name in [
         "print", "dofile", "loadfile", "require", "module", "io", "package", "debug", "getfenv", "setfenv",
@@ -468,7 +468,7 @@ fn functions_are_watched_like_scripts() {
 
 /// The engine's own Lua instructions between runs are counted too, but never tick the host.
 #[test]
-fn many_short_runs_are_no_long_one() {
+fn short_runs_do_not_add_up_to_a_long_one() {
     let mut fixture = Fixture::new();
     let script = Script::new(&b"return redis.call('echo', 'x')"[..]).expect("sound");
     for run in 0..30_000 {
@@ -539,7 +539,7 @@ fn library_functions_find_the_room_they_need() {
 }
 
 #[test]
-fn a_panic_of_the_host_reaches_whoever_runs_the_script() {
+fn a_panic_of_the_host_reaches_the_caller() {
     let mut fixture = Fixture::new();
     for body in ["redis.call('panic')", "return redis.pcall('panic')"] {
         let run = std::panic::AssertUnwindSafe(|| fixture.eval(body));

@@ -157,7 +157,7 @@ fn packing_and_unpacking_give_the_same() {
 }
 
 #[test]
-fn bits_are_those_of_this_language() {
+fn bit_operations_match_rust() {
     let mut random = Random::seeded(74);
     let mut engine = Engine::new(Settings::default());
     for _ in 0..500 {
@@ -186,7 +186,7 @@ fn bits_are_those_of_this_language() {
 }
 
 #[test]
-fn structs_come_back() {
+fn structs_round_trip() {
     let mut random = Random::seeded(75);
     let mut engine = Engine::new(Settings::default());
     for _ in 0..500 {

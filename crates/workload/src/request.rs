@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_tell_whether_anything_was_written() {
+    fn replies_show_whether_anything_was_written() {
         check(Form::Plain, &["-BUSY script"], "Refused");
         check(Form::Plain, &["-BUSYKEY exists"], "Committed");
         check(Form::Plain, &["-INDOUBT"], "InDoubt");

@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_lot_has_a_time_to_live() {
+    fn every_random_draw_has_a_ttl() {
         let of = |lot: u64| TTLS.iter().find(|(up_to, _)| lot < *up_to).map(|(_, ttl_ms)| *ttl_ms);
         let lots: Vec<u64> = (0..100).filter_map(of).collect();
         let count = |ttl_ms| lots.iter().filter(|lot| **lot == ttl_ms).count();
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_are_of_the_seconds_seen() {
+    fn shares_count_only_sampled_seconds() {
         let found = Found { shares: vec![0.5, 1.5, 1.0], held: 10, cpu: Duration::from_secs(1) };
         assert!((found.mean() - 1.0).abs() < 1e-9 && (found.most() - 1.5).abs() < 1e-9);
     }

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_are_caches_that_something_is_asked_of() {
+    fn only_rows_with_a_target_are_read() {
         let rows = rows(
             "trace,mode,cache_fraction,cache_size,algorithm,object_hit_ratio,byte_hit_ratio,source\n\
             oltp,objects,0.01,1869,LRU,0.4164,,x\n\

@@ -68,7 +68,7 @@ mod tests {
     use crate::hitratio::figures;
 
     #[test]
-    fn rows_are_held_against_the_simulators() {
+    fn rows_are_compared_with_the_simulators() {
         let text = "\noltp,objects,0.1,18688,LRU,0.6,,x\noltp,objects,0.1,18688,S3FIFO,0.7,,x\n";
         let judged = |hit_ratio: f64| {
             let row = figures::rows(text).remove(0);

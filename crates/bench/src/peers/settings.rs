@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_name_is_no_prefix() {
+    fn an_exact_name_does_not_match_as_a_prefix() {
         assert_eq!(parts("growth", Settings::runs), ["growth"]);
         assert_eq!(parts("--workload grow hset", Settings::runs), ["types", "growth", "growth-20m"]);
         assert!(!parse("get-p1").expect("valid").wants("get-p16"));

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_proven_to_have_committed_is_applied() {
+    fn only_committed_transactions_are_applied() {
         let (prepared, committed) = (&record(1, &[0, 1], Some(&set("k"))), &record(1, &[0, 1], None));
         check(&[prepared, prepared], None, &[1, 1], (1, 0));
         check(&[prepared, committed], None, &[1, 0], (1, 0));

@@ -19,7 +19,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_is_whole_and_loads_nothing_from_elsewhere() {
+    fn the_page_is_self_contained() {
         let page = page();
         assert!(!page.contains("/*CSS*/") && !page.contains("/*JS*/"));
         assert!(page.contains(CSS) && page.contains(JS));

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_shown_is_read_back_and_nothing_is_guessed() {
+    fn units_round_trip_and_invalid_ones_are_refused() {
         for (form, units) in [(SIZE, BYTES), (DURATION, SECONDS)] {
             for amount in [0, 1, 60, 1_024, 7_200, 3 << 30] {
                 assert_eq!((form.parse)(&show(amount, units)), Some(amount.to_string()));

@@ -35,7 +35,7 @@ fn health_liveness_and_readiness() {
 }
 
 #[test]
-fn what_operators_do() {
+fn admin_routes_reach_the_cluster() {
     let server = Server::start();
     let mut client = server.client();
     assert_eq!(client.get("/api/cluster/status").json(), crate::double::status());
@@ -65,7 +65,7 @@ fn what_operators_do() {
 }
 
 #[test]
-fn filters_and_what_digests_have_spared() {
+fn filter_and_resync_statistics_are_reported() {
     let server = Server::start();
     let answer = server.client().get("/api/filter/stats");
     assert_eq!((answer.status, answer.header("cache-control")), (200, Some("no-store")));
@@ -107,7 +107,7 @@ fn links_get_the_connection_itself() {
 }
 
 #[test]
-fn the_keys_that_are_asked_for_most() {
+fn hot_keys_are_listed() {
     let server = Server::start();
     let mut client = server.client();
     let keys = json!([{"key": "hot", "requests_per_second": 90}, {"key": "warm", "requests_per_second": 7}]);

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use std::sync::atomic::Ordering;
 
 #[test]
-fn what_is_stored_is_read_and_deleted() {
+fn keys_are_stored_read_and_deleted() {
     let server = Server::start();
     let mut client = server.client();
     let stored = client.put("/api/cache/k", "{\"value\":\"hello\"}");
@@ -34,7 +34,7 @@ fn what_is_stored_is_read_and_deleted() {
 }
 
 #[test]
-fn keys_of_other_nodes_say_where_they_live() {
+fn responses_name_the_primary_of_a_remote_key() {
     let server = Server::start();
     let mut client = server.client();
     let stored = client.ask("POST", "/api/cache/far:1", "", b"{\"value\":1,\"ttl\":null}");
@@ -51,7 +51,7 @@ fn keys_of_other_nodes_say_where_they_live() {
 }
 
 #[test]
-fn local_reads_take_no_detour() {
+fn local_reads_use_the_fast_path() {
     let server = Server::start();
     server.store.put(b"k", b"v");
     let mut client = server.client();

@@ -71,7 +71,7 @@ fn bodies_are_limited_in_every_framing() {
 }
 
 #[test]
-fn who_is_refused_before_the_body_was_read_is_heard_out() {
+fn the_body_of_a_refused_request_is_drained() {
     let server = Server::start();
     let mut client = server.client();
     // Exceeds the socket buffers: a client that writes all of it first would meet a closed connection.
@@ -85,7 +85,7 @@ fn who_is_refused_before_the_body_was_read_is_heard_out() {
 }
 
 #[test]
-fn who_ends_his_side_is_answered() {
+fn a_half_closed_client_gets_its_reply() {
     let server = Server::start();
     for _ in 0..20 {
         let mut client = server.client();
@@ -97,7 +97,7 @@ fn who_ends_his_side_is_answered() {
 }
 
 #[test]
-fn unknown_paths_and_methods_are_told_so() {
+fn unknown_paths_and_methods_are_refused() {
     let server = Server::start();
     let mut client = server.client();
     for path in ["/nothing", "/api/cache", "/health/", "/api/filter/check"] {
@@ -166,7 +166,7 @@ fn passwords_are_asked_for_except_by_probes() {
 }
 
 #[test]
-fn users_may_do_over_http_what_they_may_do() {
+fn acls_apply_over_http() {
     let server = Server::start();
     server.store.put(b"k", b"v");
     server.door.closed.store(true, Ordering::Relaxed);
@@ -185,7 +185,7 @@ fn users_may_do_over_http_what_they_may_do() {
 }
 
 #[test]
-fn foreign_pages_change_nothing() {
+fn cross_origin_requests_change_nothing() {
     let server = Server::start();
     server.store.put(b"k", b"v");
     // Each on a connection of its own: a request refused before its body was read may end its connection.
@@ -219,7 +219,7 @@ fn requests_may_be_pipelined() {
 }
 
 #[test]
-fn nonsense_ends_its_connection_only() {
+fn a_malformed_request_closes_only_its_connection() {
     let server = Server::start();
     for nonsense in [&b"*1\r\n$4\r\nPING\r\n"[..], b"\x16\x03\x01\x02", b"GET\r\n\r\n", &[b'x'; 200_000]] {
         let mut client = server.client();
@@ -234,7 +234,7 @@ fn nonsense_ends_its_connection_only() {
 }
 
 #[test]
-fn a_stop_lets_requests_under_way_end() {
+fn shutdown_lets_running_requests_finish() {
     let mut server = Server::start();
     let mut idle = server.client();
     assert_eq!(idle.get("/livez").status, 200);
@@ -254,7 +254,7 @@ fn a_stop_lets_requests_under_way_end() {
 
 /// Old clients send a stray CRLF after a body, and pipelining ones the start of the next request.
 #[test]
-fn what_follows_a_request_does_not_keep_its_response_back() {
+fn trailing_input_does_not_delay_a_response() {
     let server = Server::start();
     let put = b"PUT /api/cache/k HTTP/1.1\r\nHost: x\r\nContent-Length: 13\r\n\r\n{\"value\":\"v\"}";
     for more in [&b"\r\n"[..], b"GET /api/cache/k HTT"] {
@@ -306,7 +306,7 @@ fn protected_mode_refuses_all_but_probes_and_links() {
 }
 
 #[test]
-fn a_name_that_a_stranger_may_have_given_needs_a_password() {
+fn a_public_host_name_needs_a_password() {
     let server = Server::start();
     let mut client = server.client();
     let mut ask = |headers: &str| {

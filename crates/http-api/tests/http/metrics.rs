@@ -72,7 +72,7 @@ fn check(text: &str) -> Samples {
 }
 
 #[test]
-fn the_text_is_well_formed_and_tells_the_numbers() {
+fn metrics_are_well_formed_and_have_the_right_values() {
     let server = Server::start();
     server.store.put(b"k", b"v");
     let mut client = server.client();

@@ -54,7 +54,7 @@ fn status_ring_and_log_arrive() {
 }
 
 #[test]
-fn a_stream_ends_when_its_user_is_let_in_no_longer() {
+fn a_stream_ends_when_its_user_loses_access() {
     let server = Server::start();
     let mut client = open(&server);
     next_of(&mut client, "status");

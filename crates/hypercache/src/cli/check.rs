@@ -248,7 +248,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_that_follow_each_other_are_one_range() {
+    fn consecutive_numbers_form_one_range() {
         let check = |numbers: &[u16], text: &str| {
             assert_eq!(ranges(numbers.iter().copied().map(PartitionId)), text);
         };

@@ -104,7 +104,7 @@ fn an_unfinished_load_leaves_no_keys() {
 }
 
 #[test]
-fn what_cannot_be_loaded_stops_the_start() {
+fn an_unloadable_file_fails_startup() {
     for (file, bytes, cause) in [
         ("dump.rdb", &RDB[..12], "cut short"),
         ("dump.rdb", include_bytes!("../import/redis-8.8-lacking-types.rdb"), "ring: it is an array"),

@@ -84,7 +84,7 @@ fn is_about(ttl: &Value, seconds: f64) {
 }
 
 #[test]
-fn stores_are_managed_as_in_the_first_hypercache() {
+fn stores_are_created_changed_and_dropped() {
     let api = Api::three_nodes();
     let body = r#"{"name":"web","eviction_policy":"ttl","max_memory":"1GB","default_ttl":"30m",
         "cuckoo_filter":true,"persistence":"aof","db":7}"#;

@@ -92,7 +92,7 @@ fn field_ttls_of_valkey_arrive_and_late_renewals_count() {
 }
 
 #[test]
-fn keys_of_lacking_types_are_named_and_the_rest_arrives() {
+fn unsupported_keys_are_reported_and_the_rest_imported() {
     let mut import = Import::start(&Source::start(include_bytes!("redis-8.8-lacking-types.rdb")), &[]);
     import.says("refused: array: it is an array");
     import.says("refused: ring: it is an array");
@@ -181,7 +181,7 @@ fn resharding_ends_the_import() {
 }
 
 #[test]
-fn a_scan_names_a_lacking_type() {
+fn a_scan_reports_an_unsupported_type() {
     let mut import = Import::start(&Source::start(EMPTY), &["--scan"]);
     import.exits(1);
     import.says("ring: it is an array");

@@ -47,7 +47,7 @@ fn key(index: usize) -> Vec<u8> {
 }
 
 #[test]
-fn auto_takes_what_there_is() {
+fn auto_picks_an_available_backend() {
     let uring = Server::start(IoBackend::Uring, 1, Limits::default());
     let auto = Server::start(IoBackend::Auto, 1, Limits::default()).expect("epoll is always there");
     match uring {
@@ -145,7 +145,7 @@ fn many_connections_at_once() {
 }
 
 #[test]
-fn clients_over_the_limit_are_told() {
+fn clients_over_the_limit_get_an_error() {
     on_each(2, Limits { clients_max: 4, ..Limits::default() }, |server| {
         let mut clients: Vec<_> = (0..4).map(|_| server.client()).collect();
         clients.iter_mut().for_each(|client| client.check(&[b"PING"], b"+PONG\r\n"));
@@ -167,7 +167,7 @@ fn clients_over_the_limit_are_told() {
 }
 
 #[test]
-fn abrupt_ends_harm_nobody_else() {
+fn abrupt_disconnects_do_not_affect_other_clients() {
     on_each(2, Limits::default(), |server| {
         let mut steady = server.client();
         steady.check(&[b"SET", b"large", &vec![b'x'; 4 << 20]], b"+OK\r\n");
@@ -208,7 +208,7 @@ fn a_half_closed_client_gets_every_reply() {
 }
 
 #[test]
-fn clients_that_are_seen_off_get_every_reply() {
+fn draining_clients_get_every_reply() {
     on_each(2, Limits::default(), |server| {
         let value = vec![b'v'; 32 << 20];
         server.client().check(&[b"SET", b"large", &value], b"+OK\r\n");
@@ -246,7 +246,7 @@ fn quit_is_answered_and_then_the_connection_ends() {
 }
 
 #[test]
-fn a_slow_reader_keeps_nobody_waiting() {
+fn a_slow_reader_blocks_no_other_client() {
     on_each(1, Limits::default(), |server| {
         let value = vec![b's'; 8 << 20];
         let mut quick = server.client();
@@ -307,7 +307,7 @@ fn a_reader_over_the_soft_limit_for_too_long_is_cut_off() {
 }
 
 #[test]
-fn what_is_beyond_maxmemory_goes_without_further_commands() {
+fn eviction_reaches_maxmemory_without_further_commands() {
     const LIMIT: u64 = 16 << 20;
     let eviction = Policy::parse("allkeys-lru").expect("a policy");
     let limits = Limits { memory_bytes_max: LIMIT, eviction, ..Limits::default() };
@@ -348,7 +348,7 @@ fn wait_until_alone(client: &mut Client) {
 }
 
 #[test]
-fn a_stalled_client_is_choked_and_goes_on() {
+fn a_stalled_client_is_throttled_and_resumes() {
     on_each(1, Limits::default(), |server| {
         let mut admin = server.client();
         let mut client = server.client();
@@ -426,7 +426,7 @@ fn events_of_a_key_come_in_the_order_of_its_changes() {
 }
 
 #[test]
-fn stopping_sends_what_is_ready_and_ends_everything() {
+fn shutdown_flushes_replies_and_closes_all_connections() {
     on_each(2, Limits::default(), |server| {
         let mut clients: Vec<_> = (0..20).map(|_| server.client()).collect();
         clients.iter_mut().for_each(|client| client.check(&[b"PING"], b"+PONG\r\n"));
@@ -486,7 +486,7 @@ fn a_client_that_does_not_read_can_be_killed() {
 }
 
 #[test]
-fn a_client_that_has_sent_too_much_at_once_sees_its_end() {
+fn a_client_that_sends_too_much_sees_the_disconnect() {
     on_each(1, Limits::default(), |server| {
         let mut client = server.client();
         let (mut requests, mut replies) = (Vec::new(), b"*-1\r\n".to_vec());
@@ -503,7 +503,7 @@ fn a_client_that_has_sent_too_much_at_once_sees_its_end() {
 }
 
 #[test]
-fn who_sends_much_at_once_holds_nobody_up() {
+fn a_large_pipeline_blocks_no_other_client() {
     on_each(1, Limits::default(), |server| {
         let (mut greedy, mut other) = (server.client(), server.client());
         let mut requests = Vec::new();
@@ -521,7 +521,7 @@ fn who_sends_much_at_once_holds_nobody_up() {
 }
 
 #[test]
-fn who_waits_comes_before_the_next_command_of_who_brought_it() {
+fn a_blocked_client_is_served_before_the_writers_next_command() {
     on_each(1, Limits::default(), |server| {
         let mut waiting: Vec<_> = (0..3).map(|_| server.client()).collect();
         let mut other = server.client();
@@ -558,7 +558,7 @@ fn who_waits_comes_before_the_next_command_of_who_brought_it() {
 }
 
 #[test]
-fn who_reads_too_slowly_for_long_is_cut_off() {
+fn a_persistently_slow_reader_is_disconnected() {
     let soft = SoftLimit { bytes: 1 << 20, seconds: 1 };
     on_each(1, Limits { output_soft_normal: soft, ..Limits::default() }, |server| {
         let (mut slow, mut other) = (server.client(), server.client());

@@ -10,7 +10,7 @@ use stdx::Clock;
 const ENDLESS: [&[u8]; 3] = [b"EVAL", b"redis.call('PUBLISH', 'c', 'm') while true do end", b"0"];
 
 #[test]
-fn who_comes_during_a_long_script_is_served() {
+fn a_client_that_connects_during_a_long_script_is_served() {
     on_each(2, Limits::default(), |server| {
         let clock = Clock::system();
         for _ in 0..2 {
@@ -33,7 +33,7 @@ fn who_comes_during_a_long_script_is_served() {
 }
 
 #[test]
-fn a_long_script_holds_nobody_up() {
+fn a_long_script_blocks_no_other_client() {
     on_each(1, Limits::default(), |server| {
         let (mut busy, mut other) = (server.client(), server.client());
         other.check(&[b"SET", b"n", b"1"], b"+OK\r\n");
@@ -106,7 +106,7 @@ fn a_long_script_that_ends_has_written_once() {
 }
 
 #[test]
-fn a_long_script_sees_one_moment() {
+fn a_long_script_sees_a_consistent_state() {
     const SUM: &[u8] =
         b"local sum = 0 for i = 1, 10000 do sum = sum + redis.call('GET', KEYS[1]) end return sum";
     const LATE: &[u8] = b"for i = 1, 20000000 do end return redis.call('INCR', KEYS[1])";

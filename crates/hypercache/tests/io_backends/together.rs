@@ -8,7 +8,7 @@ use std::net::Shutdown;
 use std::time::Duration;
 
 #[test]
-fn each_gets_its_own_reply_whatever_the_others_do() {
+fn concurrent_clients_get_their_own_replies() {
     on_each(1, Limits::default(), many_at_once);
 }
 

@@ -164,7 +164,7 @@ fn a_cancelled_save_loses_nothing_and_is_no_failure() {
 }
 
 #[test]
-fn what_was_acknowledged_before_a_kill_is_there() {
+fn acknowledged_writes_survive_a_kill() {
     let mut node = Node::start("always");
     for round in 0..2 {
         let writers: Vec<_> = (0..4)
@@ -194,7 +194,7 @@ fn what_was_acknowledged_before_a_kill_is_there() {
 }
 
 #[test]
-fn a_shutdown_loses_nothing_whatever_is_synced_when() {
+fn a_shutdown_loses_nothing_under_any_fsync_policy() {
     for appendfsync in ["everysec", "no"] {
         let mut node = Node::start(appendfsync);
         write_everything(&mut node.client());
@@ -248,7 +248,7 @@ fn sentence<'a>(text: &'a str, file: &str, end: &str) -> &'a str {
 }
 
 #[test]
-fn a_damaged_byte_is_refused_told_and_got_round() {
+fn a_damaged_log_is_refused_reported_and_salvaged() {
     let (node, at) = node_with_ten_together();
     let sound = check_directory(node.path(), None);
     assert!(sound.0 == Some(0) && sound.1.contains("partitions that can be recovered: 256, whole: 256\n"));
@@ -284,7 +284,7 @@ fn a_damaged_byte_is_refused_told_and_got_round() {
 }
 
 #[test]
-fn damage_is_refused_by_whoever_is_left_of_a_cluster() {
+fn the_last_node_of_a_cluster_refuses_a_damaged_log() {
     let (mut node, _) = node_with_ten_together();
     node.restart();
     let other = Node::join(&node);
@@ -309,7 +309,7 @@ fn damage_is_refused_by_whoever_is_left_of_a_cluster() {
 }
 
 #[test]
-fn what_is_extracted_makes_everything_again() {
+fn extracted_commands_recreate_all_data() {
     let mut node = Node::start("always");
     write_everything(&mut node.client());
     node.client().check(&[("BGSAVE", "Background saving started")]);
@@ -325,7 +325,7 @@ fn what_is_extracted_makes_everything_again() {
 }
 
 #[test]
-fn damage_that_may_concern_any_partition_is_told_once() {
+fn damage_to_an_unknown_partition_is_reported_once() {
     let (node, at) = node_with_ten_together();
     // Its header is before the database, the key and the lengths.
     flip(&node.last_segment(), at - TOGETHER.len() - 6 - 10);
@@ -341,7 +341,7 @@ fn damage_that_may_concern_any_partition_is_told_once() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_refused_told_and_got_round() {
+fn a_damaged_snapshot_is_refused_reported_and_salvaged() {
     let (mut node, _) = node_with_ten_together();
     node.restart();
     node.client().check(&[("BGSAVE", "Background saving started")]);
@@ -368,7 +368,7 @@ fn a_damaged_snapshot_is_refused_told_and_got_round() {
 }
 
 #[test]
-fn a_torn_end_is_cut_with_a_warning() {
+fn a_torn_tail_is_truncated_with_a_warning() {
     let mut node = Node::start("always");
     let cut: fn(&mut Vec<u8>) = |bytes| {
         // Behind the frames there are zeros, which may be missing.
@@ -458,7 +458,7 @@ fn a_directory_has_one_process_and_needs_a_log() {
 }
 
 #[test]
-fn libraries_of_functions_come_back_with_what_the_cluster_has_agreed_on() {
+fn function_libraries_are_restored_from_the_raft_log() {
     let mut node = Node::start("no");
     let code = "#!lua name=l\nredis.register_function('double', function(k, v) return v[1] * 2 end)";
     assert_eq!(node.client().ask(&["FUNCTION", "LOAD", code]), "l");
@@ -471,7 +471,7 @@ fn libraries_of_functions_come_back_with_what_the_cluster_has_agreed_on() {
 }
 
 #[test]
-fn a_save_keeps_nobody_waiting_but_who_asked() {
+fn save_blocks_only_its_caller() {
     let node = Node::start("everysec");
     let mut client = node.client();
     client.check(&[("CONFIG SET save-bytes-per-second 1mb", "OK")]);
@@ -489,7 +489,7 @@ fn a_save_keeps_nobody_waiting_but_who_asked() {
 }
 
 #[test]
-fn who_has_locked_himself_out_gets_in_again() {
+fn reset_users_ends_a_lockout() {
     let mut node = Node::start("no");
     node.client().check(&[("ACL SETUSER default off", "OK")]);
     assert!(node.client().ask(&["GET", "k"]).starts_with("-NOAUTH"));

@@ -29,7 +29,7 @@ fn lower_limit(node: &Node, client: &mut Client) {
 }
 
 #[test]
-fn a_large_victim_takes_no_others_with_it() {
+fn evicting_a_large_key_evicts_no_others() {
     let (node, mut client) = with_large_set();
     client.check(&[("EXPIRE large 500", "1"), ("CONFIG SET maxmemory-policy volatile-ttl", "OK")]);
     (0..100).for_each(|nth| client.check(&[(&format!("SET key:{nth} v EX 1000"), "OK")]));
@@ -73,7 +73,7 @@ fn a_burst_of_writes_waits_for_the_log_and_evicts_nothing() {
 }
 
 #[test]
-fn scattered_keys_are_moved_together() {
+fn fragmented_memory_is_compacted() {
     let (node, mut client) = with_large_set();
     let each = |client: &mut Client, body: &str| {
         for first in (0..100_000).step_by(10_000) {
@@ -114,7 +114,7 @@ fn goes_back(fill: &str, (free, reply): (&[&str], &str), bytes: u64) {
 }
 
 #[test]
-fn what_is_flushed_goes_back_to_the_system() {
+fn flushed_memory_returns_to_the_system() {
     let fill = "for i = 1, 1000 do redis.call('set', i, string.rep('v', 100000)) end return 1";
     goes_back(fill, (&["FLUSHALL"], "OK"), 80_000_000);
 }

@@ -25,7 +25,7 @@ fn shard_port(node: &Process) -> u16 {
 }
 
 #[test]
-fn cluster_clients_are_told_the_shard_ports() {
+fn cluster_clients_get_the_shard_ports() {
     let a = Process::start("server", "a", None, &["--shard-port", "0", "--advertise-shard-port", "7001"]);
     let flags = ["--shard-port", "0", "--io-backend", "epoll", "--bind", "127.0.0.1 127.0.0.2"];
     let mut b = Process::start("server", "b", Some(&a), &flags);
@@ -53,7 +53,7 @@ fn cluster_clients_are_told_the_shard_ports() {
 }
 
 #[test]
-fn sentinel_clients_are_told_the_usual_port_of_a_node_with_a_quorum() {
+fn sentinel_clients_get_the_usual_port_of_a_node_with_a_quorum() {
     let [mut first, second, mut witness] = crate::with_witness_and(&["--shard-port", "0"]);
     first.client().check(&[("CONFIG SET sentinel-master-name cache", "OK")]);
     first.kill();

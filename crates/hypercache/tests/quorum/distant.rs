@@ -127,7 +127,7 @@ fn a_longer_round_trip_is_logged_with_timings_that_serve() {
 }
 
 #[test]
-fn cluster_clients_are_told_the_announced_name_and_port() {
+fn cluster_clients_get_the_announced_name_and_port() {
     let flags = ["--cluster-announce-hostname", "a.example", "--cluster-announce-port", "7001"];
     let a = Process::start("server", "a", None, &flags);
     let b = Process::start(

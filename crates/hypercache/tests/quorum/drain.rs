@@ -52,7 +52,7 @@ fn a_drained_node_holds_nothing_and_serves_everything() {
 }
 
 #[test]
-fn drained_nodes_take_over_when_nobody_else_is_left() {
+fn drained_nodes_take_over_when_no_other_is_left() {
     let mut nodes = cluster(&["one", "two", "three"], &[]);
     nodes[0].command(&["cluster", "drain", "one"]);
     nodes[0].command(&["cluster", "drain", "two"]);
@@ -85,7 +85,7 @@ fn a_restarted_node_learns_which_events_are_wanted() {
 
 /// Each key has a consumer at the node that stops; what it has not got has to be in the list still.
 #[test]
-fn what_is_taken_for_clients_of_a_stopping_node_reaches_them() {
+fn elements_popped_for_clients_of_a_stopping_node_reach_them() {
     const QUEUES: usize = 30;
     let mut nodes = cluster(&["one", "two", "three"], &[]);
     let queue = |number: usize| format!("queue:{number}");
@@ -126,7 +126,7 @@ fn what_is_taken_for_clients_of_a_stopping_node_reaches_them() {
 
 /// Each partition is on two nodes: those that stop together must not count on each other.
 #[test]
-fn nodes_that_are_stopped_at_the_same_moment_take_nothing_along() {
+fn nodes_that_stop_together_lose_no_data() {
     const KEYS: usize = 1_000;
     let mut nodes = cluster(&["one", "two", "three"], &[]);
     for name in ["four", "five"] {
@@ -147,7 +147,7 @@ fn nodes_that_are_stopped_at_the_same_moment_take_nothing_along() {
 
 /// A rolling restart by a supervisor that only waits for `/readyz`, with all data in memory only.
 #[test]
-fn nodes_that_are_restarted_one_after_another_lose_nothing_and_disturb_nobody() {
+fn a_rolling_restart_loses_no_data_and_causes_no_errors() {
     const KEYS: usize = 1_000;
     let mut nodes = cluster(&["one", "two", "three"], &[]);
     let mut client = nodes[0].client();

@@ -90,7 +90,7 @@ fn values_cross_the_network_in_clear_only_without_encryption() {
 }
 
 #[test]
-fn a_cluster_is_switched_node_by_node_and_nobody_notices() {
+fn encryption_is_enabled_node_by_node_without_errors() {
     let mut nodes = cluster(&["one", "two", "three"], &["--cluster-secret", "hush", "--tls-cluster", "no"]);
     for index in [1, 0, 2] {
         let others = (0..4).map(|client| nodes[(index + 1 + client % 2) % 3].client());

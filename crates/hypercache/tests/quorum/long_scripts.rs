@@ -17,7 +17,7 @@ fn send(client: &mut Client, commands: &[&[&str]]) {
 }
 
 #[test]
-fn a_long_script_from_another_node_holds_nobody_up() {
+fn a_forwarded_long_script_blocks_no_other_client() {
     let nodes = cluster(&["one", "two", "three"], &["--io-threads", "1"]);
     let mut others: Vec<Client> = nodes.iter().map(Process::client).collect();
     others[0].check(&[("SET key 1", "OK"), ("SET other 1", "OK")]);
@@ -58,7 +58,7 @@ fn a_long_script_from_another_node_holds_nobody_up() {
 }
 
 #[test]
-fn a_long_script_from_another_node_sees_one_moment_and_writes_once() {
+fn a_forwarded_long_script_is_isolated_and_writes_once() {
     const SUM: &str =
         "local sum = 0 for i = 1, 20000 do sum = sum + redis.call('GET', KEYS[1]) end return sum";
     const LATE: &str = "for i = 1, 20000000 do end return redis.call('INCR', KEYS[1])";
@@ -110,7 +110,7 @@ fn nothing_overtakes_a_long_script_at_keys_that_it_has_not_declared() {
 }
 
 #[test]
-fn a_long_function_that_has_written_is_not_begun_anew() {
+fn a_long_function_that_has_written_is_not_restarted() {
     let nodes = cluster(&["one", "two", "three"], &["--io-threads", "1"]);
     let body = format!("calls = calls + 1 redis.call('SET', keys[1], calls) {WORK} return calls");
     let library = format!(
@@ -122,7 +122,7 @@ fn a_long_function_that_has_written_is_not_begun_anew() {
 }
 
 #[test]
-fn time_goes_on_within_a_script_that_waits_for_it() {
+fn time_advances_in_a_script_that_waits_for_it() {
     const WAIT: &str = "local start = redis.call('TIME')[1] while redis.call('TIME')[1] == start do end return redis.call('INCR', KEYS[1])";
     let nodes = cluster(&["one", "two", "three"], &[]);
     // As in Redis it stands still for 5 s, so the nodes are asked at once.

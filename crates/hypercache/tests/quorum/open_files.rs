@@ -15,7 +15,7 @@ impl Drop for Server {
 }
 
 #[test]
-fn clients_beyond_it_are_told_so() {
+fn clients_beyond_the_file_limit_get_an_error() {
     const FILES: usize = 400;
     let (ports, dir) = (free_ports().map(|port| port.to_string()), tempfile::tempdir().expect("a directory"));
     let mut command = Command::new("prlimit");

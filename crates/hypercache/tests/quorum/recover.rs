@@ -68,7 +68,7 @@ fn after_an_outage_two_of_three_have_everything() {
 }
 
 #[test]
-fn the_last_of_three_goes_on_from_its_disk_and_others_join_it() {
+fn the_last_of_three_recovers_from_its_disk_and_others_join_it() {
     let flags = ["--appendonly", "yes", "--replication-factor", "3"];
     let mut nodes = cluster(&["one", "two", "three"], &flags);
     write(&mut nodes[0].client(), "before");

@@ -105,7 +105,7 @@ fn a_change_without_a_quorum_reaches_the_others_later_unless_theirs_is_newer() {
 }
 
 #[test]
-fn the_replication_factor_changes_under_load_and_config_get_tells_what_is_in_force() {
+fn the_replication_factor_changes_under_load_and_config_get_shows_it() {
     let mut nodes = cluster(&["a", "b", "c"], &["--replication-factor", "2"]);
     nodes[2].terminate();
     nodes[2].set_flag("--replication-factor", "3");

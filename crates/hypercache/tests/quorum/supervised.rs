@@ -29,7 +29,7 @@ fn secrets_come_from_files_for_the_server_and_for_commands() {
 }
 
 #[test]
-fn systemd_hears_of_the_start_and_the_stop() {
+fn systemd_is_notified_of_start_and_stop() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).expect("a socket");

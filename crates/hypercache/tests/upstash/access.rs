@@ -47,7 +47,7 @@ fn a_request_has_the_rights_of_its_user_and_no_others() {
 }
 
 #[test]
-fn foreign_pages_run_nothing_and_logs_hold_no_arguments() {
+fn cross_origin_requests_run_nothing_and_logs_hold_no_arguments() {
     let node = start(&["--loglevel", "debug"]);
     node.client().check(&[("ACL SETUSER ann on >s3cret ~* +@all", "OK")]);
     for headers in [&[][..], &["sec-fetch-site: cross-site"], &["authorization: Basic YW5uOnMzY3JldA=="]] {

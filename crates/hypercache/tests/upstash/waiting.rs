@@ -41,7 +41,7 @@ fn messages_are_events_of_one_line() {
 }
 
 #[test]
-fn a_subscription_ends_with_the_right_to_it() {
+fn a_subscription_ends_when_access_is_revoked() {
     let node = start(&[]);
     let (mut admin, ann) = (node.client(), ["authorization: Bearer ann:pw"]);
     for change in

@@ -166,7 +166,7 @@ fn rule_12_a_transaction_of_commands_without_keys_is_answered() {
 }
 
 #[test]
-fn rule_12_a_key_that_was_over_when_it_was_watched_may_be_taken_away() {
+fn rule_12_removing_an_already_expired_key_does_not_abort_a_watch() {
     let mut cluster = Cluster::settled(Setup::default());
     let client = cluster.connect(0);
     for (pause_ms, expected) in [(0, "nil"), (21, "[PONG]")] {
@@ -181,7 +181,7 @@ fn rule_12_a_key_that_was_over_when_it_was_watched_may_be_taken_away() {
 }
 
 #[test]
-fn rule_12_what_follows_a_transaction_finds_the_database_it_chose() {
+fn rule_12_select_in_a_transaction_applies_to_later_commands() {
     let mut cluster = Cluster::settled(Setup::default());
     for node in 0..3 {
         let client = cluster.connect(node);
@@ -200,7 +200,7 @@ fn rule_12_what_follows_a_transaction_finds_the_database_it_chose() {
 }
 
 #[test]
-fn rule_12_what_follows_a_flush_in_a_transaction_stays() {
+fn rule_12_writes_after_a_flush_in_a_transaction_stay() {
     let mut cluster = Cluster::settled(Setup::default());
     for node in 0..3 {
         let client = cluster.connect(node);
@@ -302,7 +302,7 @@ fn rule_12_watch_and_exec_over_a_forwarded_primary() {
 }
 
 #[test]
-fn a_primary_keeps_to_its_own_maxmemory_whoever_was_asked() {
+fn a_primary_enforces_its_maxmemory_on_forwarded_writes() {
     let oom = "OOM command not allowed when used memory > 'maxmemory'.";
     let mut cluster =
         Cluster::settled(Setup { limited: Some((1, 1, Policy::NoEviction)), ..Setup::default() });
@@ -318,7 +318,7 @@ fn a_primary_keeps_to_its_own_maxmemory_whoever_was_asked() {
 }
 
 #[test]
-fn a_primary_makes_room_for_what_others_were_asked_for() {
+fn a_primary_evicts_for_forwarded_writes() {
     let policy = Policy::parse("allkeys-lru").expect("one of Redis's");
     let setup = Setup { copies: 1, limited: Some((1, 64 * 1024, policy)), ..Setup::default() };
     let mut cluster = Cluster::settled(setup);
@@ -362,7 +362,7 @@ fn nothing_is_lost_on_the_way_to_or_from_a_full_node() {
 
 /// A message in flight is dropped: the client would take it for the reply to its next command.
 #[test]
-fn who_has_unsubscribed_gets_no_message() {
+fn an_unsubscribed_client_gets_no_message() {
     let mut cluster = Cluster::settled(Setup { nodes: 1, workers: 1, copies: 1, ..Setup::default() });
     let (publisher, subscriber) = (cluster.connect(0), cluster.connect(0));
     for round in 0..50 {
@@ -380,7 +380,7 @@ fn who_has_unsubscribed_gets_no_message() {
 }
 
 #[test]
-fn a_stranger_cannot_pile_up_replies() {
+fn an_unauthenticated_client_cannot_accumulate_replies() {
     let mut cluster = Cluster::settled(Setup { nodes: 1, copies: 1, ..Setup::default() });
     let (owner, friend) = (cluster.connect(0), cluster.connect(0));
     cluster.check(owner, "ACL SETUSER default resetpass >secret", "OK");

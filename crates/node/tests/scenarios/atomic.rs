@@ -195,7 +195,7 @@ fn hold_a_lock(cluster: &mut Cluster, held: &str) -> ClientId {
 }
 
 #[test]
-fn rule_13_who_waits_for_a_lock_holds_up_only_its_own_pipeline() {
+fn rule_13_a_lock_wait_blocks_only_its_own_pipeline() {
     let mut cluster = Cluster::settled(Setup { workers: 1, copies: 1, ..Setup::default() });
     let (held, free) = (cluster.key_on(0, "held"), cluster.key_on(0, "free"));
     let script = hold_a_lock(&mut cluster, &held);
@@ -210,7 +210,7 @@ fn rule_13_who_waits_for_a_lock_holds_up_only_its_own_pipeline() {
 }
 
 #[test]
-fn who_waits_for_a_script_in_vain_is_told_that_it_is_busy() {
+fn a_client_that_times_out_behind_a_script_gets_busy() {
     let forward_timeout = Duration::from_millis(400);
     let mut cluster = Cluster::settled(Setup { forward_timeout, ..Setup::default() });
     let [a, b, c] = keys(&cluster);
@@ -406,7 +406,7 @@ fn a_multi_finds_the_functions_and_scripts_that_it_loads() {
 }
 
 #[test]
-fn rule_16_what_notifies_or_has_several_keys_waits_for_earlier_writes() {
+fn rule_16_notifying_and_multi_key_commands_wait_for_earlier_writes() {
     for has_strict_pipelines in [false, true] {
         let mut cluster = Cluster::settled(Setup { has_strict_pipelines, copies: 1, ..Setup::default() });
         let [slow, near, own] = keys(&cluster);
@@ -451,7 +451,7 @@ fn rule_16_a_client_gets_its_own_message_before_it_unsubscribes() {
 }
 
 #[test]
-fn rule_16_what_has_arrived_before_a_close_is_executed() {
+fn rule_16_commands_received_before_a_close_are_executed() {
     let mut cluster = Cluster::settled(Setup::default());
     let ([a, b], client) = (keys(&cluster), cluster.connect(2));
     for _ in 0..10 {

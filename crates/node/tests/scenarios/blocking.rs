@@ -48,7 +48,7 @@ fn a_client_of_any_node_gets_what_is_pushed_at_any_node() {
 }
 
 #[test]
-fn arguments_that_are_no_keys_are_not_looked_for() {
+fn only_key_arguments_are_waited_on() {
     let mut cluster = settled(0);
     for node in 0..3 {
         let client = cluster.connect(node);
@@ -92,7 +92,7 @@ fn keys_of_different_primaries_are_waited_for_together() {
 }
 
 #[test]
-fn who_came_first_is_served_first_and_each_element_once() {
+fn blocked_clients_are_served_in_order_and_each_element_once() {
     for seed in 0..6 {
         let mut cluster = settled(seed);
         let key = cluster.key_on(seed as usize % 3, "list");
@@ -181,7 +181,7 @@ fn errors_and_transactions_do_not_wait() {
 }
 
 #[test]
-fn waiting_survives_fail_over_and_hand_over() {
+fn blocking_survives_failover_and_handover() {
     for seed in 0..6 {
         let mut cluster = settled(seed);
         let key = cluster.key_on(0, "list");
@@ -210,7 +210,7 @@ fn waiting_survives_fail_over_and_hand_over() {
 /// Many clients, many pushes, links that break: in the end every element was given to one client, or is still
 /// there, or was lost with a reply that said so.
 #[test]
-fn nothing_is_given_twice_and_nobody_is_forgotten() {
+fn no_element_is_delivered_twice_and_no_client_is_skipped() {
     for seed in 0..16 {
         let mut cluster = settled(seed);
         let keys: Vec<String> = (0..3).map(|owner| cluster.key_on(owner, "list")).collect();
@@ -268,7 +268,7 @@ fn nothing_is_given_twice_and_nobody_is_forgotten() {
 }
 
 #[test]
-fn readers_of_streams_wait_for_what_comes_after_them() {
+fn stream_readers_wait_for_newer_entries() {
     for seed in 0..3 {
         let mut cluster = settled(seed);
         let keys: Vec<String> = (0..3).map(|owner| cluster.key_on(owner, "stream")).collect();
@@ -388,7 +388,7 @@ fn an_unconfirmed_removal_is_no_answer() {
 }
 
 #[test]
-fn the_end_of_a_group_ends_the_waiting_for_it() {
+fn destroying_a_group_unblocks_its_consumers() {
     for seed in 0..3 {
         let mut cluster = settled(seed);
         let key = cluster.key_on(seed as usize % 3, "stream");
@@ -415,7 +415,7 @@ fn the_end_of_a_group_ends_the_waiting_for_it() {
 }
 
 #[test]
-fn a_key_of_another_kind_is_not_what_is_waited_for() {
+fn a_key_of_another_type_wakes_no_client() {
     for seed in 0..2 {
         let mut cluster = settled(seed);
         let (other, key) = (cluster.connect(0), cluster.key_on(1, "key"));
@@ -444,7 +444,7 @@ fn a_key_of_another_kind_is_not_what_is_waited_for() {
 
 /// The first client in the queue cannot move the element, and gets its error before the next is served.
 #[test]
-fn who_cannot_move_an_element_is_told_before_the_next_one_gets_it() {
+fn a_failed_move_gets_its_error_before_the_next_client_is_served() {
     for seed in 0..54 {
         let mut cluster = settled(seed);
         // The first client and its destination are on any node; the element comes between two sweeps.
@@ -485,7 +485,7 @@ fn a_source_that_has_become_a_string_is_waited_for() {
 
 /// The old queue entry of a client is dropped when its node registers it again, or is gone.
 #[test]
-fn who_waits_no_longer_delays_nobody() {
+fn an_unblocked_client_delays_no_other() {
     let mut cluster = settled(1);
     let (pushing, key) = (cluster.connect(1), cluster.key_on(1, "list"));
     let gone: Vec<ClientId> = (0..10).map(|_| cluster.connect(2)).collect();
@@ -502,7 +502,7 @@ fn who_waits_no_longer_delays_nobody() {
 }
 
 #[test]
-fn who_waits_comes_before_who_has_just_begun_to() {
+fn a_blocked_client_is_served_before_a_new_one() {
     for seed in 0..8 {
         let mut cluster = settled(seed);
         let key = cluster.key_on(0, "list");

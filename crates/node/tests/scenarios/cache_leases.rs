@@ -308,7 +308,7 @@ fn only_a_user_who_may_write_a_key_takes_its_token() {
 }
 
 #[test]
-fn tracking_clients_and_subscribers_hear_of_a_fill() {
+fn a_fill_notifies_tracking_clients_and_subscribers() {
     let (mut cluster, client, key) = start(1);
     let (tracker, listener) = (cluster.connect(2), cluster.connect(2));
     run_all(&mut cluster, listener, "CONFIG SET notify-keyspace-events EA; SUBSCRIBE __keyevent@0__:set");

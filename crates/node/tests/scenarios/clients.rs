@@ -5,7 +5,7 @@ use crate::harness::{Cluster, Setup};
 use std::time::Duration;
 
 #[test]
-fn others_are_seen_as_they_are_now() {
+fn client_list_shows_the_current_state_of_other_clients() {
     for workers in [1, 2] {
         let mut cluster = Cluster::settled(Setup { workers, ..Setup::default() });
         let (asking, other) = (cluster.connect(0), cluster.connect(0));
@@ -53,7 +53,7 @@ fn a_paused_client_is_blocked() {
 }
 
 #[test]
-fn who_waits_for_data_is_counted_and_logged_once_he_is_answered() {
+fn a_blocking_command_is_counted_and_logged_when_answered() {
     let mut cluster = Cluster::settled(Setup { logs_all: true, ..Setup::default() });
     let (asking, waiting) = (cluster.connect(0), cluster.connect(0));
     let seen = |cluster: &mut Cluster| {

@@ -50,7 +50,7 @@ fn transactions_on_the_same_keys_commit_together() {
 
 /// The SET is given back after half of `forward_timeout`; the transaction's turn comes at about that moment.
 #[test]
-fn a_transaction_does_not_overtake_what_was_given_back_while_it_waited() {
+fn a_transaction_does_not_overtake_a_request_that_is_retried() {
     let setup =
         Setup { workers: 1, copies: 1, forward_timeout: Duration::from_millis(200), ..Setup::default() };
     let mut cluster = Cluster::settled(setup);
@@ -81,7 +81,7 @@ fn an_idle_consumer_asks_nothing_of_the_node_of_its_destination() {
 }
 
 #[test]
-fn a_move_whose_keys_part_on_its_way_is_not_overtaken() {
+fn a_move_whose_keys_change_primary_is_not_overtaken() {
     let mut cluster = Cluster::settled(Setup { workers: 1, copies: 3, ..Setup::default() });
     let (client, from) = (cluster.connect(2), cluster.key_on(0, "from"));
     let mut others = (0..).map(|number| cluster.key_on(0, &format!("to{number}:")));

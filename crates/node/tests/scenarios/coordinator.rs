@@ -136,7 +136,7 @@ fn a_replica_that_confirms_nothing_leaves_the_set_although_another_is_ready_to_j
 }
 
 #[test]
-fn rule_8_a_hand_over_holds_clients_and_loses_nothing() {
+fn rule_8_a_handover_holds_clients_and_loses_nothing() {
     let (mut cluster, key, replica) = displaced();
     let clients: Vec<_> = (0..3).map(|node| cluster.connect(node)).collect();
     cluster.control.coordinates = true;
@@ -153,7 +153,7 @@ fn rule_8_a_hand_over_holds_clients_and_loses_nothing() {
 }
 
 #[test]
-fn rule_8_a_hand_over_that_cannot_drain_is_given_up() {
+fn rule_8_a_handover_that_cannot_drain_is_aborted() {
     let (mut cluster, key, primary) = displaced();
     let tag = key.clone();
     let (writer, reader) = (cluster.connect(primary), cluster.connect(primary));
@@ -215,7 +215,7 @@ fn a_partition_goes_back_at_once_to_a_node_that_stays() {
 }
 
 #[test]
-fn rule_8_after_a_lost_answer_the_epoch_is_forced_on() {
+fn rule_8_the_epoch_is_raised_after_a_lost_answer() {
     for seed in 0..6 {
         let (mut cluster, key, primary) = displaced();
         cluster.random = stdx::Random::seeded(seed);

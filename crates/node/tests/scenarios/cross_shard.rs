@@ -31,7 +31,7 @@ fn through_every_node(lines: &[(&str, &str)]) {
 }
 
 #[test]
-fn what_follows_in_a_pipeline_finds_the_change() {
+fn later_pipelined_commands_see_the_change() {
     for seed in 0..4 {
         let mut cluster = Cluster::settled(Setup { seed, ..Setup::default() });
         let [a, b, c] = keys(&cluster);
@@ -56,7 +56,7 @@ fn what_follows_in_a_pipeline_finds_the_change() {
 }
 
 #[test]
-fn where_there_is_nothing_to_take_the_destination_does_not_matter() {
+fn the_destination_is_not_checked_if_the_source_is_empty() {
     let mut cluster = Cluster::settled(Setup::default());
     let keys = keys(&cluster);
     let wrong = "-WRONGTYPE Operation against a key holding the wrong kind of value";
@@ -198,7 +198,7 @@ fn several_keys_get_one_ttl_or_keep_their_own() {
 }
 
 #[test]
-fn the_first_of_several_keys_that_has_something_gives_it() {
+fn a_pop_takes_from_the_first_non_empty_key() {
     through_every_node(&[
         ("LMPOP 3 $a $b $c LEFT", "nil"),
         ("LMPOP 3 $a $b $c UP", "-ERR syntax error"),
@@ -256,7 +256,7 @@ fn an_element_that_is_waited_for_goes_to_another_primary() {
 
 /// Renames back and forth while other clients write: no acknowledged write is lost.
 #[test]
-fn what_is_changed_while_it_moves_is_not_lost() {
+fn a_write_during_a_move_is_not_lost() {
     for seed in 0..6 {
         let mut cluster = Cluster::settled(Setup { seed, ..Setup::default() });
         let [a, b, _] = keys(&cluster);

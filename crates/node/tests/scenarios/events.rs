@@ -19,7 +19,7 @@ fn message(event: &str, key: &str) -> String {
 }
 
 #[test]
-fn a_subscriber_of_any_node_hears_of_every_key() {
+fn a_subscriber_on_any_node_gets_events_of_every_key() {
     for seed in 0..4 {
         let mut cluster = Cluster::settled(Setup { seed, ..Setup::default() });
         let admin = cluster.connect(seed as usize % 3);
@@ -68,7 +68,7 @@ fn a_subscriber_of_any_node_hears_of_every_key() {
 }
 
 #[test]
-fn overwritten_keys_and_changed_fields_are_told() {
+fn overwritten_keys_and_changed_fields_emit_events() {
     let mut cluster = Cluster::settled(Setup::default());
     let (client, listener) = (cluster.connect(0), cluster.connect(1));
     let (key, other) = (cluster.key_on(2, "key"), cluster.key_on(1, "other"));
@@ -94,7 +94,7 @@ fn overwritten_keys_and_changed_fields_are_told() {
 }
 
 #[test]
-fn misses_and_new_keys_are_told_to_whoever_asks() {
+fn misses_and_new_keys_emit_events_if_enabled() {
     let mut cluster = Cluster::settled(Setup::default());
     let (client, listener) = (cluster.connect(0), cluster.connect(1));
     cluster.check(client, "CONFIG SET notify-keyspace-events Enm$gxl", "OK");
@@ -271,7 +271,7 @@ fn two_keys_and_transactions_have_their_events() {
 }
 
 #[test]
-fn a_key_that_is_overwritten_behind_its_deadline_has_expired() {
+fn overwriting_an_expired_key_emits_expired() {
     let mut cluster = Cluster::settled(Setup::default());
     let (client, listener) = (cluster.connect(0), cluster.connect(0));
     cluster.check(client, "CONFIG SET notify-keyspace-events Ex", "OK");
@@ -287,7 +287,7 @@ fn a_key_that_is_overwritten_behind_its_deadline_has_expired() {
 }
 
 #[test]
-fn wishes_at_several_nodes_at_once_leave_all_with_the_same() {
+fn concurrent_event_settings_converge_on_all_nodes() {
     for seed in 0..8 {
         let mut cluster = Cluster::settled(Setup { seed, ..Setup::default() });
         let clients = [0, 1, 2].map(|node| cluster.connect(node));

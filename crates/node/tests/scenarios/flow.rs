@@ -74,7 +74,7 @@ fn a_long_request_stays_with_its_sender_until_the_primary_has_room() {
 }
 
 #[test]
-fn nodes_that_forward_long_requests_to_each_other_all_get_on() {
+fn nodes_that_forward_long_requests_to_each_other_do_not_deadlock() {
     let mut cluster = little_room(3);
     let ways = (0..3).flat_map(|from| [(from, (from + 1) % 3), (from, (from + 2) % 3)]);
     let clients: Vec<_> = ways

@@ -25,7 +25,7 @@ fn clients(cluster: &mut Cluster) -> Vec<ClientId> {
 }
 
 #[test]
-fn what_comes_later_in_a_pipeline_is_not_called_yet() {
+fn a_call_does_not_see_a_library_loaded_later_in_its_pipeline() {
     for seed in 0..20 {
         let mut cluster = Cluster::settled(Setup { seed, ..Setup::default() });
         let keys = [0, 1, 2].map(|node| cluster.key_on(node, "k"));
@@ -123,7 +123,7 @@ fn a_function_is_on_every_node_once_it_is_loaded() {
 }
 
 #[test]
-fn what_was_loaded_before_is_run_no_longer() {
+fn a_replaced_library_no_longer_runs() {
     let mut cluster = Cluster::settled(Setup::default());
     let clients = clients(&mut cluster);
     for version in 1..4 {

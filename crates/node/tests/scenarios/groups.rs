@@ -55,7 +55,7 @@ fn consumers_are_served_in_the_order_in_which_they_came() {
 }
 
 #[test]
-fn entries_that_come_at_once_go_to_as_many_of_the_first() {
+fn entries_added_together_go_to_the_first_consumers() {
     for seed in 0..6 {
         let (mut cluster, adding, key) = stream(seed);
         (0..4).for_each(|number| drop(cluster.call(adding, &format!("XADD {key} {number}-1 f v"))));
@@ -89,7 +89,7 @@ fn the_entry_of_a_consumer_that_cannot_read_it_goes_to_the_next() {
 }
 
 #[test]
-fn all_consumers_are_told_that_their_stream_is_gone() {
+fn all_consumers_get_an_error_when_their_stream_is_deleted() {
     for seed in 0..3 {
         let (mut cluster, adding, key) = stream(seed);
         let waiting = consumers(&mut cluster, &key, "a");

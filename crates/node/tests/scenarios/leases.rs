@@ -42,7 +42,7 @@ fn rule_3_an_isolated_primary_answers_nothing_stale() {
 }
 
 #[test]
-fn rule_3_held_commands_go_on_when_the_lease_returns() {
+fn rule_3_deferred_commands_resume_when_the_lease_returns() {
     let mut cluster = Cluster::settled(Setup::default());
     let key = cluster.key_on(0, "k");
     let (near, far) = (cluster.connect(0), cluster.connect(1));
@@ -81,7 +81,7 @@ fn rule_4_a_pause_between_the_value_and_the_reply_is_noticed() {
 }
 
 #[test]
-fn rule_4_a_pause_is_noticed_by_what_other_nodes_sent() {
+fn rule_4_a_pause_is_noticed_for_forwarded_requests() {
     let mut cluster = Cluster::settled(Setup { workers: 1, ..Setup::default() });
     cluster.net.delay_max = Duration::from_nanos(1);
     // Node 1 has no copy of the key, so it forwards reads too.

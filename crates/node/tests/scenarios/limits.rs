@@ -25,7 +25,7 @@ fn a_full_primary_refuses_a_transaction_that_needs_room() {
 }
 
 #[test]
-fn what_spans_a_full_primary_and_another_is_done_whole_or_not_at_all() {
+fn a_write_over_a_full_primary_and_another_is_atomic() {
     let limited = Some((0, 100_000, Policy::NoEviction));
     let mut cluster = Cluster::settled(Setup { limited, ..Setup::default() });
     let (client, full, other) = (cluster.connect(1), cluster.key_on(0, "full"), cluster.key_on(2, "other"));

@@ -149,7 +149,7 @@ fn last_copies_of_a_node_that_wants_to_stop_are_taken_without_delay() {
 }
 
 #[test]
-fn nobody_evicts_for_what_a_returning_node_has_kept() {
+fn no_node_evicts_for_copies_that_a_returning_node_has_kept() {
     let (mut cluster, before) = bereft();
     (cluster.nodes[2].paused, cluster.control.plans, cluster.control.coordinates) = (false, false, false);
     cluster.take_back(2);

@@ -151,7 +151,7 @@ impl World {
 }
 
 #[test]
-fn copies_are_right_while_partitions_move() {
+fn client_caches_stay_correct_while_partitions_move() {
     let (mut copies, mut dropped) = (0, 0);
     for seed in 0..6 {
         let workers = 1 + (seed % 2) as usize;
@@ -170,7 +170,7 @@ fn copies_are_right_while_partitions_move() {
 }
 
 #[test]
-fn copies_are_right_whatever_happens() {
+fn client_caches_stay_correct_under_faults() {
     let (mut copies, mut emptied) = (0, 0);
     for seed in 0..4 {
         let (workers, forward_timeout) = (1 + (seed % 2) as usize, Duration::from_millis(400));

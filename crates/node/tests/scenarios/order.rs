@@ -189,7 +189,7 @@ fn transactions_are_atomic_while_partitions_move() {
 }
 
 #[test]
-fn a_request_routed_under_an_older_reign_is_refused() {
+fn a_request_routed_under_an_older_primary_epoch_is_refused() {
     let mut cluster = Cluster::settled(Setup::default());
     let mut keys = (0..).map(|number| format!("k{number}"));
     let is_fit = |key: &String| cluster.primary_of(key) == 0 && cluster.replicas_of(key) == [2];

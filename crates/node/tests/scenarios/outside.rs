@@ -19,7 +19,7 @@ fn call(cluster: &Cluster, node: usize, words: &[&str]) -> Arc<Mutex<Vec<u8>>> {
 }
 
 #[test]
-fn client_pause_holds_them_back_too() {
+fn client_pause_blocks_http_calls_too() {
     let mut cluster = Cluster::settled(Setup::default());
     let client = cluster.connect(0);
     cluster.check(client, "SET k v", "OK");
@@ -34,7 +34,7 @@ fn client_pause_holds_them_back_too() {
 }
 
 #[test]
-fn their_keys_are_among_the_hot_ones() {
+fn keys_of_http_calls_count_as_hot_keys() {
     let mut cluster = Cluster::settled(Setup { nodes: 1, copies: 1, ..Setup::default() });
     let client = cluster.connect(0);
     cluster.check(client, "SET front-page v", "OK");

@@ -40,7 +40,7 @@ fn rule_11_without_a_quorum_every_node_refuses_at_once() {
 }
 
 #[test]
-fn rule_11_reads_of_copies_are_answered_by_every_node_if_that_is_wanted() {
+fn rule_11_every_node_answers_stale_reads_if_enabled() {
     for seed in 0..10 {
         let (mut cluster, key) = without_quorum(true, seed);
         for asked in 0..3 {

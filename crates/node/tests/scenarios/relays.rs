@@ -11,7 +11,7 @@ fn sever(cluster: &mut Cluster) {
 }
 
 #[test]
-fn requests_go_by_whoever_reaches_both() {
+fn requests_are_relayed_by_a_node_that_reaches_both() {
     let mut cluster = Cluster::settled(Setup { copies: 1, ..Setup::default() });
     let clients = [0, 1, 2].map(|node| cluster.connect(node));
     let keys = [0, 1, 2].map(|node| cluster.key_on(node, "key"));
@@ -47,7 +47,7 @@ fn requests_go_by_whoever_reaches_both() {
 }
 
 #[test]
-fn clients_that_keep_copies_are_not_served_past_their_link() {
+fn tracking_clients_are_not_relayed() {
     let mut cluster = Cluster::settled(Setup { copies: 1, ..Setup::default() });
     let (keeping, other) = (cluster.connect(1), cluster.connect(0));
     let key = cluster.key_on(2, "key");
@@ -72,7 +72,7 @@ fn burst(cluster: &mut Cluster, client: ClientId, key: &str, from: u32) -> u32 {
 }
 
 #[test]
-fn pipelines_keep_their_order_when_the_way_changes() {
+fn pipelines_keep_their_order_when_the_route_changes() {
     for seed in 0..12 {
         let setup = Setup { seed, copies: 1, workers: 1 + (seed % 2) as usize, ..Setup::default() };
         let mut cluster = Cluster::settled(setup);

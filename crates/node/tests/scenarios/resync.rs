@@ -280,7 +280,7 @@ fn a_replica_that_holds_far_more_than_its_primary_is_emptied_step_by_step() {
 
 /// What was deleted while the replica was away is gone there too, once it is the primary.
 #[test]
-fn deleted_keys_stay_deleted_and_deadlines_stay_what_they_are() {
+fn a_resync_keeps_deletions_and_expiry_times() {
     let mut scene = Scene::new(KEEPS);
     scene.cluster.nodes[scene.replica].paused = true;
     scene.cluster.fail_over(scene.replica);
@@ -314,7 +314,7 @@ fn deleted_keys_stay_deleted_and_deadlines_stay_what_they_are() {
 
 /// Writes go on, links break and the replica crashes in the middle, more than once.
 #[test]
-fn a_sync_that_breaks_off_begins_anew_and_leaves_no_copy_that_calls_itself_whole() {
+fn an_interrupted_sync_restarts_and_leaves_no_copy_marked_complete() {
     let (mut crashes, mut differences) = (0, 0);
     for seed in 0..6 {
         let mut scene = Scene::new(Setup { seed, ..KEEPS });

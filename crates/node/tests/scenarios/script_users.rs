@@ -59,7 +59,7 @@ fn commands_keys_and_channels_are_checked_wherever_a_script_runs() {
 }
 
 #[test]
-fn functions_and_transactions_are_no_way_around() {
+fn functions_and_transactions_do_not_bypass_acls() {
     let (mut cluster, operators, clients) = with_alice(2);
     let key = cluster.key_on(0, "a");
     let code = "#!lua name=l\nredis.register_function('put', function(keys) return redis.call('set', keys[1], 'x') end)";

@@ -57,7 +57,7 @@ fn interpreters_do_not_repeat_each_others_random_numbers() {
 }
 
 #[test]
-fn replicas_have_what_scripts_did() {
+fn script_effects_are_replicated() {
     let mut cluster = Cluster::settled(Setup::default());
     let key = cluster.key_on(0, "k");
     let client = cluster.connect(1);
@@ -70,7 +70,7 @@ fn replicas_have_what_scripts_did() {
 }
 
 #[test]
-fn digests_are_known_by_every_node_that_was_told() {
+fn loaded_scripts_are_known_by_digest() {
     let mut cluster = Cluster::settled(Setup::default());
     let clients: Vec<ClientId> = (0..3).map(|node| cluster.connect(node)).collect();
     let key = cluster.key_on(2, "k");
@@ -152,7 +152,7 @@ fn time_stands_still_in_a_script() {
 
 /// Commands pipelined behind a script run after it, wherever the script has to run.
 #[test]
-fn nothing_overtakes_a_script_that_begins_anew() {
+fn nothing_overtakes_a_restarted_script() {
     let mut cluster = Cluster::settled(Setup::default());
     let (key, far) = (cluster.key_on(0, "k"), cluster.key_on(1, "far"));
     let client = cluster.connect(2);
@@ -174,7 +174,7 @@ fn nothing_overtakes_a_script_that_begins_anew() {
 
 /// A script that needs another node's key restarts, and its first run leaves no trace.
 #[test]
-fn a_script_that_begins_anew_has_done_everything_once() {
+fn a_restarted_script_applies_its_writes_once() {
     let changes = [
         ("SET $k 5", "INCR $k", "GET $k", "\"6\""),
         ("RPUSH $k a b", "RPUSH $k c", "LRANGE $k 0 -1", "[\"a\" \"b\" \"c\"]"),
@@ -213,7 +213,7 @@ fn a_script_that_begins_anew_has_done_everything_once() {
 }
 
 #[test]
-fn what_scripts_publish_is_heard_on_every_node() {
+fn messages_of_scripts_reach_every_node() {
     let mut cluster = Cluster::settled(Setup::default());
     let key = cluster.key_on(1, "k");
     let listeners: Vec<ClientId> = (0..3).map(|node| cluster.connect(node)).collect();
@@ -294,7 +294,7 @@ const ADD_JOB: &str = "local options = cmsgpack.unpack(ARGV[2]); local id = redi
     if options.delay > 0 then redis.call('zadd', ARGV[1] .. 'delayed', options.delay, id) end; return id";
 
 #[test]
-fn queues_run_as_their_libraries_wrote_them() {
+fn scripts_of_job_queue_libraries_run_unmodified() {
     for nodes in [1, 3] {
         let mut cluster = Cluster::settled(Setup { nodes, copies: 1, ..Setup::default() });
         let client = cluster.connect(nodes - 1);
@@ -320,7 +320,7 @@ fn queues_run_as_their_libraries_wrote_them() {
 }
 
 #[test]
-fn what_scripts_may_not_do() {
+fn forbidden_calls_in_scripts_are_refused() {
     let mut cluster = Cluster::settled(Setup { nodes: 1, copies: 1, ..Setup::default() });
     let client = cluster.connect(0);
     for (script, expected) in [
@@ -390,7 +390,7 @@ fn keys_may_be_anywhere_and_need_not_be_named() {
 }
 
 #[test]
-fn a_script_goes_on_where_it_stood_still() {
+fn a_suspended_script_resumes_where_it_stopped() {
     let mut cluster = Cluster::settled(Setup::default());
     let client = cluster.connect(0);
     for number in 0..40 {
@@ -413,7 +413,7 @@ fn a_script_goes_on_where_it_stood_still() {
 }
 
 #[test]
-fn nobody_sees_a_part_of_a_script_over_nodes() {
+fn a_script_over_several_nodes_is_isolated() {
     for seed in 0..6 {
         let mut cluster = Cluster::settled(Setup { seed, ..Setup::default() });
         let [a, b, _] = [0, 1, 2].map(|node| cluster.key_on(node, "key"));
@@ -439,7 +439,7 @@ fn nobody_sees_a_part_of_a_script_over_nodes() {
 }
 
 #[test]
-fn names_may_be_put_together_after_a_write() {
+fn key_names_may_be_computed_after_a_write() {
     let mut cluster = Cluster::settled(Setup::default());
     let client = cluster.connect(0);
     // As RQ empties a queue.

@@ -37,7 +37,7 @@ fn figure(cluster: &mut Cluster, client: ClientId, store: &str, name: &str) -> i
 }
 
 #[test]
-fn every_node_gives_the_figures_of_the_cluster_and_a_new_store_counts_from_zero() {
+fn every_node_reports_cluster_statistics_and_a_new_store_counts_from_zero() {
     let mut cluster = Cluster::settled(Setup::default());
     define(&mut cluster, "CREATE a DB 3");
     let (client, other) = (client_of(&mut cluster, 0, "a"), cluster.connect(0));

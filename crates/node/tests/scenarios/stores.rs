@@ -26,7 +26,7 @@ fn fill(cluster: &mut Cluster, client: ClientId) {
 }
 
 #[test]
-fn every_node_obeys_at_once() {
+fn store_changes_apply_on_every_node_at_once() {
     let (mut cluster, [a, b, c]) = cluster_with_clients(Setup::default());
     cluster.control.map_lag_max = Duration::from_millis(40);
     cluster.check(a, "STORE CREATE pages maxmemory 1mb POLICY ALLKEYS-LFU PERSIST no", "OK");
@@ -52,7 +52,7 @@ fn every_node_obeys_at_once() {
 }
 
 #[test]
-fn mistakes_are_named() {
+fn invalid_store_commands_are_explained() {
     let (mut cluster, [client, ..]) = cluster_with_clients(Setup::default());
     let lines = "STORE CREATE a DB 3 -> OK
         STORE CREATE a -> -ERR store already exists

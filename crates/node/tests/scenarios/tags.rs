@@ -22,7 +22,7 @@ fn heard(cluster: &mut Cluster, client: ClientId, time: Duration) -> Vec<String>
 }
 
 #[test]
-fn it_takes_its_place_in_a_pipeline_a_multi_and_a_script() {
+fn an_invalidation_keeps_its_order_in_a_pipeline_a_multi_and_a_script() {
     let mut cluster = Cluster::settled(Setup::default());
     let (client, reader) = (cluster.connect(0), cluster.connect(1));
     for line in INVALIDATIONS {
@@ -97,7 +97,7 @@ fn a_value_computed_from_an_old_one_does_not_outlive_the_answer() {
 }
 
 #[test]
-fn what_is_written_or_leased_after_the_old_value_has_gone_is_not_hit() {
+fn writes_and_leases_after_the_old_value_is_gone_are_not_invalidated() {
     for line in INVALIDATIONS {
         let mut cluster = Cluster::settled(Setup { copies: 1, ..Setup::default() });
         let [client, writer, transaction, loader] = [0, 2, 2, 2].map(|node| cluster.connect(node));
@@ -149,7 +149,7 @@ fn old_data_that_keeps_moving_is_caught() {
 }
 
 #[test]
-fn it_works_in_a_store_that_is_kept_together() {
+fn an_invalidation_works_in_a_together_store() {
     let mut cluster = Cluster::settled(Setup::default());
     let client = cluster.connect(0);
     cluster.check(client, "STORE CREATE jobs PLACEMENT together", "OK");
@@ -163,7 +163,7 @@ fn it_works_in_a_store_that_is_kept_together() {
 }
 
 #[test]
-fn it_waits_for_a_prepared_transaction_and_holds_up_no_other_partition() {
+fn an_invalidation_waits_for_a_prepared_transaction_and_blocks_no_other_partition() {
     for line in INVALIDATIONS {
         let mut cluster = Cluster::settled(Setup { copies: 1, ..Setup::default() });
         let (client, other, writer) = (cluster.connect(0), cluster.connect(0), cluster.connect(2));
@@ -236,7 +236,7 @@ fn only_a_watch_on_a_key_that_was_hit_ends() {
 }
 
 #[test]
-fn tracking_clients_are_told_at_once() {
+fn tracking_clients_are_invalidated_at_once() {
     for (line, mode) in INVALIDATIONS.into_iter().flat_map(|line| [(line, "ON"), (line, "ON BCAST")]) {
         for (count, told) in [(1, "[\"k{a}0\"]"), (200, "nil")] {
             let mut cluster = Cluster::settled(Setup::default());

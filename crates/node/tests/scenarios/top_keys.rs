@@ -5,7 +5,7 @@ use crate::harness::{Cluster, Setup};
 use std::time::Duration;
 
 #[test]
-fn every_node_knows_what_clients_of_all_ask_for() {
+fn every_node_reports_the_hot_keys_of_the_cluster() {
     let mut cluster = Cluster::settled(Setup::default());
     let clients = [0, 1, 2].map(|node| cluster.connect(node));
     for number in 0..300 {
@@ -26,7 +26,7 @@ fn every_node_knows_what_clients_of_all_ask_for() {
 }
 
 #[test]
-fn every_node_knows_what_takes_memory_on_all() {
+fn every_node_reports_the_big_keys_of_the_cluster() {
     let mut cluster = Cluster::settled(Setup::default());
     let clients = [0, 1, 2].map(|node| cluster.connect(node));
     for number in 0..300 {

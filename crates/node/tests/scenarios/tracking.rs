@@ -58,7 +58,7 @@ fn a_change_through_any_node_reaches_a_client_of_any_other() {
 }
 
 #[test]
-fn what_a_script_reads_is_remembered_though_it_is_not_declared() {
+fn undeclared_keys_that_a_script_reads_are_tracked() {
     let mut cluster = Cluster::settled(Setup::default());
     for (asked, declared, read) in (0..27).map(|it| (it % 3, it / 3 % 3, it / 9)) {
         let (declared, read) = (cluster.key_on(declared, "declared"), cluster.key_on(read, "read"));
@@ -135,7 +135,7 @@ fn a_transaction_invalidates_its_writer_no_later_than_it_replies() {
 }
 
 #[test]
-fn with_noloop_a_client_is_not_told_of_what_its_script_writes() {
+fn noloop_suppresses_invalidations_of_the_clients_own_script() {
     let mut cluster = Cluster::settled(Setup::default());
     let client = tracker(&mut cluster, 0, " NOLOOP");
     for node in 0..3 {
@@ -147,7 +147,7 @@ fn with_noloop_a_client_is_not_told_of_what_its_script_writes() {
 }
 
 #[test]
-fn scripts_transactions_deadlines_and_flushes_are_changes() {
+fn scripts_transactions_expiry_and_flushes_invalidate() {
     let mut cluster = Cluster::settled(Setup::default());
     let (client, writer) = (tracker(&mut cluster, 0, ""), cluster.connect(1));
     for owner in 0..3 {
@@ -242,7 +242,7 @@ fn modes() {
 }
 
 #[test]
-fn another_connection_is_told() {
+fn invalidations_are_redirected_to_another_connection() {
     let mut cluster = Cluster::settled(Setup::default());
     let (writer, client, subscriber) = (cluster.connect(1), cluster.connect(0), cluster.connect(0));
     let id = text(&cluster.call(subscriber, "CLIENT ID")).replace(['(', ')'], "");
@@ -274,7 +274,7 @@ fn another_connection_is_told() {
 }
 
 #[test]
-fn a_lost_link_and_a_new_primary_are_told() {
+fn a_lost_link_and_a_new_primary_invalidate() {
     let mut cluster = Cluster::settled(Setup::default());
     let key = cluster.key_on(1, "key");
     let names = [format!("[\"{key}\"]")];
@@ -293,7 +293,7 @@ fn a_lost_link_and_a_new_primary_are_told() {
 }
 
 #[test]
-fn what_a_client_reads_behind_its_own_write_it_may_keep() {
+fn a_read_after_the_clients_own_write_may_be_cached() {
     let mut cluster = Cluster::settled(Setup { nodes: 1, copies: 1, workers: 3, ..Setup::default() });
     let client = tracker(&mut cluster, 0, "");
     for key in (0..50).map(|number| format!("key-{number}")) {

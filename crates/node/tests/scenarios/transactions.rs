@@ -72,7 +72,7 @@ fn replies_come_in_the_order_of_the_commands() {
 }
 
 #[test]
-fn commands_about_all_keys_have_their_turn() {
+fn keyspace_commands_run_in_order() {
     for nodes in [1, 3] {
         let mut cluster = Cluster::settled(Setup { nodes, ..Setup::default() });
         let (a, b) = (cluster.key_on(0, "first"), cluster.key_on(nodes - 1, "last"));
@@ -103,7 +103,7 @@ fn commands_about_all_keys_have_their_turn() {
 }
 
 #[test]
-fn a_command_that_lacks_a_word_fails_among_the_others() {
+fn a_command_that_lacks_an_argument_fails_alone() {
     let mut cluster = Cluster::settled(Setup::default());
     let [a, b, _] = keys(&cluster);
     let client = cluster.connect(2);
@@ -122,7 +122,7 @@ fn a_command_that_lacks_a_word_fails_among_the_others() {
 }
 
 #[test]
-fn who_reads_a_stream_does_not_end_the_watch_of_another() {
+fn reading_a_stream_does_not_abort_a_watch() {
     let mut cluster = Cluster::settled(Setup::default());
     let key = cluster.key_on(1, "stream");
     let (client, other) = (cluster.connect(0), cluster.connect(2));
@@ -139,7 +139,7 @@ fn who_reads_a_stream_does_not_end_the_watch_of_another() {
 }
 
 #[test]
-fn what_was_over_when_it_was_watched_may_be_removed() {
+fn removing_an_already_expired_key_does_not_abort_a_watch() {
     let mut cluster = Cluster::settled(Setup::default());
     let key = cluster.key_on(1, "over");
     let client = cluster.connect(0);
@@ -182,7 +182,7 @@ fn scripts_run_among_the_commands() {
 }
 
 #[test]
-fn what_follows_in_a_pipeline_comes_after_it() {
+fn later_pipelined_commands_run_after_exec() {
     let mut cluster = Cluster::settled(Setup::default());
     let [a, b, _] = keys(&cluster);
     for node in 0..3 {
@@ -224,7 +224,7 @@ fn a_watched_key_on_any_primary_decides() {
 
 /// Moves amounts between accounts on all nodes, while others read them all and change some alone.
 #[test]
-fn nobody_sees_a_part_and_nobody_waits_for_ever() {
+fn transactions_are_isolated_and_do_not_deadlock() {
     for seed in 0..12 {
         let mut cluster = Cluster::settled(Setup { seed, ..Setup::default() });
         let accounts = keys(&cluster);
@@ -259,7 +259,7 @@ fn nobody_sees_a_part_and_nobody_waits_for_ever() {
 }
 
 #[test]
-fn it_goes_on_while_partitions_move() {
+fn transactions_continue_while_partitions_move() {
     for seed in 0..6 {
         let mut cluster = Cluster::settled(Setup { seed, ..Setup::default() });
         cluster.control.plans = true;

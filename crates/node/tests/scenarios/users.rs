@@ -60,7 +60,7 @@ fn every_command_of_a_pipeline_is_checked() {
 }
 
 #[test]
-fn a_right_that_was_withdrawn_is_gone_in_the_fast_lane() {
+fn a_revoked_permission_applies_on_the_fast_path() {
     let mut cluster = cluster(2);
     let (admin, client) = (cluster.connect(0), cluster.connect(0));
     cluster.check(admin, "ACL SETUSER alice on nopass ~* &* +@all -acl", "OK");
@@ -80,7 +80,7 @@ fn a_right_that_was_withdrawn_is_gone_in_the_fast_lane() {
 }
 
 #[test]
-fn whoever_is_deleted_is_disconnected_everywhere() {
+fn a_deleted_user_is_disconnected_on_all_nodes() {
     let mut cluster = cluster(3);
     let admin = cluster.connect(0);
     cluster.check(admin, "ACL SETUSER alice on nopass ~* &* +@all", "OK");
@@ -97,7 +97,7 @@ fn whoever_is_deleted_is_disconnected_everywhere() {
 }
 
 #[test]
-fn what_may_no_longer_be_heard_is_not() {
+fn a_revoked_channel_delivers_no_messages() {
     let mut cluster = cluster(4);
     let admin = cluster.connect(0);
     cluster.check(admin, "ACL SETUSER alice on nopass &news &other +@all", "OK");
@@ -135,7 +135,7 @@ fn transactions_are_checked_twice() {
 }
 
 #[test]
-fn who_waits_for_data_is_checked_when_it_comes() {
+fn a_blocked_client_is_checked_again_when_it_wakes() {
     let mut cluster = cluster(10);
     let (admin, client) = (cluster.connect(0), cluster.connect(1));
     cluster.check(admin, "ACL SETUSER alice on nopass ~* &* +@all", "OK");
@@ -205,7 +205,7 @@ fn without_a_quorum_nothing_changes() {
 }
 
 #[test]
-fn what_was_held_back_is_checked_again() {
+fn deferred_commands_are_checked_again() {
     let mut cluster = Cluster::settled(Setup::default());
     let (owner, users) = (cluster.connect(1), [cluster.connect(0), cluster.connect(0)]);
     cluster.check(owner, "ACL SETUSER u on nopass +@all ~*", "OK");

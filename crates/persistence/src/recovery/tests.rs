@@ -41,7 +41,7 @@ fn plan(disk: &SimDisk) -> Plan {
 }
 
 #[test]
-fn gaps_and_strangers_cost_their_partition() {
+fn gaps_and_unexpected_frames_damage_only_their_partition() {
     let effects = |partition, counter| (Kind::Effects as u8, partition, counter, b"x".to_vec());
     let emptied = |partition, counter| (Kind::Emptied as u8, partition, counter, Vec::new());
     let disk = disk_of(&[
@@ -76,7 +76,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_order_of_sound_frames_makes_recovery_panic(
+    fn no_order_of_valid_frames_makes_recovery_panic(
         segments in vec(
             vec((prop_oneof![1u8..10, 32u8..38], 0u16..3, 0u64..5, vec(any::<u8>(), 0..12)), 0..12), 1..4,
         ),

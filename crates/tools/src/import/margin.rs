@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_scan_repeats_is_corrected_once() {
+    fn a_key_that_a_scan_repeats_is_corrected_once() {
         let mut filter = MarginFilter::new(None).expect("it needs no connection");
         let mut page =
             |db, keys: &[&'static [u8]]| filter.keys(db, keys.to_vec()).expect("no source").concat();

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deadlines_are_put_off_and_told_again() {
+    fn expiry_times_are_postponed_and_restored() {
         let delay = Delay(5 * CENTURY_MS);
         for deadline in [1, 1_800_000_000_000] {
             assert_eq!(delay.right(delay.postpone(deadline)), Some(deadline));
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_with_deadlines() {
+    fn expiry_times_in_commands_are_postponed() {
         let check = |command: &str, expected: &str| {
             let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
             let changed = Delay(5_000).of_command(&words).map(|changed| {

@@ -99,7 +99,7 @@ fn every_request_is_answered_and_counted() {
 }
 
 #[test]
-fn a_stall_delays_all_that_fell_due_during_it() {
+fn a_stall_delays_all_requests_scheduled_during_it() {
     let stall = Duration::from_millis(200);
     let adapt = |options: &mut Options| {
         options.rate = Some(2_000.0);

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exhausted_budget_is_no_pass() {
+    fn an_exhausted_search_budget_fails_the_check() {
         let pushes: Vec<String> = (0..12).map(|element| format!("1 ? RPUSH a {element}")).collect();
         let operations: Vec<&str> = pushes.iter().map(String::as_str).chain(["2 3 LLEN a -> :99"]).collect();
         assert_eq!(anomaly(&history(&operations)), Some(Anomaly::Undecided));

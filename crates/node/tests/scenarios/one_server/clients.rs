@@ -85,7 +85,7 @@ fn pause_and_unblock_reach_other_nodes() {
 }
 
 #[test]
-fn they_keep_their_places_in_multi_and_in_a_pipeline() {
+fn client_commands_keep_their_order_in_multi_and_in_a_pipeline() {
     let (mut cluster, [a, b, c]) = start(Setup::default());
     let kill = format!("CLIENT KILL ID {}", id_of(&mut cluster, b));
     let replies = multi(&mut cluster, a, &["CLIENT PAUSE 600000 WRITE", "INCR n", &kill, "PING"]);
@@ -122,7 +122,7 @@ fn a_node_without_a_direct_link_is_reached_through_another() {
 }
 
 #[test]
-fn they_stay_on_the_node_for_cluster_clients() {
+fn client_commands_stay_on_the_node_for_cluster_clients() {
     let (mut cluster, [a, b, _]) = start(Setup { redirects: true, ..Setup::default() });
     assert_eq!(listed(&mut cluster, a, "").len(), 1);
     cluster.check(a, "CLIENT KILL TYPE normal", "(0)");

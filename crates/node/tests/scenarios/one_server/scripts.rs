@@ -15,7 +15,7 @@ fn eval(cluster: &mut Cluster, client: ClientId, body: &str) -> String {
 }
 
 #[test]
-fn what_eval_has_cached_is_known_on_every_node() {
+fn a_script_cached_by_eval_is_known_on_every_node() {
     let (mut cluster, [a, b, c]) = start(Setup::default());
     let digests = [0, 1, 2, 3, 4].map(|number| eval(&mut cluster, a, &format!("return({number})")));
     cluster.check(b, &format!("EVALSHA {} 1 k", digests[0]), "(0)");

@@ -27,7 +27,7 @@ fn check(cases: &[(&str, i64)]) {
 }
 
 #[test]
-fn a_key_of_any_type_gets_it_however_it_is_made() {
+fn every_new_key_gets_the_ttl_of_its_store() {
     let cases = [
         "SET @ v",
         "SET @ v EX 60; SET @ w",
@@ -123,7 +123,7 @@ fn a_ttl_or_persist_of_the_client_holds() {
 }
 
 #[test]
-fn it_follows_store_set_and_spares_other_stores_and_exact_restores() {
+fn the_ttl_follows_store_set_and_spares_other_stores_and_exact_restores() {
     let mut cluster = Cluster::settled(Setup::default());
     define(&mut cluster, "CREATE s");
     let (client, other) = (client_of(&mut cluster, 0, "s"), cluster.connect(0));
