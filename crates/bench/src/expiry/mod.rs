@@ -44,7 +44,7 @@ impl Settings {
     fn parse(arguments: &[String]) -> Result<Settings> {
         let root = harness::context::repository_root();
         let mut settings = Settings {
-            binary: root.join("target/release/hypercache"),
+            binary: root.join("target/dist/hypercache"),
             parts: Vec::new(),
             short: false,
             rounds: None,

@@ -53,7 +53,7 @@ impl Settings {
     fn parse(arguments: &[String]) -> Result<Settings> {
         let root = harness::context::repository_root();
         let mut settings = Settings {
-            binary: root.join("target/release/hypercache"),
+            binary: root.join("target/dist/hypercache"),
             traces_dir: trace::directory(),
             short: false,
             traces: Vec::new(),

@@ -29,8 +29,8 @@ const SCRIPTS: [&str; 4] = [
     "local count = redis.call('INCR', KEYS[1]) \
      if count == 1 then redis.call('PEXPIRE', KEYS[1], ARGV[2]) end \
      return count <= tonumber(ARGV[1]) and 1 or 0",
-    "for i = 1, 100 do redis.call('INCR', KEYS[1]) end",
-    "local count = 0 for _ in string.gmatch(string.rep('word ', 45), '%a+') do count = count + 1 end",
+    "for i = 1, 100 do redis.call('INCR', KEYS[1]) end return 1",
+    "local n = 0 for _ in string.gmatch(string.rep('word ', 45), '%a+') do n = n + 1 end return n",
 ];
 
 /// What creates each key, and the words that follow for each of its elements.
@@ -68,12 +68,12 @@ const WORKLOADS: &[(&str, &str, &[&str])] = &[
     (
         "script-incrs",
         "script with 100 INCRs",
-        &["EVALSHA b5051c3296ef0c695ddedb92795043432929ffd5 1 limit:######"],
+        &["EVALSHA 27a035078507c62242a7ed1caf5eadf4131234f4 1 limit:######"],
     ),
     (
         "script-gmatch",
         "script that matches 45 words",
-        &["EVALSHA e9d7f59601945a02848d54fad11a3a87b32f5da2 0"],
+        &["EVALSHA 43bd9c0115270fd21c8cf514884deade2e9ee944 0"],
     ),
 ];
 
