@@ -27,6 +27,7 @@ pub(crate) mod routing;
 pub(crate) mod running_scripts;
 pub(crate) mod script_cache;
 mod settings;
+pub(crate) mod shortcuts;
 pub(crate) mod snapshot;
 mod stopped;
 mod store_figures;
@@ -54,6 +55,7 @@ use self::listeners::Listeners;
 use self::memory::Memory;
 use self::running_scripts::RunningScripts;
 use self::script_cache::ScriptCache;
+use self::shortcuts::{Reason, Shortcuts};
 use self::users::UserState;
 use crate::base::lease::Lease;
 use crate::base::platform::Platform;
@@ -155,6 +157,9 @@ pub struct Shared {
     pub(crate) expiry_behind_until: AtomicU64,
     pub(crate) topology: Topology,
     pub(crate) serving: Serving,
+    pub(crate) shortcuts: Shortcuts,
+    /// Held while values are derived from the directives, so that older ones cannot overwrite newer ones.
+    deriving: Mutex<()>,
     pub(crate) clients: ClientRegistry,
     pub(crate) events: KeyspaceEvents,
     pub(crate) durability: Durability,
@@ -188,6 +193,9 @@ impl Shared {
             awake: AtomicBool::new(false),
         };
         let started = clock.mono();
+        let shortcuts = Shortcuts::default();
+        shortcuts.follow(&platform.limits(), &cluster::ClusterMap::default());
+        shortcuts.set(Reason::ConfiguringStores, !platform.stores().is_empty());
         Arc::new(Shared {
             telemetry: Telemetry::new(config.workers),
             backups: BackupState::default(),
@@ -195,6 +203,8 @@ impl Shared {
             events: KeyspaceEvents::default(),
             clients: ClientRegistry::new(config.node, clock.wall_us()),
             serving: Serving::default(),
+            shortcuts,
+            deriving: Mutex::default(),
             topology: Topology::new(&config),
             stats: AllStats::new(config.workers),
             mailboxes: (0..config.workers).map(|_| mailbox()).collect(),
@@ -206,7 +216,7 @@ impl Shared {
             key_counts: Mutex::default(),
             users: UserState::new(platform.first_users()),
             libraries: LibraryState::new(config.workers),
-            store_progress: stores::StoreProgress::new(config.workers, !platform.stores().is_empty()),
+            store_progress: stores::StoreProgress::new(config.workers),
             limits_version: AtomicU64::new(0),
             listeners: Listeners::new(config.workers),
             scripts: ScriptCache::new(config.workers),
@@ -273,7 +283,7 @@ impl Shared {
         let started = self.clock.mono();
         let (routing, cells) = (self.routing(), self.cells());
         let count = routing.partitions();
-        if count == 0 || self.is_paused() || self.is_tracking_hot_keys() || self.dialect.is_renamed(b"get") {
+        if count == 0 || !self.shortcuts.are_open_to_reads() || self.dialect.is_renamed(b"get") {
             return None;
         }
         let partition = routing.layout().slot_map(db).partition_of(stdx::crc16::slot_of(key));

@@ -406,7 +406,6 @@ impl Worker {
             self.notifier().invalidate_moved(&before);
             self.env.report_lost_events(&before);
             self.cron.note_down(&self.env, &before.map);
-            self.env.note_missing_replicas();
             self.follow_stores(&before);
         }
     }

@@ -4,6 +4,7 @@ pub(crate) mod pause;
 
 use self::pause::Pauses;
 use crate::base::{SlabId, Subscriber};
+use crate::shared::shortcuts::Reason;
 use crate::shared::{Mail, Shared};
 use commands::host::ClientInfo;
 use parking_lot::Mutex;
@@ -36,10 +37,8 @@ pub(crate) struct ClientRegistry {
     /// Whether any partition may have blocked clients.
     pub(crate) has_blocked: AtomicBool,
     pub(crate) pauses: Mutex<Pauses>,
-    is_paused: AtomicBool,
-    /// MONITOR clients, and whether there are any.
+    /// MONITOR clients.
     pub(crate) monitors: Mutex<Vec<Subscriber>>,
-    pub(crate) is_monitored: AtomicBool,
 }
 
 impl ClientRegistry {
@@ -55,7 +54,7 @@ impl Shared {
     /// Whether any client has run MONITOR.
     #[inline]
     pub(crate) fn is_monitored(&self) -> bool {
-        self.clients.is_monitored.load(Ordering::Acquire)
+        self.shortcuts.has(Reason::Monitored)
     }
 
     /// Sends a line to all MONITOR clients.

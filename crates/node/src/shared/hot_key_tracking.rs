@@ -4,10 +4,10 @@
 
 use crate::shared::Shared;
 use crate::shared::hot_keys::HotKeys;
+use crate::shared::shortcuts::Reason;
 use commands::info::{CpuInfo, HotKeysInfo, InfoData};
 use commands::top_keys::tracking::{Cost, Options, Report};
 use commands::{Args, Command};
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stdx::crc16::slot_of;
 use stdx::{Mono, Random, Wall};
@@ -50,7 +50,7 @@ impl Shared {
     /// Whether every command must be passed to [`Shared::track_hot_keys`].
     #[inline]
     pub(crate) fn is_tracking_hot_keys(&self) -> bool {
-        self.telemetry.is_tracking.load(Ordering::Relaxed)
+        self.shortcuts.has(Reason::HotKeyTracking)
     }
 
     /// Counts a command that began at `started` and has just written a reply of `reply_bytes`.
@@ -89,7 +89,7 @@ impl Shared {
             by_bytes: HotKeys::default(),
             overhead: Duration::ZERO,
         });
-        self.telemetry.is_tracking.store(tracking.is_some(), Ordering::Relaxed);
+        self.shortcuts.set(Reason::HotKeyTracking, tracking.is_some());
         true
     }
 
@@ -100,7 +100,7 @@ impl Shared {
         if let Some(tracking) = &mut *tracking {
             tracking.stopped.get_or_insert(stopped);
         }
-        self.telemetry.is_tracking.swap(false, Ordering::Relaxed)
+        self.shortcuts.set(Reason::HotKeyTracking, false)
     }
 
     /// Stops measuring once the DURATION is over.

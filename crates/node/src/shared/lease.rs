@@ -1,8 +1,9 @@
 //! Whether this node may serve: its lease, fencing, and loss of the quorum.
 
 use crate::base::{Delivery, ReplyTo};
+use crate::shared::shortcuts::Reason;
 use crate::shared::{Mail, Shared};
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use stdx::{Mono, planted};
 
 /// What decides, beside the lease, whether this node serves.
@@ -16,7 +17,7 @@ pub(crate) struct Serving {
     /// The node is about to stop: its coordinator hands over every partition that has a replica.
     hands_over_all: AtomicBool,
     /// Loads in progress.
-    loads: AtomicU32,
+    loads: parking_lot::Mutex<u32>,
     /// The socket of the next connection through which the process loads data.
     pub(crate) loader_socket: parking_lot::Mutex<Option<i32>>,
 }
@@ -25,7 +26,7 @@ impl Shared {
     /// See [`Shared::set_loading`].
     #[inline]
     pub(crate) fn is_loading(&self) -> bool {
-        self.serving.loads.load(Ordering::Acquire) > 0
+        self.shortcuts.has(Reason::Loading)
     }
 
     /// Stops serving until a restart, whatever map and lease say: acknowledged writes would not be durable.
@@ -99,11 +100,9 @@ impl Shared {
 
     /// While data is being loaded, most commands are refused with LOADING. Loads may be nested.
     pub fn set_loading(&self, loading: bool) {
-        if loading {
-            self.serving.loads.fetch_add(1, Ordering::AcqRel);
-        } else if self.is_loading() {
-            self.serving.loads.fetch_sub(1, Ordering::AcqRel);
-        }
+        let mut loads = self.serving.loads.lock();
+        *loads = if loading { *loads + 1 } else { loads.saturating_sub(1) };
+        self.shortcuts.set(Reason::Loading, *loads > 0);
     }
 
     /// Exempts the connection that is about to be accepted with this socket from LOADING, ACLs, `maxclients`

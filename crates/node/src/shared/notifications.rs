@@ -24,9 +24,8 @@ impl Shared {
         Events::from_bits(self.events.enabled.load(Ordering::Relaxed))
     }
 
-    /// Reloads the enabled events from the configuration.
-    pub(crate) fn refresh_events(&self) {
-        let events = self.platform.limits().events;
+    /// Changes which events are published.
+    pub(super) fn enable_events(&self, events: Events) {
         self.events.enabled.store(events.bits(), Ordering::Relaxed);
         if !events.is_on() {
             self.events.unpublished.lock().clear();

@@ -6,6 +6,7 @@
 
 mod password;
 
+use crate::base::Limits;
 use crate::base::platform::Ended;
 use crate::base::proposal::ProposalOutcome;
 use crate::shared::{Mail, Shared};
@@ -162,9 +163,20 @@ impl Shared {
         self.settings_changed();
     }
 
+    /// Reads the directives that may change while the server runs, and derives from them which events are
+    /// published and whether shortcuts are open.
+    pub(crate) fn reload_limits(&self) -> Limits {
+        let _deriving = self.deriving.lock();
+        let limits = self.platform.limits();
+        // Shortcuts raise no events, so they close first.
+        self.shortcuts.follow(&limits, &self.map());
+        self.enable_events(limits.events);
+        limits
+    }
+
     fn settings_changed(&self) {
         self.limits_version.fetch_add(1, Ordering::Release);
-        self.refresh_events();
+        self.reload_limits();
         self.changed();
     }
 }

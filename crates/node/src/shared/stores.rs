@@ -1,23 +1,22 @@
 //! The stores on this node: what a change of them means here, and how far the workers have followed it.
 
+use crate::shared::shortcuts::Reason;
 use crate::shared::{Mail, Routing, Shared};
 use cluster::{ClosedDatabase, ClusterMap, StoreCommand, StoreError};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use stdx::stores::Stores;
 
 /// What the workers tell each other about stores.
 pub(crate) struct StoreProgress {
     /// For each worker, the version of the stores that all its requests obey.
     obeyed: Box<[AtomicU64]>,
-    /// Clients wait for the stores of this node's configuration.
-    pub(crate) is_configuring: AtomicBool,
 }
 
 impl StoreProgress {
-    pub(super) fn new(workers: usize, is_configuring: bool) -> StoreProgress {
+    pub(super) fn new(workers: usize) -> StoreProgress {
         let obeyed = (0..workers).map(|_| AtomicU64::new(0)).collect();
-        StoreProgress { obeyed, is_configuring: AtomicBool::new(is_configuring) }
+        StoreProgress { obeyed }
     }
 
     pub(crate) fn note_obeyed(&self, worker: usize, version: u64) {
@@ -38,7 +37,7 @@ impl Shared {
 
     /// Whether this node has its cluster's stores, and those of its configuration are among them.
     pub fn knows_stores(&self) -> bool {
-        self.routing_version() > 0 && !self.store_progress.is_configuring.load(Ordering::Acquire)
+        self.routing_version() > 0 && !self.shortcuts.has(Reason::ConfiguringStores)
     }
 
     /// Applies the stores of a map that no worker routes by yet.

@@ -10,7 +10,7 @@ use commands::{Args, Command};
 use crossbeam_utils::CachePadded;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicU64;
 use stdx::Wall;
 
 /// As in Redis's slow log: arguments beyond this are summed up in the last one.
@@ -36,8 +36,6 @@ pub(crate) struct Telemetry {
     pub(crate) hot_keys: Vec<CachePadded<Mutex<HotKeys>>>,
     pub(super) reads_outside: CachePadded<AtomicU64>,
     pub(super) tracking: Mutex<Option<Tracking>>,
-    /// Whether `tracking` is active.
-    pub(super) is_tracking: AtomicBool,
     pub(super) big_keys: Mutex<BigKeys>,
 }
 

@@ -71,6 +71,8 @@ impl Shared {
             self.drop_unwanted(&map);
         });
         *self.topology.routing.write() = Arc::new(Routing::new(Arc::clone(&map), self.me()));
+        // Before workers see the new version: it may leave a partition short of replicas.
+        self.reload_limits();
         self.serving.is_sole_member.store(is_sole, Ordering::SeqCst);
         if self.is_fenced() {
             // Checked after the store, since the node may have been fenced concurrently.

@@ -2,10 +2,10 @@
 
 use crate::base::Limits;
 use crate::partition::PartitionLocks;
+use crate::shared::shortcuts::Reason;
 use crate::shared::{Routing, Shared};
 use crate::worker::CHOKE_BYTES;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use stdx::{Mono, Random, Wall};
 
 /// What every part of a worker reads: the node, its configuration and routing, and the time of this turn.
@@ -27,8 +27,6 @@ pub(crate) struct Env {
     pub(super) input_bytes_max: usize,
     /// The traffic of this worker, in bytes, at which the next check is due.
     pub(super) pressure_due_at: u64,
-    /// Some partition may be short of `min-replicas-to-write`.
-    pub(super) may_lack_replicas: bool,
     /// Clients have read keys of this node's replicas lately, so prefetching those pays.
     pub(super) reads_replicas: bool,
     /// Until then, a reply of this worker may wait for the messages of its script or MULTI.
@@ -55,10 +53,9 @@ impl Env {
             is_pressed: false,
             input_bytes_max: CHOKE_BYTES,
             pressure_due_at: 0,
-            may_lack_replicas: false,
             reads_replicas: false,
             awaits_messages_until: Mono::default(),
-            is_configuring: shared.store_progress.is_configuring.load(Ordering::Acquire),
+            is_configuring: shared.shortcuts.has(Reason::ConfiguringStores),
             shard_views: Vec::new(),
             shared,
         }

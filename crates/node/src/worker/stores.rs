@@ -11,6 +11,7 @@ use self::configured::Configured;
 use self::proposal::Proposal;
 use crate::base::{Delivery, ReplyTo};
 use crate::shared::Routing;
+use crate::shared::shortcuts::Reason;
 use crate::worker::{Env, Invocation, Outcome, Worker};
 use cluster::{StoreCommand, StoreError};
 use commands::agree::Subject;
@@ -103,7 +104,7 @@ impl Worker {
             self.stores.report(&self.env);
             self.stores.configured.advance(&mut self.env);
         }
-        self.env.is_configuring = self.env.shared.store_progress.is_configuring.load(Ordering::Acquire);
+        self.env.is_configuring = self.env.shared.shortcuts.has(Reason::ConfiguringStores);
         for (mut proposal, reply_to) in std::mem::take(&mut self.stores.asked) {
             match proposal.advance(&self.env, self.stores.asked.is_empty()) {
                 None => self.stores.asked.push((proposal, reply_to)),

@@ -7,11 +7,11 @@
 
 use crate::base::SlabId;
 use crate::shared::Shared;
+use crate::shared::shortcuts::Reason;
 use cluster::{ClusterMap, FeatureLevel};
 use commands::host::Pause;
 use protocol::Value;
 use std::collections::HashSet;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stdx::Mono;
 
@@ -134,7 +134,7 @@ impl Shared {
     /// Whether a `CLIENT PAUSE` is in force, or may be.
     #[inline]
     pub(crate) fn is_paused(&self) -> bool {
-        self.clients.is_paused.load(Ordering::Acquire)
+        self.shortcuts.has(Reason::Paused)
     }
 
     /// Begins a `CLIENT PAUSE`, or extends the time or mode of the current one.
@@ -197,7 +197,7 @@ impl Shared {
         pauses.is_reported &= pauses.of_cluster.is_some();
         // Every waiting command is tried again, and then notes its connection anew.
         pauses.clients.clear();
-        self.clients.is_paused.store(state(&pauses) != (None, None, None), Ordering::Release);
+        self.shortcuts.set(Reason::Paused, state(&pauses) != (None, None, None));
         drop(pauses);
         self.changed();
     }

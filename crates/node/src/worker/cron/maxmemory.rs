@@ -25,11 +25,9 @@ impl Env {
     /// Reads the directives that may change while the server runs.
     pub(crate) fn refresh_limits(&mut self) {
         self.limits_version = self.shared.limits_version.load(Ordering::Acquire);
-        self.limits = self.shared.platform.limits();
+        self.limits = self.shared.reload_limits();
         self.shared.set_eviction_policy(self.limits.eviction);
-        self.shared.refresh_events();
         self.shared.set_memory_limits(&self.limits);
-        self.note_missing_replicas();
     }
 
     /// Whether this worker must register keys with the evictor between turns. Only one worker does.

@@ -22,6 +22,7 @@ use super::reads::is_due;
 use crate::base::{Counter, KeyLocation, Owner, ReplyTo, SlabId, Stats, Wake, wakes};
 use crate::execute::access;
 use crate::partition::{CachedGuard, PartitionLocks, State};
+use crate::shared::shortcuts::BATCHED_BYTES_MAX;
 use crate::shared::store_limits::grown_database;
 use crate::shared::{Routing, Shared};
 use crate::worker::client::connection::Connection;
@@ -38,9 +39,6 @@ use smallvec::SmallVec;
 use std::ops::Range;
 use stdx::{Epoch, Mono, PartitionId, Wall};
 use store::Garbage;
-
-/// A longer command or reply ends its batch, so that its duration and size are measured.
-pub(crate) const BATCHED_BYTES_MAX: usize = 16 * 1024;
 
 /// The outcome of a command.
 #[derive(Clone, Copy)]

@@ -8,9 +8,10 @@
 //! The fast path itself refuses and defers nothing. The general path handles a request that is deferred,
 //! stale or would overtake another (see `peer::requests`), and all other replication messages.
 
-use super::batch::{BATCHED_BYTES_MAX, BatchRunner, CommandResult, Tally};
+use super::batch::{BatchRunner, CommandResult, Tally};
 use crate::base::{Delivery, IN_DOUBT, KeyLocation, Owner, ReplyTo, SlabId, Stats, TRY_AGAIN, wakes};
 use crate::partition::{CachedGuard, HeldAnswer};
+use crate::shared::shortcuts::BATCHED_BYTES_MAX;
 use crate::wire::{SingleKeyRequest, Status, frame};
 use crate::worker::peer::links::{Link, LinkPeer};
 use crate::worker::peer::requests::SCRATCH_KEEP_BYTES;
@@ -181,11 +182,8 @@ impl FastPath<'_> {
     ) -> usize {
         let may_serve = self.env.shared.may_serve(self.env.now);
         // When memory is full, the general path refuses the requests that need it.
-        let may_serve = may_serve
-            && !self.env.wanted_events().tells_commands()
-            && !self.env.may_lack_replicas
-            && !self.env.shared.is_tracking_hot_keys()
-            && self.cron.has_room(self.env, self.queues);
+        let may_serve =
+            may_serve && self.env.shared.shortcuts.are_open() && self.cron.has_room(self.env, self.queues);
         let link = self.peers.link_mut(link_id).filter(|link| {
             may_serve && link.refused.is_empty() && link.refused_clients.is_empty() && !link.is_congested()
         });

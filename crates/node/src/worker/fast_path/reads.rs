@@ -2,11 +2,12 @@
 //!
 //! These functions are never inlined: their loops are so short that one register makes a difference.
 
-use super::batch::{BATCHED_BYTES_MAX, BatchRunner, CommandResult};
+use super::batch::{BatchRunner, CommandResult};
 use super::parsed_batch::Step;
 use crate::base::KeyLocation;
 use crate::partition::{CachedGuard, State};
 use crate::shared::Routing;
+use crate::shared::shortcuts::BATCHED_BYTES_MAX;
 use crate::worker::ParsedBatch;
 use commands::FastOp;
 use commands::fast_op::{self, Client};

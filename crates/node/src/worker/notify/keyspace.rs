@@ -213,7 +213,7 @@ impl Env {
         if self.shared.platform.config_set(&[(DIRECTIVE, args.name())]).is_err() {
             tracing::warn!("another node wants keyspace events that this one does not know");
         }
-        self.shared.refresh_events();
+        self.shared.reload_limits();
     }
 
     /// A `ReplyTo` without a recipient.

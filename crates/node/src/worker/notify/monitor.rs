@@ -5,9 +5,9 @@
 //! and so are the calls of their scripts.
 
 use crate::base::{Counter, SlabId, Subscriber};
+use crate::shared::shortcuts::Reason;
 use crate::worker::client::connection::Connection;
 use crate::worker::{Clients, Env, Queues};
-use std::sync::atomic::Ordering;
 
 impl Env {
     fn subscriber(&self, connection: SlabId) -> Subscriber {
@@ -21,7 +21,7 @@ impl Env {
         }
         let mut monitors = self.shared.clients.monitors.lock();
         monitors.push(self.subscriber(conn_id));
-        self.shared.clients.is_monitored.store(true, Ordering::Release);
+        self.shared.shortcuts.set(Reason::Monitored, true);
     }
 
     /// Ends MONITOR mode for a connection.
@@ -32,7 +32,7 @@ impl Env {
         let who = self.subscriber(key);
         let mut monitors = self.shared.clients.monitors.lock();
         monitors.retain(|other| *other != who);
-        self.shared.clients.is_monitored.store(!monitors.is_empty(), Ordering::Release);
+        self.shared.shortcuts.set(Reason::Monitored, !monitors.is_empty());
     }
 }
 

@@ -5,11 +5,11 @@
 //! named rules over those and records them as configured, so that the next start leaves `STORE SET` alone.
 
 use super::proposal::{Failure, Proposal};
+use crate::shared::shortcuts::Reason;
 use crate::worker::Env;
 use cluster::StoreError;
 use commands::stores::definition::StoreLine;
 use std::collections::VecDeque;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stdx::Mono;
 use stdx::stores::{Store, StoreRequest, StoreRules};
@@ -51,7 +51,7 @@ impl Configured {
             self.left.pop_front();
         }
         if (self.left.is_empty() || self.failures >= FAILURES_MAX)
-            && env.shared.store_progress.is_configuring.swap(false, Ordering::AcqRel)
+            && env.shared.shortcuts.set(Reason::ConfiguringStores, false)
         {
             if !self.left.is_empty() {
                 tracing::warn!("configured stores wait until all partitions are served");

@@ -52,7 +52,7 @@ impl TransactionRunner<'_> {
             || meta.locations.len() != args.len() - 1
             || meta.locations.len() > KEYS_MAX
             || self.env.shared.is_cut_off()
-            || self.env.is_configuring
+            || !self.env.shared.shortcuts.are_open_to_reads()
             || meta.locations.iter().any(is_contended)
         {
             return None;
@@ -197,8 +197,7 @@ impl Env {
     ) -> Option<Vec<u8>> {
         if !self.shared.may_serve(self.now)
             || self.routing.layout().closed().is_some()
-            || self.wanted_events().tells_misses()
-            || self.shared.is_tracking_hot_keys()
+            || !self.shared.shortcuts.are_open_to_reads()
         {
             return None;
         }

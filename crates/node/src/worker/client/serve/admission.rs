@@ -3,6 +3,7 @@
 use super::Next;
 use crate::base::{OUT_OF_MEMORY, SlabId};
 use crate::partition::NO_REPLICAS;
+use crate::shared::shortcuts::Reason;
 use crate::wire::frame::Argv;
 use crate::worker::client::connection::Connection;
 use crate::worker::fast_path::parsed_batch;
@@ -44,17 +45,9 @@ impl Env {
         false
     }
 
-    /// Notes whether some partition may be short of `min-replicas-to-write`.
-    pub(crate) fn note_missing_replicas(&mut self) {
-        let is_short =
-            |it: &cluster::Assignment| it.slow.is_some() || it.replicas().count() < self.limits.replicas_min;
-        self.may_lack_replicas =
-            self.limits.replicas_min > 0 && self.routing.map.assignments.iter().any(is_short);
-    }
-
     /// Whether the map says that a write cannot have as many replicas as it must.
     pub(super) fn is_short_of_replicas(&self, db: u8, command: &Command, args: Args<'_>) -> bool {
-        if !self.may_lack_replicas
+        if !self.shared.shortcuts.has(Reason::MissingReplicas)
             || !(command.flags.has(Flags::WRITE) || self.declares_writes(command, args))
         {
             return false;

@@ -8,9 +8,6 @@ use commands::session::ReplyMode;
 use commands::{Args, FastOp, Flags};
 use std::ops::Range;
 
-/// With a slow log threshold below this, every command is timed individually.
-const TIMED_RUN_US: i64 = 1_000;
-
 impl FastPath<'_> {
     /// The leading `steps` that neither the client's nor the node's state excludes from the fast path.
     #[inline]
@@ -26,11 +23,12 @@ impl FastPath<'_> {
         {
             return steps.start..steps.start;
         }
-        let (user, has_events) = (&connection.session.user, self.env.wanted_events().tells_commands());
-        if user.is_unrestricted() && !has_events {
+        let user = &connection.session.user;
+        let reads_only = !self.env.shared.shortcuts.are_open();
+        if user.is_unrestricted() && !reads_only {
             return steps;
         }
-        steps.start..first_left_out((user, connection.session.db), has_events, batch, input, steps)
+        steps.start..first_left_out((user, connection.session.db), reads_only, batch, input, steps)
     }
 
     /// Whether this connection may use the fast path: it is in no special state, and nothing needs to observe
@@ -38,23 +36,14 @@ impl FastPath<'_> {
     #[inline(always)]
     pub(crate) fn is_fast_path_open(&mut self, connection: &Connection) -> bool {
         let session = &connection.session;
-        let slow_us = self.env.limits.slowlog_slower_than_us;
         session.authenticated
             && session.users_seen == self.env.shared.users.generation()
             && connection.transaction.is_none()
             && connection.deferred == 0
             && matches!(session.reply_mode, ReplyMode::On)
             && !session.restricted_by_subscription()
-            && !(0..TIMED_RUN_US).contains(&slow_us)
-            && self.env.limits.large_request_bytes.min(self.env.limits.large_reply_bytes)
-                > super::BATCHED_BYTES_MAX
-            && !self.env.shared.is_paused()
-            && !self.env.shared.is_loading()
-            && !self.env.shared.is_monitored()
-            && !self.env.wanted_events().tells_misses()
             && session.tracking.is_none()
-            && !self.env.may_lack_replicas
-            && !self.env.shared.is_tracking_hot_keys()
+            && self.env.shared.shortcuts.are_open_to_reads()
             && self.cron.has_room(self.env, self.queues)
             && self.env.shared.may_serve(self.env.now)
     }
@@ -66,12 +55,12 @@ fn fits(batch: &ParsedBatch, step: &Step) -> bool {
     step.fast_op == FastOp::Ping || step.is_single_key_fast && !batch.locations(step).is_empty()
 }
 
-/// The first of `steps` that `user` may not run as it is, or that writes while command events are on; else
+/// The first of `steps` that `user` may not run as it is, or that writes while shortcuts take `reads_only`; else
 /// their end.
 #[inline(never)]
 fn first_left_out(
     (user, db): (&User, u8),
-    has_events: bool,
+    reads_only: bool,
     batch: &ParsedBatch,
     input: &[u8],
     steps: Range<usize>,
@@ -79,7 +68,7 @@ fn first_left_out(
     let mut argv = Argv::new();
     for index in steps.clone() {
         let command = batch.step(index).filter(|step| fits(batch, step)).and_then(|step| step.command);
-        let Some(command) = command.filter(|command| !(has_events && command.flags.has(Flags::WRITE))) else {
+        let Some(command) = command.filter(|command| !(reads_only && command.flags.has(Flags::WRITE))) else {
             return index;
         };
         if !user.is_unrestricted() {
