@@ -2,13 +2,13 @@
 //!
 //! The order of the checks is that of [`crate::partition::serving`].
 
-mod admission;
 mod blocking;
 mod expiry;
 pub(crate) mod host;
 mod invalidation;
 mod keyspace_events;
 pub(crate) mod participant;
+mod preconditions;
 mod readers;
 pub(crate) mod script;
 

@@ -14,8 +14,9 @@
 //! [`Shared`]. Must not know sockets, files or threads: the `net` crate or the simulator supplies those.
 //!
 //! The modules are layers, and each uses only those before it: `base`, `wire`, `partition`, `shared`,
-//! `transaction`, `execute`, `worker`.
+//! `admit`, `transaction`, `execute`, `worker`.
 
+mod admit;
 mod base;
 mod execute;
 mod partition;

@@ -13,6 +13,7 @@
 //!
 //! Nothing here blocks, and nothing waits for another thread except for the short lock of a partition.
 
+mod admit;
 mod backup;
 mod blocking;
 pub(crate) mod client;
@@ -33,7 +34,7 @@ mod transaction;
 use self::backup::Backups;
 use self::blocking::BlockedCommands;
 use self::client::Clients;
-use self::client::connection::{BUFFER_KEEP_BYTES, CHOKE_BYTES, PendingReply, Queued, RepliesToCome};
+use self::client::connection::{BUFFER_KEEP_BYTES, CHOKE_BYTES, PendingReply, RepliesToCome};
 use self::client::connections::TURN_TIME;
 use self::client::order::Pending;
 use self::cron::Cron;
@@ -50,11 +51,13 @@ use self::peer::{PeerLinks, Sender};
 use self::poll::Polls;
 use self::queues::Queues;
 use self::route::dispatch::{Invocation, Meta, Outcome, Routes, refuse};
-use self::route::scripts::{ScriptRuns, may_write};
+use self::route::scripts::ScriptRuns;
 use self::route::stale_reads::only_reads;
 use self::route::{DeferredCommands, LocalRunner};
 use self::stats::hot_key_sampling::Sampler;
 use self::transaction::{Hints, TransactionRunner, Transactions};
+use crate::admit::script_flags::may_write;
+use crate::base::Queued;
 use crate::base::{Counter, Owner, ReplyTo, SlabId};
 use crate::execute::NodeHost;
 use crate::partition::Blocker;

@@ -2,6 +2,8 @@
 
 use crate::wire::Route;
 use cluster::{Assignment, ClusterMap, MemberState, Role};
+use commands::{Args, Command};
+use smallvec::SmallVec;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use stdx::{Epoch, Layout, MapVersion, NodeId, PartitionId};
@@ -150,5 +152,17 @@ impl Routing {
             Some(node) if node == self.me => Destination::Here,
             Some(node) => Destination::There(node),
         }
+    }
+
+    /// The partitions of a command's keys; empty if it may access other keys.
+    pub(crate) fn partitions_named(
+        &self,
+        db: u8,
+        command: &Command,
+        args: Args<'_>,
+    ) -> SmallVec<[PartitionId; 4]> {
+        let keys =
+            command.key_positions(args).filter_map(|at| args.get(at)).filter(|_| !command.derives_keys());
+        keys.map(|key| self.layout().partition_of(db, key)).collect()
     }
 }

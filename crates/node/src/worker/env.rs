@@ -1,5 +1,6 @@
 //! The context of a worker, which its parts take as their first parameter.
 
+use crate::admit::NodeView;
 use crate::base::Limits;
 use crate::partition::PartitionLocks;
 use crate::shared::shortcuts::Reason;
@@ -58,6 +59,18 @@ impl Env {
             is_configuring: shared.shortcuts.has(Reason::ConfiguringStores),
             shard_views: Vec::new(),
             shared,
+        }
+    }
+
+    /// What admission needs of it.
+    #[inline(always)]
+    pub(crate) fn view(&self) -> NodeView<'_> {
+        NodeView {
+            shared: &self.shared,
+            routing: &self.routing,
+            limits: &self.limits,
+            worker: self.worker(),
+            now: self.now,
         }
     }
 }

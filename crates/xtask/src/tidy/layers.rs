@@ -3,7 +3,7 @@
 use super::modules::Crate;
 
 /// From the bottom up.
-const LAYERS: &[&str] = &["base", "wire", "partition", "shared", "transaction", "execute", "worker"];
+const LAYERS: &[&str] = &["base", "wire", "partition", "shared", "admit", "transaction", "execute", "worker"];
 const ROOT: &str = "crates/node/src/lib.rs";
 
 pub(super) fn check(tree: &Crate) -> Vec<String> {

@@ -4,6 +4,7 @@
 //! more time. The worker then undoes it and restarts it as a transaction.
 
 use super::Ran;
+use crate::admit::NodeView;
 use crate::base::KeyLocation;
 use crate::base::transaction_id::Mode;
 use crate::execute::{Executor, INLINE_MAX, LockSet, NodeHost, Rules};
@@ -123,10 +124,11 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         if self.ran.is_given_up {
             return Err(GIVEN_UP.to_owned());
         }
-        let Executor { shared, db, refused, calls, .. } = &mut *self.executor;
+        let Executor { shared, routing, limits, reply_to, now, db, refused, calls, .. } = &mut *self.executor;
+        let node = NodeView { shared, routing, limits, worker: reply_to.worker, now: *now };
         let command = match found {
-            Some(command) => self.rules.check(shared, *db, (command, args), refused),
-            None => self.rules.find(shared, *db, args, refused),
+            Some(command) => self.rules.check(node, *db, command, args, refused),
+            None => self.rules.find(node, *db, args, refused),
         };
         let command = command.inspect_err(|_| calls.count_refusal(args))?;
         let reduced =

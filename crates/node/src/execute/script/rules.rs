@@ -1,11 +1,11 @@
 //! What a script may call, and its keyless commands; shared by inline scripts and those in transactions.
 
+use crate::admit::{self, Entrance, NodeView, NotAdmitted, Source};
 use crate::base::Published;
 use crate::base::script_caller::Caller;
 use crate::execute::{NodeHost, Prepared};
-use crate::shared::Shared;
 use crate::transaction::multi::is_publish;
-use commands::acl::{LogContext, Refused, User, check_command};
+use commands::acl::{Refused, User};
 use commands::host::Host;
 use commands::session::{Session, SessionCtx};
 use commands::{Args, Command, ConnectionOp, FindError, Flags, Properties, Run};
@@ -35,7 +35,7 @@ impl Rules {
     /// Looks up the command and checks it (Redis's `scriptCall`). ACL denials are added to `refused`.
     pub(crate) fn find(
         &self,
-        shared: &Shared,
+        node: NodeView<'_>,
         db: u8,
         args: Args<'_>,
         refused: &mut Vec<Refused>,
@@ -44,34 +44,31 @@ impl Rules {
             FindError::Arity(_) | FindError::Uneven(_) => Refusal::WrongArity.text(),
             _ => Refusal::UnknownCommand.text(),
         })?;
-        self.check(shared, db, (command, args), refused)
+        self.check(node, db, command, args, refused)
     }
 
     /// Like [`Rules::find`], for a command that has been looked up.
     pub(crate) fn check(
         &self,
-        shared: &Shared,
+        node: NodeView<'_>,
         db: u8,
-        (command, args): (&'static Command, Args<'_>),
+        command: &'static Command,
+        args: Args<'_>,
         refused: &mut Vec<Refused>,
     ) -> Result<&'static Command, String> {
-        if command.flags.has(Flags::NOSCRIPT) {
-            Err(Refusal::NotFromScript.text().to_owned())
-        } else if let Some(Caller { user, client }) = &self.caller
-            && let Err(denial) = check_command(user, db, command, args)
-        {
-            refused.push(Refused::command(&denial, user.name(), LogContext::Lua, client.clone()));
-            Err(denial.error_in_script(user))
-        } else if self.is_read_only && command.flags.has_any(Flags::WRITE.with(Flags::MAY_REPLICATE)) {
-            Err(Refusal::ReadOnlyScript.text().to_owned())
-        } else if shared.is_too_new(command, args) {
-            Err(crate::base::errors::TOO_NEW.to_owned())
-        } else if self.is_full && self.needs_room(command) {
-            Err(crate::base::errors::OUT_OF_MEMORY.to_owned())
-        } else if self.allows_full || self.has_written {
-            Ok(command)
-        } else {
-            shared.store_refusal(command, args, db).map_or(Ok(command), Err)
+        let entrance = Entrance::Script {
+            client: self.caller.as_ref().map_or("", |caller| &caller.client),
+            is_read_only: self.is_read_only,
+            ignores_memory: self.allows_full || self.has_written,
+        };
+        let source = Source { entrance, user: self.caller.as_ref().map(|caller| &*caller.user), db };
+        match admit::check(node, source, command, args, || self.is_full) {
+            Ok(()) => Ok(command),
+            Err(NotAdmitted::Rejected { error, denial }) => {
+                refused.extend(denial.map(|entry| *entry));
+                Err(error)
+            }
+            Err(NotAdmitted::Wait) => unreachable!("only new requests wait for admission"),
         }
     }
 

@@ -8,11 +8,11 @@ mod flow;
 
 pub(crate) use self::flow::{CHOKE_BYTES, Flow, PRESSED_BYTES, transit_bytes};
 use crate::base::Invalidation;
+use crate::base::Queued;
 use crate::transaction::Watched;
 use crate::wire::frame::Argv;
 use crate::worker::Pending;
 use commands::session::{ReplyMode, Session};
-use commands::{Command, ConnectionOp, Flags, Properties, Run};
 use protocol::{Args as ParsedArgs, Parser};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
@@ -47,21 +47,6 @@ pub(crate) enum Slot {
     Deferred,
     /// As `Waiting` or `Deferred`, but the reply is to be thrown away (`CLIENT REPLY OFF`).
     Discarded { deferred: bool },
-}
-
-/// A queued command of a transaction.
-#[derive(Debug)]
-pub(crate) struct Queued {
-    pub(crate) command: &'static Command,
-    pub(crate) db: u8,
-    pub(crate) argv: Argv,
-}
-
-impl Queued {
-    /// Whether it creates, changes or drops a store.
-    pub(crate) fn changes_store(&self) -> bool {
-        matches!(self.command.run, Run::Agree(_)) && self.command.has(Properties::NEEDS_STORES)
-    }
 }
 
 /// MULTI's queue.
@@ -183,7 +168,7 @@ pub(crate) struct Connection {
     /// Its record for CLIENT LIST is out of date.
     pub(crate) active: bool,
     /// What it has instead of a socket, if its client is inside the process.
-    pub(super) pipe: Option<super::pipes::PipeEnd>,
+    pub(crate) pipe: Option<super::pipes::PipeEnd>,
 }
 
 impl Connection {
@@ -225,6 +210,11 @@ impl Connection {
             active: false,
             pipe: None,
         }
+    }
+
+    /// The database of the next command, which inside MULTI follows the queued SELECTs.
+    pub(crate) fn next_db(&self) -> u8 {
+        self.transaction.as_ref().map_or(self.session.db, |transaction| transaction.db)
     }
 
     /// Frees large empty buffers.
@@ -349,14 +339,6 @@ impl Connection {
             }
             _ => self.output.extend_from_slice(bytes),
         }
-    }
-
-    /// Whether a command, or one that EXEC would run, is refused while memory is full.
-    pub(crate) fn needs_room(&self, command: &Command) -> bool {
-        let needs = |command: &Command| command.flags.has(Flags::DENYOOM);
-        let queue = self.transaction.as_ref().filter(|_| command.is(ConnectionOp::Exec));
-        needs(command)
-            || queue.is_some_and(|transaction| transaction.queue.iter().any(|it| needs(it.command)))
     }
 
     /// Bytes that wait to be sent, those behind open replies included.

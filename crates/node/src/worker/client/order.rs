@@ -103,18 +103,6 @@ impl Env {
             || command.derives_keys()
             || command.key_positions(args).nth(1).is_some()
     }
-
-    /// The partitions of a command's keys; empty if it may access other keys.
-    pub(crate) fn partitions_named(
-        &self,
-        db: u8,
-        command: &Command,
-        args: Args<'_>,
-    ) -> SmallVec<[PartitionId; 4]> {
-        let keys =
-            command.key_positions(args).filter_map(|at| args.get(at)).filter(|_| !command.derives_keys());
-        keys.map(|key| self.routing.layout().partition_of(db, key)).collect()
-    }
 }
 
 impl Queues {
@@ -189,7 +177,7 @@ impl PeerLinks {
             Run::Nodes { .. } if !self.has_relays() => Path::Broadcast,
             // It may be resent any number of times.
             Run::Blocking(_) if !command.is_single_key_fast() || command.may_block(args) => Path::Other,
-            _ => self.path_to(env, &env.partitions_named(db, command, args)),
+            _ => self.path_to(env, &env.routing.partitions_named(db, command, args)),
         }
     }
 
@@ -206,7 +194,7 @@ impl PeerLinks {
             connection.watches.iter().map(|it| env.routing.layout().partition_of(it.db, &it.key)).collect();
         for queued in connection.transaction.iter().flat_map(|transaction| &transaction.queue) {
             let argv: SmallVec<[&[u8]; 16]> = queued.argv.iter().collect();
-            let named = env.partitions_named(queued.db, queued.command, Args::new(&argv));
+            let named = env.routing.partitions_named(queued.db, queued.command, Args::new(&argv));
             if named.is_empty() {
                 return Path::Other;
             }

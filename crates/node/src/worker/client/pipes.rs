@@ -4,9 +4,7 @@ use super::connection::Connection;
 use crate::base::{Counter, SlabId};
 use crate::shared::pipe::{Channel, PipeClosed};
 use crate::worker::{Flush, Worker};
-use commands::acl::{Denial, Reason};
 use commands::session::Session;
-use commands::{Command, ConnectionOp, Properties};
 use std::sync::Arc;
 use std::task::Waker;
 
@@ -19,18 +17,6 @@ pub(crate) struct PipeEnd(Arc<Channel>);
 impl Drop for PipeEnd {
     fn drop(&mut self) {
         self.0.close(PipeClosed::Disconnected);
-    }
-}
-
-impl Connection {
-    /// Whether a denied command runs all the same, because HTTP routes send it on their own behalf. The
-    /// commands that follow it are still checked for their database and keys.
-    pub(super) fn waives(&self, command: &Command, denial: &Denial) -> bool {
-        use ConnectionOp::{Exec, Multi, Unwatch, Watch};
-        // Without `db=`, it is `-select` or `+select|3` that keeps a user out of other databases.
-        let is_framing = (command.has(Properties::SELECTS_DB) && self.session.user.lists_databases())
-            || [Multi, Exec, Watch, Unwatch].into_iter().any(|op| command.is(op));
-        self.pipe.is_some() && is_framing && denial.reason == Reason::Command
     }
 }
 

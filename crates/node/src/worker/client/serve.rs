@@ -6,9 +6,11 @@ mod scripts;
 
 use super::connection::Connection;
 use super::connections::limit_output;
+use crate::admit::NotAdmitted;
 use crate::base::{Argv, Counter, KeyLocation, Owner, SlabId};
 use crate::shared::LARGE_BYTES;
 use crate::wire::Scope;
+use crate::worker::admit::{admit_command, find_command, source_of};
 use crate::worker::fast_path::parsed_batch::{self, Tail};
 use crate::worker::notify::monitor_lines::Shown;
 use crate::worker::poll::{Poll, Then};
@@ -217,15 +219,20 @@ impl Worker {
             (connection.killed, connection.closing) = (true, true);
             return Next::Continue;
         }
-        if command.is_some_and(|command| self.env.awaits_stores(connection, command, args)) {
-            return Next::Wait;
-        }
-        let command = match self.cron.admit(&mut self.env, &mut self.queues, connection, args, command) {
+        let found =
+            command.map_or_else(|| find_command(&self.env, args, connection.transaction.is_some()), Ok);
+        let admitted = found.and_then(|command| {
+            connection.session.last_command = command.name;
+            let source = source_of(&self.env, conn_id, connection);
+            admit_command(&self.env, &mut self.queues, &mut self.cron, source, command, args)
+                .map(|()| command)
+        });
+        let command = match admitted {
             Ok(command) => command,
-            Err(error) => return self.env.refuse(connection, args, error),
+            Err(NotAdmitted::Wait) => return Next::Wait,
+            Err(NotAdmitted::Rejected { error, .. }) => return self.env.refuse(connection, args, error),
         };
-        if self.env.paused(command, args, Some((conn_id, connection)))
-            || follows_replies(command, connection)
+        if follows_replies(command, connection)
             || self.peers.would_overtake(&self.env, &self.transactions, conn_id, connection, command, args)
             || self.queues.awaits_own_messages(conn_id, connection, command)
         {

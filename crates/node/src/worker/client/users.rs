@@ -1,11 +1,12 @@
 //! Connections whose ACL users have changed, and commands that ACLs deny.
 
 use super::connection::Connection;
+use crate::admit::acl;
 use crate::base::{Owner, ReplyTo, SlabId, denied, script_caller};
 use crate::transaction::decode_transaction;
 use crate::wire::Scope;
 use crate::worker::{BlockedCommands, Clients, Env, Queues};
-use commands::acl::{Denial, LogContext, Reason, Refused, User, outlives_subscriptions};
+use commands::acl::{Denial, LogContext, Reason, Refused, outlives_subscriptions};
 use commands::session::Selection;
 use commands::{Args, Command};
 use std::sync::Arc;
@@ -14,29 +15,7 @@ impl Env {
     /// Logs a command that was denied to a connection's user.
     #[cold]
     pub(crate) fn note_denial(&self, connection: &Connection, denial: &Denial, context: LogContext) {
-        let client = commands::client::list::line(&connection.session.describe(self.now));
-        let user = connection.session.user.name();
-        self.refused(Refused::command(denial, user, context, client.trim_end().to_owned()));
-    }
-
-    /// Checks whether `user` may run an in-process call; the error is the complete error reply.
-    pub(crate) fn check_call(
-        &self,
-        user: &User,
-        db: u8,
-        command: &Command,
-        args: Args<'_>,
-    ) -> Result<(), String> {
-        commands::acl::check_command(user, db, command, args).map_err(|denial| {
-            let context = LogContext::Toplevel;
-            self.refused(Refused::command(
-                &denial,
-                user.name(),
-                context,
-                crate::base::local_call::CALLER.to_owned(),
-            ));
-            denial.error(user)
-        })
+        self.refused(acl::log_entry(&connection.session, denial, context, self.now));
     }
 
     /// Logs an ACL denial from another node that runs a script for a client of this one.

@@ -122,7 +122,7 @@ impl PeerLinks {
 
 impl Cron {
     /// Whether memory is full and eviction cannot free any.
-    pub(crate) fn is_out_of_memory(&mut self, env: &mut Env, queues: &mut Queues) -> bool {
+    pub(crate) fn is_out_of_memory(&mut self, env: &Env, queues: &mut Queues) -> bool {
         match self.make_room(env, queues, EVICTING_MAX) {
             Room::Enough => false,
             Room::Soon => {
@@ -132,9 +132,11 @@ impl Cron {
             }
             Room::None => {
                 // Before replying OOM, check whether CONFIG SET changed limit or policy since the last tick.
-                env.refresh_limits();
+                let limits = env.shared.platform.limits();
+                env.shared.set_eviction_policy(limits.eviction);
+                env.shared.set_memory_limits(&limits);
                 env.shared.count_exactly();
-                self.make_room(env, queues, EVICTING_MAX) == Room::None
+                self.make_room_for(env, queues, 0, limits.memory_bytes_max, EVICTING_MAX) == Room::None
             }
         }
     }
@@ -149,7 +151,7 @@ impl Cron {
     /// Evicts for about `patience` if memory is over the limit. Any remaining excess is evicted in the next
     /// turns.
     pub(crate) fn make_room(&mut self, env: &Env, queues: &mut Queues, patience: Duration) -> Room {
-        self.make_room_for(env, queues, 0, patience)
+        self.make_room_for(env, queues, 0, env.limits.memory_bytes_max, patience)
     }
 
     /// Evicts before a large value is stored; otherwise request and value would both exceed the limit.
@@ -181,15 +183,21 @@ impl Cron {
             return Some(patience_for(longest as u64));
         }
         let bytes = (longest as u64).saturating_sub(replaced);
-        self.make_room_for(env, queues, bytes, patience_for(bytes));
+        self.make_room_for(env, queues, bytes, env.limits.memory_bytes_max, patience_for(bytes));
         None
     }
 
     /// Like [`Cron::make_room`], counting `bytes` that are about to be stored.
     #[inline]
-    fn make_room_for(&mut self, env: &Env, queues: &mut Queues, bytes: u64, patience: Duration) -> Room {
+    fn make_room_for(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        bytes: u64,
+        limit: u64,
+        patience: Duration,
+    ) -> Room {
         self.is_evicting = false;
-        let limit = env.limits.memory_bytes_max;
         if limit == 0 {
             return Room::Enough;
         }

@@ -1,17 +1,19 @@
 //! Requests forwarded by other nodes: run at once, deferred, refused or waiting for their commits.
 
 use super::rows::find;
-use crate::base::{Delivery, IdHasher, KeyLocation, OUT_OF_MEMORY, Owner, ReplyTo, SlabId};
+use crate::admit::{Entrance, NotAdmitted, Source};
+use crate::base::{Delivery, IdHasher, KeyLocation, Owner, ReplyTo, SlabId};
 use crate::partition::Refusal;
 use crate::shared::Reservation;
 use crate::wire::{Frame, RESPONSE_HEADER_BYTES, RequestRef, Route, Scope, SingleKeyRequest, Status, frame};
+use crate::worker::admit::admit_command;
 use crate::worker::fast_path::peer_batch::FRAMES_MAX;
 use crate::worker::peer::links::LinkPeer;
 use crate::worker::{
     Deferred, DeferredCommands, Env, FrameRun, Invocation, Meta, Outcome, PeerLinks, PendingReply, Queues,
     Routes, Worker,
 };
-use commands::{Args, Command, Flags};
+use commands::{Args, Command};
 use protocol::Reply;
 use smallvec::SmallVec;
 use std::collections::hash_map::Entry;
@@ -174,17 +176,19 @@ impl Worker {
             _ => {}
         }
         let started = self.env.now;
-        // The client's node has checked only its own memory.
-        if command.is_some_and(|command| command.flags.has(Flags::DENYOOM))
-            && self.cron.is_out_of_memory(&mut self.env, &mut self.queues)
-        {
-            Reply::new(out, version).error(OUT_OF_MEMORY);
-            return Ok(Outcome::Ready);
-        }
         let Some(command) = command.filter(|_| scope.is_for_node() || !routes.is_empty()) else {
             out.extend_from_slice(b"-ERR a node sent a command that this version does not know\r\n");
             return Ok(Outcome::Ready);
         };
+        let source = Source { entrance: Entrance::Peer, user: None, db };
+        match admit_command(&self.env, &mut self.queues, &mut self.cron, source, command, args) {
+            Ok(()) => {}
+            Err(NotAdmitted::Wait) => return Err(Refusal::NotNow),
+            Err(NotAdmitted::Rejected { error, .. }) => {
+                Reply::new(out, version).error(&error);
+                return Ok(Outcome::Ready);
+            }
+        }
         let meta = Meta { scope, db, version, touch, partitions: &[], locations: &[], deadline: started };
         let call = Invocation { command, args, meta: &meta, reply_to };
         if !self.env.agrees_with_routes(&call, routes) {

@@ -1,5 +1,6 @@
 //! Deferred commands: each is retried, in order, when something has changed, until its deadline.
 
+use crate::admit::{Entrance, Source, pause};
 use crate::base::{CLUSTER_DOWN, Delivery, FENCED, NO_QUORUM, Owner, ReplyTo};
 use crate::partition::locked_out;
 use crate::wire::{Request, Scope};
@@ -175,7 +176,10 @@ impl Env {
             request.scope == Scope::Keys && matches!(reply_to.owner, Owner::Connection(_) | Owner::Call(_));
         let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
         let args = Args::new(&argv);
-        was_missed && is_whole && find(request.scope, args).is_some_and(|it| self.paused(it, args, None))
+        let source = Source { entrance: Entrance::Call, user: None, db: request.db };
+        was_missed
+            && is_whole
+            && find(request.scope, args).is_some_and(|it| pause::holds(self.view(), source, it, args))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Routing of scripts and functions, from the client's node to the primary of their keys.
 
+use crate::admit::script_flags::may_write;
 use crate::base::SlabId;
 use crate::base::script_caller::{self, Callers};
 use crate::execute::{Executed, NodeHost, Runner, ScriptCall};
@@ -10,7 +11,7 @@ use crate::wire::{Route, Scope};
 use crate::worker::client::connection::Connection;
 use crate::worker::multi::Entry;
 use crate::worker::{Env, Invocation, LocalRunner, Queued, Sender};
-use ::scripting::{Flags, Libraries, Refusal as Refused, Script};
+use ::scripting::{Libraries, Refusal as Refused, Script};
 use commands::acl::User;
 use commands::agree::Plan;
 use commands::table::{Group, Scripted};
@@ -112,28 +113,6 @@ impl Env {
     pub(crate) fn any_partition(&self) -> PartitionId {
         let mut all = (0..self.routing.partitions()).map(PartitionId);
         all.find(|id| self.routing.own_primary_epoch(*id).is_some()).unwrap_or(PartitionId(0))
-    }
-
-    /// Whether the script or function of a command has the `no-writes` flag.
-    pub(crate) fn declares_no_writes(&self, command: &Command, args: Args<'_>) -> bool {
-        self.declared_flags(command, args).is_some_and(|flags| flags.contains(Flags::NO_WRITES))
-    }
-
-    /// Whether it declares flags, and `no-writes` is not among them.
-    pub(crate) fn declares_writes(&self, command: &Command, args: Args<'_>) -> bool {
-        may_write(command)
-            && self.declared_flags(command, args).is_some_and(|flags| !flags.contains(Flags::NO_WRITES))
-    }
-
-    fn declared_flags(&self, command: &Command, args: Args<'_>) -> Option<Flags> {
-        let (Run::Script(scripted), Some(arg)) = (command.run, args.get(1)) else { return None };
-        if scripted.is_function() {
-            self.shared.libraries.of(self.index).function(arg).map(|(_, function)| function.flags)
-        } else if scripted.is_by_digest() {
-            self.shared.scripts.get(self.index, arg)?.flags()
-        } else {
-            Script::new(arg).ok().and_then(|script| script.flags())
-        }
     }
 
     /// Validates a script, in Redis's order, and caches it before it is sent anywhere.
@@ -252,9 +231,4 @@ impl ScriptRuns {
 /// The command that takes the script itself instead of its digest.
 pub(crate) fn whole(scripted: Scripted) -> &'static [u8] {
     if scripted.is_read_only() { b"EVAL_RO" } else { b"EVAL" }
-}
-
-/// Whether a command runs a script that may write, whatever its flags say.
-pub(crate) fn may_write(command: &Command) -> bool {
-    matches!(command.run, Run::Script(scripted) if !scripted.is_read_only())
 }

@@ -164,7 +164,7 @@ impl TransactionRunner<'_> {
         let argv: SmallVec<[&[u8]; 16]> = called.argv.iter().collect();
         let (args, mut bytes, mut refused) = (Args::new(&argv), Vec::new(), Vec::new());
         let mut reply = Reply::new(&mut bytes, called.version);
-        let found = script.rules.find(&self.env.shared, script.db, args, &mut refused);
+        let found = script.rules.find(self.env.view(), script.db, args, &mut refused);
         refused.into_iter().for_each(|refused| self.queues.note_denial(self.env, context.reply_to, refused));
         let command = match found {
             Ok(command) => command,

@@ -1,11 +1,13 @@
 //! Commands of callers inside the process, which have no connection.
 
-use crate::base::{Counter, Delivery, OUT_OF_MEMORY, Owner, SlabId, unconfirmed};
+use crate::admit::{Entrance, NotAdmitted, Source};
+use crate::base::{Counter, Delivery, Owner, SlabId, unconfirmed};
 use crate::shared::LARGE_BYTES;
 use crate::wire::Request;
-use crate::worker::{Caller, Clients, Env, Invocation, Outcome, Worker, only_reads};
+use crate::worker::admit::{admit_command, find_command};
+use crate::worker::{Caller, Clients, Invocation, Outcome, Worker, only_reads};
+use commands::Args;
 use commands::acl::without_token;
-use commands::{Args, Command, Flags, Run};
 use protocol::Reply;
 
 impl Worker {
@@ -13,19 +15,20 @@ impl Worker {
     pub(crate) fn run_call(&mut self, call: crate::base::local_call::Call) {
         let argv: Vec<&[u8]> = call.words.iter().collect();
         let args = Args::new(&argv);
-        let command = match self.env.admit_call(&call, args) {
+        let source = Source { entrance: Entrance::Call, user: call.user.as_deref(), db: call.db };
+        let admitted = find_command(&self.env, args, false).and_then(|command| {
+            admit_command(&self.env, &mut self.queues, &mut self.cron, source, command, args)
+                .map(|()| command)
+        });
+        let command = match admitted {
             Ok(command) => command,
-            Err(text) => {
+            Err(NotAdmitted::Wait) => return self.clients.paused_calls.push(call),
+            Err(NotAdmitted::Rejected { error, .. }) => {
                 let mut bytes = Vec::new();
-                Reply::new(&mut bytes, call.version).error(&text);
+                Reply::new(&mut bytes, call.version).error(&error);
                 return (call.respond)(bytes);
             }
         };
-
-        if self.env.paused(command, args, None) {
-            self.clients.paused_calls.push(call);
-            return;
-        }
         let reduced = call.user.as_ref().and_then(|user| without_token(user, call.db, command, args));
         let args = reduced.as_deref().map_or(args, Args::new);
         self.sampler.sample_command(&mut self.env, command, args);
@@ -41,17 +44,7 @@ impl Worker {
         let meta = self.env.new_meta(call.db, call.version);
         let mut out = Vec::new();
         let started = self.env.now;
-        let outcome = if command.flags.has(Flags::DENYOOM)
-            && self.cron.is_out_of_memory(&mut self.env, &mut self.queues)
-        {
-            Reply::new(&mut out, call.version).error(OUT_OF_MEMORY);
-            Outcome::Ready
-        } else if self.env.is_short_of_replicas(call.db, command, args) {
-            Reply::new(&mut out, call.version).error(crate::partition::min_replicas::NO_REPLICAS);
-            Outcome::Ready
-        } else {
-            self.submit(&Invocation { command, args, meta: &meta, reply_to }, &mut out)
-        };
+        let outcome = self.submit(&Invocation { command, args, meta: &meta, reply_to }, &mut out);
         self.env.stat(Counter::Commands, 1);
         self.env.now = self.env.shared.clock.mono();
         let failed = matches!(outcome, Outcome::Ready) && out.first() == Some(&b'-');
@@ -113,33 +106,5 @@ impl Clients {
         if let Some(caller) = self.callers.get_mut(key) {
             (caller.reply, caller.gates) = (reply, gates);
         }
-    }
-}
-
-impl Env {
-    /// Finds the command, and checks whether this caller may run it.
-    fn admit_call(
-        &self,
-        call: &crate::base::local_call::Call,
-        args: Args<'_>,
-    ) -> Result<&'static Command, String> {
-        let command = commands::find(args).map_err(|error| error.to_string())?;
-        if let Some(user) = &call.user {
-            self.check_call(user, call.db, command, args)?;
-            // An HTTP route cannot show that its caller knows the new name.
-            if self.shared.dialect.is_renamed(args.name()) {
-                return Err(format!("NOPERM the '{}' command is hidden by rename-command", command.name));
-            }
-        }
-        if self.shared.is_too_new(command, args) {
-            return Err(crate::base::errors::TOO_NEW.to_owned());
-        }
-        let is_limited = call.user.as_ref().is_some_and(|user| !user.is_unrestricted());
-        if matches!(command.run, Run::Session(_) | Run::Connection(_) | Run::Container)
-            || is_limited && matches!(command.run, Run::Script(_))
-        {
-            return Err("ERR this command needs a connection of its own".to_owned());
-        }
-        Ok(command)
     }
 }
