@@ -12,7 +12,7 @@ use crate::server::rows::{EMPTY, LOADING_STALE_FAST, NOT_AN_INTEGER, OPEN, SYNTA
 use crate::session::{ChannelKind, ReplyMode, Selection, SessionCtx};
 use crate::stores::no_such_store;
 use crate::table::{Categories, Group};
-use crate::{Args, Command, Flags, Properties, Run};
+use crate::{Args, Command, Flags, Properties, Run, Shortcut};
 use protocol::{Reply, Version};
 use std::sync::Arc;
 use stdx::stores::{DEFAULT_STORE, is_store_name};
@@ -60,6 +60,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "ping",
         arity: -1,
+        shortcut: Shortcut::Ping,
         flags: Flags::FAST,
         since: "1.0.0",
         summary: "Returns the server's liveliness response.",

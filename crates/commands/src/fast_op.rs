@@ -4,27 +4,11 @@
 //! partition, the key's location, how to log a change) is known here, so a pipeline of them pays only for the
 //! store and the reply. They behave exactly like the ordinary handlers and share their parts.
 
-use crate::table::{ReadFn, SessionFn, WriteFn};
-use crate::{Access, Command, Run, connection, string};
+use crate::{Access, string};
 use effect::Effect;
 use protocol::Reply;
 use stdx::Wall;
 use store::{Locator, Partition, Wanted};
-
-/// How a command may be run without a context.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FastOp {
-    /// It needs a context.
-    No,
-    /// By [`get`].
-    Get,
-    /// By [`set`].
-    Set,
-    /// By [`get_many`]: every argument after the name is a key.
-    GetMany,
-    /// A PING that is answered with PONG, unless the session is a special one.
-    Ping,
-}
 
 /// What the commands of one client have in common.
 #[derive(Clone, Copy, Debug)]
@@ -35,30 +19,6 @@ pub struct Client {
     pub touch: bool,
     /// The time of its commands.
     pub now: Wall,
-}
-
-impl Command {
-    /// The specialised handler for this command with this argument count.
-    pub fn fast_op(&self, argc: usize) -> FastOp {
-        match self.run {
-            // If the function address is not recognised, the command runs with a context, merely slower.
-            Run::Read(run) if std::ptr::fn_addr_eq(run, string::get::get as ReadFn) && argc == 2 => {
-                FastOp::Get
-            }
-            Run::Write(run) if std::ptr::fn_addr_eq(run, string::set::set as WriteFn) && argc == 3 => {
-                FastOp::Set
-            }
-            Run::Fanout { local: Run::Read(run), .. }
-                if std::ptr::fn_addr_eq(*run, string::many::mget as ReadFn) =>
-            {
-                FastOp::GetMany
-            }
-            Run::Session(run) if std::ptr::fn_addr_eq(run, connection::ping as SessionFn) && argc == 1 => {
-                FastOp::Ping
-            }
-            _ => FastOp::No,
-        }
-    }
 }
 
 /// GET; true if the key was there.

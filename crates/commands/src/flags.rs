@@ -117,9 +117,6 @@ bit_set! {
 bit_set! {
     /// What the server must know about a command besides its flags. COMMAND never shows these.
     Properties(u32) {
-        /// Takes about constant time with the usual few arguments, although its complexity is not O(1). With
-        /// many, it merely ends the batch that shares a clock reading.
-        USUALLY_CONSTANT_TIME,
         /// May wake a blocked client although its group and flags do not imply it.
         WAKES_CLIENTS,
         /// Appends a stream entry. Blocked readers are woken once after a run of such commands.

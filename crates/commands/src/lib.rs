@@ -61,6 +61,5 @@ pub mod transaction;
 
 pub use args::Args;
 pub use context::{Access, Placed, ReadCtx, WriteCtx};
-pub use fast_op::FastOp;
 pub use gather::Gather;
-pub use table::{Command, ConnectionOp, FindError, Flags, Merge, Properties, Run, find, find_row};
+pub use table::{Command, ConnectionOp, FindError, Flags, Merge, Properties, Run, Shortcut, find, find_row};

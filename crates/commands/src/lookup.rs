@@ -37,8 +37,6 @@ impl fmt::Display for FindError {
     }
 }
 
-impl std::error::Error for FindError {}
-
 /// Finds the row for a client's arguments and checks their number.
 #[inline]
 pub fn find(args: Args<'_>) -> Result<&'static Command, FindError> {
@@ -170,22 +168,6 @@ static ROWS: [Command; ROWS_COUNT] = {
     }
     rows
 };
-
-static SINGLE_KEY_FAST: [bool; ROWS_COUNT] = {
-    let mut is_single_key_fast = [false; ROWS_COUNT];
-    let mut row = 0;
-    while row < ROWS_COUNT {
-        is_single_key_fast[row] = ROWS[row].derive_single_key_fast();
-        row += 1;
-    }
-    is_single_key_fast
-};
-
-/// Whether the row at this index of the joined table is a single-key O(1) command.
-#[inline]
-pub(crate) fn is_single_key_fast(index: usize) -> bool {
-    SINGLE_KEY_FAST[index]
-}
 
 /// At most a quarter full, so that a probe rarely looks at a second place.
 const INDEX_SIZE: usize = (ROWS_COUNT * 4).next_power_of_two();

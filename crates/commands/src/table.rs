@@ -51,6 +51,8 @@ pub struct Command {
     pub keys: Keys,
     /// What runs, and what it may touch.
     pub run: Run,
+    /// The shortcut that it may take.
+    pub shortcut: Shortcut,
     /// Rows of its subcommands.
     pub subcommands: &'static [Command],
     /// What the server must know besides the flags.
@@ -80,6 +82,26 @@ pub struct Command {
     pub summary: &'static str,
     /// Command tips of COMMAND INFO.
     pub tips: &'static [&'static str],
+}
+
+/// How a command may run with less work than on the general path.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Shortcut {
+    /// It takes the general path.
+    None,
+    /// In a batch that shares one lock, clock reading and statistics update. For a command with one key, in
+    /// argument 1, that takes about constant time with the usual few arguments.
+    Batch,
+    /// As `Batch`, if it is given only one key.
+    BatchWithOneKey,
+    /// In a batch, by [`crate::fast_op::get`].
+    Get,
+    /// In a batch; without options, by [`crate::fast_op::set`].
+    Set,
+    /// In a batch, by [`crate::fast_op::get_many`]: every argument after the name is a key.
+    GetMany,
+    /// Without an argument it is answered with PONG.
+    Ping,
 }
 
 /// What a command may touch, and the function that does it.
@@ -302,6 +324,7 @@ impl Command {
         tips: &[],
         subcommands: &[],
         run: Run::Container,
+        shortcut: Shortcut::None,
         properties: Properties::NONE,
         permission: Permission::Keys,
         is_secret: |_, _| false,
@@ -409,18 +432,22 @@ impl Command {
         Command { keys: Keys(self.keys.0.get(..1).unwrap_or_default()), ..*self }
     }
 
-    /// Whether this is a single-key O(1) command, with its key in argument 1. Consecutive such commands can
-    /// share one lock, clock reading and statistics update.
+    /// Whether every call has one key, in argument 1, and may run in a batch.
     #[inline]
     pub fn is_single_key_fast(&self) -> bool {
-        crate::lookup::is_single_key_fast(self.index())
+        matches!(self.shortcut, Shortcut::Batch | Shortcut::Get | Shortcut::Set)
     }
 
-    pub(crate) const fn derive_single_key_fast(&self) -> bool {
-        let one_key = matches!(self.keys.0, [KeySpec { first: 1, find: Find::Range { last: 1, .. }, .. }]);
-        one_key
-            && (matches!(self.run, Run::Read(_) | Run::Write(_)) || self.has(Properties::GRANTS_TOKEN))
-            && (matches!(self.complexity.as_bytes(), b"O(1)") || self.has(Properties::USUALLY_CONSTANT_TIME))
+    /// The shortcut that a call with this many arguments may take; never [`Shortcut::BatchWithOneKey`].
+    #[inline]
+    pub fn shortcut_for(&self, argc: usize) -> Shortcut {
+        match self.shortcut {
+            Shortcut::Set if argc != 3 => Shortcut::Batch,
+            Shortcut::Ping if argc != 1 => Shortcut::None,
+            Shortcut::BatchWithOneKey if argc == 2 => Shortcut::Batch,
+            Shortcut::BatchWithOneKey => Shortcut::None,
+            shortcut => shortcut,
+        }
     }
 
     /// Whether these arguments allow it to block, or are wrong about that.

@@ -169,3 +169,23 @@ fn whole_families_have_their_properties() {
         assert_eq!(row.has(Properties::DEBUG), name.starts_with("debug"), "{name}");
     }
 }
+
+#[test]
+fn a_row_with_a_shortcut_has_the_keys_and_handler_that_batches_assume() {
+    use commands::{Args, Properties, Run, Shortcut};
+    for row in commands::table::all().iter().filter(|row| row.shortcut != Shortcut::None) {
+        let argc = if row.shortcut == Shortcut::BatchWithOneKey { 2 } else { 8 };
+        let argv = vec![&b"1"[..]; argc];
+        let has_one_key = row.key_positions(Args::new(&argv)).eq([1]);
+        let is_plain = matches!(row.run, Run::Read(_) | Run::Write(_)) || row.has(Properties::GRANTS_TOKEN);
+        let fits = match row.shortcut {
+            Shortcut::None | Shortcut::Batch => has_one_key && is_plain,
+            Shortcut::BatchWithOneKey => has_one_key && matches!(row.run, Run::Fanout { .. }),
+            Shortcut::Get => row.name == "get",
+            Shortcut::Set => row.name == "set",
+            Shortcut::GetMany => row.name == "mget",
+            Shortcut::Ping => row.name == "ping",
+        };
+        assert!(fits, "{} cannot take {:?}", row.name, row.shortcut);
+    }
+}

@@ -4,13 +4,14 @@ use super::{READS, ROW, bit_offset};
 use crate::error::{CommandError, Outcome, answer_integer};
 use crate::string::{INTEGER_TEXT_BYTES_MAX, string_of};
 use crate::table::{KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
+use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut, WriteCtx};
 use effect::Effect;
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "setbit",
         arity: 4,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::DENYOOM),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),
         since: "2.2.0",
@@ -22,6 +23,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "getbit",
         arity: 3,
+        shortcut: Shortcut::Batch,
         flags: Flags::READONLY.with(Flags::FAST),
         keys: READS,
         since: "2.2.0",

@@ -2,7 +2,7 @@
 
 use super::{BLOOM_ROW, NOT_FOUND, READING, any, existing};
 use crate::error::{CommandError, Outcome, answer, answer_integer};
-use crate::{Args, Command, ReadCtx, Run};
+use crate::{Args, Command, ReadCtx, Run, Shortcut};
 use protocol::Reply;
 use store::bloom::BloomFilter;
 use store::{Filter, FilterKind};
@@ -29,6 +29,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "bf.card",
         arity: 2,
+        shortcut: Shortcut::Batch,
         flags: READING,
         since: "2.4.4",
         complexity: "O(1)",
@@ -39,6 +40,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "bf.info",
         arity: -2,
+        shortcut: Shortcut::Batch,
         flags: READING,
         complexity: "O(1)",
         summary: "Returns information about a Bloom Filter",

@@ -2,7 +2,7 @@
 
 use super::{ADDING, ADDS, Adding, BLOOM_ROW, NOT_FOUND, add, check_free, create, filter_of, is_there};
 use crate::error::{CommandError, Outcome, answer};
-use crate::{Args, Command, Run, WriteCtx};
+use crate::{Args, Command, Run, Shortcut, WriteCtx};
 use protocol::Reply;
 use store::bloom::{BloomConfig, EXPANSION_MAX};
 use store::{Added, Filter, FilterKind};
@@ -11,6 +11,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "bf.reserve",
         arity: -4,
+        shortcut: Shortcut::Batch,
         flags: ADDING,
         keys: ADDS,
         complexity: "O(1)",

@@ -2,7 +2,7 @@
 
 use super::{CUCKOO_ROW, READING, any, existing};
 use crate::error::{Outcome, answer};
-use crate::{Args, Command, ReadCtx, Run};
+use crate::{Args, Command, ReadCtx, Run, Shortcut};
 use protocol::Reply;
 use store::cuckoo::{self, CuckooFilter};
 use store::{Filter, FilterKind};
@@ -38,6 +38,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "cf.info",
         arity: 2,
+        shortcut: Shortcut::Batch,
         flags: READING,
         complexity: "O(1)",
         summary: "Returns information about a Cuckoo Filter",

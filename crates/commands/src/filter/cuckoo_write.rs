@@ -5,7 +5,7 @@ use super::{
 };
 use crate::error::{CommandError, Outcome, answer};
 use crate::table::{KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Run, WriteCtx};
+use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
 use protocol::{Reply, Version};
 use store::cuckoo::{CuckooConfig, SUB_FILTERS_MAX};
 use store::{Added, Filter, FilterKind};
@@ -14,6 +14,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "cf.reserve",
         arity: -3,
+        shortcut: Shortcut::Batch,
         flags: ADDING,
         keys: ADDS,
         complexity: "O(1)",

@@ -5,7 +5,7 @@ use super::ROW;
 use crate::error::{CommandError, Outcome, answer_integer, integer};
 use crate::string::{Unit, signed};
 use crate::table::{KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Run, WriteCtx};
+use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
 use effect::Effect;
 use protocol::Reply;
 use stdx::Wall;
@@ -22,6 +22,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "expire",
         arity: -3,
+        shortcut: Shortcut::Batch,
         since: "1.0.0",
         summary: "Sets the expiration time of a key in seconds.",
         run: Run::Write(expire),
@@ -30,6 +31,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "pexpire",
         arity: -3,
+        shortcut: Shortcut::Batch,
         since: "2.6.0",
         summary: "Sets the expiration time of a key in milliseconds.",
         run: Run::Write(pexpire),
@@ -38,6 +40,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "expireat",
         arity: -3,
+        shortcut: Shortcut::Batch,
         since: "1.2.0",
         summary: "Sets the expiration time of a key to a Unix timestamp.",
         run: Run::Write(expireat),
@@ -46,6 +49,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "pexpireat",
         arity: -3,
+        shortcut: Shortcut::Batch,
         since: "2.6.0",
         summary: "Sets the expiration time of a key to a Unix milliseconds timestamp.",
         run: Run::Write(pexpireat),
@@ -54,6 +58,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "persist",
         arity: 2,
+        shortcut: Shortcut::Batch,
         since: "2.2.0",
         summary: "Removes the expiration time of a key.",
         run: Run::Write(persist),

@@ -2,13 +2,14 @@
 
 use super::ROW;
 use crate::table::{KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Merge, ReadCtx, Run, WriteCtx};
+use crate::{Args, Command, Flags, Merge, ReadCtx, Run, Shortcut, WriteCtx};
 use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "del",
         arity: -2,
+        shortcut: Shortcut::BatchWithOneKey,
         flags: Flags::WRITE,
         keys: Keys(&[KeySpec::from(1, 1, KeyFlags::RM.with(KeyFlags::DELETE))]),
         since: "1.0.0",
@@ -24,6 +25,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "unlink",
         arity: -2,
+        shortcut: Shortcut::BatchWithOneKey,
         flags: Flags::WRITE.with(Flags::FAST),
         keys: Keys(&[KeySpec::from(1, 1, KeyFlags::RM.with(KeyFlags::DELETE))]),
         since: "4.0.0",
@@ -38,6 +40,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "exists",
         arity: -2,
+        shortcut: Shortcut::BatchWithOneKey,
         flags: Flags::READONLY.with(Flags::FAST),
         keys: Keys(&[KeySpec::from(1, 1, KeyFlags::RO)]),
         since: "1.0.0",
@@ -50,6 +53,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "touch",
         arity: -2,
+        shortcut: Shortcut::BatchWithOneKey,
         flags: Flags::READONLY.with(Flags::FAST),
         keys: Keys(&[KeySpec::from(1, 1, KeyFlags::RO)]),
         since: "3.2.1",
@@ -63,6 +67,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "type",
         arity: 2,
+        shortcut: Shortcut::Batch,
         flags: Flags::READONLY.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO)]),
         since: "1.0.0",

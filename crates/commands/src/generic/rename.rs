@@ -7,7 +7,7 @@ use crate::acl::Permission;
 use crate::error::{CommandError, Outcome, answer, answer_integer, copies, integer};
 use crate::string::INTEGER_TEXT_BYTES_MAX;
 use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
+use crate::{Args, Command, Flags, Properties, Run, Shortcut, WriteCtx};
 use effect::{Cause, Effect, Kind};
 use protocol::Reply;
 use stdx::Wall;
@@ -65,6 +65,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "move",
         arity: 3,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),
         since: "1.0.0",

@@ -3,7 +3,7 @@
 use super::ROW;
 use crate::string::signed;
 use crate::table::{KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, ReadCtx, Run};
+use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut};
 use protocol::Reply;
 
 /// What the rows of this file share, unless a row says otherwise.
@@ -18,6 +18,7 @@ const BASE: Command = Command {
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "ttl",
+        shortcut: Shortcut::Batch,
         since: "1.0.0",
         summary: "Returns the expiration time in seconds of a key.",
         tips: &["nondeterministic_output"],
@@ -26,6 +27,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "pttl",
+        shortcut: Shortcut::Batch,
         since: "2.6.0",
         summary: "Returns the expiration time in milliseconds of a key.",
         tips: &["nondeterministic_output"],
@@ -34,6 +36,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "expiretime",
+        shortcut: Shortcut::Batch,
         since: "7.0.0",
         summary: "Returns the expiration time of a key as a Unix timestamp.",
         run: Run::Read(expiretime),
@@ -41,6 +44,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "pexpiretime",
+        shortcut: Shortcut::Batch,
         since: "7.0.0",
         summary: "Returns the expiration time of a key as a Unix milliseconds timestamp.",
         run: Run::Read(pexpiretime),

@@ -6,7 +6,7 @@ use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::sorted_set::add::{Conditions, add};
 use crate::sorted_set::{Scored, sorted_set_of};
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
+use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut, WriteCtx};
 use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -25,6 +25,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "geodist",
         arity: -4,
+        shortcut: Shortcut::Batch,
         complexity: "O(1)",
         summary: "Returns the distance between two members of a geospatial index.",
         run: Run::Read(|ctx, args, reply| answer(show_distance(ctx, args, reply), reply)),

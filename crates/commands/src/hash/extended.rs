@@ -8,7 +8,7 @@ use crate::distinct::distinct;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::string::Unit;
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
+use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
 use effect::{Effect, Kind};
 use protocol::Reply;
 use smallvec::SmallVec;
@@ -21,13 +21,13 @@ const BASE: Command = Command {
     since: "8.0.0",
     complexity: "O(N) where N is the number of specified fields",
     event: EventRule::TAKES.per_effect(|_, effect| Some(event_of(effect))),
-    properties: Properties::USUALLY_CONSTANT_TIME,
     ..ROW
 };
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "hgetex",
+        shortcut: Shortcut::Batch,
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))
             .noted("RW and UPDATE because it changes the TTL")]),
         summary: "Returns the values of fields of a hash, and sets or removes their expiration time.",
@@ -37,6 +37,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "hsetex",
         arity: -6,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE))]),
         summary: "Sets the values and the expiration time of fields of a hash.",
@@ -46,6 +47,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "hgetdel",
+        shortcut: Shortcut::Batch,
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::DELETE))]),
         summary: "Returns the values of fields of a hash and deletes them.",
         run: Run::Write(|ctx, args, reply| answer(hgetdel(ctx, args, reply), reply)),

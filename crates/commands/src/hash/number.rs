@@ -3,7 +3,7 @@
 use super::{ROW, hash_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
 use crate::table::{KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Run, WriteCtx};
+use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
 use effect::Kind;
 use protocol::{FloatError, Reply};
 use stdx::Wall;
@@ -12,6 +12,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "hincrby",
         arity: 4,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),
         since: "2.0.0",
@@ -23,6 +24,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "hincrbyfloat",
         arity: 4,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),
         since: "2.6.0",

@@ -4,7 +4,7 @@ use super::{ROW, hash_of};
 use crate::error::{Outcome, answer, answer_integer};
 use crate::generic::scan::{Scanned, parse_cursor, parse_options, reply_scan};
 use crate::table::{KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Properties, ReadCtx, Run, glob};
+use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut, glob};
 use protocol::Reply;
 
 /// What the rows of this file share, unless a row says otherwise.
@@ -19,6 +19,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "hget",
         arity: 3,
+        shortcut: Shortcut::Batch,
         complexity: "O(1)",
         summary: "Returns the value of a field in a hash.",
         run: Run::Read(hget),
@@ -27,9 +28,9 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "hmget",
         arity: -3,
+        shortcut: Shortcut::Batch,
         complexity: "O(N) where N is the number of fields being requested.",
         summary: "Returns the values of all fields in a hash.",
-        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Read(hmget),
         ..BASE
     },
@@ -66,6 +67,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "hlen",
         arity: 2,
+        shortcut: Shortcut::Batch,
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO)]),
         complexity: "O(1)",
         summary: "Returns the number of fields in a hash.",
@@ -75,6 +77,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "hexists",
         arity: 3,
+        shortcut: Shortcut::Batch,
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO)]),
         complexity: "O(1)",
         summary: "Determines whether a field exists in a hash.",
@@ -84,6 +87,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "hstrlen",
         arity: 3,
+        shortcut: Shortcut::Batch,
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO)]),
         since: "3.2.0",
         complexity: "O(1)",

@@ -4,7 +4,7 @@ use super::{ROW, hash_of};
 use crate::distinct::distinct;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys, Stores};
-use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
+use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
 use effect::Kind;
 use protocol::Reply;
 
@@ -12,12 +12,12 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "hset",
         arity: -4,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE))]),
         since: "2.0.0",
         complexity: "O(1) for each field/value pair added, so O(N) to add N field/value pairs when the command is called with multiple field/value pairs.",
         summary: "Creates or modifies the value of a field in a hash.",
-        properties: Properties::USUALLY_CONSTANT_TIME,
         stores: |args| if args.len().is_multiple_of(2) { Stores::UnlessWrongType } else { Stores::Perhaps },
         run: Run::Write(|ctx, args, reply| answer_integer(set_fields(ctx, args, "hset"), reply)),
         ..ROW
@@ -25,19 +25,20 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "hmset",
         arity: -4,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE))]),
         since: "2.0.0",
         complexity: "O(N) where N is the number of fields being set.",
         summary: "Sets the values of multiple fields.",
         event: EventRule::OWN.named("hset"),
-        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(hmset),
         ..ROW
     },
     Command {
         name: "hsetnx",
         arity: 4,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::INSERT))]),
         since: "2.0.0",
@@ -50,13 +51,13 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "hdel",
         arity: -3,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::DELETE))]),
         since: "2.0.0",
         complexity: "O(N) where N is the number of fields to be removed.",
         summary: "Deletes one or more fields and their values from a hash. Deletes the hash if no fields remain.",
         event: EventRule::TAKES,
-        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(|ctx, args, reply| answer_integer(delete_fields(ctx, args), reply)),
         ..ROW
     },

@@ -6,7 +6,7 @@ use super::{ROW, sketch_of};
 use crate::error::{Outcome, answer, answer_integer};
 use crate::string::INTEGER_TEXT_BYTES_MAX;
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
+use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
 use effect::Effect;
 use protocol::Reply;
 use stdx::Wall;
@@ -15,11 +15,11 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "pfadd",
         arity: -2,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::INSERT))]),
         complexity: "O(1) to add every element.",
         summary: "Adds elements to a HyperLogLog key. Creates the key if it doesn't exist.",
-        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(|ctx, args, reply| answer_integer(add(ctx, args).map(i64::from), reply)),
         ..ROW
     },

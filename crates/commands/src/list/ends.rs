@@ -5,7 +5,7 @@ use crate::blocking::PopFirst;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::events::{adds, list_event};
 use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys, Stores};
-use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
+use crate::{Args, Command, Flags, Properties, Run, Shortcut, WriteCtx};
 use effect::Effect;
 use protocol::Reply;
 use store::ListRef;
@@ -16,7 +16,6 @@ const PUSH: Command = Command {
     keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::INSERT))]),
     complexity: "O(1) for each element added, so O(N) to add N elements when the command is called \
         with multiple arguments.",
-    properties: Properties::USUALLY_CONSTANT_TIME,
     ..ROW
 };
 
@@ -26,13 +25,13 @@ const POP: Command = Command {
     keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::DELETE))]),
     since: "1.0.0",
     complexity: "O(N) where N is the number of elements returned",
-    properties: Properties::USUALLY_CONSTANT_TIME,
     ..ROW
 };
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "lpush",
+        shortcut: Shortcut::Batch,
         properties: PUSH.properties.with(Properties::PUSHES_LEFT),
         since: "1.0.0",
         summary: "Prepends one or more elements to a list. Creates the key if it doesn't exist.",
@@ -42,6 +41,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "rpush",
+        shortcut: Shortcut::Batch,
         properties: PUSH.properties.with(Properties::PUSHES_RIGHT),
         since: "1.0.0",
         summary: "Appends one or more elements to a list. Creates the key if it doesn't exist.",
@@ -51,6 +51,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "lpushx",
+        shortcut: Shortcut::Batch,
         properties: PUSH.properties.with(Properties::PUSHES_LEFT),
         since: "2.2.0",
         summary: "Prepends one or more elements to a list only when the list exists.",
@@ -60,6 +61,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "rpushx",
+        shortcut: Shortcut::Batch,
         properties: PUSH.properties.with(Properties::PUSHES_RIGHT),
         since: "2.2.0",
         summary: "Appends an element to a list only when the list exists.",
@@ -69,6 +71,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "lpop",
+        shortcut: Shortcut::Batch,
         summary: "Returns the first elements in a list after removing it. Deletes the list if the last \
             element was popped.",
         run: Run::Write(lpop),
@@ -76,6 +79,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "rpop",
+        shortcut: Shortcut::Batch,
         summary: "Returns and removes the last elements of a list. Deletes the list if the last element \
             was popped.",
         run: Run::Write(rpop),

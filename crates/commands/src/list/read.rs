@@ -4,7 +4,7 @@
 use super::{ROW, list_of, range};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
 use crate::table::{KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, ReadCtx, Run};
+use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut};
 use protocol::Reply;
 use store::ListRef;
 
@@ -12,6 +12,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "llen",
         arity: 2,
+        shortcut: Shortcut::Batch,
         flags: Flags::READONLY.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO)]),
         since: "1.0.0",

@@ -4,7 +4,7 @@ use super::{ROW, set_of};
 use crate::error::{CommandError, Outcome, answer};
 use crate::sample::{Sample, count_of, places};
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Properties, ReadCtx, Run, WriteCtx};
+use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut, WriteCtx};
 use effect::Kind;
 use protocol::Reply;
 use std::collections::HashSet;
@@ -15,19 +15,20 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "srandmember",
         arity: -2,
+        shortcut: Shortcut::Batch,
         flags: Flags::READONLY,
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS))]),
         since: "1.0.0",
         complexity: "Without the count argument O(1), otherwise O(N) where N is the absolute value of the passed count.",
         summary: "Gets one or multiple random members from a set.",
         tips: &["nondeterministic_output"],
-        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Read(srandmember),
         ..ROW
     },
     Command {
         name: "spop",
         arity: -2,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::DELETE))]),
         since: "1.0.0",
@@ -35,7 +36,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Returns one or more random members from a set after removing them. Deletes the set if the last member was popped.",
         tips: &["nondeterministic_output"],
         event: EventRule::TAKES,
-        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(spop),
         ..ROW
     },

@@ -4,7 +4,7 @@ use super::{ROW, set_of};
 use crate::error::{Outcome, answer, answer_integer};
 use crate::generic::scan::{Scanned, parse_cursor, parse_options, reply_scan};
 use crate::table::{KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Properties, ReadCtx, Run, glob};
+use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut, glob};
 use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -23,6 +23,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "sismember",
         arity: 3,
+        shortcut: Shortcut::Batch,
         flags: Flags::READONLY.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO)]),
         since: "1.0.0",
@@ -34,18 +35,19 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "smismember",
         arity: -3,
+        shortcut: Shortcut::Batch,
         flags: Flags::READONLY.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS))]),
         since: "6.2.0",
         complexity: "O(N) where N is the number of elements being checked for membership",
         summary: "Determines whether multiple members belong to a set.",
-        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Read(smismember),
         ..ROW
     },
     Command {
         name: "scard",
         arity: 2,
+        shortcut: Shortcut::Batch,
         flags: Flags::READONLY.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO)]),
         since: "1.0.0",

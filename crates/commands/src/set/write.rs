@@ -5,32 +5,32 @@ use crate::distinct::distinct;
 use crate::error::{Outcome, answer_integer};
 use crate::events::adds;
 use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
+use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
 use effect::Kind;
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "sadd",
         arity: -3,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::INSERT))]),
         since: "1.0.0",
         complexity: "O(1) for each element added, so O(N) to add N elements when the command is called with multiple arguments.",
         summary: "Adds one or more members to a set. Creates the key if it doesn't exist.",
-        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(|ctx, args, reply| answer_integer(add(ctx, args), reply)),
         ..ROW
     },
     Command {
         name: "srem",
         arity: -3,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::DELETE))]),
         since: "1.0.0",
         complexity: "O(N) where N is the number of members to be removed.",
         summary: "Removes one or more members from a set. Deletes the set if the last member was removed.",
         event: EventRule::TAKES,
-        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(|ctx, args, reply| answer_integer(remove(ctx, args), reply)),
         ..ROW
     },

@@ -5,7 +5,7 @@
 use super::{ROW, Scored, put_scored, sorted_set_of};
 use crate::error::{CommandError, Outcome, answer};
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
+use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
 use protocol::Reply;
 use smallvec::SmallVec;
 use std::collections::HashMap;
@@ -15,26 +15,26 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "zadd",
         arity: -4,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE))]),
         since: "1.2.0",
         complexity: "O(log(N)) for each item added, where N is the number of elements in the sorted set.",
         summary: "Adds one or more members to a sorted set, or updates their scores. Creates the key if it doesn't exist.",
         event: EventRule::OWN.computed(zadd_event),
-        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(|ctx, args, reply| answer(run(ctx, args, false, reply), reply)),
         ..ROW
     },
     Command {
         name: "zincrby",
         arity: 4,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),
         since: "1.2.0",
         complexity: "O(log(N)) where N is the number of elements in the sorted set.",
         summary: "Increments the score of a member in a sorted set.",
         event: EventRule::OWN.named("zincr"),
-        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(|ctx, args, reply| answer(run(ctx, args, true, reply), reply)),
         ..ROW
     },

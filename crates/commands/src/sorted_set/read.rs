@@ -5,7 +5,7 @@ use super::{ROW, sorted_set_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::generic::scan::{Scanned, parse_cursor, parse_options, reply_scan};
 use crate::table::{KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Properties, ReadCtx, Run, glob};
+use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut, glob};
 use protocol::{Reply, format_double, format_long_double};
 
 /// What the rows of this file share, unless a row says otherwise.
@@ -15,6 +15,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "zcard",
         arity: 2,
+        shortcut: Shortcut::Batch,
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO)]),
         since: "1.2.0",
         complexity: "O(1)",
@@ -25,6 +26,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "zscore",
         arity: 3,
+        shortcut: Shortcut::Batch,
         since: "1.2.0",
         complexity: "O(1)",
         summary: "Returns the score of a member in a sorted set.",
@@ -34,30 +36,30 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "zmscore",
         arity: -3,
+        shortcut: Shortcut::Batch,
         since: "6.2.0",
         complexity: "O(N) where N is the number of members being requested.",
         summary: "Returns the score of one or more members in a sorted set.",
-        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Read(zmscore),
         ..BASE
     },
     Command {
         name: "zrank",
         arity: -3,
+        shortcut: Shortcut::Batch,
         since: "2.0.0",
         complexity: "O(log(N))",
         summary: "Returns the index of a member in a sorted set ordered by ascending scores.",
-        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Read(|ctx, args, reply| answer(rank(ctx, args, "zrank", reply), reply)),
         ..BASE
     },
     Command {
         name: "zrevrank",
         arity: -3,
+        shortcut: Shortcut::Batch,
         since: "2.0.0",
         complexity: "O(log(N))",
         summary: "Returns the index of a member in a sorted set ordered by descending scores.",
-        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Read(|ctx, args, reply| answer(rank(ctx, args, "zrevrank", reply), reply)),
         ..BASE
     },

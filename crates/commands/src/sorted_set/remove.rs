@@ -6,7 +6,7 @@ use crate::blocking::PopFirst;
 use crate::distinct::distinct;
 use crate::error::{CommandError, Outcome, answer, answer_integer, at_least};
 use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
+use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
 use effect::{Effect, Kind};
 use protocol::{Reply, Version};
 use std::ops::Range;
@@ -16,13 +16,13 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "zrem",
         arity: -3,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::DELETE))]),
         since: "1.2.0",
         complexity: "O(M*log(N)) with N being the number of elements in the sorted set and M the number of elements to be removed.",
         summary: "Removes one or more members from a sorted set. Deletes the sorted set if all members were removed.",
         event: EventRule::TAKES,
-        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(|ctx, args, reply| answer_integer(remove(ctx, args), reply)),
         ..ROW
     },
@@ -52,17 +52,17 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "zpopmin",
+        shortcut: Shortcut::Batch,
         summary: "Returns the lowest-scoring members from a sorted set after removing them. Deletes the sorted set if the last member was popped.",
         event: EventRule::TAKES,
-        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(|ctx, args, reply| answer(pop(ctx, args, End::Lowest, reply), reply)),
         ..POP
     },
     Command {
         name: "zpopmax",
+        shortcut: Shortcut::Batch,
         summary: "Returns the highest-scoring members from a sorted set after removing them. Deletes the sorted set if the last member was popped.",
         event: EventRule::TAKES,
-        properties: Properties::USUALLY_CONSTANT_TIME,
         run: Run::Write(|ctx, args, reply| answer(pop(ctx, args, End::Highest, reply), reply)),
         ..POP
     },

@@ -3,7 +3,7 @@
 use super::{ROW, change, ids, stream_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
 use crate::table::{KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Run, WriteCtx};
+use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
 use effect::{Items, StreamChange, StreamId};
 use protocol::Reply;
 
@@ -22,6 +22,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "xsetid",
         arity: -3,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE))]),
         since: "5.0.0",

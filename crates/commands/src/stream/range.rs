@@ -3,13 +3,14 @@
 use super::{ROW, ids, reply_entries, stream_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
 use crate::table::{KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, ReadCtx, Run};
+use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut};
 use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "xlen",
         arity: 2,
+        shortcut: Shortcut::Batch,
         flags: Flags::READONLY.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO)]),
         since: "5.0.0",

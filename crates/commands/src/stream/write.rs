@@ -6,7 +6,7 @@ use super::references::{References, trim_acked, trim_with_pending};
 use super::{ROW, change, reply_id, stream_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
+use crate::{Args, Command, Flags, Properties, Run, Shortcut, WriteCtx};
 use effect::{Elements, StreamChange, StreamId};
 use protocol::Reply;
 use store::{Stream, Trim};
@@ -18,6 +18,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "xadd",
         arity: -5,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE))
             .noted("UPDATE instead of INSERT because of the optional trimming feature")]),
@@ -25,7 +26,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1) when adding a new entry, O(N) when trimming where N being the number of entries evicted.",
         summary: "Appends a new message to a stream. Creates the key if it doesn't exist.",
         tips: &["nondeterministic_output"],
-        properties: Properties::USUALLY_CONSTANT_TIME.with(Properties::APPENDS_ENTRY),
+        properties: Properties::APPENDS_ENTRY,
         run: Run::Write(|ctx, args, reply| answer(add(ctx, args, reply), reply)),
         ..BASE
     },

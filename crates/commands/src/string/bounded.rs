@@ -4,7 +4,7 @@ use super::number::integer_of;
 use super::{INTEGER_TEXT_BYTES_MAX, ROW, Unit, string_of};
 use crate::error::{CommandError, Outcome, answer, reply_numbers};
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Run, WriteCtx};
+use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
 use effect::Effect;
 use protocol::{FloatCounter, Reply, Version, parse_i64};
 use stdx::Wall;
@@ -12,6 +12,7 @@ use stdx::Wall;
 pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "increx",
     arity: -2,
+    shortcut: Shortcut::Batch,
     flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
     keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),
     since: "8.8.0",

@@ -5,7 +5,7 @@ use super::{INTEGER_TEXT_BYTES_MAX, ROW, Unit, string_of};
 use crate::attributes::AttributeOptions;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::table::{Blocking, EventRule, KeyFlags, KeySpec, Keys, Permission, Wait};
-use crate::{Args, Command, Flags, Properties, ReadCtx, Run, WriteCtx};
+use crate::{Args, Command, Flags, Properties, ReadCtx, Run, Shortcut, WriteCtx};
 use protocol::Reply;
 use std::time::Duration;
 use store::EntryRef;
@@ -27,6 +27,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "cache.get",
         arity: -2,
+        shortcut: Shortcut::Batch,
         flags: Flags::READONLY.with(Flags::BLOCKING).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS))]),
         summary: "Returns a cached string and its state, and to one client the token to fill it.",
@@ -39,6 +40,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "cache.fill",
         arity: -4,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::DENYOOM),
         summary: "Sets a string, unless its key was written or invalidated since the token was given.",
         event: EventRule { sets_ttl: true, ..EventRule::OWN.named("set") },
@@ -48,6 +50,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "cache.release",
         arity: 3,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::FAST),
         summary: "Gives a token back, so that another client can fill the key.",
         run: Run::Write(release),

@@ -3,7 +3,7 @@
 use super::{INTEGER_TEXT_BYTES_MAX, ROW, string_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::table::{KeyFlags, KeySpec, Keys, Permission};
-use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
+use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut, WriteCtx};
 use protocol::Reply;
 use store::EntryRef;
 
@@ -11,6 +11,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "delifeq",
         arity: 3,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RM.with(KeyFlags::DELETE))]),
         since: "9.0.0",

@@ -3,7 +3,7 @@
 use super::{ROW, Unit, reply_string};
 use crate::error::{CommandError, Outcome, answer};
 use crate::table::{KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
+use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut, WriteCtx};
 use effect::Effect;
 use protocol::Reply;
 use store::EntryRef;
@@ -12,6 +12,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "get",
         arity: 2,
+        shortcut: Shortcut::Get,
         flags: Flags::READONLY.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO.with(KeyFlags::ACCESS))]),
         since: "1.0.0",
@@ -23,6 +24,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "getdel",
         arity: 2,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::DELETE))]),
         since: "6.2.0",
@@ -34,6 +36,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "getex",
         arity: -2,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))
             .noted("RW and UPDATE because it changes the TTL")]),

@@ -4,7 +4,7 @@
 use super::{ROW, reply_string};
 use crate::error::{CommandError, Outcome, answer_integer};
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys, Stores};
-use crate::{Args, Command, Flags, Merge, ReadCtx, Run, WriteCtx};
+use crate::{Args, Command, Flags, Merge, ReadCtx, Run, Shortcut, WriteCtx};
 use protocol::Reply;
 use store::EntryRef;
 
@@ -12,6 +12,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "mget",
         arity: -2,
+        shortcut: Shortcut::GetMany,
         flags: Flags::READONLY.with(Flags::FAST),
         keys: Keys(&[KeySpec::from(1, 1, KeyFlags::RO.with(KeyFlags::ACCESS))]),
         since: "1.0.0",

@@ -3,7 +3,7 @@
 use super::{INTEGER_TEXT_BYTES_MAX, ROW, string_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Run, WriteCtx};
+use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
 use protocol::{FloatError, Reply};
 use store::EntryRef;
 
@@ -20,6 +20,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "incr",
         arity: 2,
+        shortcut: Shortcut::Batch,
         summary: "Increments the integer value of a key by one. Uses 0 as initial value if the key \
             doesn't exist.",
         event: EventRule::OWN.named("incrby"),
@@ -29,6 +30,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "decr",
         arity: 2,
+        shortcut: Shortcut::Batch,
         summary: "Decrements the integer value of a key by one. Uses 0 as initial value if the key \
             doesn't exist.",
         event: EventRule::OWN.named("incrby"),
@@ -38,6 +40,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "incrby",
         arity: 3,
+        shortcut: Shortcut::Batch,
         summary: "Increments the integer value of a key by a number. Uses 0 as initial value if the key \
             doesn't exist.",
         run: Run::Write(incrby),
@@ -46,6 +49,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "decrby",
         arity: 3,
+        shortcut: Shortcut::Batch,
         summary: "Decrements a number from the integer value of a key. Uses 0 as initial value if the \
             key doesn't exist.",
         event: EventRule::OWN.named("incrby"),
@@ -55,6 +59,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "incrbyfloat",
         arity: 3,
+        shortcut: Shortcut::Batch,
         since: "2.6.0",
         summary: "Increment the floating point value of a key by a number. Uses 0 as initial value if \
             the key doesn't exist.",

@@ -3,7 +3,7 @@
 use super::{INTEGER_TEXT_BYTES_MAX, ROW, check_length, string_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
 use crate::table::{KeyFlags, KeySpec, Keys, Stores};
-use crate::{Args, Command, Flags, Properties, ReadCtx, Run, WriteCtx};
+use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut, WriteCtx};
 use effect::Effect;
 use protocol::Reply;
 
@@ -11,6 +11,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "append",
         arity: 3,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::INSERT))]),
         since: "2.0.0",
@@ -18,7 +19,6 @@ pub(crate) const COMMANDS: &[Command] = &[
             and the already present value is of any size, since the dynamic string library used by \
             Redis will double the free space available on every reallocation.",
         summary: "Appends a string to the value of a key. Creates the key if it doesn't exist.",
-        properties: Properties::USUALLY_CONSTANT_TIME,
         stores: |_| Stores::UnlessWrongType,
         run: Run::Write(append),
         ..ROW
@@ -26,6 +26,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "strlen",
         arity: 2,
+        shortcut: Shortcut::Batch,
         flags: Flags::READONLY.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RO)]),
         since: "2.2.0",

@@ -5,7 +5,7 @@ use super::{ROW, Unit, reply_string};
 use crate::attributes::AttributeOptions;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys, Permission, Stores};
-use crate::{Args, Command, Flags, Run, WriteCtx};
+use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
 use effect::Effect;
 use protocol::Reply;
 use stdx::Wall;
@@ -19,6 +19,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "set",
         arity: -3,
+        shortcut: Shortcut::Set,
         keys: Keys(&[KeySpec::at(
             1,
             KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE).with(KeyFlags::VARIABLE_FLAGS),
@@ -35,6 +36,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "setnx",
         arity: 3,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::OW.with(KeyFlags::INSERT))]),
         summary: "Set the string value of a key only when the key doesn't exist.",
@@ -45,6 +47,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "setex",
         arity: 4,
+        shortcut: Shortcut::Batch,
         keys: Keys(&[KeySpec::at(1, KeyFlags::OW.with(KeyFlags::UPDATE))]),
         since: "2.0.0",
         summary: "Sets the string value and expiration time of a key. Creates the key if it doesn't exist.",
@@ -56,6 +59,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "psetex",
         arity: 4,
+        shortcut: Shortcut::Batch,
         keys: Keys(&[KeySpec::at(1, KeyFlags::OW.with(KeyFlags::UPDATE))]),
         since: "2.6.0",
         summary: "Sets both string value and expiration time in milliseconds of a key. The key is \
@@ -68,6 +72,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "getset",
         arity: 3,
+        shortcut: Shortcut::Batch,
         flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),
         summary: "Returns the previous string value of a key after setting it to a new value.",

@@ -7,12 +7,13 @@ use super::ROW;
 use super::number::integer_of;
 use crate::error::{CommandError, Outcome, answer, integer, reply_numbers};
 use crate::table::{KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Run, WriteCtx};
+use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
 use stdx::Wall;
 
 pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "cl.throttle",
     arity: -5,
+    shortcut: Shortcut::Batch,
     flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
     keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),
     since: "0.1.0",

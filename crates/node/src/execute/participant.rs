@@ -196,7 +196,7 @@ impl Executor<'_> {
         let args = Args::new(argv);
         step.is_write = command.flags.has(commands::Flags::WRITE);
         step.properties = command.properties;
-        step.only_overwrites = command.fast_op(args.len()) == commands::FastOp::Set;
+        step.only_overwrites = command.shortcut_for(args.len()) == commands::Shortcut::Set;
         // A write counts only its sources. Copied keys were counted when they were fetched.
         self.counts_lookups = (self.counts_lookups || step.is_write) && copies.is_none();
         if step.is_write

@@ -33,7 +33,7 @@ use crate::worker::route::replica_reads::ReplicaReader;
 use crate::worker::{Env, FastPath, ParsedBatch, Pending, RepliesToCome};
 use commands::fast_op::{self, Client};
 use commands::session::Session;
-use commands::{Args, Command, FastOp, Placed, ReadCtx, Run, WriteCtx};
+use commands::{Args, Command, Placed, ReadCtx, Run, Shortcut, WriteCtx};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
 use std::ops::Range;
@@ -92,7 +92,7 @@ impl FastPath<'_> {
         let steps = self.admitted(connection, batch, input, steps);
         match batch.several(steps.clone()).first() {
             None => return 0,
-            Some(step) if step.fast_op == FastOp::Ping => {
+            Some(step) if step.shortcut == Shortcut::Ping => {
                 return self.env.run_pings(connection, batch, input, steps);
             }
             Some(_) => {}
@@ -143,12 +143,12 @@ impl FastPath<'_> {
         let mut runner = BatchRunner::new(self.env, &mut self.queues.to_replicate, client, replies_to);
         let mut reader = ReplicaReader::new(self.env, &mut self.queues.for_primaries);
         let mut steps = batch.several(steps);
-        while let Some((step, rest)) = steps.split_first().filter(|(step, _)| step.is_single_key_fast) {
+        while let Some((step, rest)) = steps.split_first().filter(|(step, _)| step.joins_batch()) {
             let is_unconfirmed =
                 replies.gated | u64::from(connection.gated) != 0 && self.env.orders_by_commit();
             if is_unconfirmed || !pending.is_empty() {
                 let is_ordered = is_strict
-                    || step.fast_op == FastOp::GetMany
+                    || step.shortcut == Shortcut::GetMany
                     || step.command.is_some_and(Command::notifies);
                 if is_ordered && is_unconfirmed
                     || !pending.admits(is_ordered, || path_of(&self.env.routing, batch.locations(step)))
@@ -157,7 +157,7 @@ impl FastPath<'_> {
                 }
             }
             let start = out.len();
-            if step.fast_op == FastOp::Get && replies.all_known() {
+            if step.shortcut == Shortcut::Get && replies.all_known() {
                 let ran = runner.get_run(&self.env.routing, batch, steps, input, out);
                 if ran > 0 {
                     replies.len += ran;
@@ -180,7 +180,7 @@ impl FastPath<'_> {
                 }
                 [location] if !location.here => {
                     let has_replica = self.env.routing.followed(location.partition).is_some();
-                    let read = (has_replica && step.fast_op != FastOp::Set).then(|| {
+                    let read = (has_replica && step.shortcut != Shortcut::Set).then(|| {
                         runner.read_replica(&mut reader, (batch, step, input), (location, &pending), out)
                     });
                     read.flatten().or_else(|| {
@@ -240,7 +240,7 @@ impl Env {
     ) -> usize {
         let stats = self.shared.stats.of(self.index);
         let (mut tally, mut ran) = (Tally::new(stats), 0);
-        for step in batch.several(steps.clone()).iter().take_while(|step| step.fast_op == FastOp::Ping) {
+        for step in batch.several(steps.clone()).iter().take_while(|step| step.shortcut == Shortcut::Ping) {
             connection.reply(protocol::reply::PONG);
             tally.add(step.command, false);
             ran += 1;
@@ -353,28 +353,28 @@ impl<'w> BatchRunner<'w> {
         input: &[u8],
         out: &mut Vec<u8>,
     ) -> Option<CommandResult> {
-        match step.fast_op {
-            FastOp::No => {
+        match step.shortcut {
+            Shortcut::Batch | Shortcut::BatchWithOneKey => {
                 let (Some(command), [location]) = (step.command, batch.locations(step)) else { return None };
                 let mut room = [&[][..]; FEW_ARGS];
                 let args = Args::new(batch.few_args(step, input, &mut room)?);
                 let primary_epoch = routing.own_primary_epoch(location.partition)?;
                 return self.by_context(command, args, (location, primary_epoch), out);
             }
-            FastOp::GetMany => return self.get_many(routing, batch, step, input, out),
-            FastOp::Get | FastOp::Set => {}
-            FastOp::Ping => return None,
+            Shortcut::GetMany => return self.get_many(routing, batch, step, input, out),
+            Shortcut::Get | Shortcut::Set => {}
+            Shortcut::None | Shortcut::Ping => return None,
         }
         let (key, location) = batch.key(step, input)?;
         let primary_epoch = routing.own_primary_epoch(location.partition)?;
-        self.fast_op(step.fast_op, (key, || batch.value(step, input)), (location, primary_epoch), out)
+        self.get_or_set(step.shortcut, (key, || batch.value(step, input)), (location, primary_epoch), out)
     }
 
     /// Runs GET or SET at `location`, if this node serves it under `primary_epoch`. Only SET calls `value`.
     #[inline(always)]
-    pub(crate) fn fast_op<'a>(
+    pub(crate) fn get_or_set<'a>(
         &mut self,
-        fast_op: FastOp,
+        shortcut: Shortcut,
         (key, value): (&[u8], impl FnOnce() -> Option<&'a [u8]>),
         (location, primary_epoch): (&KeyLocation, Epoch),
         out: &mut Vec<u8>,
@@ -382,7 +382,7 @@ impl<'w> BatchRunner<'w> {
         let state =
             self.lock.go(self.cells, location.partition).filter(|state| state.serves(primary_epoch))?;
         let mut reply = Reply::new(out, self.version);
-        if fast_op == FastOp::Get {
+        if shortcut == Shortcut::Get {
             let start = reply.len();
             let hit = fast_op::get(&state.store, self.client, key, location.locator, &mut reply);
             if !hit && is_due(state, self.client, key, location) {
@@ -407,7 +407,7 @@ impl<'w> BatchRunner<'w> {
         Some(self.commit.conclude(state, self.client.db, location))
     }
 
-    /// Runs any single-key O(1) command on the key of `location`, like [`BatchRunner::fast_op`].
+    /// Runs any single-key O(1) command on the key of `location`, like [`BatchRunner::get_or_set`].
     pub(crate) fn by_context(
         &mut self,
         command: &Command,

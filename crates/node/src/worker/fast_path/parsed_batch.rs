@@ -13,7 +13,7 @@ use crate::shared::Routing;
 use crate::worker::client::connection::Connection;
 use crate::worker::{Clients, Env};
 use commands::dialect::Dialect;
-use commands::{Command, FastOp, Run};
+use commands::{Command, Run, Shortcut};
 use protocol::{Args as ParsedArgs, Limits as ParseLimits, Parsed, Parser, ProtocolError, Shape, ShapedArgs};
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -59,10 +59,8 @@ pub(crate) struct ParsedBatch {
 pub(crate) struct Step {
     /// Its command table row; `None` if it is wrong, or has to be translated first.
     pub(crate) command: Option<&'static Command>,
-    /// Whether it can take the fast path: see [`Command::is_single_key_fast`] and [`FastOp`].
-    pub(crate) is_single_key_fast: bool,
-    /// See [`Command::fast_op`].
-    pub(crate) fast_op: FastOp,
+    /// The shortcut that it may take. `Get` and `Set` only if its arguments have a known shape.
+    pub(crate) shortcut: Shortcut,
     /// Its byte range in the input.
     pub(crate) span: Range<usize>,
     argv: StepArgs,
@@ -90,7 +88,7 @@ struct Shapes {
 struct Known {
     shape: Shape,
     command: &'static Command,
-    fast_op: FastOp,
+    shortcut: Shortcut,
     /// `None` unless the key holds a collection.
     element: Option<Element>,
 }
@@ -120,10 +118,16 @@ pub(crate) enum Tail {
 }
 
 impl Step {
+    /// Whether it may run in a batch of commands on keys.
+    #[inline(always)]
+    pub(crate) fn joins_batch(&self) -> bool {
+        !matches!(self.shortcut, Shortcut::None | Shortcut::Ping)
+    }
+
     /// Whether it has enough keys for their cache misses to overlap as it runs, which beats prefetching.
     #[inline]
     fn is_a_batch(&self) -> bool {
-        self.fast_op == FastOp::GetMany && self.locations.len() >= BATCH_KEYS_MIN
+        self.shortcut == Shortcut::GetMany && self.locations.len() >= BATCH_KEYS_MIN
     }
 }
 
@@ -161,8 +165,12 @@ impl Shapes {
         if self.known.iter().any(|known| known.shape == shape) {
             return;
         }
-        let known =
-            Known { shape, command, fast_op: command.fast_op(shape.words()), element: Element::of(command) };
+        let known = Known {
+            shape,
+            command,
+            shortcut: command.shortcut_for(shape.words()),
+            element: Element::of(command),
+        };
         if self.known.len() < SHAPES_MAX {
             self.known.push(known);
         } else if let Some(place) = self.known.get_mut(self.next) {
@@ -219,7 +227,7 @@ impl ParsedBatch {
         self.steps.get(range).unwrap_or_default()
     }
 
-    /// Key and location of a step that runs by [`FastOp::Get`] or [`FastOp::Set`].
+    /// Key and location of a step that runs by [`Shortcut::Get`] or [`Shortcut::Set`].
     #[inline(always)]
     pub(crate) fn key<'a>(&'a self, step: &Step, input: &'a [u8]) -> Option<(&'a [u8], &'a KeyLocation)> {
         let StepArgs::Shaped(argv) = &step.argv else { return None };
@@ -229,7 +237,7 @@ impl ParsedBatch {
         ))
     }
 
-    /// Value of a step that runs by [`FastOp::Set`].
+    /// Value of a step that runs by [`Shortcut::Set`].
     #[inline(always)]
     pub(crate) fn value<'a>(&self, step: &Step, input: &'a [u8]) -> Option<&'a [u8]> {
         let StepArgs::Shaped(argv) = &step.argv else { return None };
@@ -275,7 +283,7 @@ impl ParsedBatch {
         }
     }
 
-    /// The arguments of a step that runs by [`FastOp::GetMany`], and the input that they point into.
+    /// The arguments of a step that runs by [`Shortcut::GetMany`], and the input that they point into.
     #[inline]
     pub(crate) fn parsed<'a>(&'a self, step: &Step, input: &'a [u8]) -> Option<(&'a ParsedArgs, &'a [u8])> {
         let StepArgs::Parsed(parsed) = step.argv else { return None };
@@ -319,8 +327,7 @@ impl ParsedBatch {
                 known.locate((argv, rest), placing, &mut self.locations, &mut self.collections);
                 self.steps.push(Step {
                     command: Some(known.command),
-                    is_single_key_fast: true,
-                    fast_op: known.fast_op,
+                    shortcut: known.shortcut,
                     span: end..end + consumed,
                     argv: StepArgs::Shaped(argv),
                     locations: start..count(&self.locations),
@@ -378,15 +385,17 @@ impl ParsedBatch {
         let (parsed, start, from) = (&parsed[index], locations.len(), count(locations));
         let (arg, argc) = (|index| parsed.get(source, index), parsed.len());
         let command = arg(0).and_then(|name| placing.dialect.find_untranslated(name, arg(1), argc));
-        let mut is_single_key_fast = argc <= FEW_ARGS && command.is_some_and(Command::is_single_key_fast);
-        let mut fast_op = FastOp::No;
+        let mut shortcut = Shortcut::None;
         if let Some(command) = command {
-            if is_single_key_fast && let Some(shape) = Shape::of(parsed, source) {
+            if argc <= FEW_ARGS
+                && command.is_single_key_fast()
+                && let Some(shape) = Shape::of(parsed, source)
+            {
                 shapes.learn(shape, command);
             }
             let room = if steps.is_empty() { KEYS_OF_ONE_MAX } else { KEYS_MAX.saturating_sub(start) };
-            let found = command.fast_op(argc);
-            if found == FastOp::GetMany {
+            let found = command.shortcut_for(argc);
+            if found == Shortcut::GetMany {
                 locations.extend(parsed.from(source, 1).take(room + 1).map(|key| placing.place(key)));
             } else if matches!(
                 command.run,
@@ -400,24 +409,18 @@ impl ParsedBatch {
                 locations.truncate(start);
                 return false;
             }
-            match found {
+            shortcut = match found {
                 // The fast path takes an MGET only if all its keys were located.
-                FastOp::GetMany if placed == argc - 1 => (is_single_key_fast, fast_op) = (true, found),
-                FastOp::Ping => fast_op = found,
-                _ => {}
-            }
-            // DEL, EXISTS and similar, with one key.
-            is_single_key_fast |= argc == 2 && matches!(command.run, Run::Fanout { .. }) && placed == 1;
+                Shortcut::GetMany if placed == argc - 1 => found,
+                Shortcut::Ping => found,
+                Shortcut::Batch | Shortcut::Get | Shortcut::Set if argc <= FEW_ARGS && placed == 1 => {
+                    Shortcut::Batch
+                }
+                _ => Shortcut::None,
+            };
         }
         let argv = StepArgs::Parsed(index);
-        steps.push(Step {
-            command,
-            is_single_key_fast,
-            fast_op,
-            span,
-            argv,
-            locations: from..count(locations),
-        });
+        steps.push(Step { command, shortcut, span, argv, locations: from..count(locations) });
         true
     }
 }

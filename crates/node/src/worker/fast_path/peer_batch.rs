@@ -17,7 +17,7 @@ use crate::worker::peer::links::{Link, LinkPeer};
 use crate::worker::peer::requests::SCRATCH_KEEP_BYTES;
 use crate::worker::{Env, FastPath, PendingReply, RepliesToCome};
 use cluster::Role;
-use commands::{Args, Command, FastOp};
+use commands::{Args, Command, Shortcut};
 use replication::Message;
 use smallvec::SmallVec;
 use stdx::PartitionId;
@@ -41,7 +41,7 @@ struct Known<'a> {
     name: &'a [u8],
     argc: u32,
     command: &'static Command,
-    fast_op: FastOp,
+    shortcut: Shortcut,
 }
 
 impl<'a> FrameRun<'a> {
@@ -336,22 +336,22 @@ fn run_peer_request<'a>(
     }
     let place = (location, request.route.primary_epoch);
     let same = |known: &&Known<'_>| known.name == request.name && known.argc == request.count;
-    let (command, fast_op) = match known.as_ref().filter(same) {
-        Some(known) => (known.command, known.fast_op),
+    let (command, shortcut) = match known.as_ref().filter(same) {
+        Some(known) => (known.command, known.shortcut),
         None => {
             let argc = request.count as usize;
             let command = commands::find_row(request.name, Some(request.key), argc);
             let command = command.filter(|it| it.is_single_key_fast() && it.first_database().is_none())?;
-            let fast_op = command.fast_op(argc);
-            *known = Some(Known { name: request.name, argc: request.count, command, fast_op });
-            (command, fast_op)
+            let shortcut = command.shortcut_for(argc);
+            *known = Some(Known { name: request.name, argc: request.count, command, shortcut });
+            (command, shortcut)
         }
     };
-    let result = match fast_op {
-        FastOp::Get | FastOp::Set => {
-            runner.fast_op(fast_op, (request.key, || request.third()), place, out)?
+    let result = match shortcut {
+        Shortcut::Get | Shortcut::Set => {
+            runner.get_or_set(shortcut, (request.key, || request.third()), place, out)?
         }
-        FastOp::No | FastOp::GetMany | FastOp::Ping => {
+        _ => {
             let argv: SmallVec<[&[u8]; 16]> = request.request().argv().collect();
             runner.by_context(command, Args::new(&argv), place, out)?
         }

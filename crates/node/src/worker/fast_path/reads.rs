@@ -9,7 +9,7 @@ use crate::partition::{CachedGuard, State};
 use crate::shared::Routing;
 use crate::shared::shortcuts::BATCHED_BYTES_MAX;
 use crate::worker::ParsedBatch;
-use commands::FastOp;
+use commands::Shortcut;
 use commands::fast_op::{self, Client};
 use protocol::Reply;
 use store::Wanted;
@@ -17,7 +17,7 @@ use store::Wanted;
 impl BatchRunner<'_> {
     /// Runs the leading GETs of `steps` while they see committed strings or missing keys; returns how many.
     ///
-    /// A version of [`BatchRunner::fast_op`] reduced to this case.
+    /// A version of [`BatchRunner::get_or_set`] reduced to this case.
     #[inline(never)]
     pub(crate) fn get_run(
         &mut self,
@@ -28,7 +28,7 @@ impl BatchRunner<'_> {
         out: &mut Vec<u8>,
     ) -> usize {
         let mut ran = 0;
-        for step in steps.iter().take_while(|step| step.fast_op == FastOp::Get) {
+        for step in steps.iter().take_while(|step| step.shortcut == Shortcut::Get) {
             let Some((key, location)) = batch.key(step, input) else { break };
             let primary_epoch = routing.own_primary_epoch(location.partition);
             let state = self

@@ -6,7 +6,7 @@ use crate::base::KeyLocation;
 use crate::partition::CachedGuard;
 use crate::worker::route::replica_reads::{ReplicaReader, handler};
 use crate::worker::{ParsedBatch, Pending, Routes};
-use commands::{Args, FastOp, fast_op};
+use commands::{Args, Shortcut, fast_op};
 use protocol::Reply;
 use store::Wanted;
 
@@ -30,7 +30,7 @@ impl BatchRunner<'_> {
             reader.now = None;
         }
         let mut reply = Reply::new(out, self.version);
-        let lookups = if step.fast_op == FastOp::Get {
+        let lookups = if step.shortcut == Shortcut::Get {
             let ((key, _), state) = (batch.key(step, input)?, self.lock.go(self.cells, location.partition)?);
             reader.admits(state, client.db, key, location).then_some(())?;
             let is_hit = fast_op::get(&state.store, client, key, location.locator, &mut reply);

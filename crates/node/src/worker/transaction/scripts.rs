@@ -14,7 +14,7 @@ use crate::wire::Scope;
 use crate::wire::calls::Calls;
 use crate::worker::{Env, TransactionRunner, Transactions};
 use commands::generic::sort;
-use commands::{Args, Command, FastOp, Flags, Properties, Run};
+use commands::{Args, Command, Flags, Properties, Run, Shortcut};
 use protocol::Reply;
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -202,7 +202,7 @@ impl TransactionRunner<'_> {
             let host = &mut NodeHost { script_time_us, ..host };
             script.rules.ask_node(host, &mut script.db, &mut attempt.published, (command, args), &mut reply);
             Next::Done(Answer::Known(bytes))
-        } else if command.fast_op(args.len()) == FastOp::Set {
+        } else if command.shortcut_for(args.len()) == Shortcut::Set {
             self.env.planner(&mut attempt.rounds, command, args, context).write_blindly();
             reply.ok();
             Next::Done(Answer::Known(bytes))

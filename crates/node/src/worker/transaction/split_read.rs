@@ -17,7 +17,7 @@ use crate::transaction::message::{Action, End, Header, Kind, Refused, Response};
 use crate::wire::{Request, Route, Scope};
 use crate::worker::multi_node::scatter_gather;
 use crate::worker::{Env, Invocation, Meta, Routes, TransactionRunner};
-use commands::FastOp;
+use commands::Shortcut;
 use commands::fast_op::{self, Client};
 use protocol::Reply;
 use smallvec::SmallVec;
@@ -48,7 +48,7 @@ impl TransactionRunner<'_> {
         let Invocation { command, args, meta, reply_to } = *call;
         // A transaction of this worker that has one of the keys would make it fail, but can take it along.
         let is_contended = |key: &KeyLocation| self.transactions.by_key.contains_key(&key.locator.hash());
-        if command.fast_op(args.len()) != FastOp::GetMany
+        if command.shortcut_for(args.len()) != Shortcut::GetMany
             || meta.locations.len() != args.len() - 1
             || meta.locations.len() > KEYS_MAX
             || self.env.shared.is_cut_off()

@@ -1,11 +1,11 @@
 //! Which commands may take the fast path. The rest take the general path, which refuses or reports them.
 
 use crate::worker::client::connection::Connection;
-use crate::worker::fast_path::parsed_batch::{Argv, Step};
+use crate::worker::fast_path::parsed_batch::Argv;
 use crate::worker::{FastPath, ParsedBatch};
 use commands::acl::{User, check_command};
 use commands::session::ReplyMode;
-use commands::{Args, FastOp, Flags};
+use commands::{Args, Flags, Shortcut};
 use std::ops::Range;
 
 impl FastPath<'_> {
@@ -18,7 +18,7 @@ impl FastPath<'_> {
         input: &[u8],
         steps: Range<usize>,
     ) -> Range<usize> {
-        if !batch.step(steps.start).is_some_and(|step| fits(batch, step))
+        if batch.step(steps.start).is_none_or(|step| step.shortcut == Shortcut::None)
             || !self.is_fast_path_open(connection)
         {
             return steps.start..steps.start;
@@ -49,12 +49,6 @@ impl FastPath<'_> {
     }
 }
 
-/// Whether the fast path handles this kind of command.
-#[inline]
-fn fits(batch: &ParsedBatch, step: &Step) -> bool {
-    step.fast_op == FastOp::Ping || step.is_single_key_fast && !batch.locations(step).is_empty()
-}
-
 /// The first of `steps` that `user` may not run as it is, or that writes while shortcuts take `reads_only`; else
 /// their end.
 #[inline(never)]
@@ -67,7 +61,8 @@ fn first_left_out(
 ) -> usize {
     let mut argv = Argv::new();
     for index in steps.clone() {
-        let command = batch.step(index).filter(|step| fits(batch, step)).and_then(|step| step.command);
+        let command =
+            batch.step(index).filter(|step| step.shortcut != Shortcut::None).and_then(|step| step.command);
         let Some(command) = command.filter(|command| !(reads_only && command.flags.has(Flags::WRITE))) else {
             return index;
         };
