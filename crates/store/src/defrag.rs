@@ -4,7 +4,6 @@
 //! a value, and resume after any change; what has shifted meanwhile may be skipped or visited twice. Copies
 //! keep their capacity, so neither readers nor memory accounting notice a move.
 
-use crate::Partition;
 use crate::collection::Collection;
 use crate::key_record::KeyRecord;
 use crate::raw::{LargeValue, PACKED_BYTES_MAX};
@@ -61,30 +60,17 @@ pub(crate) struct Mover {
     stopped: Vec<u128>,
 }
 
-impl Partition {
-    /// Moves blocks from `at` on, for about as long as copying `budget` bytes takes. Returns what it moved,
-    /// and where to resume unless it has finished.
-    pub fn defragment(
-        &mut self,
-        at: DefragCursor,
-        budget: usize,
-        selection: Selection,
-    ) -> (Relocated, Option<DefragCursor>) {
-        let mut mover =
-            Mover { selection, budget, done: Relocated::default(), resumed: at.0, stopped: Vec::new() };
-        mover.walk(|mover, position| {
-            let db = self.used_databases().find(|db| u128::from(*db) >= *position)?;
-            *position = db.into();
-            if let Some(database) = self.database_mut_if_any(db) {
-                database.relocate(mover);
-            }
-            Some(*position + 1)
-        });
-        (mover.done, (!mover.stopped.is_empty()).then_some(DefragCursor(mover.stopped)))
-    }
-}
-
 impl Mover {
+    /// A step that resumes at `at`.
+    pub(crate) fn new(at: DefragCursor, budget: usize, selection: Selection) -> Mover {
+        Mover { selection, budget, done: Relocated::default(), resumed: at.0, stopped: Vec::new() }
+    }
+
+    /// What it has moved, and where to resume unless the walk has ended.
+    pub(crate) fn finish(self) -> (Relocated, Option<DefragCursor>) {
+        (self.done, (!self.stopped.is_empty()).then_some(DefragCursor(self.stopped)))
+    }
+
     /// Visits positions from 0, or from where the last step stopped, until the budget is spent. `visit`
     /// returns the next one. If a walk within it stops, it gets the position again as it has left it.
     pub(crate) fn walk(&mut self, mut visit: impl FnMut(&mut Mover, &mut u128) -> Option<u128>) {

@@ -3,9 +3,8 @@
 use crate::ValueRef;
 use crate::access::seconds_of;
 use crate::deadlines::TICKET_BYTES;
-use crate::key_record::KeyRecord;
+use crate::key_record::{KeyRecord, with_effect};
 use crate::segment::SLOT_BYTES;
-use crate::snapshot::with_effect;
 use effect::Effect;
 use stdx::Wall;
 

@@ -2,7 +2,6 @@
 //!
 //! Other keys cost nothing here. Entries track the records exactly, so a removed hash leaves none behind.
 
-use crate::Partition;
 use crate::key_record::KeyRecord;
 use crate::memory::allocation_bytes;
 use std::collections::BTreeSet;
@@ -15,7 +14,7 @@ pub struct DueFields {
     pub db: u8,
     /// The key.
     pub key: Vec<u8>,
-    /// Its hash, see [`Partition::hash`].
+    /// Its hash, see [`crate::Partition::hash`].
     pub hash: u64,
     /// The fields, the earliest first.
     pub fields: Vec<Vec<u8>>,
@@ -91,27 +90,5 @@ impl FieldDeadlines {
             records.filter_map(|record| Some((record.next_field_deadline()?, record.key().into()))).collect();
         assert_eq!(self.keys, expected);
         assert_eq!(self.bytes == 0, self.keys.is_empty());
-    }
-}
-
-impl Partition {
-    /// Up to `budget` expired hash fields. They stay until the caller applies the effect that drops them. The
-    /// cost depends on what is due, not on what is stored.
-    pub fn expired_fields(&self, now: Wall, budget: usize) -> Vec<DueFields> {
-        let mut found = Vec::new();
-        let mut left = budget;
-        for db in self.used_databases() {
-            let Some(database) = self.database(db) else { continue };
-            for (key, hash, fields) in database.due_fields(now) {
-                if left == 0 {
-                    return found;
-                }
-                let due: Vec<Vec<u8>> = fields.due(now).take(left).map(<[u8]>::to_vec).collect();
-                left -= due.len();
-                let is_all = due.len() == fields.fields().len();
-                found.push(DueFields { db, key: key.to_vec(), hash, fields: due, is_all });
-            }
-        }
-        found
     }
 }

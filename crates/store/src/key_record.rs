@@ -12,7 +12,7 @@ pub(crate) use crate::raw::KeyRecord;
 use crate::raw::{INTEGER, Large, LargeValue, PACKED_BYTES_MAX, PACKED_KEY_BYTES_MAX, RAW, SHRUNK, shape_of};
 use crate::string::{INTEGER_CHARS_MAX, Repr};
 use crate::{Filter, StringRef, ValueRef};
-use effect::Kind;
+use effect::{Effect, Kind};
 use stdx::Wall;
 use stdx::heap::Buffer;
 
@@ -357,6 +357,32 @@ fn equal(a: &[u8], b: &[u8]) -> bool {
 #[inline]
 fn word(bytes: &[u8; 8]) -> u64 {
     u64::from_le_bytes(*bytes)
+}
+
+/// Visits the effect that sets this key's value, with this expiry time.
+pub(crate) fn with_effect(
+    db: u8,
+    record: &KeyRecord,
+    expire_at: Option<Wall>,
+    visit: &mut dyn FnMut(Effect<'_>),
+) {
+    let key = record.key();
+    match record.value() {
+        ValueRef::String(value) => {
+            let scratch = &mut [0; INTEGER_CHARS_MAX];
+            visit(Effect::SetString { db, key, value: value.as_bytes(scratch), expire_at });
+        }
+        ValueRef::Filter(filter) => {
+            let mut encoded = Vec::new();
+            filter.encode(&mut encoded);
+            visit(Effect::SetFilter { db, key, filter: &encoded, expire_at });
+        }
+        collection => {
+            if let Some((kind, elements)) = collection.elements() {
+                visit(Effect::SetCollection { db, key, kind, elements: elements.elements(), expire_at });
+            }
+        }
+    }
 }
 
 #[cfg(test)]

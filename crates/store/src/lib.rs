@@ -22,25 +22,20 @@
 //! ([`Partition::prefetch_place`], [`Partition::prefetch_entry`]).
 
 mod access;
-mod batch;
 pub mod bloom;
 mod cache_leases;
-mod checkpoint;
 mod collection;
 pub mod cuckoo;
 mod database;
 mod deadlines;
 mod defrag;
-mod due;
 mod entry;
 pub mod eviction;
-mod eviction_hooks;
 mod field_deadlines;
 mod filter;
 mod filter_totals;
 mod garbage;
 mod hash;
-mod hash_range;
 pub mod json;
 mod key_record;
 mod labels;
@@ -49,7 +44,6 @@ mod listpack;
 mod locator;
 mod members;
 mod memory;
-mod moved;
 mod packed;
 mod partition;
 mod parts;
@@ -57,7 +51,6 @@ mod prefetch;
 mod raw;
 mod segment;
 mod set;
-mod snapshot;
 mod sorted_set;
 mod stream;
 mod string;
@@ -67,9 +60,7 @@ mod undo;
 mod varint;
 
 pub use access::Use;
-pub use batch::{Wanted, get_many};
 pub use cache_leases::{CacheLeaseCounters, CacheLeaseFigures, CacheLeases};
-pub use checkpoint::{Encoding, Reached};
 pub use collection::ValueRef;
 pub use defrag::{DefragCursor, Relocated, Selection};
 pub use entry::EntryRef;
@@ -78,11 +69,12 @@ pub use filter::{Added, Filter, FilterDecodeError, FilterKind, FilterMut, Loadin
 pub use filter_totals::{FilterFigures, FilterTotals};
 pub use garbage::Garbage;
 pub use hash::HashRef;
-pub use hash_range::{HashRange, PLACE_END};
 pub use list::{Iter as ListIter, IterBack as ListIterBack, ListRef};
 pub use locator::Locator;
-pub use moved::Moved;
-pub use partition::{Hidden, Partition, Probed, Reading, Swept};
+pub use partition::{
+    Encoding, HashRange, Hidden, Moved, PLACE_END, Partition, Probed, Reached, Reading, Swept, Wanted,
+    get_many,
+};
 pub use set::SetRef;
 pub use sorted_set::{SortedSetEntries, SortedSetRef};
 pub use stream::{

@@ -5,25 +5,39 @@
 //! [`Effect::Remove`] removes them.
 
 mod attributes;
+mod batch;
 mod by_database;
+mod checkpoint;
 mod databases;
+mod due;
+mod eviction_hooks;
+mod hash_range;
 mod invalidation;
+mod moved;
+mod prefetch;
 mod probes;
+#[cfg(test)]
+mod random_effects;
 mod recording;
 mod replica_reads;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 mod transactions;
 
 pub use self::attributes::Hidden;
+pub use self::batch::{Wanted, get_many};
+use self::checkpoint::Checkpoint;
+pub use self::checkpoint::{Encoding, Reached};
+use self::eviction_hooks::Hooks;
+pub use self::hash_range::{HashRange, PLACE_END};
 pub use self::invalidation::Swept;
+pub use self::moved::Moved;
 pub use self::probes::{Probed, Reading};
 use crate::access::{Access, Moment, seconds_of};
 use crate::cache_leases::CacheLeases;
-use crate::checkpoint::Checkpoint;
 use crate::collection::{self, Change, Collection};
 use crate::database::Database;
-use crate::eviction_hooks::Hooks;
 use crate::filter::FilterUndo;
 use crate::garbage::Remains;
 use crate::hash::ExpiringHash;

@@ -8,10 +8,9 @@
 //! Filters, and any type not named here, are sent whole. List elements have no names; `list::copies`
 //! describes how lists are sent.
 
-use crate::key_record::KeyRecord;
+use crate::key_record::{KeyRecord, with_effect};
 use crate::list::{List, PART};
 use crate::members::Members;
-use crate::snapshot::with_effect;
 use crate::string::INTEGER_CHARS_MAX;
 use crate::table::POSITIONS;
 use crate::{HashRef, ListRef, Stream, ValueRef};

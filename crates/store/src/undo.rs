@@ -15,11 +15,6 @@
 //! Not restored: the layout and spare capacity of tables and list chunks; access data; transaction records.
 //! Replicas differ in layout and access data anyway.
 
-#[cfg(test)]
-mod random;
-#[cfg(test)]
-mod tests;
-
 use crate::Garbage;
 use crate::cache_leases::LeaseUndo;
 use crate::collection::CollectionUndo;

@@ -12,13 +12,6 @@ pub(crate) const FORMAT: u8 = 0x41;
 /// Bytes before the first array.
 pub(super) const HEADER_BYTES: usize = 25;
 
-impl BloomConfig {
-    /// The header of an empty filter with this configuration; enough to create it on any node.
-    pub fn header(&self) -> Vec<u8> {
-        header(*self, 1, 0)
-    }
-}
-
 impl BloomFilter {
     /// Bytes that [`BloomFilter::encode`] appends.
     pub fn encoded_len(&self) -> usize {
@@ -92,7 +85,7 @@ impl BloomFilter {
     }
 }
 
-fn header(config: BloomConfig, sub_filters: usize, items: u64) -> Vec<u8> {
+pub(super) fn header(config: BloomConfig, sub_filters: usize, items: u64) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEADER_BYTES);
     out.push(FORMAT);
     out.extend_from_slice(&config.expansion.to_le_bytes());

@@ -1,5 +1,6 @@
 //! A filter's configuration (capacity, false positive rate, expansion) and the sizes derived from it.
 
+use super::codec::header;
 use super::{ENCODED_BYTES_MAX, codec};
 use std::f64::consts::LN_2;
 use std::fmt;
@@ -132,6 +133,11 @@ impl BloomConfig {
         }
         let capacity = shape.capacity.checked_mul(u64::from(self.expansion))?;
         Shape::new(capacity, shape.bits_per_item.checked_add(HALVING)?)
+    }
+
+    /// The header of an empty filter with this configuration; enough to create it on any node.
+    pub fn header(&self) -> Vec<u8> {
+        header(*self, 1, 0)
     }
 }
 

@@ -95,20 +95,16 @@ impl CuckooFilter {
     }
 }
 
-impl CuckooConfig {
-    /// The header of an empty filter, enough to create it on any node. `None` if it would be too large.
-    pub fn header(&self) -> Option<Vec<u8>> {
-        let header = header(*self, 0, std::iter::once(self.buckets));
-        (header.len() + self.memory_bytes() <= ENCODED_BYTES_MAX).then_some(header)
-    }
-}
-
 /// Bytes that a sub-filter adds to an encoded filter.
 pub(super) fn encoded_len_of_one(buckets: u32, bits: u32) -> usize {
     COUNT_BYTES + Buckets::data_bytes(buckets, bits)
 }
 
-fn header(config: CuckooConfig, deleted: u64, buckets: impl ExactSizeIterator<Item = u32>) -> Vec<u8> {
+pub(super) fn header(
+    config: CuckooConfig,
+    deleted: u64,
+    buckets: impl ExactSizeIterator<Item = u32>,
+) -> Vec<u8> {
     let mut out = vec![FORMAT, config.fingerprint_bits as u8, buckets.len() as u8];
     out.extend_from_slice(&config.expansion.to_le_bytes());
     out.extend_from_slice(&deleted.to_le_bytes());

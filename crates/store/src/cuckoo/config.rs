@@ -1,6 +1,8 @@
 //! A filter's configuration: capacity, false positive rate and expansion.
 
+use super::ENCODED_BYTES_MAX;
 use super::buckets::{Buckets, SLOTS};
+use super::codec::header;
 use std::fmt;
 
 /// Narrowest fingerprint: 51% false positives.
@@ -104,6 +106,12 @@ impl CuckooConfig {
     /// How many times larger each further sub-filter is; 0 for none.
     pub fn expansion(&self) -> u16 {
         self.expansion
+    }
+
+    /// The header of an empty filter, enough to create it on any node. `None` if it would be too large.
+    pub fn header(&self) -> Option<Vec<u8>> {
+        let header = header(*self, 0, std::iter::once(self.buckets));
+        (header.len() + self.memory_bytes() <= ENCODED_BYTES_MAX).then_some(header)
     }
 }
 

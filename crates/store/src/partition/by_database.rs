@@ -1,7 +1,7 @@
 //! What the rules of a store need of one database: its size, its default TTL, and its keys as effects.
 
 use super::Partition;
-use crate::hash_range::{place, place_of};
+use super::hash_range::{place, place_of};
 use crate::table::POSITIONS;
 use effect::RecordBuilder;
 use stdx::stores::Stores;

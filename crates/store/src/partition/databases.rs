@@ -1,12 +1,33 @@
 //! The databases of a partition. Those that were never written cost neither memory nor time.
 
 use crate::database::Database;
+use crate::defrag::{DefragCursor, Mover, Relocate, Relocated, Selection};
 use stdx::DatabaseSet;
 use stdx::limits::DATABASES_DEFAULT;
 
 type Slot = Option<Box<Database>>;
 
 impl super::Partition {
+    /// Moves blocks from `at` on, for about as long as copying `budget` bytes takes. Returns what it moved,
+    /// and where to resume unless it has finished.
+    pub fn defragment(
+        &mut self,
+        at: DefragCursor,
+        budget: usize,
+        selection: Selection,
+    ) -> (Relocated, Option<DefragCursor>) {
+        let mut mover = Mover::new(at, budget, selection);
+        mover.walk(|mover, position| {
+            let db = self.used_databases().find(|db| u128::from(*db) >= *position)?;
+            *position = db.into();
+            if let Some(database) = self.databases.get_mut(db) {
+                database.relocate(mover);
+            }
+            Some(*position + 1)
+        });
+        mover.finish()
+    }
+
     /// Frees the tables that have no key. No undo log may hold changes.
     pub fn free_empty_tables(&mut self) {
         for db in self.used_databases() {

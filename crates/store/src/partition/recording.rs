@@ -1,5 +1,8 @@
 //! Recording the inverses of changes, and applying them. [`crate::undo`] describes what an inverse holds.
 
+#[cfg(test)]
+mod tests;
+
 use super::Partition;
 use crate::collection::Change;
 use crate::garbage::Remains;

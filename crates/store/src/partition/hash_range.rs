@@ -7,11 +7,11 @@
 //!
 //! No state is kept for this: a digest is computed by walking the range, and writes do no extra work.
 
+use super::snapshot::entry_digest;
 use crate::Partition;
 use crate::database::Database;
 use crate::key_record::KeyRecord;
 use crate::segment::{MARK_BITS, mark_of};
-use crate::snapshot::entry_digest;
 use crate::table::POSITIONS;
 use effect::{Cause, Effect, RecordBuilder};
 use stdx::Wall;

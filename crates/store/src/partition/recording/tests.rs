@@ -1,9 +1,10 @@
 //! A partition that rolls changes back, against one that has never seen them.
 
-use super::random::{KINDS, NOW, effect_on};
-use super::{Inverse, Undo};
 use crate::eviction::{Evictor, Group, Partitions, Policy};
-use crate::snapshot::{entry_digest, with_effect};
+use crate::key_record::with_effect;
+use crate::partition::random_effects::{KINDS, NOW, effect_on};
+use crate::partition::snapshot::entry_digest;
+use crate::undo::{Inverse, Undo};
 use crate::{DefragCursor, PLACE_END, Partition, Selection, Trim, ValueRef};
 use effect::{Cause, Effect, Elements, Kind, RecordBuilder};
 use std::sync::Arc;

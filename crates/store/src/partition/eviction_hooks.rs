@@ -1,9 +1,9 @@
 //! Eviction hooks: what a partition reports to the evictor, and how a token finds a key.
 
+use super::hash_range::{place, place_of};
 use crate::access::{Counting, Moment, seconds_of};
 use crate::deadlines::TICKET_BYTES;
 use crate::eviction::{AccessClock, Facts, Note, Scope, Token};
-use crate::hash_range::{place, place_of};
 use crate::key_record::KeyRecord;
 use crate::segment::SLOT_BYTES;
 use crate::table::POSITIONS;

@@ -43,6 +43,26 @@ impl Partition {
         }
     }
 
+    /// Up to `budget` expired hash fields. They stay until the caller applies the effect that drops them. The
+    /// cost depends on what is due, not on what is stored.
+    pub fn expired_fields(&self, now: Wall, budget: usize) -> Vec<DueFields> {
+        let mut found = Vec::new();
+        let mut left = budget;
+        for db in self.used_databases() {
+            let Some(database) = self.database(db) else { continue };
+            for (key, hash, fields) in database.due_fields(now) {
+                if left == 0 {
+                    return found;
+                }
+                let due: Vec<Vec<u8>> = fields.due(now).take(left).map(<[u8]>::to_vec).collect();
+                left -= due.len();
+                let is_all = due.len() == fields.fields().len();
+                found.push(DueFields { db, key: key.to_vec(), hash, fields: due, is_all });
+            }
+        }
+        found
+    }
+
     /// As [`Partition::expired_fields`], for one hash.
     pub fn expired_fields_of(&self, db: u8, key: &[u8], now: Wall, budget: usize) -> Option<DueFields> {
         let hash = self.hash(key);

@@ -6,13 +6,12 @@
 //! yet) until its chunk sets all of it, and a key removed before its chunk is in neither. A large value takes
 //! several chunks (see `parts`). Left out: access data, which is local to a node.
 
-use crate::hash_range::{place, place_of};
-use crate::key_record::KeyRecord;
+use super::Partition;
+use super::hash_range::{place, place_of};
+use crate::key_record::{KeyRecord, with_effect};
 use crate::parts::copy_part;
 use crate::segment::mark_of;
-use crate::string::INTEGER_CHARS_MAX;
 use crate::table::POSITIONS;
-use crate::{Partition, ValueRef};
 use effect::{Effect, Elements, Kind, RecordBuilder};
 use std::ops::{ControlFlow, Range};
 use stdx::hash::{hash64, mix64};
@@ -207,31 +206,5 @@ fn elements_digest(seed: u64, kind: Kind, elements: Elements<'_>) -> u64 {
             digest
         }
         _ => elements.iter().fold(seed, |digest, element| mix64(hash64(digest, element))),
-    }
-}
-
-/// Visits the effect that sets this key's value, with this expiry time.
-pub(crate) fn with_effect(
-    db: u8,
-    record: &KeyRecord,
-    expire_at: Option<Wall>,
-    visit: &mut dyn FnMut(Effect<'_>),
-) {
-    let key = record.key();
-    match record.value() {
-        ValueRef::String(value) => {
-            let scratch = &mut [0; INTEGER_CHARS_MAX];
-            visit(Effect::SetString { db, key, value: value.as_bytes(scratch), expire_at });
-        }
-        ValueRef::Filter(filter) => {
-            let mut encoded = Vec::new();
-            filter.encode(&mut encoded);
-            visit(Effect::SetFilter { db, key, filter: &encoded, expire_at });
-        }
-        collection => {
-            if let Some((kind, elements)) = collection.elements() {
-                visit(Effect::SetCollection { db, key, kind, elements: elements.elements(), expire_at });
-            }
-        }
     }
 }
