@@ -13,7 +13,8 @@ use replay::{Cache, Unit};
 use std::hint::black_box;
 use stdx::hash::mix64;
 use stdx::{Clock, Mono, Random};
-use store::eviction::{Group, Policy};
+use store::evictable::Group;
+use store::eviction::Policy;
 
 #[global_allocator]
 static ALLOCATOR: process::allocator::Mimalloc = process::allocator::Mimalloc;

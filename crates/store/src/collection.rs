@@ -10,7 +10,7 @@ use crate::garbage::Remains;
 use crate::hash::{self, ExpiringHash};
 use crate::json::{self, Document, JsonRef};
 use crate::key_record::KeyRecord;
-use crate::list::{self, List};
+use crate::list::{self, List, Splice, place};
 use crate::members::Members;
 use crate::memory::allocation_bytes;
 use crate::sorted_set::{self, SortedSet};
@@ -98,15 +98,6 @@ pub(crate) enum Change<'a> {
     Splice(Splice<'a>),
     Stream(StreamChange<'a>),
     Json(JsonSplice<'a>),
-}
-
-/// A change to a list. Ignored unless the list is at `revision` (its number of splices so far).
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Splice<'a> {
-    pub(crate) revision: u64,
-    pub(crate) index: u64,
-    pub(crate) removed: u64,
-    pub(crate) elements: Elements<'a>,
 }
 
 impl<'a> Change<'a> {
@@ -242,11 +233,6 @@ fn change_packed(kind: Kind, packed: &mut Vec<u8>, change: Change<'_>) -> bool {
             true
         }
     }
-}
-
-/// Converts an index or count to `usize`, saturating: any value that large is out of range anyway.
-pub(crate) fn place(number: u64) -> usize {
-    usize::try_from(number).unwrap_or(usize::MAX)
 }
 
 impl Collection {

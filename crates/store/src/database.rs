@@ -7,7 +7,7 @@ mod attributes;
 pub(crate) use self::attributes::{LATEST, SavedAttributes};
 use crate::access::{Access, Moment};
 use crate::collection::{self, Change};
-use crate::deadlines::Deadlines;
+use crate::deadlines::{Deadlines, Keys};
 use crate::defrag::{Mover, Relocate};
 use crate::eviction::Token;
 use crate::field_deadlines::FieldDeadlines;
@@ -40,50 +40,6 @@ pub(crate) struct Database {
     tombstones: Option<Box<Tombstones>>,
     /// Keys with the expiry time [`INVALIDATED`].
     invalidated_len: u64,
-}
-
-/// The keys as the expiry index sees them.
-#[derive(Clone, Copy)]
-pub(crate) struct Keys<'a> {
-    table: &'a Table,
-    hash_seed: u64,
-}
-
-impl<'a> Keys<'a> {
-    /// The records with this mark whose ticket is in `start..end`, with their expiry times and hashes. There
-    /// is one, unless marks collide.
-    pub(crate) fn with_mark(
-        self,
-        mark: u32,
-        start: (Wall, u32),
-        end: Option<(Wall, u32)>,
-    ) -> impl Iterator<Item = (&'a KeyRecord, Wall, u64)> {
-        self.table.with_tag_of(mark).filter_map(move |record| {
-            let at = record.due_at()?;
-            if (at, mark) < start || end.is_some_and(|end| (at, mark) >= end) {
-                return None;
-            }
-            let hash = hash64(self.hash_seed, record.key());
-            (mark_of(hash) == mark).then_some((record, at, hash))
-        })
-    }
-
-    /// Prefetches the records of these marks.
-    pub(crate) fn prefetch(self, marks: &[u32]) {
-        for &mark in marks {
-            self.table.segment(mark).prefetch_home(mark);
-        }
-        for &mark in marks {
-            self.table.segment(mark).prefetch_record(mark);
-        }
-    }
-
-    /// The tickets that the index should hold.
-    #[cfg(test)]
-    pub(crate) fn tickets(self) -> impl Iterator<Item = (Wall, u32)> {
-        let mark = move |record: &KeyRecord| mark_of(hash64(self.hash_seed, record.key()));
-        self.table.iter().filter_map(move |record| Some((record.due_at()?, mark(record))))
-    }
 }
 
 impl Database {

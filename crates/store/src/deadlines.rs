@@ -14,7 +14,9 @@
 //! The first leaf is sorted, earliest last, once a key in it is due: an expiry step then reads only the due
 //! keys and one more.
 
-use crate::database::Keys;
+mod keys;
+
+pub(crate) use self::keys::Keys;
 use crate::defrag::{Mover, Relocate};
 use crate::memory::{filling_len, slice_bytes};
 use std::collections::BTreeMap;

@@ -79,9 +79,3 @@ impl<'a> EntryRef<'a> {
         (self.record.bytes() + SLOT_BYTES + ticket_bytes) as u64
     }
 }
-
-/// Whether a key is hidden and due for removal: from the millisecond of its expiry time on.
-#[inline]
-pub(crate) fn is_expired(expire_at: Option<Wall>, now: Wall) -> bool {
-    expire_at.is_some_and(|at| at <= now)
-}

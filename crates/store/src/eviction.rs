@@ -40,7 +40,7 @@ mod sized;
 mod token;
 
 pub use access_clock::AccessClock;
-pub use entries::{Entries, Facts, Group, Partitions};
+pub use entries::{Entries, Facts};
 pub use evictor::Evictor;
 pub use policy::{Policy, Rule, Scope};
 pub use token::Token;

@@ -7,15 +7,14 @@
 //!
 //! The first byte tells the kinds apart: below `40` cuckoo filters, from there on Bloom filters.
 
-mod decode_error;
 mod undo;
 
 use crate::bloom::{self, BloomFilter};
 use crate::cuckoo::{self, CuckooFilter};
 use crate::defrag::{Mover, Relocate};
+use crate::filter_error::FilterDecodeError;
 use crate::garbage::Remains;
 use crate::memory::allocation_bytes;
-pub use decode_error::FilterDecodeError;
 use effect::Hashes;
 use std::fmt;
 pub(crate) use undo::FilterUndo;

@@ -6,7 +6,7 @@
 
 mod expiring;
 
-use crate::entry::is_expired;
+use crate::expiry::is_expired;
 use crate::garbage::Remains;
 use crate::members::Members;
 use crate::packed::{self, Entry};

@@ -6,7 +6,7 @@
 //! hand on. `raw` shows the memory layout of both.
 
 use crate::access::Access;
-use crate::collection::{Collection, packed_ref, place};
+use crate::collection::{Collection, packed_ref};
 use crate::hash::ExpiringHash;
 pub(crate) use crate::raw::KeyRecord;
 use crate::raw::{INTEGER, Large, LargeValue, PACKED_BYTES_MAX, PACKED_KEY_BYTES_MAX, RAW, SHRUNK, shape_of};
@@ -265,7 +265,7 @@ impl KeyRecord {
     /// The inverse of a splice of `len` bytes that is made next; `None` if it holds no large string.
     pub(crate) fn before_splice(&self, offset: u64, len: usize) -> Option<SpliceUndo> {
         let LargeValue::Bytes(value) = &self.as_large()?.value else { return None };
-        let offset = place(offset).min(value.len());
+        let offset = usize::try_from(offset).unwrap_or(usize::MAX).min(value.len());
         let overwritten = value[offset..value.len().min(offset + len)].into();
         let is_raw = self.kind() & RAW != 0;
         Some(SpliceUndo { offset, overwritten, len: value.len(), capacity: value.capacity(), is_raw })

@@ -28,7 +28,6 @@ mod segment;
 mod tests;
 mod undo;
 
-use crate::collection::{Splice, place};
 use crate::defrag::{Mover, Relocate};
 use crate::garbage::Remains;
 use crate::listpack;
@@ -68,6 +67,15 @@ pub(crate) struct List {
 pub(crate) struct Dropped {
     segments: Vec<Segment>,
     chunks: Vec<Chunk>,
+}
+
+/// A change to a list. Ignored unless the list is at `revision` (its number of splices so far).
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Splice<'a> {
+    pub(crate) revision: u64,
+    pub(crate) index: u64,
+    pub(crate) removed: u64,
+    pub(crate) elements: Elements<'a>,
 }
 
 impl List {
@@ -397,4 +405,9 @@ impl Relocate for List {
     fn relocate(&mut self, mover: &mut Mover) {
         self.segments.relocate(mover);
     }
+}
+
+/// Converts an index or count to `usize`, saturating: any value that large is out of range anyway.
+pub(crate) fn place(number: u64) -> usize {
+    usize::try_from(number).unwrap_or(usize::MAX)
 }

@@ -16,7 +16,8 @@ use replay::{Cache, Held, Request, START, Unit};
 use std::sync::Arc;
 use stdx::{PartitionId, Wall};
 use store::Partition;
-use store::eviction::{Evictor, Group, Partitions, Policy, Rule, Scope};
+use store::evictable::{Group, Partitions};
+use store::eviction::{Evictor, Policy, Rule, Scope};
 
 fn policy(name: &str) -> Policy {
     Policy::parse(name).expect("a policy")

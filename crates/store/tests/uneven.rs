@@ -6,7 +6,8 @@ mod replay;
 use replay::{Cache, START, Unit};
 use std::sync::Arc;
 use stdx::{PartitionId, Random, Wall};
-use store::eviction::{Evictor, Group, Policy, Rule};
+use store::evictable::Group;
+use store::eviction::{Evictor, Policy, Rule};
 
 const SPREAD: u64 = 1_000;
 const TAGGED: usize = 19_000;

@@ -20,7 +20,8 @@ use std::time::Duration;
 use stdx::stores::Stores;
 use stdx::{DatabaseSet, Mono, PartitionId, Wall};
 use store::Partition;
-use store::eviction::{Evictor, Group, Partitions, Policy, Scope, Token};
+use store::evictable::{Group, Partitions};
+use store::eviction::{Evictor, Policy, Scope, Token};
 
 /// Keys evicted in one batch. If usage is then near the limit, the rest is evicted between commands.
 const EVICTIONS_MAX: usize = 256;

@@ -1,8 +1,8 @@
 //! Undo records for large lists: the elements that a splice removed, and the other state that it changes.
 
+use super::Splice;
 use super::copies::{Copies, PART};
 use super::{List, place};
-use crate::collection::Splice;
 use crate::garbage::Remains;
 use effect::ElementsBuilder;
 

@@ -2,7 +2,7 @@
 
 use super::Partition;
 use crate::database::{Database, LATEST};
-use crate::entry::is_expired;
+use crate::expiry::is_expired;
 use crate::key_record::KeyRecord;
 use crate::labels::LabelKind;
 use crate::{EntryRef, Locator};

@@ -8,7 +8,7 @@
 mod tests;
 
 use super::hash_range::{place, place_of};
-use crate::entry::is_expired;
+use crate::expiry::is_expired;
 use crate::key_record::KeyRecord;
 use crate::table::POSITIONS;
 use crate::{EntryRef, Locator, PLACE_END, Partition};

@@ -365,7 +365,8 @@ fn bytes_of(record: &KeyRecord) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::eviction::{Evictor, Group, Partitions, Policy};
+    use crate::evictable::{Group, Partitions};
+    use crate::eviction::{Evictor, Policy};
     use effect::Cause;
 
     const NOW: Wall = Wall(1_000_000);

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use stdx::hash::mix64;
 use stdx::{PartitionId, Wall};
 use store::Partition;
-use store::eviction::{Evictor, Group, Partitions, Policy, Token};
+use store::evictable::{Group, Partitions};
+use store::eviction::{Evictor, Policy, Token};
 
 pub(crate) const START: Wall = Wall(1_700_000_000_000);
 /// Seed of the partitions' hashes unless another is asked for.

@@ -1,6 +1,7 @@
 //! A partition that rolls changes back, against one that has never seen them.
 
-use crate::eviction::{Evictor, Group, Partitions, Policy};
+use crate::evictable::{Group, Partitions};
+use crate::eviction::{Evictor, Policy};
 use crate::key_record::with_effect;
 use crate::partition::random_effects::{KINDS, NOW, effect_on};
 use crate::partition::snapshot::entry_digest;
