@@ -6,13 +6,13 @@
 
 mod undo;
 
-use crate::garbage::Remains;
 use crate::hash::{self, ExpiringHash};
 use crate::json::{self, Document, JsonRef};
 use crate::key_record::KeyRecord;
 use crate::list::{self, List, Splice, place};
 use crate::members::Members;
 use crate::memory::allocation_bytes;
+use crate::remains::Remains;
 use crate::sorted_set::{self, SortedSet};
 use crate::{Filter, HashRef, ListRef, SetRef, SortedSetRef, Stream, StringRef, set, stream};
 use effect::{Effect, Elements, ElementsBuilder, JsonSplice, Kind, StreamChange};

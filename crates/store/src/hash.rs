@@ -7,9 +7,9 @@
 mod expiring;
 
 use crate::expiry::is_expired;
-use crate::garbage::Remains;
 use crate::members::Members;
 use crate::packed::{self, Entry};
+use crate::remains::Remains;
 use effect::Elements;
 pub(crate) use expiring::ExpiringHash;
 use stdx::{Random, Wall};

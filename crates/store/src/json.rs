@@ -17,11 +17,10 @@ pub(crate) mod tests;
 mod value;
 
 pub use builder::{Builder, Limit};
-pub(crate) use container::Dropped;
 pub use value::{Entries, EntryIter, Json};
 
 use crate::defrag::{Mover, Relocate};
-use crate::garbage::Remains;
+use crate::remains::Remains;
 use crate::varint::{push_varint, split_varint};
 use effect::{Elements, ElementsBuilder, JsonSplice};
 use node::{Edit, Node};

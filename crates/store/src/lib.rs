@@ -52,6 +52,7 @@ mod partition;
 mod parts;
 mod prefetch;
 mod raw;
+mod remains;
 mod segment;
 mod set;
 mod sorted_set;

@@ -29,9 +29,9 @@ mod tests;
 mod undo;
 
 use crate::defrag::{Mover, Relocate};
-use crate::garbage::Remains;
 use crate::listpack;
 use crate::memory::slice_bytes;
+use crate::remains::{Remains, SlowToFree};
 use chunk::Chunk;
 use copies::Copies;
 pub(crate) use copies::PART;
@@ -324,7 +324,7 @@ impl List {
         }
         segment::give_back_room(&mut self.segments);
         if dropped.memory_bytes() > DROPPED_BYTES_MAX {
-            remains.push(Remains::ListParts(dropped));
+            remains.push(Box::new(dropped));
         }
     }
 
@@ -389,9 +389,14 @@ impl List {
     }
 }
 
-impl Dropped {
-    /// What dropping it frees.
-    pub(crate) fn memory_bytes(&self) -> usize {
+impl SlowToFree for Dropped {
+    fn allocations(&self) -> usize {
+        /// About the least that one allocation of a long list takes.
+        const ALLOCATION_BYTES: usize = 1_024;
+        self.memory_bytes() / ALLOCATION_BYTES
+    }
+
+    fn memory_bytes(&self) -> usize {
         let segments: usize = self.segments.iter().map(|segment| segment.totals().heap_bytes).sum();
         let chunks: usize = self.chunks.iter().map(|chunk| chunk.totals().heap_bytes).sum();
         segments

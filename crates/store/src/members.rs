@@ -5,9 +5,9 @@
 
 use crate::Locator;
 use crate::defrag::{Mover, Relocate};
-use crate::garbage::Remains;
 use crate::key_record::KeyRecord;
 use crate::raw::{Alias, PACKED_BYTES_MAX};
+use crate::remains::{Remains, SlowToFree};
 use crate::segment::mark_of;
 use crate::table::{POSITIONS, Table};
 use stdx::Random;
@@ -39,7 +39,7 @@ impl FormerMember {
 
     /// Leaves it in `remains` if it may take long to free.
     pub(crate) fn discard(self, remains: &mut Vec<Remains>) {
-        remains.extend(Some(self.record).filter(KeyRecord::is_large).map(Remains::KeyRecord));
+        discard(self.record, remains);
     }
 }
 
@@ -84,7 +84,9 @@ impl Members {
         let former_bytes = record.bytes();
         let former = record.set_member_value(bytes);
         self.record_bytes = self.record_bytes - former_bytes + record.bytes();
-        remains.extend(former.filter(KeyRecord::is_large).map(Remains::KeyRecord));
+        if let Some(former) = former {
+            discard(former, remains);
+        }
     }
 
     /// Adds a member that is not here yet. For a sorted set, which keeps a second pointer to it.
@@ -102,7 +104,7 @@ impl Members {
         let mark = self.locator(member).mark();
         if let Some(record) = self.table.remove(mark, member) {
             self.record_bytes -= record.bytes();
-            remains.extend(Some(record).filter(KeyRecord::is_large).map(Remains::KeyRecord));
+            discard(record, remains);
         }
     }
 
@@ -205,5 +207,19 @@ impl Members {
 impl Relocate for Members {
     fn relocate(&mut self, mover: &mut Mover) {
         self.relocate_aliased(mover, |_| {});
+    }
+}
+
+impl SlowToFree for KeyRecord {
+    fn memory_bytes(&self) -> usize {
+        self.bytes()
+    }
+}
+
+/// Frees a packed record, and leaves a large one in `remains`.
+#[inline]
+fn discard(record: KeyRecord, remains: &mut Vec<Remains>) {
+    if record.is_large() {
+        remains.push(Box::new(record));
     }
 }

@@ -39,7 +39,6 @@ use crate::cache_leases::CacheLeases;
 use crate::collection::{self, Change, Collection};
 use crate::database::Database;
 use crate::filter::FilterUndo;
-use crate::garbage::Remains;
 use crate::hash::ExpiringHash;
 use crate::key_record::KeyRecord;
 use crate::table::POSITIONS;
@@ -222,7 +221,7 @@ impl Partition {
         match *effect {
             Effect::SetString { db, key, value, expire_at } => {
                 let former = self.database_mut(db).set(at, key, value, expire_at, moment);
-                self.discard(former);
+                self.garbage.discard_record(former);
             }
             Effect::Splice { db, key, offset, bytes } => {
                 let offset =
@@ -307,7 +306,7 @@ impl Partition {
             collection::change(&mut record, kind, Change::Whole(elements), hash_seed, &mut Vec::new());
             record
         });
-        self.discard(former);
+        self.garbage.discard_record(former);
     }
 
     /// The effects on filters.
@@ -549,7 +548,7 @@ impl Partition {
 
     fn remove(&mut self, db: u8, key: &[u8], mark: u32) {
         let removed = self.unlink(db, key, mark);
-        self.discard(removed);
+        self.garbage.discard_record(removed);
     }
 
     /// Removes a key and returns its record.
@@ -581,19 +580,10 @@ impl Partition {
     ) {
         let moment = self.moment(db, now);
         let former = self.database_mut(db).set_record(at, key, moment, make);
-        self.discard(former);
+        self.garbage.discard_record(former);
     }
 
     fn flush(&mut self, db: u8) {
-        self.garbage.databases.extend(self.databases.take(db).map(|database| *database));
-    }
-
-    #[inline]
-    fn discard(&mut self, record: Option<KeyRecord>) {
-        if let Some(record) = record
-            && record.is_large()
-        {
-            self.garbage.remains.push(Remains::KeyRecord(record));
-        }
+        self.garbage.discard_database(self.databases.take(db));
     }
 }

@@ -19,9 +19,9 @@ mod packed;
 mod tests;
 
 use crate::defrag::{Mover, Relocate};
-use crate::garbage::Remains;
 use crate::key_record::KeyRecord;
 use crate::members::Members;
+use crate::remains::Remains;
 use std::cmp::Ordering;
 
 pub use entries::{SortedSetEntries, SortedSetRef};

@@ -23,8 +23,8 @@ mod undo;
 mod whole;
 
 use crate::defrag::{Mover, Relocate};
-use crate::garbage::Remains;
 use crate::prefetch::prefetch_lines;
+use crate::remains::{Remains, SlowToFree};
 use block::Block;
 use effect::{Elements, StreamChange, StreamId};
 pub use entry::StreamEntry;
@@ -302,7 +302,7 @@ impl Stream {
     fn trim(&mut self, through: StreamId, remains: &mut Vec<Remains>) -> Option<(StreamId, Block)> {
         let whole: Vec<StreamId> = self.blocks_through(through).take(SINGLE_BLOCKS_MAX + 1).collect();
         if whole.len() > SINGLE_BLOCKS_MAX {
-            remains.push(Remains::StreamParts(StreamParts::Blocks(self.part(through))));
+            remains.push(Box::new(StreamParts::Blocks(self.part(through))));
         } else {
             for first in whole {
                 let Some(block) = self.blocks.remove(&first) else { continue };
@@ -412,17 +412,15 @@ impl Stream {
     }
 }
 
-impl StreamParts {
-    /// Roughly how many allocations there are.
-    pub(crate) fn allocations(&self) -> usize {
+impl SlowToFree for StreamParts {
+    fn allocations(&self) -> usize {
         match self {
             StreamParts::Blocks(blocks) => blocks.len(),
             StreamParts::Group(group) => group.pending_len(),
         }
     }
 
-    /// What dropping it frees.
-    pub(crate) fn memory_bytes(&self) -> usize {
+    fn memory_bytes(&self) -> usize {
         match self {
             StreamParts::Blocks(blocks) => {
                 let bytes: usize = blocks.values().map(Block::heap_bytes).sum();
@@ -443,7 +441,7 @@ const PENDING_BYTES: usize =
 /// Leaves a group in `remains` if it may take long to free.
 fn discard_group(group: Group, remains: &mut Vec<Remains>) {
     if group.pending_len() > SINGLE_BLOCKS_MAX {
-        remains.push(Remains::StreamParts(StreamParts::Group(group)));
+        remains.push(Box::new(StreamParts::Group(group)));
     }
 }
 

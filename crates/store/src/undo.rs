@@ -20,7 +20,6 @@ use crate::cache_leases::LeaseUndo;
 use crate::collection::CollectionUndo;
 use crate::database::{Database, SavedAttributes};
 use crate::filter::FilterUndo;
-use crate::garbage::Remains;
 use crate::key_record::{KeyRecord, SpliceUndo};
 use crate::labels::Retired;
 use std::collections::BTreeMap;
@@ -104,21 +103,18 @@ impl Undo {
 
     /// Frees what is small, and hands on what may take long to free.
     pub(crate) fn discard(self, garbage: &mut Garbage) {
-        let Garbage { databases, remains } = garbage;
         for entry in self.entries {
             match entry.inverse {
-                Inverse::Database(database) => databases.extend(database.map(|database| *database)),
-                Inverse::Key(record) => {
-                    remains.extend(record.filter(KeyRecord::is_large).map(Remains::KeyRecord));
-                }
+                Inverse::Database(database) => garbage.discard_database(database),
+                Inverse::Key(record) => garbage.discard_record(record),
                 Inverse::Deadline(_)
                 | Inverse::Attributes(_)
                 | Inverse::Retired(..)
                 | Inverse::Tombstone
                 | Inverse::Written(_)
                 | Inverse::Splice(_) => {}
-                Inverse::Collection(undo) => undo.discard(remains),
-                Inverse::Filter(undo) => undo.discard(remains),
+                Inverse::Collection(undo) => undo.discard(&mut garbage.remains),
+                Inverse::Filter(undo) => undo.discard(&mut garbage.remains),
             }
         }
     }

@@ -2,11 +2,11 @@
 
 use super::{Change, Collection, scored};
 use crate::SortedSetRef;
-use crate::garbage::Remains;
 use crate::hash::ExpiringHash;
 use crate::json::JsonUndo;
 use crate::list::ListUndo;
 use crate::members::{FormerMember, Members};
+use crate::remains::Remains;
 use crate::stream::StreamUndo;
 use effect::{Elements, ElementsBuilder};
 use stdx::Wall;

@@ -3,7 +3,8 @@
 //! Deleting the added items would not do: a Bloom filter cannot, and cuckoo fingerprints may have moved.
 
 use super::{Filter, Loading};
-use crate::garbage::Remains;
+use crate::memory::allocation_bytes;
+use crate::remains::{Remains, SlowToFree};
 use crate::{bloom, cuckoo};
 
 /// The steps by which a filter has changed, oldest first.
@@ -44,7 +45,7 @@ impl FilterUndo {
             match (&mut *filter, step) {
                 (Filter::Bloom(filter), Step::Bloom(step)) => filter.roll_back(step),
                 (Filter::Cuckoo(filter), Step::Cuckoo(step)) => {
-                    remains.extend(filter.roll_back(step).map(Remains::SubFilter));
+                    remains.extend(filter.roll_back(step).map(|part| Box::new(part) as Remains));
                 }
                 (Filter::Loading(loading), Step::Loaded { len, capacity }) => {
                     loading.bytes.truncate(len);
@@ -66,9 +67,25 @@ impl Step {
     #[inline]
     fn discard(self, remains: &mut Vec<Remains>) {
         match self {
-            Step::Cuckoo(cuckoo::Step::Shrunk(sub_filter)) => remains.push(Remains::SubFilter(*sub_filter)),
-            Step::Completed(loading) => remains.push(Remains::Pieces(loading.bytes)),
+            Step::Cuckoo(cuckoo::Step::Shrunk(sub_filter)) => remains.push(sub_filter),
+            Step::Completed(loading) => remains.push(Box::new(Pieces(loading.bytes))),
             _ => {}
         }
+    }
+}
+
+/// The pieces that a whole filter was read from.
+#[derive(Debug)]
+struct Pieces(Vec<u8>);
+
+impl SlowToFree for Pieces {
+    fn memory_bytes(&self) -> usize {
+        allocation_bytes(self.0.capacity())
+    }
+}
+
+impl SlowToFree for cuckoo::SubFilter {
+    fn memory_bytes(&self) -> usize {
+        cuckoo::SubFilter::memory_bytes(self)
     }
 }

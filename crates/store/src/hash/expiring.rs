@@ -5,9 +5,9 @@
 //! nothing, and fields without a TTL hardly anything.
 
 use crate::defrag::{Mover, Relocate};
-use crate::garbage::Remains;
 use crate::members::{FormerMember, Members};
 use crate::memory::allocation_bytes;
+use crate::remains::Remains;
 use crate::sorted_set::SortedSet;
 use crate::{SortedSetRef, packed};
 use effect::Elements;

@@ -9,8 +9,8 @@ use super::node::{Edit, Node};
 use super::packed::{self, OBJECT, Run};
 use super::{CHUNK_BYTES, Json, PACKED_BYTES_MAX};
 use crate::defrag::{Mover, Relocate};
-use crate::garbage::Remains;
 use crate::memory::{allocation_bytes, filling_len, slice_bytes};
+use crate::remains::{Remains, SlowToFree};
 use std::ops::Range;
 
 /// A longer run is split, unless it is one entry.
@@ -50,10 +50,14 @@ pub(super) struct Chunk {
 
 /// Chunks that a splice has removed.
 #[derive(Debug)]
-pub(crate) struct Dropped(Vec<Chunk>);
+struct Dropped(Vec<Chunk>);
 
-impl Dropped {
-    pub(crate) fn memory_bytes(&self) -> usize {
+impl SlowToFree for Dropped {
+    fn allocations(&self) -> usize {
+        self.memory_bytes() / CHUNK_BYTES
+    }
+
+    fn memory_bytes(&self) -> usize {
         slice_bytes::<Chunk>(self.0.capacity()) + self.0.iter().map(Chunk::memory_bytes).sum::<usize>()
     }
 }
@@ -259,7 +263,7 @@ impl Container {
         }
         self.index_names();
         if freed > FREED_BYTES_MAX {
-            remains.push(Remains::JsonParts(Dropped(old)));
+            remains.push(Box::new(Dropped(old)));
         }
     }
 

@@ -4,8 +4,8 @@ use super::container::Container;
 use super::packed::{self, ARRAY, OBJECT, STRING};
 use super::{DEPTH_MAX, Entries, Json};
 use crate::defrag::{Mover, Relocate};
-use crate::garbage::Remains;
 use crate::memory::allocation_bytes;
+use crate::remains::Remains;
 use effect::JsonSplice;
 use std::ops::Range;
 

@@ -197,8 +197,7 @@ fn what_remains_of_a_large_trim_is_handed_out() {
     pair.splice(30, 49_000, &[]);
     assert_eq!(pair.remains.len(), 3, "a long element, and a part of the list twice");
     let mut given = 0;
-    for remains in &pair.remains {
-        let Remains::ListParts(parts) = remains else { panic!("{remains:?}") };
+    for parts in &pair.remains {
         given += parts.memory_bytes();
     }
     let left = pair.large.as_ref().map_or(0, List::memory_bytes);

@@ -3,7 +3,7 @@
 use super::Splice;
 use super::copies::{Copies, PART};
 use super::{List, place};
-use crate::garbage::Remains;
+use crate::remains::Remains;
 use effect::ElementsBuilder;
 
 /// A list before a splice.

@@ -5,8 +5,8 @@ mod tests;
 
 use super::Partition;
 use crate::collection::Change;
-use crate::garbage::Remains;
 use crate::key_record::KeyRecord;
+use crate::remains::Remains;
 use crate::tombstones::Tombstones;
 use crate::undo::{Entry, Inverse};
 use crate::{Locator, Undo};
@@ -204,9 +204,7 @@ impl Partition {
             return false;
         }
         if is_large {
-            let Some(Remains::KeyRecord(mut record)) = self.garbage.remains.pop() else {
-                unreachable!("a large record that is replaced or removed is the newest garbage");
-            };
+            let mut record = self.garbage.take_last_record();
             record.set_trailer(&[]);
             former = Some(record);
         }

@@ -217,7 +217,7 @@ fn entries_of_equal_fields_cost_little_and_a_large_trim_is_handed_out() {
     assert_eq!(pair.stream.trimmed(Trim::Length(0), true, Some(250)).map(|trimmed| trimmed.count), Some(200));
     pair.trim(Trim::Length(50), false);
     assert_eq!((pair.stream.len(), pair.remains.len()), (50, 1));
-    let Some(Remains::StreamParts(parts)) = pair.remains.pop() else { panic!("parts of a stream") };
+    let parts = pair.remains.pop().expect("parts of a stream");
     assert!(parts.memory_bytes() > bytes / 2 && pair.stream.memory_bytes() < bytes / 50);
     pair.check(&mut Random::seeded(1));
 }

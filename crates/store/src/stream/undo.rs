@@ -6,7 +6,7 @@
 
 use super::block::{Block, BlockUndo};
 use super::{Group, Producers, SINGLE_BLOCKS_MAX, Stream, StreamParts};
-use crate::garbage::Remains;
+use crate::remains::Remains;
 use effect::{Delivery, Effect, Items, RecordBuilder, StreamChange, StreamId};
 use std::collections::BTreeMap;
 
@@ -228,7 +228,7 @@ impl StreamUndo {
     /// Leaves what may take long to free in `remains`.
     pub(crate) fn discard(self, remains: &mut Vec<Remains>) {
         if self.removed_blocks.len() > SINGLE_BLOCKS_MAX {
-            remains.push(Remains::StreamParts(StreamParts::Blocks(self.removed_blocks)));
+            remains.push(Box::new(StreamParts::Blocks(self.removed_blocks)));
         }
         if let Some((_, group)) = self.removed_group {
             super::discard_group(group, remains);
