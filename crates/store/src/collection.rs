@@ -6,9 +6,9 @@
 
 mod undo;
 
+use crate::defrag::{Mover, Relocate};
 use crate::hash::{self, ExpiringHash};
 use crate::json::{self, Document, JsonRef};
-use crate::key_record::KeyRecord;
 use crate::list::{self, List, Splice, place};
 use crate::members::Members;
 use crate::memory::allocation_bytes;
@@ -18,9 +18,6 @@ use crate::{Filter, HashRef, ListRef, SetRef, SortedSetRef, Stream, StringRef, s
 use effect::{Effect, Elements, ElementsBuilder, JsonSplice, Kind, StreamChange};
 use stdx::Wall;
 pub(crate) use undo::CollectionUndo;
-
-/// Room for a usual element in the working copy of a packed collection.
-const SPARE_BYTES: usize = 128;
 
 /// A value of any type.
 #[derive(Clone, Copy, Debug)]
@@ -143,46 +140,8 @@ pub(crate) fn packed_ref(kind: Kind, packed: &[u8]) -> ValueRef<'_> {
     }
 }
 
-/// Changes the collection of a record; one of another kind stays as it is.
-pub(crate) fn change(
-    record: &mut KeyRecord,
-    kind: Kind,
-    change: Change<'_>,
-    hash_seed: u64,
-    remains: &mut Vec<Remains>,
-) {
-    if record.collection_kind() != Some(kind) {
-        return;
-    }
-    if let Some(collection) = record.collection_mut() {
-        return collection.change(change, remains);
-    }
-    if let Change::Put(elements) = change
-        && overwrite_packed(kind, record.stored_mut(), elements)
-    {
-        return;
-    }
-    // A large record keeps the vector itself, spare capacity included.
-    let (stored, spare) = (record.stored(), if record.is_large() { 0 } else { SPARE_BYTES });
-    let mut packed = Vec::with_capacity(stored.len() + spare);
-    packed.extend_from_slice(stored);
-    if change_packed(kind, &mut packed, change) {
-        return record.set_packed(packed);
-    }
-    // Elements that were already put are put again, which is harmless.
-    let mut collection = match change {
-        Change::Expire(..) => {
-            let fields = hash::unpacked(&packed, hash_seed);
-            Collection::Expiring(Box::new(ExpiringHash::new(fields, true)))
-        }
-        _ => Collection::from_packed(kind, &packed, hash_seed),
-    };
-    collection.change(change, remains);
-    record.set_collection(collection);
-}
-
 /// Puts elements in place; false at the first that would change the collection's size.
-fn overwrite_packed(kind: Kind, packed: &mut [u8], elements: Elements<'_>) -> bool {
+pub(crate) fn overwrite_packed(kind: Kind, packed: &mut [u8], elements: Elements<'_>) -> bool {
     match kind {
         Kind::Hash => hash::overwrite_packed(packed, elements),
         Kind::SortedSet => {
@@ -193,7 +152,7 @@ fn overwrite_packed(kind: Kind, packed: &mut [u8], elements: Elements<'_>) -> bo
 }
 
 /// Changes a packed collection; false if not all of it fits.
-fn change_packed(kind: Kind, packed: &mut Vec<u8>, change: Change<'_>) -> bool {
+pub(crate) fn change_packed(kind: Kind, packed: &mut Vec<u8>, change: Change<'_>) -> bool {
     match (kind, change) {
         (Kind::List, Change::Whole(elements)) => list::put_whole_packed(packed, elements),
         (Kind::List, Change::Splice(splice)) => {
@@ -236,7 +195,7 @@ fn change_packed(kind: Kind, packed: &mut Vec<u8>, change: Change<'_>) -> bool {
 }
 
 impl Collection {
-    fn from_packed(kind: Kind, packed: &[u8], hash_seed: u64) -> Collection {
+    pub(crate) fn from_packed(kind: Kind, packed: &[u8], hash_seed: u64) -> Collection {
         match kind {
             Kind::List => Collection::List(List::from_packed(packed)),
             Kind::Stream => Collection::Stream(Box::new(Stream::new())),
@@ -287,7 +246,7 @@ impl Collection {
         }
     }
 
-    fn change(&mut self, change: Change<'_>, remains: &mut Vec<Remains>) {
+    pub(crate) fn change(&mut self, change: Change<'_>, remains: &mut Vec<Remains>) {
         if let (Collection::Hash(fields), Change::Expire(_, Some(_))) = (&mut *self, &change) {
             let empty = Members::new(fields.hash_seed());
             let fields = std::mem::replace(fields, empty);
@@ -403,6 +362,19 @@ impl ValueRef<'_> {
             }
         };
         Some((kind, elements))
+    }
+}
+
+impl Relocate for Collection {
+    fn relocate(&mut self, mover: &mut Mover) {
+        match self {
+            Collection::Hash(members) | Collection::Set(members) => members.relocate(mover),
+            Collection::Expiring(hash) => hash.relocate(mover),
+            Collection::List(list) => list.relocate(mover),
+            Collection::SortedSet(set) => set.relocate(mover),
+            Collection::Stream(stream) => stream.relocate(mover),
+            Collection::Json(document) => document.relocate(mover),
+        }
     }
 }
 

@@ -6,13 +6,13 @@ mod attributes;
 
 pub(crate) use self::attributes::{LATEST, SavedAttributes};
 use crate::access::{Access, Moment};
-use crate::collection::{self, Change};
+use crate::collection::Change;
 use crate::deadlines::{Deadlines, Keys};
 use crate::defrag::{Mover, Relocate};
 use crate::eviction::Token;
 use crate::field_deadlines::FieldDeadlines;
 use crate::hash::ExpiringHash;
-use crate::key_record::KeyRecord;
+use crate::key_record::{self, KeyRecord, Object, expiring_hash, filter_mut, next_field_deadline};
 use crate::labels::Labels;
 use crate::memory::allocation_bytes;
 use crate::remains::Remains;
@@ -29,7 +29,7 @@ use stdx::hash::hash64;
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub(crate) struct Database {
-    table: Table,
+    table: Table<Object>,
     hash_seed: u64,
     record_bytes: usize,
     deadlines: Deadlines,
@@ -59,7 +59,7 @@ impl Database {
     }
 
     #[inline]
-    pub(crate) fn table(&self) -> &Table {
+    pub(crate) fn table(&self) -> &Table<Object> {
         &self.table
     }
 
@@ -196,15 +196,15 @@ impl Database {
         let Some(record) = self.table.find_mut(at, key) else {
             if change.makes(kind) {
                 let mut record = KeyRecord::of_packed(key, kind, &[], None, Access::begun(now));
-                collection::change(&mut record, kind, change, self.hash_seed, remains);
+                key_record::change_collection(&mut record, kind, change, self.hash_seed, remains);
                 self.insert(at.mark(), record);
             }
             return;
         };
-        let (bytes, due) = (record.bytes(), record.next_field_deadline());
+        let (bytes, due) = (record.bytes(), next_field_deadline(record));
         record.set_access(record.access().at(now));
-        collection::change(record, kind, change, self.hash_seed, remains);
-        self.field_deadlines.change(key, due, record.next_field_deadline());
+        key_record::change_collection(record, kind, change, self.hash_seed, remains);
+        self.field_deadlines.change(key, due, next_field_deadline(record));
         self.record_bytes = self.record_bytes - bytes + record.bytes();
     }
 
@@ -218,7 +218,7 @@ impl Database {
     ) -> Option<T> {
         let record = self.table.find_mut(at, key)?;
         let bytes = record.bytes();
-        let filter = record.filter_mut()?;
+        let filter = filter_mut(record)?;
         self.filters.remove(filter);
         let changed = change(filter);
         self.filters.add(filter);
@@ -235,11 +235,11 @@ impl Database {
         change: impl FnOnce(&mut KeyRecord) -> T,
     ) -> Option<T> {
         let record = self.table.find_mut(at, key)?;
-        let (bytes, due) = (record.bytes(), record.next_field_deadline());
+        let (bytes, due) = (record.bytes(), next_field_deadline(record));
         self.filters.remove_record(record);
         let changed = change(record);
         self.filters.add_record(record);
-        self.field_deadlines.change(key, due, record.next_field_deadline());
+        self.field_deadlines.change(key, due, next_field_deadline(record));
         self.record_bytes = self.record_bytes - bytes + record.bytes();
         Some(changed)
     }
@@ -286,7 +286,7 @@ impl Database {
         self.field_deadlines.due(now).filter_map(|key| {
             let hash = hash64(self.hash_seed, key);
             let record = self.table.find(Locator::from(hash), key)?;
-            Some((key, hash, record.expiring_hash()?))
+            Some((key, hash, expiring_hash(record)?))
         })
     }
 
@@ -341,7 +341,7 @@ impl Database {
         self.deadlines.check(Keys { table: &self.table, hash_seed: self.hash_seed });
         let mut filters = FilterTotals::default();
         for record in self.table.iter() {
-            if let crate::ValueRef::Filter(filter) = record.value() {
+            if let crate::ValueRef::Filter(filter) = key_record::value_of(record) {
                 filters.add(filter);
             }
         }
@@ -353,7 +353,9 @@ impl Database {
 impl Relocate for Database {
     fn relocate(&mut self, mover: &mut Mover) {
         mover.each(2, |mover, part| match part {
-            0 => self.table.relocate(mover, &mut Mover::key),
+            0 => self
+                .table
+                .relocate(mover, &mut |mover, record| mover.key(|mover| drop(record.relocate(mover)))),
             _ => self.deadlines.relocate(mover),
         });
     }

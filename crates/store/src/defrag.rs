@@ -4,9 +4,6 @@
 //! a value, and resume after any change; what has shifted meanwhile may be skipped or visited twice. Copies
 //! keep their capacity, so neither readers nor memory accounting notice a move.
 
-use crate::collection::Collection;
-use crate::key_record::KeyRecord;
-use crate::raw::{LargeValue, PACKED_BYTES_MAX};
 use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
 use stdx::allocator::CLASSED_BYTES_MAX;
@@ -103,35 +100,18 @@ impl Mover {
         !self.resumed.is_empty()
     }
 
-    /// Relocates a key with its value.
-    pub(crate) fn key(&mut self, record: &mut KeyRecord) {
-        let (bytes, is_new) = (self.done.bytes, !self.is_resuming());
-        self.record(record);
+    /// Runs `relocate`, and counts a key if that moves anything.
+    pub(crate) fn key(&mut self, relocate: impl FnOnce(&mut Mover)) {
+        let bytes = self.done.bytes;
+        let is_new = !self.is_resuming();
+        relocate(self);
         self.done.keys += u64::from(is_new && self.done.bytes > bytes);
     }
 
-    /// Relocates a record with its value. If it has a new address, returns the original, in which the key and
-    /// a short value can still be read.
-    pub(crate) fn record(&mut self, record: &mut KeyRecord) -> Option<KeyRecord> {
-        let Some(large) = record.as_large() else {
-            let moves = self.takes(record.should_move(), record.bytes());
-            return moves.then(|| record.rebuild(record.copy_packed()));
-        };
-        let is_sparse = self.is_sparse(Some(large)) || self.is_sparse(record.key().first());
-        let mut original = None;
-        if self.takes(is_sparse, size_of_val(large) + record.key().len()) {
-            let value = match &mut record.as_large_mut()?.value {
-                LargeValue::Bytes(bytes) if bytes.len() <= PACKED_BYTES_MAX => {
-                    LargeValue::Bytes(bytes.clone())
-                }
-                value => std::mem::replace(value, LargeValue::Bytes(Buffer::default())),
-            };
-            let new =
-                KeyRecord::large(record.key(), record.kind(), value, record.expire_at(), record.access());
-            original = Some(record.rebuild(new));
+    pub(crate) fn buffer(&mut self, buffer: &mut Buffer) {
+        if self.takes(buffer.should_move(), buffer.capacity()) {
+            *buffer = buffer.clone();
         }
-        record.as_large_mut()?.value.relocate(self);
-        original
     }
 
     pub(crate) fn array<T: Default>(&mut self, array: &mut Array<T>) {
@@ -167,13 +147,13 @@ impl Mover {
         }
     }
 
-    fn is_sparse<T: Any>(&self, content: Option<&T>) -> bool {
+    pub(crate) fn is_sparse<T: Any>(&self, content: Option<&T>) -> bool {
         matches!((self.selection, content), (Selection::Sparse(is_sparse), Some(content)) if is_sparse(content))
     }
 
     /// Decides whether a block moves, and counts it. The longest have pages of their own.
     #[inline]
-    fn takes(&mut self, is_sparse: bool, bytes: usize) -> bool {
+    pub(crate) fn takes(&mut self, is_sparse: bool, bytes: usize) -> bool {
         let is_selected = is_sparse || matches!(self.selection, Selection::All);
         let moves = is_selected && bytes <= CLASSED_BYTES_MAX && !self.is_resuming();
         if moves {
@@ -208,32 +188,5 @@ impl<T: Relocate + Any> Relocate for VecDeque<T> {
             *self = new;
         }
         mover.each(self.len(), |mover, index| self[index].relocate(mover));
-    }
-}
-
-impl Relocate for LargeValue {
-    fn relocate(&mut self, mover: &mut Mover) {
-        match self {
-            LargeValue::Bytes(bytes) => {
-                if mover.takes(bytes.should_move(), bytes.capacity()) {
-                    *bytes = bytes.clone();
-                }
-            }
-            LargeValue::Filter(filter) => filter.relocate(mover),
-            LargeValue::Collection(collection) => collection.relocate(mover),
-        }
-    }
-}
-
-impl Relocate for Collection {
-    fn relocate(&mut self, mover: &mut Mover) {
-        match self {
-            Collection::Hash(members) | Collection::Set(members) => members.relocate(mover),
-            Collection::Expiring(hash) => hash.relocate(mover),
-            Collection::List(list) => list.relocate(mover),
-            Collection::SortedSet(set) => set.relocate(mover),
-            Collection::Stream(stream) => stream.relocate(mover),
-            Collection::Json(document) => document.relocate(mover),
-        }
     }
 }

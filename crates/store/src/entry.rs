@@ -3,7 +3,7 @@
 use crate::ValueRef;
 use crate::access::seconds_of;
 use crate::deadlines::TICKET_BYTES;
-use crate::key_record::{KeyRecord, with_effect};
+use crate::key_record::{KeyRecord, value_of, with_effect};
 use crate::segment::SLOT_BYTES;
 use effect::Effect;
 use stdx::Wall;
@@ -40,7 +40,7 @@ impl<'a> EntryRef<'a> {
     /// The value; for a hash, without its expired fields.
     #[inline]
     pub fn value(&self) -> ValueRef<'a> {
-        match self.record.value() {
+        match value_of(self.record) {
             ValueRef::Hash(hash) => ValueRef::Hash(hash.at(self.now)),
             value => value,
         }

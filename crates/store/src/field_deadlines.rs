@@ -2,7 +2,7 @@
 //!
 //! Other keys cost nothing here. Entries track the records exactly, so a removed hash leaves none behind.
 
-use crate::key_record::KeyRecord;
+use crate::key_record::{KeyRecord, next_field_deadline};
 use crate::memory::allocation_bytes;
 use std::collections::BTreeSet;
 use stdx::Wall;
@@ -44,13 +44,13 @@ impl FieldDeadlines {
     /// Notes what a new record holds.
     #[inline]
     pub(crate) fn add_record(&mut self, record: &KeyRecord) {
-        self.change(record.key(), None, record.next_field_deadline());
+        self.change(record.key(), None, next_field_deadline(record));
     }
 
     /// Forgets a record that is gone.
     #[inline]
     pub(crate) fn remove_record(&mut self, record: &KeyRecord) {
-        self.change(record.key(), record.next_field_deadline(), None);
+        self.change(record.key(), next_field_deadline(record), None);
     }
 
     /// Keys with fields that are due, the earliest first.
@@ -87,7 +87,7 @@ impl FieldDeadlines {
     #[cfg(test)]
     pub(crate) fn check<'a>(&self, records: impl Iterator<Item = &'a KeyRecord>) {
         let expected: BTreeSet<(Wall, Box<[u8]>)> =
-            records.filter_map(|record| Some((record.next_field_deadline()?, record.key().into()))).collect();
+            records.filter_map(|record| Some((next_field_deadline(record)?, record.key().into()))).collect();
         assert_eq!(self.keys, expected);
         assert_eq!(self.bytes == 0, self.keys.is_empty());
     }

@@ -12,7 +12,6 @@ mod undo;
 use crate::bloom::{self, BloomFilter};
 use crate::cuckoo::{self, CuckooFilter};
 use crate::defrag::{Mover, Relocate};
-use crate::filter_error::FilterDecodeError;
 use crate::memory::allocation_bytes;
 use crate::remains::Remains;
 use effect::Hashes;

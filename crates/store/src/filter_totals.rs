@@ -2,7 +2,7 @@
 //!
 //! Walking all keys would give the same numbers but block the caller.
 
-use crate::key_record::KeyRecord;
+use crate::key_record::{KeyRecord, value_of};
 use crate::{Filter, FilterKind, ValueRef};
 use std::ops::{AddAssign, SubAssign};
 
@@ -54,7 +54,7 @@ impl FilterTotals {
     #[inline]
     pub(crate) fn add_record(&mut self, record: &KeyRecord) {
         if record.is_large()
-            && let ValueRef::Filter(filter) = record.value()
+            && let ValueRef::Filter(filter) = value_of(record)
         {
             self.add(filter);
         }
@@ -64,7 +64,7 @@ impl FilterTotals {
     #[inline]
     pub(crate) fn remove_record(&mut self, record: &KeyRecord) {
         if record.is_large()
-            && let ValueRef::Filter(filter) = record.value()
+            && let ValueRef::Filter(filter) = value_of(record)
         {
             self.remove(filter);
         }

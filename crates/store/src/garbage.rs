@@ -1,7 +1,7 @@
 //! Lazy free: data that may be slow to free is handed out, to be dropped where no lock is held.
 
 use crate::database::Database;
-use crate::key_record::KeyRecord;
+use crate::key_record::{KeyRecord, value_of};
 use crate::remains::Remains;
 use crate::{ValueRef, json};
 
@@ -95,7 +95,7 @@ impl Garbage {
 
 /// Roughly how many allocations a large record has.
 fn allocations_of(record: &KeyRecord) -> usize {
-    match record.value() {
+    match value_of(record) {
         ValueRef::Json(_) => record.bytes() / json::CHUNK_BYTES,
         value => value.elements_len().unwrap_or(1),
     }

@@ -1,362 +1,167 @@
-//! A key record: one key with its value, expiry time and access data; packed if small, in parts if large.
+//! The record of a key: a [`Record`] whose value may be of any type.
 //!
-//! Packed records are copied when their block changes size, which is cheap because they are small. Large ones
-//! never are: a new TTL or an APPEND must not copy megabytes. Whether a record is large depends on the size
-//! of key and value, not on its history; a large one replaced by a small one is garbage for the caller to
-//! hand on. `raw` shows the memory layout of both.
+//! Records and their tables know no value type, because hashes and sets are built from them. This module
+//! joins the two.
 
 use crate::access::Access;
-use crate::collection::{Collection, packed_ref};
-use crate::hash::ExpiringHash;
-pub(crate) use crate::raw::KeyRecord;
-use crate::raw::{INTEGER, Large, LargeValue, PACKED_BYTES_MAX, PACKED_KEY_BYTES_MAX, RAW, SHRUNK, shape_of};
-use crate::string::{INTEGER_CHARS_MAX, Repr};
-use crate::{Filter, StringRef, ValueRef};
+use crate::collection::{Change, Collection, change_packed, overwrite_packed, packed_ref};
+use crate::defrag::{Mover, Relocate};
+use crate::hash::{self, ExpiringHash};
+use crate::memory::allocation_bytes;
+use crate::record::{Large, LargeValue, Payload, Record, shape_of};
+use crate::remains::Remains;
+use crate::string::INTEGER_CHARS_MAX;
+use crate::{Filter, ValueRef};
 use effect::{Effect, Kind};
 use stdx::Wall;
-use stdx::heap::Buffer;
 
-/// Most spare capacity that a growing large value gets, as Redis's `SDS_MAX_PREALLOC`.
-const GROWTH_BYTES_MAX: usize = 1024 * 1024;
+/// Room for a usual element in the working copy of a packed collection.
+const SPARE_BYTES: usize = 128;
 
-/// A large string before a splice.
+const _: () = assert!(size_of::<Large<Object>>() == 64, "a large record is one cache line");
+
+/// One key with its value, expiry time, attributes and access data.
+pub(crate) type KeyRecord = Record<Object>;
+
+/// A value that is not stored as one run of bytes.
 #[derive(Debug)]
-pub(crate) struct SpliceUndo {
-    offset: usize,
-    overwritten: Box<[u8]>,
-    len: usize,
-    capacity: usize,
-    is_raw: bool,
+pub(crate) enum Object {
+    Filter(Box<Filter>),
+    Collection(Box<Collection>),
 }
 
-impl KeyRecord {
-    pub(crate) fn new(
-        key: &[u8],
-        value: StringRef<'_>,
-        expire_at: Option<Wall>,
-        access: Access,
-    ) -> KeyRecord {
-        let stored = Stored::of(value);
-        if fits(key.len(), stored.bytes().len()) {
-            return KeyRecord::packed(key, stored.kind(), stored.bytes(), expire_at, access);
-        }
-        let value = Buffer::of(value.as_bytes(&mut [0; INTEGER_CHARS_MAX]));
-        KeyRecord::large(key, 0, LargeValue::Bytes(value), expire_at, access)
-    }
-
-    /// A record that holds a filter.
-    pub(crate) fn of_filter(
-        key: &[u8],
-        filter: Filter,
-        expire_at: Option<Wall>,
-        access: Access,
-    ) -> KeyRecord {
-        KeyRecord::large(key, 0, LargeValue::Filter(Box::new(filter)), expire_at, access)
-    }
-
-    /// A record that holds a packed collection.
-    pub(crate) fn of_packed(
-        key: &[u8],
-        kind: Kind,
-        packed: &[u8],
-        expire_at: Option<Wall>,
-        access: Access,
-    ) -> KeyRecord {
-        if fits(key.len(), packed.len()) {
-            return KeyRecord::packed(key, shape_of(kind), packed, expire_at, access);
-        }
-        KeyRecord::large(key, shape_of(kind), LargeValue::Bytes(Buffer::of(packed)), expire_at, access)
-    }
-
-    /// A record that holds a large collection.
-    pub(crate) fn of_collection(
-        key: &[u8],
-        collection: Collection,
-        expire_at: Option<Wall>,
-        access: Access,
-    ) -> KeyRecord {
-        let shape = shape_of(collection.kind());
-        KeyRecord::large(key, shape, LargeValue::Collection(Box::new(collection)), expire_at, access)
-    }
-
-    /// A record for a member or a field, with exactly these bytes as its value.
-    pub(crate) fn of_member(key: &[u8], value: &[u8]) -> KeyRecord {
-        let access = Access::from_bits(0);
-        if fits(key.len(), value.len()) {
-            return KeyRecord::packed(key, RAW, value, None, access);
-        }
-        KeyRecord::large(key, RAW, LargeValue::Bytes(Buffer::of(value)), None, access)
-    }
-
-    /// Whether this is its key: lengths first, short keys word by word without a call.
+impl Payload for Object {
     #[inline]
-    pub(crate) fn has_key(&self, key: &[u8]) -> bool {
-        equal(self.key(), key)
-    }
-
-    #[inline(always)]
-    pub(crate) fn value(&self) -> ValueRef<'_> {
-        if let Some(large) = self.as_large() {
-            return self.large_value(large);
-        }
-        let bytes = self.stored();
-        let kind = self.kind();
-        if kind > INTEGER | RAW {
-            return self.packed_collection();
-        }
-        if kind & INTEGER != 0 {
-            let integer = bytes.first_chunk().expect("an integer's value is 8 bytes");
-            return ValueRef::String(StringRef(Repr::Integer(i64::from_le_bytes(*integer))));
-        }
-        ValueRef::String(StringRef(Repr::Bytes { bytes, raw: kind & RAW != 0 }))
-    }
-
-    fn large_value<'n>(&'n self, large: &'n Large) -> ValueRef<'n> {
-        match &large.value {
-            LargeValue::Filter(filter) => ValueRef::Filter(filter),
-            LargeValue::Collection(collection) => collection.value(),
-            LargeValue::Bytes(_) if self.collection_kind().is_some() => self.packed_collection(),
-            LargeValue::Bytes(bytes) if self.kind() & RAW != 0 => ValueRef::String(StringRef::raw(bytes)),
-            LargeValue::Bytes(bytes) => ValueRef::String(StringRef::of(bytes)),
-        }
-    }
-
-    /// A collection whose elements are packed.
-    #[inline(never)]
-    fn packed_collection(&self) -> ValueRef<'_> {
-        let kind = self.collection_kind().expect("the caller has seen that the record holds a collection");
-        packed_ref(kind, self.stored())
-    }
-
-    /// The large collection, if it holds one, to be changed.
-    pub(crate) fn collection_mut(&mut self) -> Option<&mut Collection> {
-        match &mut self.as_large_mut()?.value {
-            LargeValue::Collection(collection) => Some(collection),
-            LargeValue::Bytes(_) | LargeValue::Filter(_) => None,
-        }
-    }
-
-    /// When the first field of its hash is due, if it holds one whose fields have TTLs.
-    #[inline]
-    pub(crate) fn next_field_deadline(&self) -> Option<Wall> {
-        self.expiring_hash()?.next_deadline()
-    }
-
-    /// The hash that it holds, if its fields have, or had, TTLs.
-    #[inline]
-    pub(crate) fn expiring_hash(&self) -> Option<&ExpiringHash> {
-        match &self.as_large()?.value {
-            LargeValue::Collection(collection) => collection.expiring_hash(),
-            LargeValue::Bytes(_) | LargeValue::Filter(_) => None,
-        }
-    }
-
-    /// Replaces its packed collection; keeps the expiry time and access data.
-    pub(crate) fn set_packed(&mut self, packed: Vec<u8>) {
-        let (kind, key_len) = (self.kind(), self.key().len());
-        if let Some(large) = self.as_large_mut()
-            && !fits(key_len, packed.len())
-        {
-            large.value = LargeValue::Bytes(Buffer::of(&packed));
-            return;
-        }
-        let expire_at = self.expire_at();
-        // A queue at the border of two sizes would otherwise move with every push and pop.
-        if fits(key_len, packed.len())
-            && [kind, kind ^ SHRUNK].into_iter().any(|kind| self.overwrite(kind, &packed, expire_at))
-        {
-            return;
-        }
-        let kind = self.collection_kind().expect("the caller has seen that the record holds a collection");
-        self.rebuild(KeyRecord::of_packed(self.key(), kind, &packed, expire_at, self.access()));
-    }
-
-    /// Replaces its packed collection by a large one; keeps the expiry time and access data.
-    pub(crate) fn set_collection(&mut self, collection: Collection) {
-        self.rebuild(KeyRecord::of_collection(self.key(), collection, self.expire_at(), self.access()));
-    }
-
-    /// Replaces the value of a member or a field; returns the old record if its block could not be reused.
-    pub(crate) fn set_member_value(&mut self, value: &[u8]) -> Option<KeyRecord> {
-        if fits(self.key().len(), value.len()) && self.overwrite(RAW, value, None) {
-            return None;
-        }
-        let new = KeyRecord::of_member(self.key(), value);
-        Some(self.replace(new))
-    }
-
-    /// The filter, if it holds one, to be changed.
-    pub(crate) fn filter_mut(&mut self) -> Option<&mut Filter> {
-        match &mut self.as_large_mut()?.value {
-            LargeValue::Filter(filter) => Some(filter),
-            LargeValue::Bytes(_) | LargeValue::Collection(_) => None,
-        }
-    }
-
-    /// Replaces value and expiry time; returns the old record if its block could not be reused. With `None`,
-    /// memory usage is unchanged.
-    pub(crate) fn set(&mut self, value: StringRef<'_>, expire_at: Option<Wall>) -> Option<KeyRecord> {
-        let stored = Stored::of(value);
-        if fits(self.key().len(), stored.bytes().len())
-            && self.overwrite(stored.kind(), stored.bytes(), expire_at)
-        {
-            return None;
-        }
-        let new = KeyRecord::new(self.key(), value, expire_at, self.access());
-        Some(self.replace(new))
-    }
-
-    pub(crate) fn set_expire_at(&mut self, at: Option<Wall>) {
-        if !self.overwrite_deadline(at) {
-            let new = KeyRecord::packed(self.key(), self.kind(), self.stored(), at, self.access());
-            self.rebuild(new);
-        }
-    }
-
-    /// Writes `part` at `offset` of a string, padding with zeros as needed. Other types are left as they are.
-    pub(crate) fn splice(&mut self, offset: usize, part: &[u8]) {
-        if self.collection_kind().is_some() {
-            return;
-        }
-        let end =
-            offset.checked_add(part.len()).expect("the decoder and the commands bound the end of a splice");
-        if let Some(large) = self.as_large_mut() {
-            large.splice(offset, end, part);
-            return self.set_raw();
-        }
-        if self.kind() & INTEGER == 0 && end <= self.stored().len() {
-            self.stored_mut()[offset..end].copy_from_slice(part);
-            return self.set_raw();
-        }
-        let scratch = &mut [0; INTEGER_CHARS_MAX];
-        let ValueRef::String(old) = self.value() else { return };
-        let old = old.as_bytes(scratch);
-        // Zeroed memory comes from the system untouched: a far offset costs nothing until it is used.
-        let mut value = Buffer::zeroed(end.max(old.len()));
-        value[..old.len()].copy_from_slice(old);
-        value[offset..end].copy_from_slice(part);
-        if fits(self.key().len(), value.len()) {
-            if !self.overwrite(RAW, &value, self.expire_at()) {
-                self.rebuild(KeyRecord::packed(self.key(), RAW, &value, self.expire_at(), self.access()));
+    fn memory_bytes(&self) -> usize {
+        match self {
+            Object::Filter(filter) => allocation_bytes(size_of::<Filter>()) + filter.memory_bytes(),
+            Object::Collection(collection) => {
+                allocation_bytes(size_of::<Collection>()) + collection.memory_bytes()
             }
-        } else {
-            let value = LargeValue::Bytes(value);
-            self.rebuild(KeyRecord::large(self.key(), RAW, value, self.expire_at(), self.access()));
         }
-    }
-
-    /// Whether it is a packed record or holds a packed collection: either is small enough to be copied.
-    pub(crate) fn is_packed(&self) -> bool {
-        self.as_large().is_none_or(|large| {
-            matches!(large.value, LargeValue::Bytes(_)) && self.collection_kind().is_some()
-        })
-    }
-
-    /// A copy of a record that [is packed](KeyRecord::is_packed), without its trailer.
-    pub(crate) fn copy_packed(&self) -> KeyRecord {
-        debug_assert!(self.is_packed());
-        let (key, kind, expire_at, access) = (self.key(), self.kind(), self.expire_at(), self.access());
-        let Some(Large { value: LargeValue::Bytes(packed), .. }) = self.as_large() else {
-            return KeyRecord::packed(key, kind, self.stored(), expire_at, access);
-        };
-        KeyRecord::large(key, kind, LargeValue::Bytes(packed.clone()), expire_at, access)
-    }
-
-    /// The inverse of a splice of `len` bytes that is made next; `None` if it holds no large string.
-    pub(crate) fn before_splice(&self, offset: u64, len: usize) -> Option<SpliceUndo> {
-        let LargeValue::Bytes(value) = &self.as_large()?.value else { return None };
-        let offset = usize::try_from(offset).unwrap_or(usize::MAX).min(value.len());
-        let overwritten = value[offset..value.len().min(offset + len)].into();
-        let is_raw = self.kind() & RAW != 0;
-        Some(SpliceUndo { offset, overwritten, len: value.len(), capacity: value.capacity(), is_raw })
-    }
-
-    /// Restores what was there before the last splice that is not rolled back yet.
-    pub(crate) fn undo_splice(&mut self, undo: &SpliceUndo) {
-        let Some(Large { value: LargeValue::Bytes(value), .. }) = self.as_large_mut() else {
-            unreachable!("the key holds what the change left");
-        };
-        value.truncate(undo.len);
-        value.set_capacity(undo.capacity);
-        value[undo.offset..][..undo.overwritten.len()].copy_from_slice(&undo.overwritten);
-        if !undo.is_raw {
-            self.clear_raw();
-        }
-    }
-
-    /// Replaces this record by `new`, which takes over its tag; returns the old one.
-    pub(crate) fn replace(&mut self, mut new: KeyRecord) -> KeyRecord {
-        new.set_tag(self.tag());
-        std::mem::replace(self, new)
     }
 }
 
-impl Large {
-    fn splice(&mut self, offset: usize, end: usize, part: &[u8]) {
-        let LargeValue::Bytes(value) = &mut self.value else { return };
-        if end > value.capacity() {
-            value.set_capacity(end + end.min(GROWTH_BYTES_MAX));
-        }
-        value.write_at(offset, part);
-    }
-}
-
-/// A value's bytes as a packed record stores them.
-enum Stored<'a> {
-    Integer([u8; 8]),
-    Bytes(&'a [u8], u8),
-}
-
-impl<'a> Stored<'a> {
-    #[inline]
-    fn of(value: StringRef<'a>) -> Stored<'a> {
-        match value.0 {
-            Repr::Integer(integer) => Stored::Integer(integer.to_le_bytes()),
-            Repr::Bytes { bytes, raw } => Stored::Bytes(bytes, if raw { RAW } else { 0 }),
-        }
-    }
-
-    #[inline]
-    fn bytes(&self) -> &[u8] {
+impl Relocate for Object {
+    fn relocate(&mut self, mover: &mut Mover) {
         match self {
-            Stored::Integer(bytes) => bytes,
-            Stored::Bytes(bytes, _) => bytes,
-        }
-    }
-
-    #[inline]
-    fn kind(&self) -> u8 {
-        match self {
-            Stored::Integer(_) => INTEGER,
-            Stored::Bytes(_, kind) => *kind,
+            Object::Filter(filter) => filter.relocate(mover),
+            Object::Collection(collection) => collection.relocate(mover),
         }
     }
 }
 
-/// Whether key and value are small enough to be packed.
-#[inline]
-fn fits(key_len: usize, value_len: usize) -> bool {
-    key_len <= PACKED_KEY_BYTES_MAX && key_len.saturating_add(value_len) <= PACKED_BYTES_MAX
+/// A record that holds a filter.
+pub(crate) fn of_filter(key: &[u8], filter: Filter, expire_at: Option<Wall>, access: Access) -> KeyRecord {
+    let value = LargeValue::Object(Object::Filter(Box::new(filter)));
+    KeyRecord::large(key, 0, value, expire_at, access)
 }
 
-/// Equality of byte strings, most of them of 8 to 32 bytes: the words overlap in the middle.
-#[inline]
-fn equal(a: &[u8], b: &[u8]) -> bool {
-    if a.len() != b.len() {
-        return false;
+/// A record that holds a large collection.
+pub(crate) fn of_collection(
+    key: &[u8],
+    collection: Collection,
+    expire_at: Option<Wall>,
+    access: Access,
+) -> KeyRecord {
+    let encoding = shape_of(collection.kind());
+    let value = LargeValue::Object(Object::Collection(Box::new(collection)));
+    KeyRecord::large(key, encoding, value, expire_at, access)
+}
+
+/// What a reader sees of a record's value.
+#[inline(always)]
+pub(crate) fn value_of(record: &KeyRecord) -> ValueRef<'_> {
+    if let Some(large) = record.as_large() {
+        return large_value(record, large);
     }
-    if let (Some(a_first), Some(b_first), Some(a_last), Some(b_last)) =
-        (a.first_chunk::<8>(), b.first_chunk::<8>(), a.last_chunk::<8>(), b.last_chunk::<8>())
+    match record.string() {
+        Some(string) => ValueRef::String(string),
+        None => packed_collection(record),
+    }
+}
+
+fn large_value<'r>(record: &'r KeyRecord, large: &'r Large<Object>) -> ValueRef<'r> {
+    match &large.value {
+        LargeValue::Object(Object::Filter(filter)) => ValueRef::Filter(filter),
+        LargeValue::Object(Object::Collection(collection)) => collection.value(),
+        LargeValue::Bytes(_) => record.string().map_or_else(|| packed_collection(record), ValueRef::String),
+    }
+}
+
+#[inline(never)]
+fn packed_collection(record: &KeyRecord) -> ValueRef<'_> {
+    let kind = record.collection_kind().expect("bytes that are no string are a packed collection");
+    packed_ref(kind, record.stored())
+}
+
+/// The large collection that a record holds, if any.
+#[inline]
+pub(crate) fn collection_of(record: &KeyRecord) -> Option<&Collection> {
+    let LargeValue::Object(Object::Collection(collection)) = &record.as_large()?.value else { return None };
+    Some(collection)
+}
+
+pub(crate) fn collection_mut(record: &mut KeyRecord) -> Option<&mut Collection> {
+    let LargeValue::Object(Object::Collection(collection)) = &mut record.as_large_mut()?.value else {
+        return None;
+    };
+    Some(collection)
+}
+
+pub(crate) fn filter_mut(record: &mut KeyRecord) -> Option<&mut Filter> {
+    let LargeValue::Object(Object::Filter(filter)) = &mut record.as_large_mut()?.value else { return None };
+    Some(filter)
+}
+
+/// The hash that a record holds, if its fields have, or had, TTLs.
+#[inline]
+pub(crate) fn expiring_hash(record: &KeyRecord) -> Option<&ExpiringHash> {
+    collection_of(record)?.expiring_hash()
+}
+
+/// When the first field of such a hash is due.
+#[inline]
+pub(crate) fn next_field_deadline(record: &KeyRecord) -> Option<Wall> {
+    expiring_hash(record)?.next_deadline()
+}
+
+/// Changes the collection of a record; one of another kind stays as it is.
+pub(crate) fn change_collection(
+    record: &mut KeyRecord,
+    kind: Kind,
+    change: Change<'_>,
+    hash_seed: u64,
+    remains: &mut Vec<Remains>,
+) {
+    if record.collection_kind() != Some(kind) {
+        return;
+    }
+    if let Some(collection) = collection_mut(record) {
+        return collection.change(change, remains);
+    }
+    if let Change::Put(elements) = change
+        && overwrite_packed(kind, record.stored_mut(), elements)
     {
-        let ends = word(a_first) ^ word(b_first) | word(a_last) ^ word(b_last);
-        return ends == 0 && (a.len() <= 16 || a[8..a.len() - 8] == b[8..b.len() - 8]);
+        return;
     }
-    a == b
-}
-
-#[inline]
-fn word(bytes: &[u8; 8]) -> u64 {
-    u64::from_le_bytes(*bytes)
+    // A large record keeps the vector itself, spare capacity included.
+    let (stored, spare) = (record.stored(), if record.is_large() { 0 } else { SPARE_BYTES });
+    let mut packed = Vec::with_capacity(stored.len() + spare);
+    packed.extend_from_slice(stored);
+    if change_packed(kind, &mut packed, change) {
+        return record.set_packed(packed);
+    }
+    // Elements that were already put are put again, which is harmless.
+    let mut collection = match change {
+        Change::Expire(..) => {
+            let fields = hash::unpacked(&packed, hash_seed);
+            Collection::Expiring(Box::new(ExpiringHash::new(fields, true)))
+        }
+        _ => Collection::from_packed(kind, &packed, hash_seed),
+    };
+    collection.change(change, remains);
+    record.rebuild(of_collection(record.key(), collection, record.expire_at(), record.access()));
 }
 
 /// Visits the effect that sets this key's value, with this expiry time.
@@ -367,7 +172,7 @@ pub(crate) fn with_effect(
     visit: &mut dyn FnMut(Effect<'_>),
 ) {
     let key = record.key();
-    match record.value() {
+    match value_of(record) {
         ValueRef::String(value) => {
             let scratch = &mut [0; INTEGER_CHARS_MAX];
             visit(Effect::SetString { db, key, value: value.as_bytes(scratch), expire_at });
@@ -388,13 +193,14 @@ pub(crate) fn with_effect(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::StringRef;
     use crate::bloom::BloomConfig;
 
     const SECONDS: u32 = 77;
     const TAG: u16 = 0xfedc;
 
     fn string(record: &KeyRecord) -> StringRef<'_> {
-        match record.value() {
+        match value_of(record) {
             ValueRef::String(string) => string,
             other => panic!("not a string: {other:?}"),
         }
@@ -405,7 +211,7 @@ mod tests {
         assert_eq!(record.key(), key);
         assert_eq!(string(record).as_bytes(&mut [0; 20]), value);
         assert_eq!((record.expire_at(), record.access()), (expire_at, Access::new(SECONDS)));
-        assert_eq!(record.is_large(), !fits(key.len(), Stored::of(string(record)).bytes().len()));
+        assert_eq!(record.is_large(), key.len() > 255 || key.len() + value.len() > 4_096);
         assert_eq!(record.tag(), TAG, "whatever happens to the record, its slot stays the same");
     }
 
@@ -486,7 +292,7 @@ mod tests {
     }
 
     fn set_filter(record: &mut KeyRecord, filter: Filter, expire_at: Option<Wall>) -> KeyRecord {
-        record.replace(KeyRecord::of_filter(record.key(), filter, expire_at, record.access()))
+        record.replace(of_filter(record.key(), filter, expire_at, record.access()))
     }
 
     /// The life of a filter's record: set over every form, changed, given a TTL, replaced by every form.
@@ -504,7 +310,7 @@ mod tests {
                     (former.bytes(), record.key(), record.expire_at()),
                     (string_bytes, key, Some(Wall(4)))
                 );
-                assert!(record.is_large() && matches!(record.value(), ValueRef::Filter(_)));
+                assert!(record.is_large() && matches!(value_of(&record), ValueRef::Filter(_)));
                 let bytes = record.bytes();
                 let former = set_filter(&mut record, filter(1_000).unwrap(), None);
                 assert!(
@@ -513,13 +319,15 @@ mod tests {
                 );
                 record.splice(2, b"no string");
                 record.set_expire_at(Some(Wall(5)));
-                assert!(matches!(record.value(), ValueRef::Filter(_)) && record.filter_mut().is_some());
+                assert!(
+                    matches!(value_of(&record), ValueRef::Filter(_)) && filter_mut(&mut record).is_some()
+                );
                 assert!(record.stored().is_empty() && record.stored_mut().is_empty());
                 let former =
                     record.set(StringRef::of(value), None).expect("a filter's memory is not used again");
                 assert!(former.is_large() && former.bytes() > 1_000);
                 check(&record, key, value, None);
-                assert!(record.filter_mut().is_none());
+                assert!(filter_mut(&mut record).is_none());
             }
         }
     }

@@ -51,7 +51,7 @@ mod packed;
 mod partition;
 mod parts;
 mod prefetch;
-mod raw;
+mod record;
 mod remains;
 mod segment;
 mod set;

@@ -5,11 +5,11 @@
 
 use crate::Locator;
 use crate::defrag::{Mover, Relocate};
-use crate::key_record::KeyRecord;
-use crate::raw::{Alias, PACKED_BYTES_MAX};
+use crate::record::{Alias, MemberRecord, PACKED_BYTES_MAX};
 use crate::remains::{Remains, SlowToFree};
 use crate::segment::mark_of;
 use crate::table::{POSITIONS, Table};
+use std::convert::Infallible;
 use stdx::Random;
 use stdx::hash::hash64;
 
@@ -19,7 +19,7 @@ const SCAN_HOMES_PER_MEMBER: usize = 10;
 /// Members with their bytes.
 #[derive(Debug)]
 pub(crate) struct Members {
-    table: Table,
+    table: Table<Infallible>,
     hash_seed: u64,
     record_bytes: usize,
 }
@@ -27,7 +27,7 @@ pub(crate) struct Members {
 /// A member as it was before a change.
 #[derive(Debug)]
 pub(crate) struct FormerMember {
-    record: KeyRecord,
+    record: MemberRecord,
     /// If not, the record only has its name.
     was_member: bool,
 }
@@ -58,7 +58,7 @@ impl Members {
 
     /// The bytes of a member, if it is one.
     pub(crate) fn get(&self, member: &[u8]) -> Option<&[u8]> {
-        self.table.find(self.locator(member), member).map(KeyRecord::stored)
+        self.table.find(self.locator(member), member).map(MemberRecord::stored)
     }
 
     /// Prefetches the slot of the member with this hash, or after `depth` 0 its record; true if more follows.
@@ -95,7 +95,7 @@ impl Members {
     }
 
     /// The record of a member, if any, for overwriting its bytes at the same length.
-    pub(crate) fn record_mut(&mut self, member: &[u8]) -> Option<&mut KeyRecord> {
+    pub(crate) fn record_mut(&mut self, member: &[u8]) -> Option<&mut MemberRecord> {
         self.table.find_mut(self.locator(member), member)
     }
 
@@ -113,7 +113,7 @@ impl Members {
         let bytes = self.get(member);
         if bytes.is_none_or(|bytes| bytes.len() <= PACKED_BYTES_MAX) {
             return FormerMember {
-                record: KeyRecord::of_member(member, bytes.unwrap_or_default()),
+                record: MemberRecord::of_member(member, bytes.unwrap_or_default()),
                 was_member: bytes.is_some(),
             };
         }
@@ -180,20 +180,20 @@ impl Members {
     /// Relocates the members. `moved` gets the alias of each copy while the original can still be read.
     pub(crate) fn relocate_aliased(&mut self, mover: &mut Mover, mut moved: impl FnMut(Alias)) {
         self.table.relocate(mover, &mut |mover, record| {
-            if let Some(_original) = mover.record(record) {
+            if let Some(_original) = record.relocate(mover) {
                 moved(record.alias());
             }
         });
     }
 
     fn add_at(&mut self, at: Locator, member: &[u8], bytes: &[u8]) -> Alias {
-        let record = KeyRecord::of_member(member, bytes);
+        let record = MemberRecord::of_member(member, bytes);
         let alias = record.alias();
         self.insert(at, record);
         alias
     }
 
-    fn insert(&mut self, at: Locator, record: KeyRecord) {
+    fn insert(&mut self, at: Locator, record: MemberRecord) {
         self.record_bytes += record.bytes();
         let hash_seed = self.hash_seed;
         self.table.insert(at.mark(), record, |key| mark_of(hash64(hash_seed, key)));
@@ -210,7 +210,7 @@ impl Relocate for Members {
     }
 }
 
-impl SlowToFree for KeyRecord {
+impl SlowToFree for MemberRecord {
     fn memory_bytes(&self) -> usize {
         self.bytes()
     }
@@ -218,7 +218,7 @@ impl SlowToFree for KeyRecord {
 
 /// Frees a packed record, and leaves a large one in `remains`.
 #[inline]
-fn discard(record: KeyRecord, remains: &mut Vec<Remains>) {
+fn discard(record: MemberRecord, remains: &mut Vec<Remains>) {
     if record.is_large() {
         remains.push(Box::new(record));
     }

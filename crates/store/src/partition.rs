@@ -36,11 +36,11 @@ pub use self::moved::Moved;
 pub use self::probes::{Probed, Reading};
 use crate::access::{Access, Moment, seconds_of};
 use crate::cache_leases::CacheLeases;
-use crate::collection::{self, Change, Collection};
+use crate::collection::{Change, Collection};
 use crate::database::Database;
 use crate::filter::FilterUndo;
 use crate::hash::ExpiringHash;
-use crate::key_record::KeyRecord;
+use crate::key_record::{self, KeyRecord};
 use crate::table::POSITIONS;
 use crate::undo::Inverse;
 use crate::{EntryRef, Filter, FilterMut, FilterTotals, Garbage, Locator, Undo};
@@ -300,10 +300,16 @@ impl Partition {
         let former = self.database_mut(db).set_record(at, key, moment, |access| {
             if kind == Kind::ExpiringHash {
                 let hash = Collection::Expiring(Box::new(ExpiringHash::of_elements(elements, hash_seed)));
-                return KeyRecord::of_collection(key, hash, expire_at, access);
+                return key_record::of_collection(key, hash, expire_at, access);
             }
             let mut record = KeyRecord::of_packed(key, kind, &[], expire_at, access);
-            collection::change(&mut record, kind, Change::Whole(elements), hash_seed, &mut Vec::new());
+            key_record::change_collection(
+                &mut record,
+                kind,
+                Change::Whole(elements),
+                hash_seed,
+                &mut Vec::new(),
+            );
             record
         });
         self.garbage.discard_record(former);
@@ -332,7 +338,7 @@ impl Partition {
             _ => return true,
         };
         let Ok(filter) = filter else { return false };
-        self.set_record(db, key, at, now, |access| KeyRecord::of_filter(key, filter, expire_at, access));
+        self.set_record(db, key, at, now, |access| key_record::of_filter(key, filter, expire_at, access));
         true
     }
 

@@ -8,7 +8,7 @@
 //! Filters, and any type not named here, are sent whole. List elements have no names; `list::copies`
 //! describes how lists are sent.
 
-use crate::key_record::{KeyRecord, with_effect};
+use crate::key_record::{KeyRecord, value_of, with_effect};
 use crate::list::{List, PART};
 use crate::members::Members;
 use crate::string::INTEGER_CHARS_MAX;
@@ -38,7 +38,7 @@ pub(crate) fn copy_part(
     out: &mut RecordBuilder,
 ) -> Option<From> {
     let key = Key { db, key: record.key(), expire_at, is_new: from == (0, 0) };
-    let value = record.value();
+    let value = value_of(record);
     let (kind, members) = match &value {
         ValueRef::String(string) => {
             let scratch = &mut [0; INTEGER_CHARS_MAX];

@@ -12,8 +12,7 @@
 //! keys, prefetching the records.
 
 use crate::defrag::Mover;
-use crate::key_record::KeyRecord;
-use crate::raw::WINDOW_SLOTS;
+use crate::record::{MemberRecord, Payload, Record, WINDOW_SLOTS};
 use std::ops::{ControlFlow, Range};
 use stdx::heap::Array;
 use stdx::prefetch::prefetch_address;
@@ -26,7 +25,7 @@ const SEGMENT_SLOTS_MIN: usize = 8;
 /// The allowed slot counts; above them, four per doubling. There are few because each step moves all slots.
 const SIZES: [usize; 9] = [SEGMENT_SLOTS_MIN, 16, 32, 64, 128, 256, 448, 640, SEGMENT_SLOTS_MAX];
 /// Memory of one slot.
-pub(crate) const SLOT_BYTES: usize = size_of::<Option<KeyRecord>>();
+pub(crate) const SLOT_BYTES: usize = size_of::<Option<MemberRecord>>();
 /// Prefetch distance of splits and walks, in slots.
 const SLOTS_AHEAD: usize = 16;
 /// Slots whose records [`Segment::walk`] prefetches at once.
@@ -52,14 +51,14 @@ pub(crate) fn mark_of(hash: u64) -> u32 {
 
 /// Records whose marks share the first `depth` bits.
 #[derive(Debug)]
-pub(crate) struct Segment {
-    slots: Array<Option<KeyRecord>>,
+pub(crate) struct Segment<O: Payload> {
+    slots: Array<Option<Record<O>>>,
     len: u32,
     depth: u32,
 }
 
-impl Segment {
-    pub(crate) fn new(depth: u32) -> Segment {
+impl<O: Payload> Segment<O> {
+    pub(crate) fn new(depth: u32) -> Segment<O> {
         Segment::with_slots(depth, SEGMENT_SLOTS_MIN)
     }
 
@@ -133,7 +132,7 @@ impl Segment {
         let mut start = (home & !(WINDOW_SLOTS - 1)).min(self.slots.len() - WINDOW_SLOTS);
         for _ in 0..WINDOWS_MAX {
             let window = self.slots.get(start..)?.first_chunk::<WINDOW_SLOTS>()?;
-            let found = KeyRecord::tagged(window, tag);
+            let found = Record::tagged(window, tag);
             if found != 0 {
                 let slot = start + found.trailing_zeros() as usize;
                 self.record_if_any(slot)?.prefetch();
@@ -146,29 +145,29 @@ impl Segment {
 
     /// The record in `slot`, if one is there.
     #[inline]
-    pub(crate) fn record(&self, slot: usize) -> Option<&KeyRecord> {
+    pub(crate) fn record(&self, slot: usize) -> Option<&Record<O>> {
         self.slots[slot].as_ref()
     }
 
     /// Like `record`, but `slot` may be out of range.
     #[inline]
-    pub(crate) fn record_if_any(&self, slot: usize) -> Option<&KeyRecord> {
+    pub(crate) fn record_if_any(&self, slot: usize) -> Option<&Record<O>> {
         self.slots.get(slot)?.as_ref()
     }
 
     /// Like `record_mut`, but `slot` may be out of range.
     #[inline]
-    pub(crate) fn record_mut_if_any(&mut self, slot: usize) -> Option<&mut KeyRecord> {
+    pub(crate) fn record_mut_if_any(&mut self, slot: usize) -> Option<&mut Record<O>> {
         self.slots.get_mut(slot)?.as_mut()
     }
 
     #[inline]
-    pub(crate) fn record_mut(&mut self, slot: usize) -> Option<&mut KeyRecord> {
+    pub(crate) fn record_mut(&mut self, slot: usize) -> Option<&mut Record<O>> {
         self.slots[slot].as_mut()
     }
 
     /// Adds a record with a new key; the caller has made room. Returns whether records are crowding here.
-    pub(crate) fn insert(&mut self, mark: u32, mut record: KeyRecord) -> bool {
+    pub(crate) fn insert(&mut self, mark: u32, mut record: Record<O>) -> bool {
         debug_assert!(self.len() < self.slots());
         record.set_tag(self.tag(mark));
         self.insert_tagged(record) > CROWD_STEPS
@@ -177,13 +176,13 @@ impl Segment {
     /// Whether the segment will overflow if records with higher marks keep arriving at the same density.
     pub(crate) fn will_overflow(&self) -> bool {
         let is_low =
-            |record: &KeyRecord| (usize::from(record.tag()) + 1) * SEGMENT_LEN_MAX < self.len() << TAG_BITS;
+            |record: &Record<O>| (usize::from(record.tag()) + 1) * SEGMENT_LEN_MAX < self.len() << TAG_BITS;
         // The highest are at the end: where marks are random the first look settles it.
         self.slots.iter().rev().flatten().all(is_low)
     }
 
     /// Takes the record out of `slot` and moves back those behind it that are not at home.
-    pub(crate) fn remove(&mut self, slot: usize) -> Option<KeyRecord> {
+    pub(crate) fn remove(&mut self, slot: usize) -> Option<Record<O>> {
         let removed = self.slots[slot].take()?;
         self.len -= 1;
         let mut gap = slot;
@@ -216,7 +215,7 @@ impl Segment {
     }
 
     /// Keeps the records whose next bit is zero and moves the rest to a new segment. `mark_of_key` rehashes.
-    pub(crate) fn split(&mut self, mark_of_key: impl Fn(&[u8]) -> u32) -> Segment {
+    pub(crate) fn split(&mut self, mark_of_key: impl Fn(&[u8]) -> u32) -> Segment<O> {
         let upper_len = self.upper_len();
         let mut upper = Segment::with_slots(self.depth + 1, slots_for(upper_len));
         let mut lower = Segment::with_slots(self.depth + 1, slots_for(self.len() - upper_len));
@@ -246,7 +245,7 @@ impl Segment {
     }
 
     /// The records whose home is `home`. Prefetches one that a walk from home to home will soon reach.
-    pub(crate) fn at_home(&self, home: usize) -> impl Iterator<Item = &KeyRecord> {
+    pub(crate) fn at_home(&self, home: usize) -> impl Iterator<Item = &Record<O>> {
         if let Some(Some(ahead)) = self.slots.get(home + SLOTS_AHEAD) {
             ahead.prefetch();
         }
@@ -257,7 +256,7 @@ impl Segment {
     pub(crate) fn walk(
         &self,
         homes: Range<usize>,
-        mut visit: impl FnMut(&KeyRecord) -> ControlFlow<()>,
+        mut visit: impl FnMut(&Record<O>) -> ControlFlow<()>,
     ) -> usize {
         let Range { start, mut end } = homes;
         // Records of the last homes may have wrapped into the first slots, so `at` counts past the end.
@@ -265,7 +264,7 @@ impl Segment {
             let slot = if at < self.slots() { at } else { at - self.slots() };
             if (at - start).is_multiple_of(WALK_SLOTS) {
                 let len = end.saturating_sub(at).min(WALK_SLOTS);
-                self.slots[slot..].iter().take(len).flatten().for_each(KeyRecord::prefetch);
+                self.slots[slot..].iter().take(len).flatten().for_each(Record::prefetch);
             }
             let record = self.slots[slot].as_ref();
             let steps = record.map_or(0, |record| self.displacement(record.tag(), slot));
@@ -282,13 +281,13 @@ impl Segment {
 
     /// The records with this mark's tag: usually one.
     #[inline]
-    pub(crate) fn with_tag_of(&self, mark: u32) -> impl Iterator<Item = &KeyRecord> {
+    pub(crate) fn with_tag_of(&self, mark: u32) -> impl Iterator<Item = &Record<O>> {
         let tag = self.tag(mark);
         self.probe(self.home(tag)).filter(move |record| record.tag() == tag)
     }
 
     /// The slot of a record whose tag is that of this mark and which is accepted.
-    pub(crate) fn find_where(&self, mark: u32, accept: impl Fn(&KeyRecord) -> bool) -> Option<usize> {
+    pub(crate) fn find_where(&self, mark: u32, accept: impl Fn(&Record<O>) -> bool) -> Option<usize> {
         let tag = self.tag(mark);
         let home = self.home(tag);
         let steps = self.probe(home).position(|record| record.tag() == tag && accept(record))?;
@@ -296,7 +295,7 @@ impl Segment {
     }
 
     /// All records, with prefetching.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &KeyRecord> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Record<O>> {
         self.slots.iter().enumerate().filter_map(|(slot, record)| {
             if let Some(Some(ahead)) = self.slots.get(slot + SLOTS_AHEAD) {
                 ahead.prefetch();
@@ -306,7 +305,7 @@ impl Segment {
     }
 
     /// Relocates the slots, and visits the records to relocate those.
-    pub(crate) fn relocate(&mut self, mover: &mut Mover, visit: &mut dyn FnMut(&mut Mover, &mut KeyRecord)) {
+    pub(crate) fn relocate(&mut self, mover: &mut Mover, visit: &mut dyn FnMut(&mut Mover, &mut Record<O>)) {
         mover.array(&mut self.slots);
         // A position is a slot and the tag seen there: a large value may shift while it is being relocated.
         mover.walk(|mover, position| {
@@ -328,7 +327,7 @@ impl Segment {
 
     /// The probe sequence of a home: up to an unused slot or a record of a higher home.
     #[inline]
-    fn probe(&self, home: usize) -> impl Iterator<Item = &KeyRecord> {
+    fn probe(&self, home: usize) -> impl Iterator<Item = &Record<O>> {
         let mut slot = home;
         let mut steps = 0;
         std::iter::from_fn(move || {
@@ -342,7 +341,7 @@ impl Segment {
         })
     }
 
-    fn with_slots(depth: u32, slots: usize) -> Segment {
+    fn with_slots(depth: u32, slots: usize) -> Segment<O> {
         Segment { slots: Array::new(slots), len: 0, depth }
     }
 
@@ -355,7 +354,7 @@ impl Segment {
     }
 
     /// Inserts a record last in its home, shifting higher homes by one slot. Returns its displacement.
-    fn insert_tagged(&mut self, record: KeyRecord) -> usize {
+    fn insert_tagged(&mut self, record: Record<O>) -> usize {
         let mut slot = self.home(record.tag());
         let mut steps = 0;
         while let Some(here) = &self.slots[slot]
@@ -421,7 +420,10 @@ mod tests {
     use super::*;
     use crate::access::Access;
     use crate::string::StringRef;
+    use std::convert::Infallible;
     use stdx::Random;
+
+    type Segment = super::Segment<Infallible>;
 
     /// A key that encodes its own mark, in place of a hash.
     fn key(mark: u32, number: u32) -> [u8; 8] {
@@ -434,8 +436,8 @@ mod tests {
         u32::from_le_bytes(*key.first_chunk().expect("eight bytes"))
     }
 
-    fn record(key: &[u8]) -> KeyRecord {
-        KeyRecord::new(key, StringRef::of(b"v"), None, Access::new(0))
+    fn record(key: &[u8]) -> MemberRecord {
+        MemberRecord::new(key, StringRef::of(b"v"), None, Access::new(0))
     }
 
     /// Every record is found, reachable from its home and in home order, and the counts agree.

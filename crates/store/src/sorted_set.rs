@@ -19,8 +19,8 @@ mod packed;
 mod tests;
 
 use crate::defrag::{Mover, Relocate};
-use crate::key_record::KeyRecord;
 use crate::members::Members;
+use crate::record::MemberRecord;
 use crate::remains::Remains;
 use std::cmp::Ordering;
 
@@ -101,7 +101,7 @@ type Entry<'a> = (f64, &'a [u8]);
 
 /// The score that an element's record has for its value.
 #[inline]
-fn score_of(record: &KeyRecord) -> f64 {
+fn score_of(record: &MemberRecord) -> f64 {
     score_from(record.stored())
 }
 

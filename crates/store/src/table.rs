@@ -9,9 +9,10 @@
 
 use crate::Locator;
 use crate::defrag::Mover;
-use crate::key_record::KeyRecord;
 use crate::memory::slice_bytes;
+use crate::record::{Payload, Record};
 use crate::segment::{MARK_BITS, SEGMENT_SLOTS_MAX, Segment, TAG_BITS, mark_of};
+use std::convert::Infallible;
 use std::ops::{ControlFlow, Range};
 use stdx::Random;
 
@@ -33,24 +34,24 @@ const RANDOM_WALK_MAX: usize = 16 * 1024;
 /// The fewest segments, and entries of the directory, that fill whole cache lines. The allocator aligns such blocks.
 const LINE_SEGMENTS: usize = 8;
 const LINE_ENTRIES: usize = 16;
-const _: () = assert!((LINE_SEGMENTS * size_of::<Segment>()).is_multiple_of(64));
+const _: () = assert!((LINE_SEGMENTS * size_of::<Segment<Infallible>>()).is_multiple_of(64));
 
-/// All records of one database.
+/// All records of one database, or of one large set or hash.
 // What a look-up needs comes first, within one cache line.
 #[derive(Debug)]
 #[repr(C)]
-pub(crate) struct Table {
+pub(crate) struct Table<O: Payload> {
     depth: u32,
     directory: Vec<u32>,
-    segments: Vec<Segment>,
+    segments: Vec<Segment<O>>,
     len: u64,
     segment_bytes: usize,
     /// Of `directory` and `segments` themselves.
     index_bytes: usize,
 }
 
-impl Table {
-    pub(crate) fn new() -> Table {
+impl<O: Payload> Table<O> {
+    pub(crate) fn new() -> Table<O> {
         let segment = Segment::new(0);
         let segment_bytes = segment.bytes();
         let mut table = Table {
@@ -67,7 +68,7 @@ impl Table {
 
     /// A table whose index shares no cache line with other memory. Every request to a partition reads the index
     /// of its keys, and every new key writes it, while other workers do the same in other partitions.
-    pub(crate) fn padded() -> Table {
+    pub(crate) fn padded() -> Table<O> {
         let mut table = Table::new();
         table.segments.reserve_exact(LINE_SEGMENTS - 1);
         table.directory.reserve_exact(LINE_ENTRIES - 1);
@@ -76,8 +77,8 @@ impl Table {
     }
 
     fn count_index(&mut self) {
-        self.index_bytes =
-            slice_bytes::<u32>(self.directory.capacity()) + slice_bytes::<Segment>(self.segments.capacity());
+        self.index_bytes = slice_bytes::<u32>(self.directory.capacity())
+            + slice_bytes::<Segment<O>>(self.segments.capacity());
     }
 
     pub(crate) fn len(&self) -> u64 {
@@ -95,7 +96,7 @@ impl Table {
     }
 
     #[inline(always)]
-    pub(crate) fn find(&self, at: Locator, key: &[u8]) -> Option<&KeyRecord> {
+    pub(crate) fn find(&self, at: Locator, key: &[u8]) -> Option<&Record<O>> {
         let (index, slot) = at.guess();
         if let Some(record) = self.at(index, slot, key) {
             return Some(record);
@@ -105,7 +106,7 @@ impl Table {
     }
 
     #[inline(always)]
-    pub(crate) fn find_mut(&mut self, at: Locator, key: &[u8]) -> Option<&mut KeyRecord> {
+    pub(crate) fn find_mut(&mut self, at: Locator, key: &[u8]) -> Option<&mut Record<O>> {
         let (index, slot) = at.guess();
         // Looked up twice to satisfy the borrow checker; the compiler merges the two.
         if self.at(index, slot, key).is_some() {
@@ -117,7 +118,7 @@ impl Table {
 
     /// The record of a key, if it is in this slot of this segment.
     #[inline(always)]
-    fn at(&self, index: usize, slot: usize, key: &[u8]) -> Option<&KeyRecord> {
+    fn at(&self, index: usize, slot: usize, key: &[u8]) -> Option<&Record<O>> {
         self.segments.get(index)?.record_if_any(slot).filter(|record| record.has_key(key))
     }
 
@@ -128,7 +129,7 @@ impl Table {
     }
 
     /// Adds a record with a new key. `mark_of_key` rehashes other keys for a split.
-    pub(crate) fn insert(&mut self, mark: u32, record: KeyRecord, mark_of_key: impl Fn(&[u8]) -> u32) {
+    pub(crate) fn insert(&mut self, mark: u32, record: Record<O>, mark_of_key: impl Fn(&[u8]) -> u32) {
         loop {
             let index = self.index(mark);
             if self.segments[index].has_room() {
@@ -152,7 +153,8 @@ impl Table {
     /// segment is split early: otherwise each insert would probe past all its records.
     fn relieve(&mut self, mark: u32, mark_of_key: &impl Fn(&[u8]) -> u32) {
         let mut index = self.index(mark);
-        let will_split = |segment: &Segment| segment.depth() < LOPSIDED_DEPTH_MAX && segment.will_overflow();
+        let will_split =
+            |segment: &Segment<O>| segment.depth() < LOPSIDED_DEPTH_MAX && segment.will_overflow();
         if !will_split(&self.segments[index]) {
             if self.segments[index].slots() < SEGMENT_SLOTS_MAX {
                 self.segment_bytes -= self.segments[index].bytes();
@@ -169,7 +171,7 @@ impl Table {
         }
     }
 
-    pub(crate) fn remove(&mut self, mark: u32, key: &[u8]) -> Option<KeyRecord> {
+    pub(crate) fn remove(&mut self, mark: u32, key: &[u8]) -> Option<Record<O>> {
         let index = self.index(mark);
         let segment = &mut self.segments[index];
         let slot = segment.find(mark, key)?;
@@ -182,7 +184,7 @@ impl Table {
     }
 
     /// The records of the home that `position` falls into, and the position after that home.
-    pub(crate) fn home_at(&self, position: u64) -> (impl Iterator<Item = &KeyRecord>, u64) {
+    pub(crate) fn home_at(&self, position: u64) -> (impl Iterator<Item = &Record<O>>, u64) {
         debug_assert!(position < POSITIONS);
         let mark = position as u32;
         let segment = self.segment(mark);
@@ -199,7 +201,7 @@ impl Table {
     pub(crate) fn walk(
         &self,
         positions: Range<u64>,
-        visit: impl FnMut(&KeyRecord) -> ControlFlow<()>,
+        visit: impl FnMut(&Record<O>) -> ControlFlow<()>,
     ) -> u64 {
         debug_assert!(positions.start < POSITIONS);
         let segment = self.segment(positions.start as u32);
@@ -211,14 +213,14 @@ impl Table {
     }
 
     /// Relocates its own memory, and visits the records to relocate those.
-    pub(crate) fn relocate(&mut self, mover: &mut Mover, visit: &mut dyn FnMut(&mut Mover, &mut KeyRecord)) {
+    pub(crate) fn relocate(&mut self, mover: &mut Mover, visit: &mut dyn FnMut(&mut Mover, &mut Record<O>)) {
         mover.vec(&mut self.directory);
         mover.vec(&mut self.segments);
         mover.each(self.segments.len(), |mover, index| self.segments[index].relocate(mover, visit));
     }
 
     /// The records that match this mark in the bits that the table keeps: usually one.
-    pub(crate) fn with_tag_of(&self, mark: u32) -> impl Iterator<Item = &KeyRecord> {
+    pub(crate) fn with_tag_of(&self, mark: u32) -> impl Iterator<Item = &Record<O>> {
         self.segment(mark).with_tag_of(mark)
     }
 
@@ -226,8 +228,8 @@ impl Table {
     pub(crate) fn find_where(
         &mut self,
         mark: u32,
-        accept: impl Fn(&KeyRecord) -> bool,
-    ) -> Option<&mut KeyRecord> {
+        accept: impl Fn(&Record<O>) -> bool,
+    ) -> Option<&mut Record<O>> {
         let index = self.index(mark);
         let slot = self.segments[index].find_where(mark, accept)?;
         self.segments[index].record_mut(slot)
@@ -237,8 +239,8 @@ impl Table {
     pub(crate) fn random(
         &self,
         random: &mut Random,
-        accept: impl Fn(&KeyRecord) -> bool,
-    ) -> Option<&KeyRecord> {
+        accept: impl Fn(&Record<O>) -> bool,
+    ) -> Option<&Record<O>> {
         // A random mark picks a segment in proportion to its records; then pick a random slot in it.
         for _ in 0..RANDOM_TRIES_MAX {
             let segment = self.segment(random.next_u64() as u32);
@@ -261,7 +263,7 @@ impl Table {
         left.take(RANDOM_WALK_MAX).find(|record| accept(record))
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &KeyRecord> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Record<O>> {
         self.segments.iter().flat_map(Segment::iter)
     }
 
@@ -287,7 +289,7 @@ impl Table {
 
     /// The segment that a mark belongs to.
     #[inline]
-    pub(crate) fn segment(&self, mark: u32) -> &Segment {
+    pub(crate) fn segment(&self, mark: u32) -> &Segment<O> {
         &self.segments[self.index(mark)]
     }
 
@@ -337,11 +339,14 @@ impl Table {
 mod tests {
     use super::*;
     use crate::access::Access;
+    use crate::record::MemberRecord;
     use crate::string::StringRef;
     use stdx::hash::hash64;
 
-    fn record(key: &[u8]) -> KeyRecord {
-        KeyRecord::new(key, StringRef::of(b"1"), None, Access::new(0))
+    type Table = super::Table<Infallible>;
+
+    fn record(key: &[u8]) -> MemberRecord {
+        MemberRecord::new(key, StringRef::of(b"1"), None, Access::new(0))
     }
 
     fn key(i: u32) -> [u8; 4] {
@@ -415,7 +420,7 @@ mod tests {
         (20_000..40_000).for_each(|i| table.insert(mark(i), record(&key(i)), mark_of_key));
         assert!((0..20_000).step_by(2).all(|i| table.remove(mark(i), &key(i)).is_some()));
         for (i, at) in (0..).zip(prefetched) {
-            let found = table.find(at, &key(i)).map(KeyRecord::key);
+            let found = table.find(at, &key(i)).map(MemberRecord::key);
             assert_eq!(found, (i % 2 == 1).then_some(&key(i)[..]));
         }
         assert!(table.find(prefetch_key(&table, 40_000), &key(40_000)).is_none());

@@ -1,6 +1,6 @@
 //! From a ticket of the expiry index to its key.
 
-use crate::key_record::KeyRecord;
+use crate::key_record::{KeyRecord, Object};
 use crate::segment::mark_of;
 use crate::table::Table;
 use stdx::Wall;
@@ -9,7 +9,7 @@ use stdx::hash::hash64;
 /// The keys as the expiry index sees them.
 #[derive(Clone, Copy)]
 pub(crate) struct Keys<'a> {
-    pub(crate) table: &'a Table,
+    pub(crate) table: &'a Table<Object>,
     pub(crate) hash_seed: u64,
 }
 

@@ -6,7 +6,7 @@
 //! and keeps what it found from one pass to the next (group prefetching: Chen et al., "Improving Hash Join
 //! Performance through Prefetching", 2004).
 
-use crate::key_record::KeyRecord;
+use crate::key_record::{KeyRecord, Object};
 use crate::segment::{Segment, mark_of};
 use crate::{EntryRef, Partition};
 use stdx::Wall;
@@ -35,7 +35,7 @@ pub fn get_many<'p>(
 ) {
     loop {
         let mut batch: [Option<Wanted<'p>>; BATCH_KEYS_MAX] = [None; BATCH_KEYS_MAX];
-        let mut homes: [Option<(&Segment, u32)>; BATCH_KEYS_MAX] = [None; BATCH_KEYS_MAX];
+        let mut homes: [Option<(&Segment<Object>, u32)>; BATCH_KEYS_MAX] = [None; BATCH_KEYS_MAX];
         let mut records: [Option<&KeyRecord>; BATCH_KEYS_MAX] = [None; BATCH_KEYS_MAX];
         let mut len = 0;
         while len < BATCH_KEYS_MAX
@@ -71,7 +71,7 @@ pub fn get_many<'p>(
 
 /// Slow path: the first slot with a matching tag held another key.
 #[inline(never)]
-fn search<'p>(home: Option<(&'p Segment, u32)>, key: &[u8]) -> Option<&'p KeyRecord> {
+fn search<'p>(home: Option<(&'p Segment<Object>, u32)>, key: &[u8]) -> Option<&'p KeyRecord> {
     let (segment, mark) = home?;
     segment.record(segment.find(mark, key)?)
 }

@@ -1,5 +1,6 @@
 //! What has expired but is still stored: a command that meets it has it removed.
 
+use crate::key_record::{expiring_hash, next_field_deadline};
 use crate::{DueFields, Locator, Partition};
 use effect::INVALIDATED;
 use stdx::Wall;
@@ -39,7 +40,7 @@ impl Partition {
             // No clock has hidden it, so no clock brings it back.
             (Some(INVALIDATED), 0) => None,
             (Some(INVALIDATED), stale_until) => Some(Wall(stale_until)),
-            (own, _) => own.into_iter().chain(record.next_field_deadline()).min(),
+            (own, _) => own.into_iter().chain(next_field_deadline(record)).min(),
         }
     }
 
@@ -66,7 +67,7 @@ impl Partition {
     /// As [`Partition::expired_fields`], for one hash.
     pub fn expired_fields_of(&self, db: u8, key: &[u8], now: Wall, budget: usize) -> Option<DueFields> {
         let hash = self.hash(key);
-        let fields = self.database(db)?.table().find(hash.into(), key)?.expiring_hash()?;
+        let fields = expiring_hash(self.database(db)?.table().find(hash.into(), key)?)?;
         let due: Vec<Vec<u8>> = fields.due(now).take(budget).map(<[u8]>::to_vec).collect();
         let is_all = due.len() == fields.fields().len();
         (!due.is_empty()).then(|| DueFields { db, key: key.to_vec(), hash, fields: due, is_all })

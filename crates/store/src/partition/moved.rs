@@ -1,8 +1,8 @@
 //! Large values that get another key: the value itself moves, whatever its size.
 
 use crate::collection::Collection;
-use crate::key_record::KeyRecord;
-use crate::raw::LargeValue;
+use crate::key_record::{KeyRecord, Object};
+use crate::record::LargeValue;
 use crate::{Locator, Partition};
 use effect::{Cause, Effect};
 use stdx::Wall;
@@ -41,7 +41,7 @@ impl Partition {
         let (kind, expire_at) = (record.kind(), record.expire_at());
         let Some(large) = record.as_large_mut() else { return };
         let mut value = std::mem::replace(&mut large.value, LargeValue::Bytes(Buffer::default()));
-        if let LargeValue::Collection(collection) = &mut value
+        if let LargeValue::Object(Object::Collection(collection)) = &mut value
             && let Collection::List(list) = &mut **collection
         {
             list.forget_copies();

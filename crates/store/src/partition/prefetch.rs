@@ -5,8 +5,8 @@
 //! from the key's slot again, through lines that are cached by then.
 
 use crate::collection::Collection;
+use crate::key_record::collection_of;
 use crate::prefetch::prefetch_lines;
-use crate::raw::LargeValue;
 use crate::{Locator, Partition};
 use stdx::prefetch::prefetch;
 
@@ -17,16 +17,16 @@ impl Partition {
     pub fn prefetch_collection(&self, db: u8, at: Locator, element: u64, depth: usize) -> bool {
         let guessed = || self.database(db)?.table().segment(at.mark()).record_if_any(at.slot()?);
         let Some(record) = guessed() else { return false };
-        let Some(LargeValue::Collection(collection)) = record.as_large().map(|large| &large.value) else {
+        let Some(collection) = collection_of(record) else {
             prefetch_lines(record.stored());
             return false;
         };
         let Some(depth) = depth.checked_sub(1) else {
             prefetch(record.key());
-            prefetch_lines::<Collection>(collection);
+            prefetch_lines(collection);
             return true;
         };
-        match &**collection {
+        match collection {
             Collection::Hash(members) | Collection::Set(members) => members.prefetch(element, depth),
             Collection::Expiring(hash) => hash.fields().prefetch(element, depth),
             Collection::SortedSet(set) => set.members().prefetch(element, depth),

@@ -5,7 +5,7 @@ mod tests;
 
 use super::Partition;
 use crate::collection::Change;
-use crate::key_record::KeyRecord;
+use crate::key_record::{KeyRecord, collection_mut, filter_mut};
 use crate::remains::Remains;
 use crate::tombstones::Tombstones;
 use crate::undo::{Entry, Inverse};
@@ -219,7 +219,7 @@ impl Partition {
         let moment = self.moment(db, now);
         let undo = self.change_record(db, key, at, |record, remains| {
             record.set_access(record.access().at(moment));
-            record.collection_mut()?.change_recorded(change, remains)
+            collection_mut(record)?.change_recorded(change, remains)
         });
         if let Some(undo) = undo {
             self.undo.push(db, key, at.hash(), Inverse::Collection(undo));
@@ -252,10 +252,10 @@ impl Partition {
             Inverse::Deadline(deadline) => self.database_mut(db).expire_at(at, key, deadline),
             Inverse::Splice(undo) => self.change_record(db, key, at, |record, _| record.undo_splice(&undo)),
             Inverse::Collection(undo) => self.change_record(db, key, at, |record, remains| {
-                record.collection_mut().expect("the key holds what the change left").roll_back(undo, remains);
+                collection_mut(record).expect("the key holds what the change left").roll_back(undo, remains);
             }),
             Inverse::Filter(undo) => self.change_record(db, key, at, |record, remains| {
-                undo.roll_back(record.filter_mut().expect("the key holds what the change left"), remains);
+                undo.roll_back(filter_mut(record).expect("the key holds what the change left"), remains);
             }),
         }
         // Reported like a TTL change: the evictor sees the key come or go, but no write.

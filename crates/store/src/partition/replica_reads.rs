@@ -2,6 +2,7 @@
 
 use super::Partition;
 use crate::Locator;
+use crate::key_record::next_field_deadline;
 use stdx::Wall;
 
 impl Partition {
@@ -10,7 +11,7 @@ impl Partition {
     pub fn is_steady(&self, db: u8, key: &[u8], at: Locator, until: Wall) -> bool {
         let record = self.database(db).and_then(|database| database.table().find(at, key));
         record.is_none_or(|record| {
-            self.shows(db, record, until) && record.next_field_deadline().is_none_or(|due| due > until)
+            self.shows(db, record, until) && next_field_deadline(record).is_none_or(|due| due > until)
         })
     }
 

@@ -4,7 +4,7 @@ use super::order::Order;
 use super::packed::{self, Places};
 use super::{SortedSet, compare_scores};
 use crate::members::Members;
-use crate::raw::Alias;
+use crate::record::Alias;
 use std::ops::{Bound, Range};
 use stdx::Random;
 

@@ -12,7 +12,7 @@
 use super::{compare_scores, score_of};
 use crate::defrag::{Mover, Relocate};
 use crate::memory::{filling_len, slice_bytes};
-use crate::raw::Alias;
+use crate::record::Alias;
 use std::cmp::Ordering;
 
 /// Elements of a leaf.

@@ -2,7 +2,7 @@
 
 use crate::evictable::{Group, Partitions};
 use crate::eviction::{Evictor, Policy};
-use crate::key_record::with_effect;
+use crate::key_record::{value_of, with_effect};
 use crate::partition::random_effects::{KINDS, NOW, effect_on};
 use crate::partition::snapshot::entry_digest;
 use crate::undo::{Inverse, Undo};
@@ -34,7 +34,7 @@ fn state(partition: &Partition) -> Vec<String> {
     for (db, database) in (0..2).filter_map(|db| Some((db, partition.database(db)?))) {
         database.check();
         for record in database.table().iter() {
-            let value = record.value();
+            let value = value_of(record);
             let mut line = format!("{db} {} {}", record.key().escape_ascii(), value.encoding());
             let has_tables_or_chunks = !record.is_packed()
                 && matches!(

@@ -1,4 +1,4 @@
-//! The memory layout of a key record: an owned, tagged, thin pointer that fills one slot of a segment.
+//! The memory layout of a record, be it a key's or a member's: an owned, tagged pointer that fills one slot.
 //!
 //! ```text
 //! slot:  | tag (16) | address (48) |
@@ -21,17 +21,21 @@
 #![allow(unsafe_code)]
 
 mod form;
+mod relocation;
 #[cfg(test)]
 mod tests;
 mod trailer;
+mod values;
 
 use self::form::{FAR, FAR_BYTES, Form, LONG, LONG_BYTES, NEAR_BYTES, NEAR_START};
-use crate::Filter;
+pub(crate) use self::values::SpliceUndo;
 use crate::access::Access;
-use crate::collection::Collection;
+use crate::defrag::{Mover, Relocate};
 use crate::memory::allocation_bytes;
 use effect::Kind;
 use std::cell::Cell;
+use std::convert::Infallible;
+use std::marker::PhantomData;
 use std::ptr::{self, NonNull};
 use stdx::Wall;
 use stdx::heap::{self, Buffer};
@@ -63,22 +67,43 @@ const HEADER_BYTES: usize = size_of::<Header>();
 const TAG_SHIFT: u32 = 48;
 const ADDRESS_MASK: usize = (1 << TAG_SHIFT) - 1;
 const LINE_BYTES: usize = 64;
-/// Slots that [`KeyRecord::tagged`] compares at once: as many as a cache line has.
+/// Slots that [`Record::tagged`] compares at once: as many as a cache line has.
 pub(crate) const WINDOW_SLOTS: usize = 8;
 
 const _: () = assert!(size_of::<usize>() == 8, "a tag needs the upper bits of an address");
-const _: () = assert!(size_of::<Option<KeyRecord>>() == 8, "a slot of a segment is one word");
+const _: () = assert!(size_of::<Option<MemberRecord>>() == 8, "a slot of a segment is one word");
 const _: () = assert!(PACKED_BYTES_MAX <= u16::MAX as usize, "the length of a value takes two bytes");
 const _: () = assert!(HEADER_BYTES == 7);
 const _: () =
     assert!(Kind::ALL.len() <= (KIND_MASK >> KIND_SHIFT) as usize, "the flags have room for every kind");
 const _: () =
-    assert!(size_of::<[Option<KeyRecord>; WINDOW_SLOTS]>() == 4 * 16, "four registers hold a window");
+    assert!(size_of::<[Option<MemberRecord>; WINDOW_SLOTS]>() == 4 * 16, "four registers hold a window");
 
 /// An owned key with its value and metadata, plus the tag of its slot, which the table uses.
 #[derive(Debug)]
 #[repr(transparent)]
-pub(crate) struct KeyRecord(NonNull<u8>);
+pub(crate) struct Record<O: Payload>(NonNull<u8>, PhantomData<O>);
+
+/// A record whose value is always bytes: a member of a set, or a field of a hash.
+pub(crate) type MemberRecord = Record<Infallible>;
+
+/// What a large record may hold in place of bytes.
+pub(crate) trait Payload: Relocate + 'static {
+    /// Heap bytes.
+    fn memory_bytes(&self) -> usize;
+}
+
+impl Payload for Infallible {
+    fn memory_bytes(&self) -> usize {
+        match *self {}
+    }
+}
+
+impl Relocate for Infallible {
+    fn relocate(&mut self, _: &mut Mover) {
+        match *self {}
+    }
+}
 
 /// A second pointer to a record, which does not own it: the place of a sorted set's element in its order.
 ///
@@ -102,20 +127,19 @@ struct Header {
 
 /// Parts of a record whose key or value is long.
 #[repr(C)]
-pub(crate) struct Large {
+pub(crate) struct Large<O> {
     header: Cell<Header>,
     /// The key, then the trailer if there is one.
     key: Box<[u8]>,
-    pub(crate) value: LargeValue,
+    pub(crate) value: LargeValue<O>,
     pub(crate) expire_at: Option<Wall>,
 }
 
-/// What a large record holds. A filter is always large; a packed collection may be in `Bytes`.
+/// What a large record holds. A packed collection may be in `Bytes`.
 #[derive(Debug)]
-pub(crate) enum LargeValue {
+pub(crate) enum LargeValue<O> {
     Bytes(Buffer),
-    Filter(Box<Filter>),
-    Collection(Box<Collection>),
+    Object(O),
 }
 
 /// The flags of a collection of this kind.
@@ -123,47 +147,53 @@ pub(crate) const fn shape_of(kind: Kind) -> u8 {
     (kind as u8) << KIND_SHIFT
 }
 
-const _: () = assert!(size_of::<Large>() == LINE_BYTES);
-
 const fn is_send<T: Send>() {}
-const _: () = is_send::<Large>();
+const _: () = is_send::<Large<Infallible>>();
 
 // SAFETY: a record owns its block alone, and what lies in it is plain bytes, or a `Large`, which is `Send`.
-unsafe impl Send for KeyRecord {}
+unsafe impl<O: Payload + Send> Send for Record<O> {}
 
 // SAFETY: an alias never leaves the set that owns its record, so both go to another thread together.
 unsafe impl Send for Alias {}
 
-impl Alias {
-    /// The record, which is still owned by its table (see the type).
+impl Record<Infallible> {
+    /// A second pointer to the same block, for a set that owns both.
     #[inline]
-    pub(crate) fn record(&self) -> &KeyRecord {
-        // SAFETY: both types are transparent over the same pointer, copied with its provenance from a record
-        // that lives as long as its set keeps the alias. The set is borrowed as long as this reference is, so
-        // none of its records is borrowed mutably or dropped meanwhile.
-        unsafe { NonNull::from(&self.0).cast::<KeyRecord>().as_ref() }
+    pub(crate) fn alias(&self) -> Alias {
+        Alias(self.0)
     }
 }
 
-impl Large {
+impl Alias {
+    /// The record, which is still owned by its table (see the type).
+    #[inline]
+    pub(crate) fn record(&self) -> &MemberRecord {
+        // SAFETY: both types are transparent over the same pointer, copied with its provenance from a record
+        // that lives as long as its set keeps the alias. The set is borrowed as long as this reference is, so
+        // none of its records is borrowed mutably or dropped meanwhile.
+        unsafe { NonNull::from(&self.0).cast::<MemberRecord>().as_ref() }
+    }
+}
+
+impl<O> Large<O> {
     /// The bytes of a string or of what is packed; others have none.
     #[inline]
     pub(crate) fn bytes(&self) -> &[u8] {
         match &self.value {
             LargeValue::Bytes(bytes) => bytes,
-            LargeValue::Filter(_) | LargeValue::Collection(_) => &[],
+            LargeValue::Object(_) => &[],
         }
     }
 
     fn bytes_mut(&mut self) -> &mut [u8] {
         match &mut self.value {
             LargeValue::Bytes(bytes) => bytes,
-            LargeValue::Filter(_) | LargeValue::Collection(_) => &mut [],
+            LargeValue::Object(_) => &mut [],
         }
     }
 }
 
-impl KeyRecord {
+impl<O: Payload> Record<O> {
     /// A packed record within the size limits. `kind` is [`INTEGER`], [`RAW`], a [`shape_of`] or 0.
     pub(crate) fn packed(
         key: &[u8],
@@ -171,7 +201,7 @@ impl KeyRecord {
         value: &[u8],
         expire_at: Option<Wall>,
         access: Access,
-    ) -> KeyRecord {
+    ) -> Record<O> {
         let key_len = u8::try_from(key.len()).expect("the caller makes a long key a large record");
         assert!(value.len() <= u16::MAX.into(), "the caller makes a long value a large record");
         let form = Form::new(kind, key_len, value.len(), expire_at);
@@ -180,7 +210,7 @@ impl KeyRecord {
             let start = heap::allocate(form.block_len()).add(form.prefix_len);
             start.cast().write(Header { access: access.bits(), flags: 0, key_len, value_len: 0 });
             ptr::copy_nonoverlapping(key.as_ptr(), start.add(HEADER_BYTES).as_ptr(), key.len());
-            let mut record = KeyRecord::untagged(start);
+            let mut record = Record::untagged(start);
             record.write(kind, value, expire_at);
             record
         }
@@ -190,19 +220,13 @@ impl KeyRecord {
     pub(crate) fn large(
         key: &[u8],
         kind: u8,
-        value: LargeValue,
+        value: LargeValue<O>,
         expire_at: Option<Wall>,
         access: Access,
-    ) -> KeyRecord {
+    ) -> Record<O> {
         let header = Header { access: access.bits(), flags: LARGE | kind & SHAPE, key_len: 0, value_len: 0 };
         let large = Box::new(Large { header: Cell::new(header), key: key.into(), value, expire_at });
-        KeyRecord::untagged(NonNull::from(Box::leak(large)).cast())
-    }
-
-    /// A second pointer to the same block, for a set that owns both.
-    #[inline]
-    pub(crate) fn alias(&self) -> Alias {
-        Alias(self.0)
+        Record::untagged(NonNull::from(Box::leak(large)).cast())
     }
 
     /// The tag of its slot.
@@ -214,7 +238,7 @@ impl KeyRecord {
     /// A bit mask of the slots in a window that have this tag. Unused slots match tag 0.
     #[cfg(all(target_arch = "x86_64", not(miri)))]
     #[inline(always)]
-    pub(crate) fn tagged(window: &[Option<KeyRecord>; WINDOW_SLOTS], tag: u16) -> u32 {
+    pub(crate) fn tagged(window: &[Option<Record<O>>; WINDOW_SLOTS], tag: u16) -> u32 {
         use std::arch::x86_64::{
             __m128, __m128i, _mm_castps_si128, _mm_castsi128_ps, _mm_cmpeq_epi16, _mm_loadu_ps,
             _mm_movemask_ps, _mm_set1_epi16, _mm_shuffle_ps,
@@ -240,13 +264,13 @@ impl KeyRecord {
     /// A bit mask of the slots in a window that have this tag. Unused slots match tag 0.
     #[cfg(not(all(target_arch = "x86_64", not(miri))))]
     #[inline(always)]
-    pub(crate) fn tagged(window: &[Option<KeyRecord>; WINDOW_SLOTS], tag: u16) -> u32 {
-        KeyRecord::tagged_one_by_one(window, tag)
+    pub(crate) fn tagged(window: &[Option<Record<O>>; WINDOW_SLOTS], tag: u16) -> u32 {
+        Record::tagged_one_by_one(window, tag)
     }
 
     /// Portable version of `tagged`.
     #[cfg(any(test, miri, not(target_arch = "x86_64")))]
-    fn tagged_one_by_one(window: &[Option<KeyRecord>; WINDOW_SLOTS], tag: u16) -> u32 {
+    fn tagged_one_by_one(window: &[Option<Record<O>>; WINDOW_SLOTS], tag: u16) -> u32 {
         window.iter().enumerate().fold(0, |found, (place, slot)| {
             // An empty slot is the word zero: see the layout of `Option<NonNull>`.
             let word = slot.as_ref().map_or(0, |record| record.0.addr().get());
@@ -274,12 +298,12 @@ impl KeyRecord {
 
     /// The parts, if it is large.
     #[inline]
-    pub(crate) fn as_large(&self) -> Option<&Large> {
-        // SAFETY: the flag says that the block is a `Large`, boxed by `KeyRecord::large` and owned by `self`.
+    pub(crate) fn as_large(&self) -> Option<&Large<O>> {
+        // SAFETY: the flag says that the block is a `Large`, boxed by `Record::large` and owned by `self`.
         self.is_large().then(|| unsafe { self.block().cast().as_ref() })
     }
 
-    pub(crate) fn as_large_mut(&mut self) -> Option<&mut Large> {
+    pub(crate) fn as_large_mut(&mut self) -> Option<&mut Large<O>> {
         // SAFETY: as in `as_large`; the record is borrowed mutably.
         self.is_large().then(|| unsafe { self.block().cast().as_mut() })
     }
@@ -301,7 +325,7 @@ impl KeyRecord {
         self.header_mut().flags |= RAW;
     }
 
-    /// Undoes [`KeyRecord::set_raw`].
+    /// Undoes [`Record::set_raw`].
     pub(crate) fn clear_raw(&mut self) {
         self.header_mut().flags &= !RAW;
     }
@@ -443,27 +467,22 @@ impl KeyRecord {
         match self.as_large() {
             None => heap::block_bytes(self.form().block_len()),
             Some(large) => {
-                allocation_bytes(size_of::<Large>())
+                allocation_bytes(size_of::<Large<O>>())
                     + allocation_bytes(large.key.len())
                     + match &large.value {
                         LargeValue::Bytes(bytes) => bytes.memory_bytes(),
-                        LargeValue::Filter(filter) => {
-                            allocation_bytes(size_of::<Filter>()) + filter.memory_bytes()
-                        }
-                        LargeValue::Collection(collection) => {
-                            allocation_bytes(size_of::<Collection>()) + collection.memory_bytes()
-                        }
+                        LargeValue::Object(object) => object.memory_bytes(),
                     }
             }
         }
     }
 
-    fn untagged(block: NonNull<u8>) -> KeyRecord {
+    fn untagged(block: NonNull<u8>) -> Record<O> {
         assert!(
             block.addr().get() & !ADDRESS_MASK == 0,
             "addresses of this system do not leave room for a tag"
         );
-        KeyRecord(block)
+        Record(block, PhantomData)
     }
 
     #[inline]
@@ -554,14 +573,14 @@ impl KeyRecord {
     }
 }
 
-impl Drop for KeyRecord {
+impl<O: Payload> Drop for Record<O> {
     fn drop(&mut self) {
         let header = self.header();
         // SAFETY: the block was made by `large` from a box, or by `packed` for a form that the present one
         // fits; nothing uses the record after its drop.
         unsafe {
             if header.flags & LARGE != 0 {
-                drop(Box::from_raw(self.block().cast::<Large>().as_ptr()));
+                drop(Box::from_raw(self.block().cast::<Large<O>>().as_ptr()));
             } else {
                 let form = self.form();
                 heap::free(self.block().sub(form.prefix_len), form.block_len());

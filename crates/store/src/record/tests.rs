@@ -9,13 +9,13 @@ fn a_window_is_compared_as_slot_by_slot() {
     for _ in 0..if cfg!(miri) { 20 } else { 5_000 } {
         // Few tags, with the extremes and their neighbours, so most windows have duplicates.
         let tags = [0, 1, 0x7fff, 0x8000, 0xfffe, u16::MAX, random.next_u64() as u16];
-        let window: [Option<KeyRecord>; WINDOW_SLOTS] = std::array::from_fn(|_| {
-            let mut record = KeyRecord::packed(b"key", 0, b"value", None, Access::new(0));
+        let window: [Option<MemberRecord>; WINDOW_SLOTS] = std::array::from_fn(|_| {
+            let mut record = MemberRecord::packed(b"key", 0, b"value", None, Access::new(0));
             record.set_tag(tags[random.below(tags.len() as u64) as usize]);
             (random.below(4) > 0).then_some(record)
         });
         for tag in tags {
-            assert_eq!(KeyRecord::tagged(&window, tag), KeyRecord::tagged_one_by_one(&window, tag));
+            assert_eq!(MemberRecord::tagged(&window, tag), MemberRecord::tagged_one_by_one(&window, tag));
         }
     }
 }
@@ -30,7 +30,7 @@ fn every_length_and_expiry_time_is_kept_through_every_overwrite() {
     });
     let forms: Vec<_> = forms.step_by(if cfg!(miri) { 5 } else { 1 }).collect();
     for (from, to) in forms.iter().flat_map(|from| forms.iter().map(move |to| (from, to))) {
-        let mut record = KeyRecord::packed(b"key", from.0, &from.1, from.2, Access::new(7));
+        let mut record = MemberRecord::packed(b"key", from.0, &from.1, from.2, Access::new(7));
         let (bytes, is_in_place) = (record.bytes(), record.overwrite(to.0, &to.1, to.2));
         let (kind, value, at) = if is_in_place { to } else { from };
         assert!(is_in_place || from != to);
@@ -47,14 +47,14 @@ fn a_string_of_any_length_takes_a_few_bytes_more() {
     let value = vec![b'v'; 70_000];
     for len in (0..5_000).chain((5_000..value.len()).step_by(97)) {
         let beyond = |at| {
-            KeyRecord::new(&[0; 16], crate::StringRef::of(&value[..len]), at, Access::new(0)).bytes()
+            MemberRecord::new(&[0; 16], crate::StringRef::of(&value[..len]), at, Access::new(0)).bytes()
                 - 16
                 - len
         };
         let expected = match len {
             ..255 => [8, 13],
             255..=4_080 => [10, 15],
-            _ => [65, 65],
+            _ => [1 + size_of::<Large<Infallible>>(); 2],
         };
         assert_eq!([None, Some(Wall(2_000_000_000_000))].map(beyond), expected, "{len}");
     }
@@ -62,7 +62,7 @@ fn a_string_of_any_length_takes_a_few_bytes_more() {
 
 #[test]
 fn a_collection_keeps_its_block_until_it_has_shrunk_by_two_sizes() {
-    let mut record = KeyRecord::of_packed(b"key", Kind::Set, &[], None, Access::new(0));
+    let mut record = MemberRecord::of_packed(b"key", Kind::Set, &[], None, Access::new(0));
     let sizes = [110, 120, 110, 120, 110, 100, 150, 1].map(|len| {
         record.set_packed(vec![len; len.into()]);
         record.set_expire_at(Some(Wall(NEAR_START)));

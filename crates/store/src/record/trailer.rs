@@ -6,7 +6,7 @@
 //! large:   the key's allocation is | key | trailer | trailer length (2) |
 //! ```
 
-use super::{KeyRecord, TRAILER};
+use super::{Payload, Record, TRAILER};
 use effect::INVALIDATED;
 use stdx::Wall;
 
@@ -17,7 +17,7 @@ const WINDOW_BYTES: usize = size_of::<u64>() + 1;
 /// Likewise, the length alone tells whether the TTL is a store's default.
 const DEFAULT_TTL: [u8; 2] = [0; 2];
 
-impl KeyRecord {
+impl<O: Payload> Record<O> {
     #[inline]
     pub(crate) fn has_trailer(&self) -> bool {
         self.header().flags & TRAILER != 0
@@ -64,9 +64,9 @@ impl KeyRecord {
         self.set_trailer(&trailer);
     }
 
-    /// Like [`KeyRecord::replace`] for a change in place: `new` takes over the trailer too.
+    /// Like [`Record::replace`] for a change in place: `new` takes over the trailer too.
     #[inline]
-    pub(crate) fn rebuild(&mut self, mut new: KeyRecord) -> KeyRecord {
+    pub(crate) fn rebuild(&mut self, mut new: Record<O>) -> Record<O> {
         if self.has_trailer() {
             new.set_trailer(self.trailer());
         }
@@ -84,7 +84,7 @@ impl KeyRecord {
             large.key = [&large.key[..key_len], trailer, end].concat().into();
         } else {
             let body = [self.stored(), trailer, end].concat();
-            self.replace(KeyRecord::packed(self.key(), self.kind(), &body, self.expire_at(), self.access()));
+            self.replace(Record::packed(self.key(), self.kind(), &body, self.expire_at(), self.access()));
         }
         let header = self.header_mut();
         header.flags = header.flags & !TRAILER | if len == 0 { 0 } else { TRAILER };
