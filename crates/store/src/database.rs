@@ -249,9 +249,7 @@ impl Database {
         let Some(record) = self.table.find_mut(at, key) else { return };
         let (bytes, deadline) = (record.bytes(), record.due_at());
         let from = record.expire_at();
-        if record.has_default_ttl() {
-            record.clear_default_ttl();
-        }
+        record.set_default_ttl(false);
         record.set_expire_at(to);
         let due_at = record.due_at();
         self.record_bytes = self.record_bytes - bytes + record.bytes();

@@ -28,7 +28,7 @@ impl<'a> EntryRef<'a> {
     /// Whether the key has any attribute: see [`crate::Partition::attributes`].
     #[inline]
     pub fn has_attributes(&self) -> bool {
-        self.record.has_trailer()
+        self.record.has_attributes()
     }
 
     /// Whether its TTL is the default of a store, and no client has set it.

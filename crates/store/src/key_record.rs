@@ -8,7 +8,7 @@ use crate::collection::{Change, Collection, change_packed, overwrite_packed, pac
 use crate::defrag::{Mover, Relocate};
 use crate::hash::{self, ExpiringHash};
 use crate::memory::allocation_bytes;
-use crate::record::{Large, LargeValue, Payload, Record, shape_of};
+use crate::record::{Encoding, Large, LargeValue, Payload, Record};
 use crate::remains::Remains;
 use crate::string::INTEGER_CHARS_MAX;
 use crate::{Filter, ValueRef};
@@ -54,7 +54,7 @@ impl Relocate for Object {
 /// A record that holds a filter.
 pub(crate) fn of_filter(key: &[u8], filter: Filter, expire_at: Option<Wall>, access: Access) -> KeyRecord {
     let value = LargeValue::Object(Object::Filter(Box::new(filter)));
-    KeyRecord::large(key, 0, value, expire_at, access)
+    KeyRecord::large(key, Encoding::FILTER, value, expire_at, access)
 }
 
 /// A record that holds a large collection.
@@ -64,7 +64,7 @@ pub(crate) fn of_collection(
     expire_at: Option<Wall>,
     access: Access,
 ) -> KeyRecord {
-    let encoding = shape_of(collection.kind());
+    let encoding = Encoding::collection(collection.kind());
     let value = LargeValue::Object(Object::Collection(Box::new(collection)));
     KeyRecord::large(key, encoding, value, expire_at, access)
 }
@@ -150,7 +150,7 @@ pub(crate) fn change_collection(
     let mut packed = Vec::with_capacity(stored.len() + spare);
     packed.extend_from_slice(stored);
     if change_packed(kind, &mut packed, change) {
-        return record.set_packed(packed);
+        return record.set_packed(kind, &packed);
     }
     // Elements that were already put are put again, which is harmless.
     let mut collection = match change {

@@ -5,21 +5,23 @@
 //!
 //!                                 address
 //! packed: + - - - -+- - - - - - - +--------+-------+------------+--------------+=====+=======+
-//!         | expiry | value length | access | flags | key length | value length | key | value |
+//!         | expiry | value length | access | bits  | key length | value length | key | value |
 //!         | 5 / 13 |      2       |   4    |   1   |     1      |      1       |     |       |
 //!         + - - - -+- - - - - - - +--------+-------+------------+--------------+=====+=======+
+//! bits:   | encoding (5) | trailer | default TTL | expires |
 //! large:  the same header, then the fields of `Large`
 //! ```
 //! A packed record is a block of [`stdx::heap`], whose size follows from its [`form`]. What only some records
 //! have lies before the header, so that the key is always at the same offset.
-//! An integer is stored as 8 bytes. Three bits of the flags are the kind of a collection, or zero;
-//! a small collection is packed like a string, in the format of its kind. Long keys and values are in a
+//! The [`encoding`] says how to read the value.
+//! A small collection is packed like a string, in the format of its kind. Long keys and values are in a
 //! [`Large`], which also takes only an address in the slot. Either form may have a [`trailer`].
 //!
 //! `unsafe`: every access through the pointer is here, behind methods that cannot be misused. Only an
 //! [`Alias`] relies on its owner to keep it valid. Miri runs all tests of the crate.
 #![allow(unsafe_code)]
 
+mod encoding;
 mod form;
 mod relocation;
 #[cfg(test)]
@@ -27,6 +29,8 @@ mod tests;
 mod trailer;
 mod values;
 
+pub(crate) use self::encoding::Encoding;
+use self::encoding::{ENCODING_MASK, LARGE, NOT_PLAIN};
 use self::form::{FAR, FAR_BYTES, Form, LONG, LONG_BYTES, NEAR_BYTES, NEAR_START};
 pub(crate) use self::values::SpliceUndo;
 use crate::access::Access;
@@ -46,22 +50,12 @@ pub(crate) const PACKED_BYTES_MAX: usize = 4096;
 /// Longest key of a packed record.
 pub(crate) const PACKED_KEY_BYTES_MAX: usize = u8::MAX as usize;
 
-/// The record has an expiry time.
-const EXPIRES: u8 = 8;
-const LARGE: u8 = 1;
-/// The value is an integer.
-pub(crate) const INTEGER: u8 = 2;
-/// The same bit in a packed collection: it has shrunk, and kept its block of the next size.
-pub(crate) const SHRUNK: u8 = INTEGER;
-/// The value was changed in place.
-pub(crate) const RAW: u8 = 4;
-/// Where the kind of a collection begins.
-const KIND_SHIFT: u32 = 4;
-const KIND_MASK: u8 = 0x70;
-/// The record has attributes.
-const TRAILER: u8 = 0x80;
-/// All that says how the value is to be read.
-const SHAPE: u8 = INTEGER | RAW | KIND_MASK;
+/// The record has an expiry time. Always set in a large one, so that one test rules out both.
+const EXPIRES: u8 = 1;
+/// The expiry time is the default of a store.
+const DEFAULT_TTL: u8 = 2;
+/// The record has a [`trailer`].
+const TRAILER: u8 = 4;
 
 const HEADER_BYTES: usize = size_of::<Header>();
 const TAG_SHIFT: u32 = 48;
@@ -74,8 +68,7 @@ const _: () = assert!(size_of::<usize>() == 8, "a tag needs the upper bits of an
 const _: () = assert!(size_of::<Option<MemberRecord>>() == 8, "a slot of a segment is one word");
 const _: () = assert!(PACKED_BYTES_MAX <= u16::MAX as usize, "the length of a value takes two bytes");
 const _: () = assert!(HEADER_BYTES == 7);
-const _: () =
-    assert!(Kind::ALL.len() <= (KIND_MASK >> KIND_SHIFT) as usize, "the flags have room for every kind");
+const _: () = assert!((EXPIRES | DEFAULT_TTL | TRAILER) & ENCODING_MASK == 0);
 const _: () =
     assert!(size_of::<[Option<MemberRecord>; WINDOW_SLOTS]>() == 4 * 16, "four registers hold a window");
 
@@ -119,7 +112,8 @@ pub(crate) struct Alias(NonNull<u8>);
 #[derive(Clone, Copy)]
 struct Header {
     access: u32,
-    flags: u8,
+    /// The encoding or [`LARGE`], and the flags.
+    bits: u8,
     key_len: u8,
     /// Or [`LONG`].
     value_len: u8,
@@ -129,6 +123,7 @@ struct Header {
 #[repr(C)]
 pub(crate) struct Large<O> {
     header: Cell<Header>,
+    encoding: Encoding,
     /// The key, then the trailer if there is one.
     key: Box<[u8]>,
     pub(crate) value: LargeValue<O>,
@@ -140,11 +135,6 @@ pub(crate) struct Large<O> {
 pub(crate) enum LargeValue<O> {
     Bytes(Buffer),
     Object(O),
-}
-
-/// The flags of a collection of this kind.
-pub(crate) const fn shape_of(kind: Kind) -> u8 {
-    (kind as u8) << KIND_SHIFT
 }
 
 const fn is_send<T: Send>() {}
@@ -194,24 +184,24 @@ impl<O> Large<O> {
 }
 
 impl<O: Payload> Record<O> {
-    /// A packed record within the size limits. `kind` is [`INTEGER`], [`RAW`], a [`shape_of`] or 0.
+    /// A packed record within the size limits.
     pub(crate) fn packed(
         key: &[u8],
-        kind: u8,
+        encoding: Encoding,
         value: &[u8],
         expire_at: Option<Wall>,
         access: Access,
     ) -> Record<O> {
         let key_len = u8::try_from(key.len()).expect("the caller makes a long key a large record");
         assert!(value.len() <= u16::MAX.into(), "the caller makes a long value a large record");
-        let form = Form::new(kind, key_len, value.len(), expire_at);
+        let form = Form::new(encoding, key_len, value.len(), expire_at);
         // SAFETY: the block is new and as long as the form asks for. The sources cannot lie in it.
         unsafe {
             let start = heap::allocate(form.block_len()).add(form.prefix_len);
-            start.cast().write(Header { access: access.bits(), flags: 0, key_len, value_len: 0 });
+            start.cast().write(Header { access: access.bits(), bits: 0, key_len, value_len: 0 });
             ptr::copy_nonoverlapping(key.as_ptr(), start.add(HEADER_BYTES).as_ptr(), key.len());
             let mut record = Record::untagged(start);
-            record.write(kind, value, expire_at);
+            record.write(encoding, value, expire_at);
             record
         }
     }
@@ -219,13 +209,14 @@ impl<O: Payload> Record<O> {
     /// A large record.
     pub(crate) fn large(
         key: &[u8],
-        kind: u8,
+        encoding: Encoding,
         value: LargeValue<O>,
         expire_at: Option<Wall>,
         access: Access,
     ) -> Record<O> {
-        let header = Header { access: access.bits(), flags: LARGE | kind & SHAPE, key_len: 0, value_len: 0 };
-        let large = Box::new(Large { header: Cell::new(header), key: key.into(), value, expire_at });
+        let header = Header { access: access.bits(), bits: LARGE | EXPIRES, key_len: 0, value_len: 0 };
+        let large =
+            Box::new(Large { header: Cell::new(header), encoding, key: key.into(), value, expire_at });
         Record::untagged(NonNull::from(Box::leak(large)).cast())
     }
 
@@ -293,13 +284,13 @@ impl<O: Payload> Record<O> {
 
     #[inline]
     pub(crate) fn is_large(&self) -> bool {
-        self.header().flags & LARGE != 0
+        self.header().is_large()
     }
 
     /// The parts, if it is large.
     #[inline]
     pub(crate) fn as_large(&self) -> Option<&Large<O>> {
-        // SAFETY: the flag says that the block is a `Large`, boxed by `Record::large` and owned by `self`.
+        // SAFETY: the header says that the block is a `Large`, boxed by `Record::large` and owned by `self`.
         self.is_large().then(|| unsafe { self.block().cast().as_ref() })
     }
 
@@ -308,32 +299,45 @@ impl<O: Payload> Record<O> {
         self.is_large().then(|| unsafe { self.block().cast().as_mut() })
     }
 
-    /// [`INTEGER`] or [`RAW`], [`shape_of`] a collection with or without [`SHRUNK`], or 0.
     #[inline]
-    pub(crate) fn kind(&self) -> u8 {
-        self.header().flags & SHAPE
+    pub(crate) fn encoding(&self) -> Encoding {
+        self.as_large().map_or_else(|| Encoding::from_bits(self.header().bits), |large| large.encoding)
     }
 
     /// The kind of collection that it holds, if any.
     #[inline]
     pub(crate) fn collection_kind(&self) -> Option<Kind> {
-        Kind::from_number((self.header().flags & KIND_MASK) >> KIND_SHIFT)
+        self.encoding().collection_kind()
     }
 
-    /// Notes that a part of the value was overwritten.
-    pub(crate) fn set_raw(&mut self) {
-        self.header_mut().flags |= RAW;
+    /// Notes whether a part of a string was overwritten.
+    fn set_raw(&mut self, is_raw: bool) {
+        assert!(matches!(self.encoding(), Encoding::STRING | Encoding::RAW));
+        let encoding = if is_raw { Encoding::RAW } else { Encoding::STRING };
+        if let Some(large) = self.as_large_mut() {
+            large.encoding = encoding;
+            return;
+        }
+        // SAFETY: all strings of one length have the same form.
+        let header = unsafe { self.header_mut() };
+        header.bits = header.bits & !ENCODING_MASK | encoding.bits();
     }
 
-    /// Undoes [`Record::set_raw`].
-    pub(crate) fn clear_raw(&mut self) {
-        self.header_mut().flags &= !RAW;
+    /// Whether its TTL is the default of a store.
+    #[inline]
+    pub(crate) fn has_default_ttl(&self) -> bool {
+        self.header().bits & DEFAULT_TTL != 0
+    }
+
+    #[inline]
+    pub(crate) fn set_default_ttl(&mut self, is_default: bool) {
+        self.set_flag::<DEFAULT_TTL>(is_default);
     }
 
     #[inline]
     pub(crate) fn key(&self) -> &[u8] {
         let header = self.header();
-        if header.flags & LARGE != 0 {
+        if header.is_large() {
             let key = self.as_large().map_or(&[][..], |large| &large.key);
             return if self.has_trailer() { trailer::split(key).0 } else { key };
         }
@@ -344,7 +348,7 @@ impl<O: Payload> Record<O> {
     /// The value as it is stored: an integer's is 8 bytes.
     #[inline]
     pub(crate) fn stored(&self) -> &[u8] {
-        let has_packed_trailer = self.header().flags & (LARGE | TRAILER) == TRAILER;
+        let has_packed_trailer = self.has_trailer() && !self.is_large();
         if has_packed_trailer { trailer::split(self.body()).0 } else { self.body() }
     }
 
@@ -352,7 +356,7 @@ impl<O: Payload> Record<O> {
     #[inline]
     fn body(&self) -> &[u8] {
         let header = self.header();
-        if header.flags & LARGE != 0 {
+        if header.is_large() {
             return self.as_large().map_or(&[], Large::bytes);
         }
         // SAFETY: a packed record's value was written there, as many bytes as the header says.
@@ -365,13 +369,13 @@ impl<O: Payload> Record<O> {
         let header = self.header();
         // SAFETY: a packed record's value was written there, as many bytes as the header says.
         let value = || unsafe { self.bytes_at(header.value_start(), self.value_len()) };
-        (header.flags & (LARGE | INTEGER | KIND_MASK | TRAILER) == 0).then(value)
+        (header.bits & (NOT_PLAIN | TRAILER) == 0).then(value)
     }
 
     /// The value as it is stored, to be overwritten in parts.
     pub(crate) fn stored_mut(&mut self) -> &mut [u8] {
         let header = self.header();
-        if header.flags & LARGE != 0 {
+        if header.is_large() {
             return self.as_large_mut().map_or(&mut [], Large::bytes_mut);
         }
         let len = self.stored().len();
@@ -384,12 +388,11 @@ impl<O: Payload> Record<O> {
 
     #[inline]
     pub(crate) fn expire_at(&self) -> Option<Wall> {
-        let flags = self.header().flags;
-        if flags & (EXPIRES | LARGE) == 0 {
+        if self.header().bits & EXPIRES == 0 {
             return None;
         }
-        if flags & LARGE != 0 {
-            return self.as_large().and_then(|large| large.expire_at);
+        if let Some(large) = self.as_large() {
+            return large.expire_at;
         }
         // SAFETY: the flag says that an expiry time lies there. The word ends within the header.
         Some(Wall(unsafe {
@@ -416,22 +419,23 @@ impl<O: Payload> Record<O> {
     }
 
     /// Overwrites value and expiry time of a packed record in place; `false`, and nothing is changed, if it
-    /// is large, has a trailer or would need another block.
+    /// is large, has a trailer or would need another block. The new TTL is no default.
     #[inline]
-    pub(crate) fn overwrite(&mut self, kind: u8, value: &[u8], expire_at: Option<Wall>) -> bool {
+    pub(crate) fn overwrite(&mut self, encoding: Encoding, value: &[u8], expire_at: Option<Wall>) -> bool {
         let header = self.header();
         // SAFETY: the form stays, or fits the same block. `value` cannot overlap this borrowed record.
         unsafe {
-            if header.flags == kind & SHAPE && expire_at.is_none() && value.len() == self.value_len() {
+            if header.bits == encoding.bits() && expire_at.is_none() && value.len() == self.value_len() {
                 let to = self.block().add(header.value_start());
                 ptr::copy_nonoverlapping(value.as_ptr(), to.as_ptr(), value.len());
                 return true;
             }
-            let fits = header.flags & (LARGE | TRAILER) == 0
+            let fits = !header.is_large()
+                && header.bits & TRAILER == 0
                 && value.len() <= u16::MAX.into()
-                && Form::new(kind, header.key_len, value.len(), expire_at).fits(self.form());
+                && Form::new(encoding, header.key_len, value.len(), expire_at).fits(self.form());
             if fits {
-                self.write(kind, value, expire_at);
+                self.write(encoding, value, expire_at);
             }
             fits
         }
@@ -495,12 +499,22 @@ impl<O: Payload> Record<O> {
     fn header(&self) -> Header {
         let header = self.block().cast::<Header>().as_ptr();
         // SAFETY: every record has a header there. Field by field, so that only those in use are loaded.
-        let Header { access, flags, key_len, value_len } = *unsafe { &*header };
-        Header { access, flags, key_len, value_len }
+        let Header { access, bits, key_len, value_len } = *unsafe { &*header };
+        Header { access, bits, key_len, value_len }
     }
 
     #[inline]
-    fn header_mut(&mut self) -> &mut Header {
+    fn set_flag<const FLAG: u8>(&mut self, is_set: bool) {
+        const { assert!(FLAG == DEFAULT_TTL || FLAG == TRAILER) };
+        // SAFETY: the form depends on neither of these.
+        let header = unsafe { self.header_mut() };
+        header.bits = header.bits & !FLAG | if is_set { FLAG } else { 0 };
+    }
+
+    /// # Safety
+    /// After the change, the record's form fits its block: that is the size which is freed.
+    #[inline]
+    unsafe fn header_mut(&mut self) -> &mut Header {
         // SAFETY: as in `header`; the record is borrowed mutably.
         unsafe { self.block().cast().as_mut() }
     }
@@ -518,15 +532,21 @@ impl<O: Payload> Record<O> {
     /// The form of a packed record.
     #[inline]
     fn form(&self) -> Form {
-        Form::new(self.kind(), self.header().key_len, self.value_len(), self.expire_at())
+        Form::new(
+            Encoding::from_bits(self.header().bits),
+            self.header().key_len,
+            self.value_len(),
+            self.expire_at(),
+        )
     }
 
     /// # Safety
     /// It is a packed record whose block fits the form that it has afterwards.
     #[inline]
-    unsafe fn write(&mut self, kind: u8, value: &[u8], expire_at: Option<Wall>) {
-        let header = self.header_mut();
-        header.flags = kind & SHAPE | if expire_at.is_some() { EXPIRES } else { 0 };
+    unsafe fn write(&mut self, encoding: Encoding, value: &[u8], expire_at: Option<Wall>) {
+        // SAFETY: as the caller promises.
+        let header = unsafe { self.header_mut() };
+        header.bits = encoding.bits() | if expire_at.is_some() { EXPIRES } else { 0 };
         header.value_len = u8::try_from(value.len()).unwrap_or(LONG);
         // SAFETY: as the caller promises.
         unsafe {
@@ -579,7 +599,7 @@ impl<O: Payload> Drop for Record<O> {
         // SAFETY: the block was made by `large` from a box, or by `packed` for a form that the present one
         // fits; nothing uses the record after its drop.
         unsafe {
-            if header.flags & LARGE != 0 {
+            if header.is_large() {
                 drop(Box::from_raw(self.block().cast::<Large<O>>().as_ptr()));
             } else {
                 let form = self.form();
@@ -590,6 +610,11 @@ impl<O: Payload> Drop for Record<O> {
 }
 
 impl Header {
+    #[inline]
+    fn is_large(self) -> bool {
+        self.bits >= LARGE
+    }
+
     #[inline]
     fn value_start(self) -> usize {
         HEADER_BYTES + usize::from(self.key_len)

@@ -94,7 +94,7 @@ impl Database {
     /// A key's attributes, whatever invalidations are pending.
     #[inline]
     pub(crate) fn stored_attributes(&self, record: &KeyRecord) -> Option<OwnedAttributes> {
-        if !record.has_trailer() {
+        if !record.has_attributes() {
             return None;
         }
         let mut attributes = OwnedAttributes {
@@ -120,6 +120,12 @@ impl Database {
 
     /// Replaces a key's attributes; a missing key stays missing.
     pub(crate) fn set_attributes(&mut self, at: Locator, key: &[u8], new: Attributes<'_>, serial: &mut u64) {
+        // Every SET in a store with a default TTL comes here, and needs neither labels nor another block.
+        if !new.are_given()
+            && let Some(record) = self.table.find_mut(at, key).filter(|record| !record.has_trailer())
+        {
+            return record.set_default_ttl(new.has_default_ttl);
+        }
         let tags = new.tags.iter().map(|tag| (LabelKind::Tag, tag));
         let content_type = Some((LabelKind::ContentType, new.content_type)).filter(|it| !it.1.is_empty());
         self.relabel(at, key, new.stale_ms, new.has_default_ttl, |labels| {

@@ -114,7 +114,7 @@ impl Partition {
         let Some(database) = self.database(db).filter(|it| it.has_invalidations()) else { return };
         let record = database.table().find(at, key);
         let Some(record) = record.filter(|it| database.invalidation_of(it, LATEST).is_some()) else { return };
-        if record.has_trailer() {
+        if record.has_attributes() {
             let left = database.attributes(record).unwrap_or_default();
             self.apply_recorded(&Effect::SetAttributes { db, key, attributes: left.borrowed() }, at, now);
         }

@@ -38,7 +38,7 @@ impl Partition {
     /// the effect to log.
     pub fn put_large(&mut self, db: u8, key: &[u8], at: Locator, moved: Moved, now: Wall) {
         let Moved(mut record) = moved;
-        let (kind, expire_at) = (record.kind(), record.expire_at());
+        let (encoding, expire_at) = (record.encoding(), record.expire_at());
         let Some(large) = record.as_large_mut() else { return };
         let mut value = std::mem::replace(&mut large.value, LargeValue::Bytes(Buffer::default()));
         if let LargeValue::Object(Object::Collection(collection)) = &mut value
@@ -50,8 +50,9 @@ impl Partition {
         self.copy_on_write(db, key, at);
         let before = self.tracked_len(db);
         self.replacing(db, key, at, |partition| {
-            partition
-                .set_record(db, key, at, now, |access| KeyRecord::large(key, kind, value, expire_at, access));
+            partition.set_record(db, key, at, now, |access| {
+                KeyRecord::large(key, encoding, value, expire_at, access)
+            });
             true
         });
         let effect = Effect::SetString { db, key, value: b"", expire_at };

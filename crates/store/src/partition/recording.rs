@@ -158,7 +158,7 @@ impl Partition {
             (Effect::SetAttributes { .. }, Some(record)) => self.inverse_of_attributes(db, record),
             (_, Some(record)) if record.is_packed() => {
                 let copy = record.copy_packed();
-                if record.has_trailer()
+                if record.has_attributes()
                     && let Some(inverse) = self.inverse_of_attributes(db, record)
                 {
                     self.undo.push(db, key, at.hash(), inverse);
@@ -199,13 +199,13 @@ impl Partition {
         let is_large = record.is_some_and(KeyRecord::is_large);
         let mut former = record.filter(|_| !is_large).map(KeyRecord::copy_packed);
         let attributes =
-            record.filter(|it| it.has_trailer()).and_then(|it| self.inverse_of_attributes(db, it));
+            record.filter(|it| it.has_attributes()).and_then(|it| self.inverse_of_attributes(db, it));
         if !replace(self) {
             return false;
         }
         if is_large {
             let mut record = self.garbage.take_last_record();
-            record.set_trailer(&[]);
+            record.set_attributes(&[], 0, false);
             former = Some(record);
         }
         if let Some(inverse) = attributes {

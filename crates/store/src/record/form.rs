@@ -1,8 +1,8 @@
 //! The form of a packed record: what lies before its header, and how long its block is.
 
-use super::{HEADER_BYTES, KIND_MASK, SHRUNK};
-use crate::memory::allocation_bytes;
+use super::{Encoding, HEADER_BYTES};
 use stdx::Wall;
+use stdx::allocator::class_bytes;
 
 /// As the header's value length: the length is in the bytes before the header.
 pub(super) const LONG: u8 = u8::MAX;
@@ -25,11 +25,11 @@ pub(super) struct Form {
 
 impl Form {
     #[inline]
-    pub(super) fn new(kind: u8, key_len: u8, value_len: usize, expire_at: Option<Wall>) -> Form {
+    pub(super) fn new(encoding: Encoding, key_len: u8, value_len: usize, expire_at: Option<Wall>) -> Form {
         let len = HEADER_BYTES + usize::from(key_len) + value_len;
         Form {
             prefix_len: deadline_bytes(expire_at) + length_bytes(value_len),
-            rest_len: if kind & KIND_MASK == 0 { len } else { collection_bytes(kind, len) },
+            rest_len: if encoding.is_string() { len } else { collection_bytes(encoding, len) },
         }
     }
 
@@ -47,9 +47,9 @@ impl Form {
 
 /// Nearly every write changes a collection's length, so it has room to do that in place.
 #[inline]
-fn collection_bytes(kind: u8, len: usize) -> usize {
-    let least = allocation_bytes(len + 1);
-    (if kind & SHRUNK == 0 { least } else { allocation_bytes(least + 1) }) - 1
+fn collection_bytes(encoding: Encoding, len: usize) -> usize {
+    let least = class_bytes(len + 1);
+    (if encoding.has_shrunk() { class_bytes(least + 1) } else { least }) - 1
 }
 
 #[inline]

@@ -21,7 +21,7 @@ impl<O: Payload> Record<O> {
                 }
                 value => std::mem::replace(value, LargeValue::Bytes(Buffer::default())),
             };
-            let new = Record::large(self.key(), self.kind(), value, self.expire_at(), self.access());
+            let new = Record::large(self.key(), self.encoding(), value, self.expire_at(), self.access());
             original = Some(self.rebuild(new));
         }
         match &mut self.as_large_mut()?.value {

@@ -1,12 +1,12 @@
-//! The optional trailer of a key record, which holds its attributes. Records without one pay no byte.
+//! The optional trailer of a key record, with its labels and stale window. Records without one pay no byte.
 //!
 //! ```text
-//! trailer: | label id (4) ... | stale window in ms (8), 0 (1): only if there is one | 0 (2): default TTL |
+//! trailer: | label id (4) ... | stale window in ms (8), 0 (1): only if there is one |
 //! packed:  the header's value length covers | value | trailer | trailer length (2) |
 //! large:   the key's allocation is | key | trailer | trailer length (2) |
 //! ```
 
-use super::{Payload, Record, TRAILER};
+use super::{DEFAULT_TTL, Payload, Record, TRAILER};
 use effect::INVALIDATED;
 use stdx::Wall;
 
@@ -14,13 +14,10 @@ const ID_BYTES: usize = size_of::<u32>();
 /// No multiple of an id's size, so that the trailer's length tells whether there is a window.
 const WINDOW_BYTES: usize = size_of::<u64>() + 1;
 
-/// Likewise, the length alone tells whether the TTL is a store's default.
-const DEFAULT_TTL: [u8; 2] = [0; 2];
-
 impl<O: Payload> Record<O> {
     #[inline]
     pub(crate) fn has_trailer(&self) -> bool {
-        self.header().flags & TRAILER != 0
+        self.header().bits & TRAILER != 0
     }
 
     /// The ids of its tags and content type.
@@ -39,41 +36,36 @@ impl<O: Payload> Record<O> {
         self.expire_at().map(|at| if at == INVALIDATED { Wall(self.stale_ms()) } else { at })
     }
 
-    /// Whether its TTL is the default of a store.
+    /// Whether it has a trailer, or a default TTL.
     #[inline]
-    pub(crate) fn has_default_ttl(&self) -> bool {
-        self.has_trailer() && self.trailer().len() % ID_BYTES >= DEFAULT_TTL.len()
+    pub(crate) fn has_attributes(&self) -> bool {
+        self.header().bits & (TRAILER | DEFAULT_TTL) != 0
     }
 
-    /// Makes a default TTL the key's own.
-    pub(crate) fn clear_default_ttl(&mut self) {
-        let ids: Vec<u32> = self.label_ids().collect();
-        self.set_attributes(&ids, self.stale_ms(), false);
-    }
-
-    /// Replaces the trailer; without any attribute there is none.
+    /// Replaces its attributes.
     pub(crate) fn set_attributes(&mut self, ids: &[u32], stale_ms: u64, has_default_ttl: bool) {
         let mut trailer: Vec<u8> = ids.iter().copied().flat_map(u32::to_le_bytes).collect();
         if stale_ms > 0 {
             trailer.extend_from_slice(&stale_ms.to_le_bytes());
             trailer.push(0);
         }
-        if has_default_ttl {
-            trailer.extend_from_slice(&DEFAULT_TTL);
-        }
+
         self.set_trailer(&trailer);
+        self.set_default_ttl(has_default_ttl);
     }
 
-    /// Like [`Record::replace`] for a change in place: `new` takes over the trailer too.
+    /// Like [`Record::replace`] for a change in place: `new` takes over the attributes too.
     #[inline]
     pub(crate) fn rebuild(&mut self, mut new: Record<O>) -> Record<O> {
-        if self.has_trailer() {
+        if self.has_attributes() {
             new.set_trailer(self.trailer());
+            new.set_default_ttl(self.has_default_ttl());
         }
         self.replace(new)
     }
 
-    pub(crate) fn set_trailer(&mut self, trailer: &[u8]) {
+    /// May clear the mark of a default TTL.
+    fn set_trailer(&mut self, trailer: &[u8]) {
         if trailer.is_empty() && !self.has_trailer() {
             return;
         }
@@ -84,10 +76,9 @@ impl<O: Payload> Record<O> {
             large.key = [&large.key[..key_len], trailer, end].concat().into();
         } else {
             let body = [self.stored(), trailer, end].concat();
-            self.replace(Record::packed(self.key(), self.kind(), &body, self.expire_at(), self.access()));
+            self.replace(Record::packed(self.key(), self.encoding(), &body, self.expire_at(), self.access()));
         }
-        let header = self.header_mut();
-        header.flags = header.flags & !TRAILER | if len == 0 { 0 } else { TRAILER };
+        self.set_flag::<TRAILER>(len > 0);
     }
 
     fn trailer(&self) -> &[u8] {
@@ -100,10 +91,7 @@ impl<O: Payload> Record<O> {
 
     /// The ids and the window.
     fn trailer_parts(&self) -> (&[u8], &[u8]) {
-        let mut trailer = self.trailer();
-        if self.has_default_ttl() {
-            trailer = &trailer[..trailer.len() - DEFAULT_TTL.len()];
-        }
+        let trailer = self.trailer();
         let window_bytes = if trailer.len().is_multiple_of(ID_BYTES) { 0 } else { WINDOW_BYTES };
         trailer.split_at(trailer.len() - window_bytes)
     }

@@ -5,10 +5,7 @@
 //! of key and value, not on its history; a large one replaced by a small one is garbage for the caller to
 //! hand on.
 
-use super::{
-    INTEGER, Large, LargeValue, PACKED_BYTES_MAX, PACKED_KEY_BYTES_MAX, Payload, RAW, Record, SHRUNK,
-    shape_of,
-};
+use super::{Encoding, Large, LargeValue, PACKED_BYTES_MAX, PACKED_KEY_BYTES_MAX, Payload, Record};
 use crate::access::Access;
 use crate::string::{INTEGER_CHARS_MAX, Repr, StringRef};
 use effect::Kind;
@@ -37,10 +34,10 @@ impl<O: Payload> Record<O> {
     ) -> Record<O> {
         let stored = Stored::of(value);
         if fits(key.len(), stored.bytes().len()) {
-            return Record::packed(key, stored.kind(), stored.bytes(), expire_at, access);
+            return Record::packed(key, stored.encoding(), stored.bytes(), expire_at, access);
         }
         let value = Buffer::of(value.as_bytes(&mut [0; INTEGER_CHARS_MAX]));
-        Record::large(key, 0, LargeValue::Bytes(value), expire_at, access)
+        Record::large(key, Encoding::STRING, LargeValue::Bytes(value), expire_at, access)
     }
 
     /// A record that holds a packed collection.
@@ -52,18 +49,24 @@ impl<O: Payload> Record<O> {
         access: Access,
     ) -> Record<O> {
         if fits(key.len(), packed.len()) {
-            return Record::packed(key, shape_of(kind), packed, expire_at, access);
+            return Record::packed(key, Encoding::collection(kind), packed, expire_at, access);
         }
-        Record::large(key, shape_of(kind), LargeValue::Bytes(Buffer::of(packed)), expire_at, access)
+        Record::large(
+            key,
+            Encoding::collection(kind),
+            LargeValue::Bytes(Buffer::of(packed)),
+            expire_at,
+            access,
+        )
     }
 
     /// A record for a member or a field, with exactly these bytes as its value.
     pub(crate) fn of_member(key: &[u8], value: &[u8]) -> Record<O> {
         let access = Access::from_bits(0);
         if fits(key.len(), value.len()) {
-            return Record::packed(key, RAW, value, None, access);
+            return Record::packed(key, Encoding::RAW, value, None, access);
         }
-        Record::large(key, RAW, LargeValue::Bytes(Buffer::of(value)), None, access)
+        Record::large(key, Encoding::RAW, LargeValue::Bytes(Buffer::of(value)), None, access)
     }
 
     /// Whether this is its key: lengths first, short keys word by word without a call.
@@ -76,12 +79,12 @@ impl<O: Payload> Record<O> {
     #[inline(always)]
     pub(crate) fn string(&self) -> Option<StringRef<'_>> {
         let bytes = self.stored();
-        Some(match self.kind() {
+        Some(match self.encoding() {
             // A large record keeps an integer as its digits.
-            0 if self.is_large() => StringRef::of(bytes),
-            0 => StringRef(Repr::Bytes { bytes, raw: false }),
-            RAW => StringRef::raw(bytes),
-            INTEGER => {
+            Encoding::STRING if self.is_large() => StringRef::of(bytes),
+            Encoding::STRING => StringRef(Repr::Bytes { bytes, raw: false }),
+            Encoding::RAW => StringRef::raw(bytes),
+            Encoding::INTEGER => {
                 let integer = bytes.first_chunk().expect("an integer's value is 8 bytes");
                 StringRef(Repr::Integer(i64::from_le_bytes(*integer)))
             }
@@ -89,29 +92,37 @@ impl<O: Payload> Record<O> {
         })
     }
 
-    /// Replaces its packed collection; keeps the expiry time and access data.
-    pub(crate) fn set_packed(&mut self, packed: Vec<u8>) {
-        let (kind, key_len) = (self.kind(), self.key().len());
-        if let Some(large) = self.as_large_mut()
-            && !fits(key_len, packed.len())
-        {
-            large.value = LargeValue::Bytes(Buffer::of(&packed));
+    /// Replaces its packed collection; keeps the expiry time, attributes and access data.
+    pub(crate) fn set_packed(&mut self, kind: Kind, packed: &[u8]) {
+        let is_small = fits(self.key().len(), packed.len());
+        if !is_small && let Some(large) = self.as_large_mut() {
+            large.value = LargeValue::Bytes(Buffer::of(packed));
             return;
         }
-        let expire_at = self.expire_at();
         // A queue at the border of two sizes would otherwise move with every push and pop.
-        if fits(key_len, packed.len())
-            && [kind, kind ^ SHRUNK].into_iter().any(|kind| self.overwrite(kind, &packed, expire_at))
-        {
-            return;
+        let mut encodings = [Encoding::collection(kind), Encoding::shrunk(kind)];
+        if self.encoding().has_shrunk() {
+            encodings.reverse();
         }
-        let kind = self.collection_kind().expect("the caller has seen that the record holds a collection");
-        self.rebuild(Record::of_packed(self.key(), kind, &packed, expire_at, self.access()));
+        if !(is_small && encodings.into_iter().any(|encoding| self.overwrite_value(encoding, packed))) {
+            self.rebuild(Record::of_packed(self.key(), kind, packed, self.expire_at(), self.access()));
+        }
+    }
+
+    /// Like [`Record::overwrite`] for a change within the value, which leaves the TTL as it is.
+    #[inline]
+    fn overwrite_value(&mut self, encoding: Encoding, value: &[u8]) -> bool {
+        let has_default_ttl = self.has_default_ttl();
+        let fits = self.overwrite(encoding, value, self.expire_at());
+        if has_default_ttl {
+            self.set_default_ttl(true);
+        }
+        fits
     }
 
     /// Replaces the value of a member or a field; returns the old record if its block could not be reused.
     pub(crate) fn set_member_value(&mut self, value: &[u8]) -> Option<Record<O>> {
-        if fits(self.key().len(), value.len()) && self.overwrite(RAW, value, None) {
+        if fits(self.key().len(), value.len()) && self.overwrite(Encoding::RAW, value, None) {
             return None;
         }
         let new = Record::of_member(self.key(), value);
@@ -123,7 +134,7 @@ impl<O: Payload> Record<O> {
     pub(crate) fn set(&mut self, value: StringRef<'_>, expire_at: Option<Wall>) -> Option<Record<O>> {
         let stored = Stored::of(value);
         if fits(self.key().len(), stored.bytes().len())
-            && self.overwrite(stored.kind(), stored.bytes(), expire_at)
+            && self.overwrite(stored.encoding(), stored.bytes(), expire_at)
         {
             return None;
         }
@@ -133,25 +144,25 @@ impl<O: Payload> Record<O> {
 
     pub(crate) fn set_expire_at(&mut self, at: Option<Wall>) {
         if !self.overwrite_deadline(at) {
-            let new = Record::packed(self.key(), self.kind(), self.stored(), at, self.access());
+            let new = Record::packed(self.key(), self.encoding(), self.stored(), at, self.access());
             self.rebuild(new);
         }
     }
 
     /// Writes `part` at `offset` of a string, padding with zeros as needed. Other types are left as they are.
     pub(crate) fn splice(&mut self, offset: usize, part: &[u8]) {
-        if self.collection_kind().is_some() {
+        if !self.encoding().is_string() {
             return;
         }
         let end =
             offset.checked_add(part.len()).expect("the decoder and the commands bound the end of a splice");
         if let Some(large) = self.as_large_mut() {
             large.splice(offset, end, part);
-            return self.set_raw();
+            return self.set_raw(true);
         }
-        if self.kind() & INTEGER == 0 && end <= self.stored().len() {
+        if self.encoding() != Encoding::INTEGER && end <= self.stored().len() {
             self.stored_mut()[offset..end].copy_from_slice(part);
-            return self.set_raw();
+            return self.set_raw(true);
         }
         let scratch = &mut [0; INTEGER_CHARS_MAX];
         let Some(old) = self.string() else { return };
@@ -161,12 +172,18 @@ impl<O: Payload> Record<O> {
         value[..old.len()].copy_from_slice(old);
         value[offset..end].copy_from_slice(part);
         if fits(self.key().len(), value.len()) {
-            if !self.overwrite(RAW, &value, self.expire_at()) {
-                self.rebuild(Record::packed(self.key(), RAW, &value, self.expire_at(), self.access()));
+            if !self.overwrite_value(Encoding::RAW, &value) {
+                self.rebuild(Record::packed(
+                    self.key(),
+                    Encoding::RAW,
+                    &value,
+                    self.expire_at(),
+                    self.access(),
+                ));
             }
         } else {
             let value = LargeValue::Bytes(value);
-            self.rebuild(Record::large(self.key(), RAW, value, self.expire_at(), self.access()));
+            self.rebuild(Record::large(self.key(), Encoding::RAW, value, self.expire_at(), self.access()));
         }
     }
 
@@ -177,14 +194,15 @@ impl<O: Payload> Record<O> {
         })
     }
 
-    /// A copy of a record that [is packed](Record::is_packed), without its trailer.
+    /// A copy of a record that [is packed](Record::is_packed), without its attributes.
     pub(crate) fn copy_packed(&self) -> Record<O> {
         debug_assert!(self.is_packed());
-        let (key, kind, expire_at, access) = (self.key(), self.kind(), self.expire_at(), self.access());
+        let (key, encoding, expire_at, access) =
+            (self.key(), self.encoding(), self.expire_at(), self.access());
         let Some(Large { value: LargeValue::Bytes(packed), .. }) = self.as_large() else {
-            return Record::packed(key, kind, self.stored(), expire_at, access);
+            return Record::packed(key, encoding, self.stored(), expire_at, access);
         };
-        Record::large(key, kind, LargeValue::Bytes(packed.clone()), expire_at, access)
+        Record::large(key, encoding, LargeValue::Bytes(packed.clone()), expire_at, access)
     }
 
     /// The inverse of a splice of `len` bytes that is made next; `None` if it holds no large string.
@@ -192,7 +210,7 @@ impl<O: Payload> Record<O> {
         let LargeValue::Bytes(value) = &self.as_large()?.value else { return None };
         let offset = usize::try_from(offset).unwrap_or(usize::MAX).min(value.len());
         let overwritten = value[offset..value.len().min(offset + len)].into();
-        let is_raw = self.kind() & RAW != 0;
+        let is_raw = self.encoding() == Encoding::RAW;
         Some(SpliceUndo { offset, overwritten, len: value.len(), capacity: value.capacity(), is_raw })
     }
 
@@ -204,9 +222,7 @@ impl<O: Payload> Record<O> {
         value.truncate(undo.len);
         value.set_capacity(undo.capacity);
         value[undo.offset..][..undo.overwritten.len()].copy_from_slice(&undo.overwritten);
-        if !undo.is_raw {
-            self.clear_raw();
-        }
+        self.set_raw(undo.is_raw);
     }
 
     /// Replaces this record by `new`, which takes over its tag; returns the old one.
@@ -229,7 +245,7 @@ impl<O> Large<O> {
 /// A value's bytes as a packed record stores them.
 enum Stored<'a> {
     Integer([u8; 8]),
-    Bytes(&'a [u8], u8),
+    Bytes(&'a [u8], Encoding),
 }
 
 impl<'a> Stored<'a> {
@@ -237,7 +253,9 @@ impl<'a> Stored<'a> {
     fn of(value: StringRef<'a>) -> Stored<'a> {
         match value.0 {
             Repr::Integer(integer) => Stored::Integer(integer.to_le_bytes()),
-            Repr::Bytes { bytes, raw } => Stored::Bytes(bytes, if raw { RAW } else { 0 }),
+            Repr::Bytes { bytes, raw } => {
+                Stored::Bytes(bytes, if raw { Encoding::RAW } else { Encoding::STRING })
+            }
         }
     }
 
@@ -250,10 +268,10 @@ impl<'a> Stored<'a> {
     }
 
     #[inline]
-    fn kind(&self) -> u8 {
+    fn encoding(&self) -> Encoding {
         match self {
-            Stored::Integer(_) => INTEGER,
-            Stored::Bytes(_, kind) => *kind,
+            Stored::Integer(_) => Encoding::INTEGER,
+            Stored::Bytes(_, encoding) => *encoding,
         }
     }
 }

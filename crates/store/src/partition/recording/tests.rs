@@ -50,7 +50,7 @@ fn state(partition: &Partition) -> Vec<String> {
             }
             if let ValueRef::String(_) = value {
                 // The encoding of a long string does not tell whether it was changed in place.
-                line += &format!(" kind {}", record.kind());
+                line += &format!(" {:?}", record.encoding());
             }
             if let ValueRef::Stream(stream) = value {
                 let trimmed = stream.trimmed(Trim::Length(stream.len() / 2), true, None);
