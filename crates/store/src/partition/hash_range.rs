@@ -61,7 +61,7 @@ impl Partition {
         let mut hash_range = HashRange { to: from, digest: [0; 2], keys: 0, bytes: 0, has_large: false };
         while let Some((db, records, next)) = self.home_between(hash_range.to, to) {
             for record in records {
-                if record.bytes() > COMPARED_BYTES_MAX {
+                if record.logical_bytes() > COMPARED_BYTES_MAX {
                     let digest = mix64(self.hash(record.key()));
                     hash_range.digest = hash_range.digest.map(|sum| sum.wrapping_add(digest));
                     (hash_range.keys, hash_range.bytes) =

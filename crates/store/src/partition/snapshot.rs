@@ -88,7 +88,7 @@ impl Partition {
         let mut large = None;
         let next =
             database.table().walk(from % POSITIONS..places.end.saturating_sub(place(db, 0)), |record| {
-                if record.bytes() <= bytes_max {
+                if record.logical_bytes() <= bytes_max {
                     self.with_effects(db, record, &mut |effect| out.push(&effect));
                 } else {
                     let hash = self.hash(record.key());
@@ -141,7 +141,7 @@ impl Partition {
         let hash = self.hash(key);
         let record = self.database(db).and_then(|database| database.table().find(hash.into(), key));
         let Some(record) = record.filter(|_| self.peek(db, key, hash, now).is_some()) else { return Some(0) };
-        if record.bytes() > bytes_max {
+        if record.logical_bytes() > bytes_max {
             return None;
         }
         let mut digest = 0;

@@ -121,3 +121,13 @@ fn a_default_ttl_outlasts_changes_within_a_value() {
         assert!(string.has_default_ttl() && set.has_default_ttl(), "{len}");
     }
 }
+
+#[test]
+fn the_logical_size_does_not_depend_on_how_a_string_is_stored() {
+    let mut record = MemberRecord::new(b"key", StringRef::of(b"1234567890123"), None, Access::new(0));
+    assert_eq!((record.stored().len(), record.logical_bytes()), (8, 16));
+    record.splice(5_000, b"x");
+    record.splice(5_001, b"x");
+    assert!(record.bytes() > 10_000, "it has room to grow");
+    assert_eq!(record.logical_bytes(), 5_005);
+}

@@ -92,6 +92,16 @@ impl<O: Payload> Record<O> {
         })
     }
 
+    /// About the bytes that reading key and value gives, however they are stored. Limits on copies and
+    /// digests go by this; [`Record::bytes`] is for memory. An object has no other measure than its memory.
+    pub(crate) fn logical_bytes(&self) -> usize {
+        let value_bytes = match self.as_large() {
+            Some(Large { value: LargeValue::Object(object), .. }) => object.memory_bytes(),
+            _ => self.string().map_or(self.stored().len(), |string| string.len()),
+        };
+        self.key().len() + value_bytes
+    }
+
     /// Replaces its packed collection; keeps the expiry time, attributes and access data.
     pub(crate) fn set_packed(&mut self, kind: Kind, packed: &[u8]) {
         let is_small = fits(self.key().len(), packed.len());
