@@ -5,7 +5,7 @@
 
 use crate::Locator;
 use crate::defrag::{Mover, Relocate};
-use crate::record::{Alias, MemberRecord, PACKED_BYTES_MAX};
+use crate::record::{MemberRecord, PACKED_BYTES_MAX};
 use crate::remains::{Remains, SlowToFree};
 use crate::segment::mark_of;
 use crate::table::{POSITIONS, Table};
@@ -75,8 +75,7 @@ impl Members {
     pub(crate) fn put(&mut self, member: &[u8], bytes: &[u8], remains: &mut Vec<Remains>) {
         let at = self.locator(member);
         let Some(record) = self.table.find_mut(at, member) else {
-            self.add_at(at, member, bytes);
-            return;
+            return self.insert(at, MemberRecord::of_member(member, bytes));
         };
         if record.stored() == bytes {
             return;
@@ -89,9 +88,9 @@ impl Members {
         }
     }
 
-    /// Adds a member that is not here yet. For a sorted set, which keeps a second pointer to it.
-    pub(crate) fn add(&mut self, member: &[u8], bytes: &[u8]) -> Alias {
-        self.add_at(self.locator(member), member, bytes)
+    /// Adds a member that is not here yet. Its block stays until it is put, dropped, saved or relocated.
+    pub(crate) fn add(&mut self, record: MemberRecord) {
+        self.insert(self.locator(record.key()), record);
     }
 
     /// The record of a member, if any, for overwriting its bytes at the same length.
@@ -126,7 +125,7 @@ impl Members {
     pub(crate) fn restore(&mut self, former: FormerMember, remains: &mut Vec<Remains>) {
         self.drop(former.name(), remains);
         if former.was_member {
-            self.insert(self.locator(former.name()), former.record);
+            self.add(former.record);
         }
     }
 
@@ -177,20 +176,13 @@ impl Members {
         self.table.bytes() + self.record_bytes
     }
 
-    /// Relocates the members. `moved` gets the alias of each copy while the original can still be read.
-    pub(crate) fn relocate_aliased(&mut self, mover: &mut Mover, mut moved: impl FnMut(Alias)) {
+    /// Relocates the members. `moved` gets each copy while the original can still be read.
+    pub(crate) fn relocate_with(&mut self, mover: &mut Mover, mut moved: impl FnMut(&MemberRecord)) {
         self.table.relocate(mover, &mut |mover, record| {
             if let Some(_original) = record.relocate(mover) {
-                moved(record.alias());
+                moved(record);
             }
         });
-    }
-
-    fn add_at(&mut self, at: Locator, member: &[u8], bytes: &[u8]) -> Alias {
-        let record = MemberRecord::of_member(member, bytes);
-        let alias = record.alias();
-        self.insert(at, record);
-        alias
     }
 
     fn insert(&mut self, at: Locator, record: MemberRecord) {
@@ -206,7 +198,7 @@ impl Members {
 
 impl Relocate for Members {
     fn relocate(&mut self, mover: &mut Mover) {
-        self.relocate_aliased(mover, |_| {});
+        self.relocate_with(mover, |_| {});
     }
 }
 

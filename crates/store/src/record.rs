@@ -17,10 +17,11 @@
 //! A small collection is packed like a string, in the format of its kind. Long keys and values are in a
 //! [`Large`], which also takes only an address in the slot. Either form may have a [`trailer`].
 //!
-//! `unsafe`: every access through the pointer is here, behind methods that cannot be misused. Only an
-//! [`Alias`] relies on its owner to keep it valid. Miri runs all tests of the crate.
+//! `unsafe`: every access through the pointer is in this file. A block's size is computed again when it is
+//! freed, so [`form`] and [`encoding`] must be right too. The other submodules use only safe methods.
 #![allow(unsafe_code)]
 
+mod alias;
 mod encoding;
 mod form;
 mod relocation;
@@ -29,6 +30,7 @@ mod tests;
 mod trailer;
 mod values;
 
+pub(crate) use self::alias::Alias;
 pub(crate) use self::encoding::Encoding;
 use self::encoding::{ENCODING_MASK, LARGE, NOT_PLAIN};
 use self::form::{FAR, FAR_BYTES, Form, LONG, LONG_BYTES, NEAR_BYTES, NEAR_START};
@@ -98,16 +100,6 @@ impl Relocate for Infallible {
     }
 }
 
-/// A second pointer to a record, which does not own it: the place of a sorted set's element in its order.
-///
-/// A record's block stays in place while the table moves its slot, so the alias is valid until the record is
-/// dropped. `SortedSet`, the only type that holds both, never reads it afterwards: an alias is added after
-/// its record and removed before it, and neither leaves the set. Its scores are overwritten in place, and when
-/// compaction copies a record, the alias is replaced before the original is dropped.
-#[derive(Clone, Copy, Debug)]
-#[repr(transparent)]
-pub(crate) struct Alias(NonNull<u8>);
-
 #[repr(C, packed)]
 #[derive(Clone, Copy)]
 struct Header {
@@ -142,28 +134,6 @@ const _: () = is_send::<Large<Infallible>>();
 
 // SAFETY: a record owns its block alone, and what lies in it is plain bytes, or a `Large`, which is `Send`.
 unsafe impl<O: Payload + Send> Send for Record<O> {}
-
-// SAFETY: an alias never leaves the set that owns its record, so both go to another thread together.
-unsafe impl Send for Alias {}
-
-impl Record<Infallible> {
-    /// A second pointer to the same block, for a set that owns both.
-    #[inline]
-    pub(crate) fn alias(&self) -> Alias {
-        Alias(self.0)
-    }
-}
-
-impl Alias {
-    /// The record, which is still owned by its table (see the type).
-    #[inline]
-    pub(crate) fn record(&self) -> &MemberRecord {
-        // SAFETY: both types are transparent over the same pointer, copied with its provenance from a record
-        // that lives as long as its set keeps the alias. The set is borrowed as long as this reference is, so
-        // none of its records is borrowed mutably or dropped meanwhile.
-        unsafe { NonNull::from(&self.0).cast::<MemberRecord>().as_ref() }
-    }
-}
 
 impl<O> Large<O> {
     /// The bytes of a string or of what is packed; others have none.

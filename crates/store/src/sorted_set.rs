@@ -11,6 +11,11 @@
 //!
 //! Negative zero is stored as positive zero, as in Redis's listpacks. Commands reject NaN; one from a corrupt
 //! log record still has a place in the order, because an inconsistent order would lose elements.
+//!
+//! `unsafe`: the order holds an [`Alias`] of each record. Neither leaves the set, which is not `Sync`, and an
+//! alias is taken out of the order before its record is changed or dropped. This relies on [`order`] to
+//! forget what it removes, and on [`Members`] to drop no other record than the one it is asked to.
+#![allow(unsafe_code)]
 
 mod entries;
 mod order;
@@ -20,7 +25,7 @@ mod tests;
 
 use crate::defrag::{Mover, Relocate};
 use crate::members::Members;
-use crate::record::MemberRecord;
+use crate::record::{Alias, MemberRecord};
 use crate::remains::Remains;
 use std::cmp::Ordering;
 
@@ -51,7 +56,7 @@ impl SortedSet {
         for (score, member) in elements {
             // A corrupt effect may repeat a member. The first counts: each has only one place in the order.
             if self.members.get(member).is_none() {
-                order.push(self.members.add(member, &unsigned_zero(score).to_le_bytes()));
+                order.push(self.add_member(unsigned_zero(score), member));
             }
         }
         self.order = Order::of(order);
@@ -62,7 +67,7 @@ impl SortedSet {
         let score = unsigned_zero(score);
         let bytes = score.to_le_bytes();
         let Some(record) = self.members.record_mut(member) else {
-            let alias = self.members.add(member, &bytes);
+            let alias = self.add_member(score, member);
             return self.order.insert(alias);
         };
         let former = score_of(record);
@@ -89,6 +94,16 @@ impl SortedSet {
     /// Heap bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.members.memory_bytes() + self.order.bytes()
+    }
+
+    /// Adds a new member to the table, and returns the alias for the order.
+    fn add_member(&mut self, score: f64, member: &[u8]) -> Alias {
+        let record = MemberRecord::of_member(member, &score.to_le_bytes());
+        // SAFETY: only `put`, `drop` and `relocate` change or drop a record of the table, and each of them
+        // takes its alias out of the order first.
+        let alias = unsafe { Alias::of(&record) };
+        self.members.add(record);
+        alias
     }
 
     fn score(&self, member: &[u8]) -> Option<f64> {
@@ -130,7 +145,10 @@ fn compare(a: Entry<'_>, b: Entry<'_>) -> Ordering {
 impl Relocate for SortedSet {
     fn relocate(&mut self, mover: &mut Mover) {
         mover.each(2, |mover, part| match part {
-            0 => self.members.relocate_aliased(mover, |alias| self.order.repoint(alias)),
+            0 => self.members.relocate_with(mover, |copy| {
+                // SAFETY: as in `add_member`. The original lives until its alias has been replaced.
+                self.order.repoint(unsafe { Alias::of(copy) });
+            }),
             _ => self.order.relocate(mover),
         });
     }
