@@ -1,7 +1,7 @@
 //! Partitions: keys, values, expiry; applies effects.
 //!
 //! A [`Partition`] is one partition's share of the data: up to 256 databases, each a table of key records and
-//! an expiry index. [`Partition::apply`] is the only thing that changes keys and values, so replaying the
+//! an expiry index. Every lasting change of a key has an effect, so [applying](Partition::apply) the
 //! effects of a partition elsewhere gives the same content. Must not know protocol, disk or cluster.
 //!
 //! ```text
@@ -12,7 +12,18 @@
 //! Nothing here stops the world: a table grows by splitting one segment of at most about a thousand slots,
 //! expired keys are found in order, and big values are handed out to be freed elsewhere ([`Garbage`]).
 //!
-//! Changes can be recorded and rolled back ([`Undo`]).
+//! Changes can be recorded and rolled back ([`Undo`]). Each of them passes one notification
+//! (`partition::changes`).
+//!
+//! Modules import only from their own layer and those before it, and never in a cycle:
+//!
+//! | layer | modules |
+//! |---|---|
+//! | leaves | `access`, `defrag`, `memory`, `remains`, `string` and other helpers |
+//! | records of any payload | `record`, `segment`, `table`, `members` |
+//! | value types | `hash`, `list`, `set`, `sorted_set`, `stream`, `json`, `filter`; `collection` lists them |
+//! | keys | `key_record`; the indexes `deadlines`, `labels`, `tombstones`; `eviction`; `database` |
+//! | partitions | `garbage`, `undo`, `partition`, `evictable` |
 //!
 //! An evictor that spans many partitions chooses the keys to remove when memory is short ([`eviction`]).
 //!

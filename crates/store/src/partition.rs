@@ -7,6 +7,7 @@
 mod attributes;
 mod batch;
 mod by_database;
+mod changes;
 mod checkpoint;
 mod databases;
 mod due;
@@ -27,6 +28,7 @@ mod transactions;
 
 pub use self::attributes::Hidden;
 pub use self::batch::{Wanted, get_many};
+use self::changes::{KeyChange, Notice};
 use self::checkpoint::Checkpoint;
 pub use self::checkpoint::{Encoding, Reached};
 use self::eviction_hooks::Hooks;
@@ -61,12 +63,12 @@ const _: () = assert!(size_of::<Partition>() <= 1024, "a node has hundreds of em
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub struct Partition {
-    pub(crate) hooks: Hooks,
+    hooks: Hooks,
     /// State of the random numbers that frequencies need.
     noise: Cell<u64>,
     /// Changes append their inverses to `undo`.
     is_recording: bool,
-    /// It is recording, or has a checkpoint, invalidations or probes: one test for every write.
+    /// It is recording, or has invalidations or [observers](changes): one test for every write.
     has_slow_writes: bool,
     /// Some database may have invalidations that are not settled: one test for every read.
     has_invalidations: bool,
@@ -191,9 +193,8 @@ impl Partition {
         }
     }
 
-    /// Applies an effect: the only way in which content changes. `locator` is that of the effect's key and
-    /// ignored by effects without one; `now` only sets the access clock. The same effects in the same order
-    /// give the same content.
+    /// Applies an effect. `locator` is that of its key, and ignored by effects without one; `now` only sets
+    /// the access clock. The same effects in the same order give the same content.
     ///
     /// A splice of an expired key changes the expired value: the command removes the key first.
     ///
@@ -208,16 +209,29 @@ impl Partition {
         if self.has_slow_writes {
             self.apply_slowly(effect, at, now)
         } else {
-            self.apply_unrecorded(effect, at, now)
+            self.apply_unrecorded(effect, at, Moment::plain(seconds_of(now)))
         }
     }
 
-    #[inline]
-    fn apply_unrecorded(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) -> bool {
-        let (moment, before) = match self.hooks.is_attached() {
-            false => (Moment::plain(seconds_of(now)), 0),
-            true => (self.moment(effect.db(), now), self.tracked_len(effect.db())),
+    /// [`Partition::apply`] with all that may have to precede or follow a change.
+    #[inline(never)]
+    fn apply_slowly(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) -> bool {
+        let Some(notice) = Notice::of(effect, at) else {
+            return self.apply_unrecorded(effect, at, Moment::plain(seconds_of(now)));
         };
+        if let Notice::Key { db, key, .. } = notice {
+            self.settle_for_write(db, key, at, now);
+        }
+        let moment = self.moment(effect.db(), now);
+        self.notifying(notice, |partition| match partition.is_recording {
+            true => partition.apply_recorded(effect, at, moment),
+            false => partition.apply_unrecorded(effect, at, moment),
+        })
+    }
+
+    /// Changes the content, without a notification or the inverse of a key.
+    #[inline]
+    fn apply_unrecorded(&mut self, effect: &Effect<'_>, at: Locator, moment: Moment) -> bool {
         match *effect {
             Effect::SetString { db, key, value, expire_at } => {
                 let former = self.database_mut(db).set(at, key, value, expire_at, moment);
@@ -239,15 +253,12 @@ impl Partition {
                 if let Some(database) = self.databases.get_mut(db) {
                     database.set_attributes(at, key, attributes, &mut self.serial);
                 }
-                return true;
             }
             Effect::InvalidateTag { db, tag, stale_until } => {
                 self.invalidate_tag(db, tag, stale_until.unwrap_or(INVALIDATED));
-                return true;
             }
             Effect::RemovePrefix { db, prefix } => {
                 self.remove_prefix(db, prefix);
-                return true;
             }
             Effect::SetCollection { kind: Kind::Json, elements, .. }
                 if crate::json::root_of_whole(elements).is_none() =>
@@ -259,19 +270,16 @@ impl Partition {
             }
             Effect::Transaction { id, record } => {
                 self.transactions.set(id, record);
-                return true;
             }
             _ => {
                 if let (Some(change), Some(key)) = (Change::of(effect), effect.key()) {
                     self.change_collection(effect.db(), key, at, change, moment);
-                } else if !self.apply_to_filter(effect, at, now) {
+                } else if !self.apply_to_filter(effect, at, moment) {
                     return false;
                 }
             }
         }
-        if self.hooks.is_attached() {
-            self.note_change(effect, at, before);
-        }
+
         true
     }
 
@@ -317,28 +325,30 @@ impl Partition {
 
     /// The effects on filters.
     #[cold]
-    fn apply_to_filter(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) -> bool {
+    fn apply_to_filter(&mut self, effect: &Effect<'_>, at: Locator, moment: Moment) -> bool {
         let (db, key, filter, expire_at) = match *effect {
             Effect::SetFilter { db, key, filter, expire_at } => (db, key, Filter::decode(filter), expire_at),
             Effect::CreateFilter { .. } if stdx::planted("refuse-a-new-filter") => return false,
             Effect::CreateFilter { db, key, header } => (db, key, Filter::decode_empty(header), None),
             Effect::AddToFilter { db, key, revision, hashes } => {
-                self.change_filter(db, key, at, now, |filter| filter.add_from(revision, hashes));
+                self.change_filter_recorded(db, key, at, moment, |filter| filter.add_from(revision, hashes));
                 return true;
             }
             Effect::DeleteFromFilter { db, key, revision, hashes } => {
-                self.change_filter(db, key, at, now, |filter| filter.delete_from(revision, hashes));
+                self.change_filter_recorded(db, key, at, moment, |filter| {
+                    filter.delete_from(revision, hashes)
+                });
                 return true;
             }
             Effect::LoadFilter { db, key, offset, bytes } => {
                 // A piece out of sequence was already loaded, or will arrive with the whole filter.
-                self.change_filter(db, key, at, now, |filter| filter.load(offset, bytes).is_ok());
+                self.change_filter_recorded(db, key, at, moment, |filter| filter.load(offset, bytes).is_ok());
                 return true;
             }
             _ => return true,
         };
         let Ok(filter) = filter else { return false };
-        self.set_record(db, key, at, now, |access| key_record::of_filter(key, filter, expire_at, access));
+        self.set_record(db, key, at, moment, |access| key_record::of_filter(key, filter, expire_at, access));
         true
     }
 
@@ -356,7 +366,19 @@ impl Partition {
     ) -> Option<T> {
         let moment = self.moment(db, now);
         let at = locator.into();
-        self.copy_on_write(db, key, at);
+        self.notifying(Notice::Key { db, key, at, change: KeyChange::Value }, |partition| {
+            partition.change_filter_recorded(db, key, at, moment, change)
+        })
+    }
+
+    fn change_filter_recorded<T>(
+        &mut self,
+        db: u8,
+        key: &[u8],
+        at: Locator,
+        moment: Moment,
+        change: impl FnOnce(&mut FilterMut<'_>) -> T,
+    ) -> Option<T> {
         let mut undo = self.needs_inverse(db, key, at).then(FilterUndo::default);
         let database = self.databases.get_mut(db)?;
         let remains = &mut self.garbage.remains;
@@ -506,9 +528,7 @@ impl Partition {
     pub fn clear(&mut self) {
         self.clear_transactions();
         for db in self.used_databases() {
-            self.copy_on_flush(db);
-            self.flush(db);
-            self.note_flush(db);
+            self.notifying(Notice::Database { db }, |partition| partition.flush(db));
         }
     }
 
@@ -537,13 +557,14 @@ impl Partition {
     }
 
     /// Counts a use, and returns what to record in the entry.
+    #[inline]
     fn moment(&self, db: u8, now: Wall) -> Moment {
         let seconds = seconds_of(now);
         self.hooks.of(db).map_or(Moment::plain(seconds), |hooks| hooks.use_at(seconds))
     }
 
     #[inline]
-    pub(crate) fn database_mut_if_any(&mut self, db: u8) -> Option<&mut Database> {
+    fn database_mut_if_any(&mut self, db: u8) -> Option<&mut Database> {
         self.databases.get_mut(db)
     }
 
@@ -558,7 +579,7 @@ impl Partition {
     }
 
     /// Removes a key and returns its record.
-    pub(crate) fn unlink(&mut self, db: u8, key: &[u8], mark: u32) -> Option<KeyRecord> {
+    fn unlink(&mut self, db: u8, key: &[u8], mark: u32) -> Option<KeyRecord> {
         let removed = self.databases.get_mut(db)?.remove(mark, key);
         self.free_if_empty(db);
         removed
@@ -576,15 +597,14 @@ impl Partition {
     }
 
     /// Replaces the key's record by the one that `make` builds from the access data.
-    pub(crate) fn set_record(
+    fn set_record(
         &mut self,
         db: u8,
         key: &[u8],
         at: Locator,
-        now: Wall,
+        moment: Moment,
         make: impl FnOnce(Access) -> KeyRecord,
     ) {
-        let moment = self.moment(db, now);
         let former = self.database_mut(db).set_record(at, key, moment, make);
         self.garbage.discard_record(former);
     }

@@ -123,7 +123,8 @@ impl Partition {
     }
 
     /// Call before a key changes.
-    pub(crate) fn copy_on_write(&mut self, db: u8, key: &[u8], at: Locator) {
+    #[inline]
+    pub(super) fn copy_on_write(&mut self, db: u8, key: &[u8], at: Locator) {
         if self.has_checkpoints() {
             self.with_checkpoints(|partition, all| {
                 all.iter_mut().for_each(|it| it.copy(partition, db, key, at));
@@ -132,7 +133,7 @@ impl Partition {
     }
 
     /// Call before a database is emptied.
-    pub(crate) fn copy_on_flush(&mut self, db: u8) {
+    pub(super) fn copy_on_flush(&mut self, db: u8) {
         self.with_checkpoints(|partition, all| all.retain_mut(|it| it.copy_database(partition, db)));
     }
 

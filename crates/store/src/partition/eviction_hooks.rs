@@ -1,5 +1,6 @@
 //! Eviction hooks: what a partition reports to the evictor, and how a token finds a key.
 
+use super::changes::KeyChange;
 use super::hash_range::{place, place_of};
 use crate::access::{Counting, Moment, seconds_of};
 use crate::deadlines::TICKET_BYTES;
@@ -8,7 +9,6 @@ use crate::key_record::KeyRecord;
 use crate::segment::SLOT_BYTES;
 use crate::table::POSITIONS;
 use crate::{Locator, PLACE_END, Partition, Use};
-use effect::Effect;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -130,6 +130,7 @@ impl Partition {
         self.used_databases().for_each(|db| self.note_flush(db));
         let common = access_clock.and_then(|(clock, id)| EvictionHooks::new(clock, id, !self.is_empty()));
         self.hooks = Hooks { common, own: None };
+        self.refresh_write_path();
     }
 
     /// Like [`Partition::watch`], where some databases have evictors of their `own`. An evictor that stays
@@ -155,6 +156,7 @@ impl Partition {
             self.watch(Some((Arc::clone(common), id)));
         }
         self.hooks.own = (!after.is_empty()).then(|| Box::new(OwnHooks(after)));
+        self.refresh_write_path();
     }
 
     /// Whether all existing keys have been reported to the evictor.
@@ -293,12 +295,10 @@ impl Partition {
         }
     }
 
-    /// Reports an effect's change to the evictor; `before` is the earlier `watched_len`.
-    #[inline(never)]
-    pub(crate) fn note_change(&self, effect: &Effect<'_>, at: Locator, before: u64) {
-        let Some(hooks) = self.hooks.of(effect.db()) else { return };
-        let db = effect.db();
-        let Some(key) = effect.key() else { return self.note_flush(db) };
+    /// Reports a key's change to the evictor; `before` is the earlier `tracked_len`.
+    #[inline]
+    pub(super) fn note_change(&self, db: u8, key: &[u8], at: Locator, change: KeyChange<'_>, before: u64) {
+        let Some(hooks) = self.hooks.of(db) else { return };
         if place_of(db, at.hash()) >= hooks.enrolled.get() {
             return;
         }
@@ -310,15 +310,13 @@ impl Partition {
             let record = self.database(db).and_then(|database| database.table().find(at, key));
             let Some(record) = record else { return };
             hooks.inserted(db, at.hash(), record);
-        } else if hooks.is_sampled(at.hash())
-            && !matches!(effect, Effect::ExpireAt { .. } | Effect::Remove { .. })
-        {
+        } else if hooks.is_sampled(at.hash()) && matches!(change, KeyChange::Value) {
             hooks.access_clock.note(Note::Written(token));
         }
     }
 
-    /// Reports that a rollback has restored all keys of a database.
-    pub(crate) fn note_restored(&self, db: u8) {
+    /// Reports that a flush or its rollback has replaced all keys of a database.
+    pub(super) fn note_replaced(&self, db: u8) {
         self.note_flush(db);
         let Some((hooks, scope)) =
             self.hooks.of(db).and_then(|hooks| Some((hooks, hooks.access_clock.tracked()?)))
@@ -335,7 +333,7 @@ impl Partition {
     }
 
     /// Reports that a database is empty.
-    pub(crate) fn note_flush(&self, db: u8) {
+    fn note_flush(&self, db: u8) {
         if let Some(hooks) = self.hooks.of(db) {
             hooks.flushed(db);
         }
@@ -367,7 +365,7 @@ mod tests {
     use super::*;
     use crate::evictable::{Group, Partitions};
     use crate::eviction::{Evictor, Policy};
-    use effect::Cause;
+    use effect::{Cause, Effect};
 
     const NOW: Wall = Wall(1_000_000);
 

@@ -6,6 +6,7 @@
 //! copy of a partition does it at its own pace: in a sweep, and before it changes a key.
 
 use super::Partition;
+use super::changes::{KeyChange, Notice};
 use crate::Locator;
 use crate::database::{Database, LATEST};
 use crate::labels::{LabelKind, Retired};
@@ -96,10 +97,15 @@ impl Partition {
     }
 
     /// Call before a key changes: settles it, and exempts what it becomes from the tombstones so far.
-    pub(crate) fn settle_for_write(&mut self, db: u8, key: &[u8], at: Locator, now: Wall) {
-        if !self.has_invalidations {
-            return;
+    #[inline]
+    pub(super) fn settle_for_write(&mut self, db: u8, key: &[u8], at: Locator, now: Wall) {
+        if self.has_invalidations {
+            self.settle_and_exempt(db, key, at, now);
         }
+    }
+
+    #[inline(never)]
+    fn settle_and_exempt(&mut self, db: u8, key: &[u8], at: Locator, now: Wall) {
         self.settle(db, key, at, now);
         if self.database(db).and_then(Database::tombstones).is_some_and(|it| it.cover(key, LATEST)) {
             let serial = Some(self.serial);
@@ -114,11 +120,18 @@ impl Partition {
         let Some(database) = self.database(db).filter(|it| it.has_invalidations()) else { return };
         let record = database.table().find(at, key);
         let Some(record) = record.filter(|it| database.invalidation_of(it, LATEST).is_some()) else { return };
-        if record.has_attributes() {
-            let left = database.attributes(record).unwrap_or_default();
-            self.apply_recorded(&Effect::SetAttributes { db, key, attributes: left.borrowed() }, at, now);
-        }
-        self.apply_recorded(&Effect::ExpireAt { db, key, at: Some(INVALIDATED) }, at, now);
+        let left = record.has_attributes().then(|| database.attributes(record).unwrap_or_default());
+        let moment = self.moment(db, now);
+        self.notifying(Notice::Key { db, key, at, change: KeyChange::Invalidation }, |partition| {
+            if let Some(left) = left {
+                partition.apply_recorded(
+                    &Effect::SetAttributes { db, key, attributes: left.borrowed() },
+                    at,
+                    moment,
+                );
+            }
+            partition.apply_recorded(&Effect::ExpireAt { db, key, at: Some(INVALIDATED) }, at, moment);
+        });
     }
 
     #[cold]

@@ -1,10 +1,11 @@
 //! Large values that get another key: the value itself moves, whatever its size.
 
+use super::changes::{KeyChange, Notice};
 use crate::collection::Collection;
 use crate::key_record::{KeyRecord, Object};
 use crate::record::LargeValue;
 use crate::{Locator, Partition};
-use effect::{Cause, Effect};
+use effect::Effect;
 use stdx::Wall;
 use stdx::heap::Buffer;
 
@@ -27,11 +28,8 @@ impl Partition {
         if self.is_recording() || !self.database(db)?.table().find(at, key)?.is_large() {
             return None;
         }
-        self.copy_on_write(db, key, at);
-        let before = self.tracked_len(db);
-        let record = self.unlink(db, key, at.mark())?;
-        self.note_change(&Effect::Remove { db, key, cause: Cause::Deleted }, at, before);
-        Some(Moved(record))
+        let notice = Notice::Key { db, key, at, change: KeyChange::Removal };
+        self.notifying(notice, |partition| partition.unlink(db, key, at.mark())).map(Moved)
     }
 
     /// Stores a large value, with its expiry time, replacing the key's value. [`Partition::with_key`] gives
@@ -47,17 +45,14 @@ impl Partition {
             list.forget_copies();
         }
         self.settle_for_write(db, key, at, now);
-        self.copy_on_write(db, key, at);
-        let before = self.tracked_len(db);
-        self.replacing(db, key, at, |partition| {
-            partition.set_record(db, key, at, now, |access| {
-                KeyRecord::large(key, encoding, value, expire_at, access)
-            });
-            true
+        let moment = self.moment(db, now);
+        let make = |access| KeyRecord::large(key, encoding, value, expire_at, access);
+        self.notifying(Notice::Key { db, key, at, change: KeyChange::Value }, |partition| {
+            partition.replacing(db, key, at, |partition| {
+                partition.set_record(db, key, at, moment, make);
+                true
+            })
         });
-        let effect = Effect::SetString { db, key, value: b"", expire_at };
-        self.raise_probes(&effect);
-        self.note_change(&effect, at, before);
     }
 
     /// Visits the effects that set this key as it is, if it is there.
@@ -72,7 +67,7 @@ impl Partition {
 mod tests {
     use super::*;
     use crate::PLACE_END;
-    use effect::{Elements, Kind, RecordBuilder};
+    use effect::{Cause, Elements, Kind, RecordBuilder};
     use stdx::Cursor;
 
     const NOW: Wall = Wall(1_000);

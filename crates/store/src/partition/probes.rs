@@ -4,7 +4,7 @@
 //! one, so forgetting is always safe. Probes are no content: they are neither replicated nor rolled back.
 
 use super::Partition;
-use effect::Effect;
+use super::changes::KeyChange;
 use std::collections::{BTreeMap, BTreeSet};
 use stdx::Wall;
 use stdx::hash::{hash64, mix64};
@@ -97,10 +97,11 @@ impl Partition {
         }
     }
 
-    /// Raises the probes that observe this effect.
-    pub(crate) fn raise_probes(&mut self, effect: &Effect<'_>) {
-        let (Some(probes), Some(key), db) = (&mut self.probes, effect.key(), effect.db()) else { return };
-        if matches!(effect, Effect::Remove { .. }) {
+    /// Raises the probes that observe a write of this key.
+    #[inline(never)]
+    pub(super) fn raise_probes(&mut self, db: u8, key: &[u8], change: KeyChange<'_>) {
+        let Some(probes) = &mut self.probes else { return };
+        if matches!(change, KeyChange::Removal | KeyChange::Invalidation | KeyChange::Rollback) {
             return;
         }
         for Generation { probes, prefix_lens } in [&mut probes.recent, &mut probes.former] {
@@ -113,7 +114,7 @@ impl Partition {
             prefix_lens
                 .range((db, 0)..=(db, key.len()))
                 .for_each(|(_, len)| raise(Probed::Prefix(&key[..*len])));
-            if let Effect::SetAttributes { attributes, .. } = effect {
+            if let KeyChange::Attributes(attributes) = change {
                 attributes.tags.iter().for_each(|tag| raise(Probed::Tag(tag)));
             }
         }

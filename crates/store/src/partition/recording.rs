@@ -4,6 +4,8 @@
 mod tests;
 
 use super::Partition;
+use super::changes::{KeyChange, Notice};
+use crate::access::Moment;
 use crate::collection::Change;
 use crate::key_record::{KeyRecord, collection_mut, filter_mut};
 use crate::remains::Remains;
@@ -67,7 +69,18 @@ impl Partition {
             self.cache_leases.roll_back(*leases);
         }
         for Entry { db, hash, key, inverse } in undo.entries.into_iter().rev() {
-            self.restore(db, &undo.keys[key], hash.into(), inverse, now);
+            let key = &undo.keys[key];
+            let at = hash.into();
+            let notice = match inverse {
+                Inverse::Database(_) => Notice::Database { db },
+                // Pending invalidations are in no stored key.
+                Inverse::Retired(..) | Inverse::Tombstone | Inverse::Written(_) => {
+                    self.restore(db, key, at, inverse, now);
+                    continue;
+                }
+                _ => Notice::Key { db, key, at, change: KeyChange::Rollback },
+            };
+            self.notifying(notice, |partition| partition.restore(db, key, at, inverse, now));
         }
     }
 
@@ -95,41 +108,23 @@ impl Partition {
         self.is_recording && !self.undo.covers(db, key, at.hash())
     }
 
-    pub(super) fn refresh_write_path(&mut self) {
-        self.has_slow_writes =
-            self.is_recording || self.has_checkpoints() || self.has_invalidations || self.probes.is_some();
-    }
-
-    /// [`Partition::apply`] with all that may have to precede a change.
-    #[inline(never)]
-    pub(super) fn apply_slowly(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) -> bool {
-        if let Some(key) = effect.key() {
-            self.settle_for_write(effect.db(), key, at, now);
-            self.raise_probes(effect);
-        }
-        self.apply_recorded(effect, at, now)
-    }
-
     /// The inverse of a change of this record's attributes.
     fn inverse_of_attributes(&self, db: u8, record: &KeyRecord) -> Option<Inverse> {
         Some(Inverse::Attributes(self.database(db)?.save_attributes(record)))
     }
 
-    /// [`Partition::apply`] while recording, or with a checkpoint.
+    /// Applies an effect, and records its inverse if that is needed.
     #[inline(never)]
-    pub(super) fn apply_recorded(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) -> bool {
+    pub(super) fn apply_recorded(&mut self, effect: &Effect<'_>, at: Locator, moment: Moment) -> bool {
         let db = effect.db();
-        if let Some(key) = effect.key() {
-            self.copy_on_write(db, key, at);
-        } else if let Effect::Flush { .. } = effect {
-            self.copy_on_flush(db);
-            if self.is_recording {
-                let former = self.databases.take(db);
-                self.undo.push_barrier(db, Inverse::Database(former));
-            }
+        if self.is_recording
+            && let Effect::Flush { .. } = effect
+        {
+            let former = self.databases.take(db);
+            self.undo.push_barrier(db, Inverse::Database(former));
         }
         let Some(key) = effect.key().filter(|key| self.needs_inverse(db, key, at)) else {
-            return self.apply_unrecorded(effect, at, now);
+            return self.apply_unrecorded(effect, at, moment);
         };
         let record = self.database(db).and_then(|database| database.table().find(at, key));
         let inverse = match (*effect, record) {
@@ -140,8 +135,11 @@ impl Partition {
                 | Effect::SetCollection { .. }
                 | Effect::Remove { .. },
                 _,
-            ) => return self.replacing(db, key, at, |partition| partition.apply_unrecorded(effect, at, now)),
-            // `change_filter` records these.
+            ) => {
+                return self
+                    .replacing(db, key, at, |partition| partition.apply_unrecorded(effect, at, moment));
+            }
+            // `change_filter_recorded` records these.
             (Effect::AddToFilter { .. } | Effect::DeleteFromFilter { .. } | Effect::LoadFilter { .. }, _) => {
                 None
             }
@@ -170,8 +168,7 @@ impl Partition {
             }
             (_, Some(record)) => match Change::of(effect) {
                 Some((kind, change)) if record.collection_kind() == Some(kind) => {
-                    self.change_large_collection(db, key, at, change, now);
-                    self.note_change(effect, at, self.tracked_len(db));
+                    self.change_large_collection(db, key, at, change, moment);
                     return true;
                 }
                 _ => None,
@@ -180,12 +177,12 @@ impl Partition {
         if let Some(inverse) = inverse {
             self.undo.push(db, key, at.hash(), inverse);
         }
-        self.apply_unrecorded(effect, at, now)
+        self.apply_unrecorded(effect, at, moment)
     }
 
     /// Records a key's value before `replace` replaces or removes it. If `replace` returns false, it has
     /// changed nothing and nothing is recorded.
-    pub(crate) fn replacing(
+    pub(super) fn replacing(
         &mut self,
         db: u8,
         key: &[u8],
@@ -215,8 +212,14 @@ impl Partition {
         true
     }
 
-    fn change_large_collection(&mut self, db: u8, key: &[u8], at: Locator, change: Change<'_>, now: Wall) {
-        let moment = self.moment(db, now);
+    fn change_large_collection(
+        &mut self,
+        db: u8,
+        key: &[u8],
+        at: Locator,
+        change: Change<'_>,
+        moment: Moment,
+    ) {
         let undo = self.change_record(db, key, at, |record, remains| {
             record.set_access(record.access().at(moment));
             collection_mut(record)?.change_recorded(change, remains)
@@ -227,19 +230,17 @@ impl Partition {
     }
 
     fn restore(&mut self, db: u8, key: &[u8], at: Locator, inverse: Inverse, now: Wall) {
-        let before = self.tracked_len(db);
         match inverse {
             Inverse::Database(former) => {
                 self.flush(db);
                 if let Some(former) = former {
                     self.databases.insert(db, former);
                 }
-                return self.note_restored(db);
             }
             Inverse::Retired(id, former) => {
-                return self.database_mut(db).change_labels(|labels| labels.set_retired(id, former));
+                self.database_mut(db).change_labels(|labels| labels.set_retired(id, former));
             }
-            Inverse::Tombstone => return self.database_mut(db).change_tombstones(Tombstones::pop),
+            Inverse::Tombstone => self.database_mut(db).change_tombstones(Tombstones::pop),
             Inverse::Written(former) => {
                 self.database_mut(db).change_tombstones(|tombstones| tombstones.set_written(key, former));
             }
@@ -248,7 +249,7 @@ impl Partition {
                 database.restore_attributes(at, key, &saved, &mut self.serial);
             }
             Inverse::Key(None) => self.remove(db, key, at.mark()),
-            Inverse::Key(Some(record)) => self.set_record(db, key, at, now, |_| record),
+            Inverse::Key(Some(record)) => self.set_record(db, key, at, self.moment(db, now), |_| record),
             Inverse::Deadline(deadline) => self.database_mut(db).expire_at(at, key, deadline),
             Inverse::Splice(undo) => self.change_record(db, key, at, |record, _| record.undo_splice(&undo)),
             Inverse::Collection(undo) => self.change_record(db, key, at, |record, remains| {
@@ -258,8 +259,6 @@ impl Partition {
                 undo.roll_back(filter_mut(record).expect("the key holds what the change left"), remains);
             }),
         }
-        // Reported like a TTL change: the evictor sees the key come or go, but no write.
-        self.note_change(&Effect::ExpireAt { db, key, at: None }, at, before);
     }
 
     /// Changes the value of a key that is there.

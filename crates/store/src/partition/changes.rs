@@ -1,0 +1,95 @@
+//! The one notification of changes. State that is derived from keys subscribes here.
+//!
+//! Whatever changes a stored key (its value, expiry time or attributes) runs within
+//! [`Partition::notifying`]: an effect, a rollback, a moved value, a filter command, the sweep, a flush.
+//! Observers see the old state before it and the new one after it. Notifications do not nest, and one may
+//! turn out to have changed nothing. The observers are checkpoints, probes and the evictor; the indexes
+//! within a database (expiry times, labels) are part of what changes.
+//!
+//! Time and pending invalidations only hide a key, so an observer hears of them when the key is settled or
+//! removed. Access data, transaction records and moves in memory are not reported.
+
+#[cfg(test)]
+mod tests;
+
+use super::Partition;
+use crate::Locator;
+use effect::{Attributes, Effect};
+
+/// What is being changed.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Notice<'a> {
+    /// One key, which may be missing before or after.
+    Key { db: u8, key: &'a [u8], at: Locator, change: KeyChange<'a> },
+    /// All keys of a database: a flush, or its rollback.
+    Database { db: u8 },
+}
+
+/// How a key changes.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum KeyChange<'a> {
+    /// Its value is set or changed.
+    Value,
+    Expiry,
+    Attributes(&'a Attributes<'a>),
+    /// It is deleted, expired or evicted.
+    Removal,
+    /// A pending invalidation is written into it.
+    Invalidation,
+    /// Any of the others is undone.
+    Rollback,
+}
+
+impl<'a> Notice<'a> {
+    /// `None` if the effect changes no stored key.
+    #[inline(always)]
+    pub(super) fn of(effect: &'a Effect<'a>, at: Locator) -> Option<Notice<'a>> {
+        let change = match effect {
+            Effect::Flush { db } => return Some(Notice::Database { db: *db }),
+            Effect::Remove { .. } => KeyChange::Removal,
+            Effect::ExpireAt { .. } => KeyChange::Expiry,
+            Effect::SetAttributes { attributes, .. } => KeyChange::Attributes(attributes),
+            _ => KeyChange::Value,
+        };
+        Some(Notice::Key { db: effect.db(), key: effect.key()?, at, change })
+    }
+}
+
+impl Partition {
+    /// Runs `change`, and tells every observer of it.
+    #[inline(always)]
+    pub(super) fn notifying<T>(&mut self, notice: Notice<'_>, change: impl FnOnce(&mut Partition) -> T) -> T {
+        #[cfg(test)]
+        tests::before(self, notice);
+        let result = match notice {
+            Notice::Key { db, key, at, change: how } => {
+                self.copy_on_write(db, key, at);
+                if self.probes.is_some() {
+                    self.raise_probes(db, key, how);
+                }
+                let tracked = self.tracked_len(db);
+                let result = change(self);
+                if self.hooks.is_attached() {
+                    self.note_change(db, key, at, how, tracked);
+                }
+                result
+            }
+            Notice::Database { db } => {
+                self.copy_on_flush(db);
+                let result = change(self);
+                self.note_replaced(db);
+                result
+            }
+        };
+        #[cfg(test)]
+        tests::after(self, notice);
+        result
+    }
+
+    /// Call when an observer, an undo log or an invalidation comes or goes. While there is none,
+    /// [`Partition::apply`] skips the notification.
+    pub(super) fn refresh_write_path(&mut self) {
+        let has_observers = self.has_checkpoints() || self.probes.is_some() || self.hooks.is_attached();
+        self.has_slow_writes = has_observers || self.is_recording || self.has_invalidations;
+    }
+}
