@@ -237,7 +237,7 @@ macro_rules! reads {
                 self.set.at = place;
                 let AccessSet { accesses, lookups, .. } = &mut self.set;
                 let store = &mut *accesses[index].store;
-                let entry = if touch { store.get(db, key, at, now) } else { store.peek(db, key, at, now) };
+                let entry = store.look_up(store::Reader { db, touch, now }, key, at);
                 if is_read {
                     lookups.count(entry.is_some());
                     if let (None, Some(events)) = (&entry, &mut lookups.events) {

@@ -7,25 +7,15 @@
 use crate::{Access, string};
 use effect::Effect;
 use protocol::Reply;
-use stdx::Wall;
 use store::{Locator, Partition, Wanted};
 
 /// What the commands of one client have in common.
-#[derive(Clone, Copy, Debug)]
-pub struct Client {
-    /// The database that it has selected.
-    pub db: u8,
-    /// Whether looking at a key counts as an access.
-    pub touch: bool,
-    /// The time of its commands.
-    pub now: Wall,
-}
+pub type Client = store::Reader;
 
 /// GET; true if the key was there.
 #[inline(always)]
 pub fn get(store: &Partition, client: Client, key: &[u8], at: Locator, reply: &mut Reply<'_>) -> bool {
-    let Client { db, touch, now } = client;
-    let entry = if touch { store.get(db, key, at, now) } else { store.peek(db, key, at, now) };
+    let entry = store.look_up(client, key, at);
     let found = entry.is_some();
     match entry.and_then(|entry| entry.plain()) {
         Some(bytes) => reply.bulk(bytes),
@@ -38,7 +28,7 @@ pub fn get(store: &Partition, client: Client, key: &[u8], at: Locator, reply: &m
 #[inline(always)]
 pub fn get_many<'p>(keys: impl Iterator<Item = Wanted<'p>>, client: Client, reply: &mut Reply<'_>) -> u64 {
     let mut found = 0;
-    store::get_many(keys, (client.db, client.touch, client.now), |entry| {
+    store::get_many(keys, client, |entry| {
         found += u64::from(entry.is_some());
         match entry.and_then(|entry| entry.plain()) {
             Some(bytes) => reply.bulk(bytes),

@@ -13,7 +13,7 @@
 //! expired keys are found in order, and big values are handed out to be freed elsewhere ([`Garbage`]).
 //!
 //! Changes can be recorded and rolled back ([`Undo`]). Each of them passes one notification
-//! (`partition::changes`).
+//! (`partition::changes`), as each read passes one look-up (`partition::lookup`).
 //!
 //! Modules import only from their own layer and those before it, and never in a cycle:
 //!
@@ -88,8 +88,8 @@ pub use hash::HashRef;
 pub use list::{Iter as ListIter, IterBack as ListIterBack, ListRef};
 pub use locator::Locator;
 pub use partition::{
-    Encoding, HashRange, Hidden, Moved, PLACE_END, Partition, Probed, Reached, Reading, Swept, Wanted,
-    get_many,
+    Encoding, HashRange, Hidden, Moved, PLACE_END, Partition, Probed, Reached, Reader, Reading, Swept,
+    Wanted, get_many,
 };
 pub use set::SetRef;
 pub use sorted_set::{SortedSetEntries, SortedSetRef};

@@ -14,6 +14,7 @@ mod due;
 mod eviction_hooks;
 mod hash_range;
 mod invalidation;
+mod lookup;
 mod moved;
 mod prefetch;
 mod probes;
@@ -34,6 +35,7 @@ pub use self::checkpoint::{Encoding, Reached};
 use self::eviction_hooks::Hooks;
 pub use self::hash_range::{HashRange, PLACE_END};
 pub use self::invalidation::Swept;
+pub use self::lookup::Reader;
 pub use self::moved::Moved;
 pub use self::probes::{Probed, Reading};
 use crate::access::{Access, Moment, seconds_of};
@@ -131,66 +133,11 @@ impl Partition {
         self.hash_seed
     }
 
-    /// Looks a key up and counts the use. An expired key is not there.
-    #[inline(always)]
-    pub fn get(&self, db: u8, key: &[u8], locator: impl Into<Locator>, now: Wall) -> Option<EntryRef<'_>> {
-        let locator = locator.into();
-        let record = self.database(db).and_then(|database| database.table().find(locator, key));
-        let record = record.filter(|record| self.shows(db, record, now));
-        self.note_use(db, locator.hash(), record, now);
-        record.map(|record| EntryRef::new(record, now))
-    }
-
-    /// Records a read of a key; `record` is `None` on a miss.
-    #[inline(always)]
-    pub(crate) fn note_use(&self, db: u8, hash: u64, record: Option<&KeyRecord>, now: Wall) {
-        let moment = match self.hooks.of(db) {
-            None => Moment::plain(seconds_of(now)),
-            Some(hooks) => hooks.read_at(db, hash, record.is_some(), seconds_of(now)),
-        };
-        if let Some(record) = record {
-            // The hash is random enough; the counter makes uses of one key differ.
-            let noise = ((self.next_noise() ^ hash).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 32) as u32;
-            record.set_access(record.access().touched(moment, noise));
-        }
-    }
-
     /// Steps of the golden ratio, as a Weyl sequence.
     #[inline(always)]
     fn next_noise(&self) -> u64 {
         self.noise.set(self.noise.get().wrapping_add(0x9e37_79b9_7f4a_7c15));
         self.noise.get()
-    }
-
-    /// Whether a key has expired or was invalidated, but has not been removed yet.
-    pub fn is_overdue(&self, db: u8, key: &[u8], at: Locator, now: Wall) -> bool {
-        let record = self.database(db).and_then(|database| database.table().find(at, key));
-        record.is_some_and(|record| !self.shows(db, record, now))
-    }
-
-    /// Looks a key up without counting the use. An expired key is not there.
-    #[inline]
-    pub fn peek(&self, db: u8, key: &[u8], locator: impl Into<Locator>, now: Wall) -> Option<EntryRef<'_>> {
-        let record = self.database(db)?.table().find(locator.into(), key)?;
-        self.shows(db, record, now).then(|| EntryRef::new(record, now))
-    }
-
-    /// First prefetch stage for an upcoming look-up: prefetches the key's home slot and returns its location.
-    #[inline(always)]
-    pub fn prefetch_place(&self, db: u8, hash: u64) -> Locator {
-        match self.database(db) {
-            Some(database) => database.table().prefetch_home(hash),
-            None => hash.into(),
-        }
-    }
-
-    /// Second stage, some time later, with the result of the first: prefetches the record and locates it.
-    #[inline(always)]
-    pub fn prefetch_entry(&self, db: u8, place: Locator) -> Locator {
-        match self.database(db) {
-            Some(database) => database.table().prefetch_record(place),
-            None => place,
-        }
     }
 
     /// Applies an effect. `locator` is that of its key, and ignored by effects without one; `now` only sets

@@ -8,8 +8,7 @@
 
 use crate::key_record::{KeyRecord, Object};
 use crate::segment::{Segment, mark_of};
-use crate::{EntryRef, Partition};
-use stdx::Wall;
+use crate::{EntryRef, Partition, Reader};
 
 /// Keys whose misses overlap: more than a CPU keeps in flight, and few enough for its L1 cache.
 const BATCH_KEYS_MAX: usize = 32;
@@ -25,12 +24,11 @@ pub struct Wanted<'p> {
     pub hash: u64,
 }
 
-/// Visits the entries of keys of one database in order, with `None` for a missing or expired key. Like
-/// [`Partition::get`] with `touch`, like [`Partition::peek`] without.
+/// Visits the entries of keys of one database in order, each as [`Partition::look_up`] gives it.
 #[inline(always)]
 pub fn get_many<'p>(
     mut keys: impl Iterator<Item = Wanted<'p>>,
-    (db, touch, now): (u8, bool, Wall),
+    reader: Reader,
     mut visit: impl FnMut(Option<EntryRef<'p>>),
 ) {
     loop {
@@ -42,7 +40,8 @@ pub fn get_many<'p>(
             && let Some(wanted) = keys.next()
         {
             let mark = mark_of(wanted.hash);
-            homes[len] = wanted.partition.database(db).map(|database| (database.table().segment(mark), mark));
+            homes[len] =
+                wanted.partition.database(reader.db).map(|database| (database.table().segment(mark), mark));
             batch[len] = Some(wanted);
             len += 1;
         }
@@ -56,12 +55,7 @@ pub fn get_many<'p>(
         for ((wanted, home), record) in batch[..len].iter().flatten().zip(&homes).zip(&records) {
             let record =
                 record.filter(|record| record.has_key(wanted.key)).or_else(|| search(*home, wanted.key));
-            let record = record.filter(|record| wanted.partition.shows(db, record, now));
-            visit(record.map(|record| EntryRef::new(record, now)));
-            // Done last: reading a whole header right after a partial write to it is slow.
-            if touch {
-                wanted.partition.note_use(db, wanted.hash, record, now);
-            }
+            wanted.partition.resolve(reader, wanted.hash, record, &mut visit);
         }
         if len < BATCH_KEYS_MAX {
             return;
@@ -80,6 +74,7 @@ fn search<'p>(home: Option<(&'p Segment<Object>, u32)>, key: &[u8]) -> Option<&'
 mod tests {
     use super::*;
     use effect::Effect;
+    use stdx::Wall;
 
     const BEGIN: Wall = Wall(1_000);
     const NOW: Wall = Wall(9_000);
@@ -101,7 +96,9 @@ mod tests {
         for (len, touch) in [(0, false), (BATCH_KEYS_MAX, false), (count, false), (2 * count, true)] {
             // Values are still borrowed when their keys are used again.
             let (wanted, mut found) = (wanted.clone().cycle().take(len), Vec::new());
-            get_many(wanted.clone(), (1, touch, NOW), |entry| found.push(entry.map(|it| (it.plain(), it))));
+            get_many(wanted.clone(), Reader { db: 1, touch, now: NOW }, |entry| {
+                found.push(entry.map(|it| (it.plain(), it)))
+            });
             assert_eq!(found.len(), len);
             for (Wanted { partition, key, hash }, found) in wanted.zip(found) {
                 let expected = partition.peek(1, key, hash, NOW);
