@@ -4,8 +4,9 @@
 //! block: | tag (1) | the owner's bytes | slack |
 //! hole:  | tag (1) | size (3) | next (4) | previous (4) | ... | size (4) |
 //! ```
-//! The owner knows a block's size, so the tag has only the slack (a remainder too small for a hole) and
-//! whether a hole comes before. No hole borders on another, or on the top. All steps take constant time.
+//! The owner knows a block's size, so the tag has only two check bits of it, the slack (a remainder too small
+//! for a hole) and whether a hole comes before.
+//! No hole borders on another, or on the top. All steps take constant time.
 
 use std::ptr::NonNull;
 
@@ -14,6 +15,7 @@ pub(super) const TAG_BYTES: usize = 1;
 const SIZE_MIN: u32 = 16;
 const IS_HOLE: u8 = 0x80;
 const AFTER_HOLE: u8 = 0x40;
+const CHECK_MASK: u8 = 0x30;
 const SLACK_MASK: u8 = SIZE_MIN as u8 - 1;
 const NEXT: u32 = 4;
 const PREVIOUS: u32 = 8;
@@ -49,6 +51,12 @@ fn bin_of(size: u32) -> usize {
     (((shift << STEP_BITS) + (size >> shift) - SIZE_MIN) as usize).min(BINS - 1)
 }
 
+/// Two bits of a hash of a block's size, at their place in its tag. They tell three of four wrong sizes.
+#[inline]
+fn check_bits(size: u32) -> u8 {
+    (size.wrapping_mul(0x9e37_79b1) >> 26) as u8 & CHECK_MASK
+}
+
 impl Blocks {
     /// # Safety
     /// The memory from `base` to every limit given later is writable, and used only through this.
@@ -70,7 +78,7 @@ impl Blocks {
         let at = self.top;
         (at + size <= limit).then(|| {
             self.top += size;
-            self.set_tag(at, 0);
+            self.set_tag(at, check_bits(size));
             at
         })
     }
@@ -80,9 +88,16 @@ impl Blocks {
     #[inline]
     pub(super) unsafe fn free(&mut self, at: u32, size: u32) {
         let tag = self.tag(at);
-        debug_assert_eq!(tag & !(AFTER_HOLE | SLACK_MASK), 0, "the block is in use, and its tag intact");
-        let (mut start, mut end) = (at, at + size + u32::from(tag & SLACK_MASK));
+        let mut start = at;
+        let mut end = at + size + u32::from(tag & SLACK_MASK);
+        // Also in release builds: going on would corrupt other keys.
+        assert!(
+            tag & (IS_HOLE | CHECK_MASK) == check_bits(size) && end <= self.top,
+            "a heap block is freed twice, with a wrong size, or after its tag was overwritten"
+        );
         if tag & AFTER_HOLE != 0 {
+            // The tag ends up within a hole, where a second `free` must not take it for a block's.
+            self.set_tag(at, IS_HOLE);
             start -= self.word(at - FOOTER_BYTES);
             self.unlink(start);
         }
@@ -136,7 +151,7 @@ impl Blocks {
         self.set_tag(hole + whole, self.tag(hole + whole) & !AFTER_HOLE);
         if rest < SIZE_MIN {
             self.unlink(hole);
-            self.set_tag(hole, rest as u8);
+            self.set_tag(hole, rest as u8 | check_bits(size));
             return hole;
         }
         if bin_of(rest) == bin_of(whole) {
@@ -145,7 +160,7 @@ impl Blocks {
             self.unlink(hole);
             self.link(hole, rest);
         }
-        self.set_tag(hole + rest, AFTER_HOLE);
+        self.set_tag(hole + rest, AFTER_HOLE | check_bits(size));
         hole + rest
     }
 
@@ -226,7 +241,7 @@ impl Blocks {
         while at < self.top {
             let tag = self.tag(at);
             if let Some(size) = sizes.remove(&at) {
-                assert_eq!(tag & !SLACK_MASK, if is_after_hole { AFTER_HOLE } else { 0 });
+                assert_eq!(tag & !SLACK_MASK, check_bits(size) | if is_after_hole { AFTER_HOLE } else { 0 });
                 at += size + u32::from(tag & SLACK_MASK);
             } else {
                 let size = self.hole_size(at);

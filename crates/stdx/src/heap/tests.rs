@@ -202,3 +202,29 @@ fn elements_are_aligned_moved_and_dropped_once() {
     }
     assert_eq!(Rc::strong_count(&counted), 1);
 }
+
+/// Frees places of four adjacent blocks of 100 bytes, with these sizes.
+fn free_in_turn(frees: &[(u32, u32)]) {
+    let mut memory = vec![0u64; 50];
+    // SAFETY: the vector is as long as the limit. A wrong `free` panics before it writes.
+    unsafe {
+        let mut blocks = blocks::Blocks::new(NonNull::from(&mut memory[..]).cast());
+        assert_eq!([(); 4].map(|()| blocks.allocate(100, 400)), [0, 100, 200, 300].map(Some));
+        frees.iter().for_each(|&(at, size)| blocks.free(at, size));
+    }
+}
+
+#[test]
+fn a_second_free_or_a_wrong_size_panics() {
+    free_in_turn(&[(0, 100), (100, 100), (300, 100), (200, 100)]);
+    for wrong in [
+        &[(100, 100), (100, 100)][..],
+        &[(0, 100), (100, 100), (100, 100)],
+        &[(300, 100), (300, 100)],
+        &[(100, 99)],
+        &[(100, 102)],
+        &[(300, 189)],
+    ] {
+        assert!(std::panic::catch_unwind(|| free_in_turn(wrong)).is_err(), "{wrong:?}");
+    }
+}
