@@ -16,6 +16,7 @@
 mod blocks;
 mod evacuation;
 mod owned;
+mod sanitizer;
 mod span;
 mod spans;
 #[cfg(all(test, not(miri)))]
@@ -23,13 +24,15 @@ mod tests;
 
 pub use self::evacuation::{Evacuation, Usage};
 pub use self::owned::{Array, Buffer, rebox};
+use self::sanitizer::RED_ZONE_BYTES;
 use self::span::Span;
 use self::spans::{Cursor, Spans};
 use crate::allocator::{Counting, SHARED_PLACE, class_bytes};
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::ptr::NonNull;
 
-/// Longer blocks come from the global allocator, in whole pages. Under Miri all do, so that it checks bounds.
+/// Longer blocks come from the global allocator, in whole pages. Under Miri all do: it checks
+/// the owners of blocks, and only the [`sanitizer`] checks spans.
 const LEN_MAX: usize = if cfg!(miri) { 0 } else { crate::allocator::CLASSED_BYTES_MAX };
 
 static SPANS: Spans = Spans::new();
@@ -54,7 +57,9 @@ pub fn allocate(len: usize) -> NonNull<u8> {
     }
     let size = blocks::size_for(len);
     COUNTERS.count(size.cast_signed());
-    CURSOR.with(|cursor| SPANS.allocate(cursor, size as u32))
+    let block = CURSOR.with(|cursor| SPANS.allocate(cursor, (size + RED_ZONE_BYTES) as u32));
+    sanitizer::poison_red_zone(block.as_ptr().wrapping_add(len));
+    block
 }
 
 /// Frees a block, on any thread.
@@ -70,7 +75,7 @@ pub unsafe fn free(block: NonNull<u8>, len: usize) {
     let size = blocks::size_for(len);
     COUNTERS.count(-size.cast_signed());
     // SAFETY: a span made it, with this size.
-    unsafe { Span::of(block).free(block, size as u32) }
+    unsafe { Span::of(block).free(block, (size + RED_ZONE_BYTES) as u32) }
 }
 
 /// Whether an [`Evacuation`] asks the owner of this block to replace it by a copy.

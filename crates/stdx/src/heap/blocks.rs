@@ -8,6 +8,7 @@
 //! for a hole) and whether a hole comes before.
 //! No hole borders on another, or on the top. All steps take constant time.
 
+use super::sanitizer::{poison, unpoison, unpoisoned};
 use std::ptr::NonNull;
 
 pub(super) const TAG_BYTES: usize = 1;
@@ -73,11 +74,14 @@ impl Blocks {
     #[inline]
     pub(super) fn allocate(&mut self, size: u32, limit: u32) -> Option<u32> {
         if let Some(hole) = self.find(size) {
-            return Some(self.carve(hole, size));
+            let at = self.carve(hole, size);
+            unpoison(self.address(at), size as usize);
+            return Some(at);
         }
         let at = self.top;
         (at + size <= limit).then(|| {
             self.top += size;
+            unpoison(self.address(at), size as usize);
             self.set_tag(at, check_bits(size));
             at
         })
@@ -95,6 +99,7 @@ impl Blocks {
             tag & (IS_HOLE | CHECK_MASK) == check_bits(size) && end <= self.top,
             "a heap block is freed twice, with a wrong size, or after its tag was overwritten"
         );
+        poison(self.address(at), size as usize);
         if tag & AFTER_HOLE != 0 {
             // The tag ends up within a hole, where a second `free` must not take it for a block's.
             self.set_tag(at, IS_HOLE);
@@ -207,31 +212,40 @@ impl Blocks {
     }
 
     #[inline]
+    fn address(&self, at: u32) -> *const u8 {
+        self.base.as_ptr().wrapping_add(at as usize)
+    }
+
+    #[inline]
     fn tag(&self, at: u32) -> u8 {
         debug_assert!(at < self.top);
         // SAFETY: this file passes only the start of a block or hole. No owner touches a tag.
-        unsafe { self.base.add(at as usize).read() }
+        unpoisoned(self.address(at), TAG_BYTES, || unsafe { self.base.add(at as usize).read() })
     }
 
     #[inline]
     fn set_tag(&mut self, at: u32, tag: u8) {
         debug_assert!(at < self.top);
         // SAFETY: as in `tag`.
-        unsafe { self.base.add(at as usize).write(tag) }
+        unpoisoned(self.address(at), TAG_BYTES, || unsafe { self.base.add(at as usize).write(tag) })
     }
 
     #[inline]
     fn word(&self, at: u32) -> u32 {
         debug_assert!(at < self.top);
         // SAFETY: this file passes only fields of holes, which have no owner.
-        u32::from_le_bytes(unsafe { self.base.add(at as usize).cast().read() })
+        unpoisoned(self.address(at), size_of::<u32>(), || {
+            u32::from_le_bytes(unsafe { self.base.add(at as usize).cast().read() })
+        })
     }
 
     #[inline]
     fn set_word(&mut self, at: u32, word: u32) {
         debug_assert!(at < self.top);
         // SAFETY: as in `word`.
-        unsafe { self.base.add(at as usize).cast().write(word.to_le_bytes()) }
+        unpoisoned(self.address(at), size_of::<u32>(), || unsafe {
+            self.base.add(at as usize).cast().write(word.to_le_bytes())
+        })
     }
 
     /// Verifies tags, holes and lists against the sizes of the blocks in use, by their places.

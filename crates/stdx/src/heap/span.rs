@@ -4,6 +4,7 @@
 //! goes to another span, and a block that is freed meanwhile goes on a stack for the next holder.
 
 use super::blocks::{Blocks, TAG_BYTES};
+use super::sanitizer;
 use std::cell::UnsafeCell;
 use std::ptr::NonNull;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
@@ -62,6 +63,7 @@ impl Span {
         // SAFETY: as the caller promises. The limit stays within the span.
         unsafe {
             let base = region.cast::<u8>().add(number * SPAN_BYTES);
+            sanitizer::poison(base.as_ptr(), SPAN_BYTES);
             region.add(number).write(Span {
                 base,
                 is_locked: false.into(),
@@ -110,6 +112,8 @@ impl Span {
             // SAFETY: as the caller promises.
             return unsafe { locked.free(offset, size) };
         }
+        // The entry may reach into the red zone of a tiny block.
+        sanitizer::unpoison(block.as_ptr(), size_of::<[u32; 2]>());
         self.deferred.update(Release, Relaxed, |next| {
             // SAFETY: the block is ours until it is on the stack, and the smallest has room for this.
             unsafe { block.cast().write_unaligned([next, size]) };
