@@ -29,7 +29,7 @@ use std::mem::ManuallyDrop;
 use std::net::TcpStream;
 use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd};
 use std::ptr::NonNull;
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 use std::time::Duration;
 use stdx::Mono;
 
@@ -80,9 +80,13 @@ pub enum SendMode {
     Patient,
 }
 
+static NEXT_RING_ID: AtomicU64 = AtomicU64::new(0);
+
 /// A buffer with received bytes.
 #[derive(Debug)]
 pub struct Filled {
+    /// The [`Ring::id`] of the ring that owns the buffer.
+    ring: u64,
     buffer: BufferId,
     len: usize,
 }
@@ -140,6 +144,8 @@ pub struct Ring {
     prompt: Vec<u32>,
     /// Operations whose last completion is still to come.
     under_way: usize,
+    /// No other ring of the process has had it. An address would not do: a `Filled` may outlive its ring.
+    id: u64,
     /// Each `Filled` that exists.
     filled: usize,
     /// The kernel fills buffers only while this thread is in a call on the ring.
@@ -173,6 +179,7 @@ impl Ring {
             sends: ManuallyDrop::new(Slab::new()),
             prompt: Vec::new(),
             under_way: 0,
+            id: NEXT_RING_ID.fetch_add(1, Ordering::Relaxed),
             filled: 0,
             fills_only_when_asked,
         })
@@ -250,7 +257,11 @@ impl Ring {
     }
 
     /// Lets `take` have the bytes, then gives the buffer back.
+    ///
+    /// # Panics
+    /// If another ring filled it: the kernel may be writing to this ring's buffer of that number.
     pub fn take<T>(&mut self, filled: Filled, take: impl FnOnce(&[u8]) -> T) -> T {
+        assert!(filled.ring == self.id, "the buffer belongs to another ring");
         let taken = take(self.buffers.bytes(&filled));
         let successor = self.sizing.successor(filled.buffer, filled.len);
         self.buffers.give(successor);
@@ -279,7 +290,7 @@ impl Ring {
 
     /// Submits what is queued without waiting for anything.
     pub fn submit(&mut self) -> io::Result<()> {
-        forgive(self.uring.submit())
+        ignore_transient(self.uring.submit())
     }
 
     /// Submits the queue, waits at most `patience` for a completion, and appends completions to `happened`.
@@ -297,11 +308,13 @@ impl Ring {
         let time = Timespec::from(patience);
         loop {
             if patience.is_zero() {
-                forgive(self.look())?;
+                ignore_transient(self.look())?;
             } else if gather.count > 1 && self.uring.params().is_feature_min_timeout() {
-                forgive(self.enter(gather, &time))?;
+                ignore_transient(self.enter(gather, &time))?;
             } else {
-                forgive(self.uring.submitter().submit_with_args(1, &SubmitArgs::new().timespec(&time)))?;
+                ignore_transient(
+                    self.uring.submitter().submit_with_args(1, &SubmitArgs::new().timespec(&time)),
+                )?;
             }
             self.reap(happened);
             if !self.uring.submission().cq_overflow() {
@@ -366,9 +379,11 @@ impl Ring {
             }
             WAKE => Some(Completion::Woken { more }),
             RECEIVE => {
-                let filled = cqueue::buffer_select(entry.flags())
-                    .map(BufferId)
-                    .map(|buffer| Filled { buffer, len: result.unwrap_or(0).min(buffer.extent().1) });
+                let filled = cqueue::buffer_select(entry.flags()).map(BufferId).map(|buffer| Filled {
+                    ring: self.id,
+                    buffer,
+                    len: result.unwrap_or(0).min(buffer.extent().1),
+                });
                 let filled = match filled {
                     Some(empty) if empty.len == 0 => {
                         self.buffers.give(empty.buffer);
@@ -431,7 +446,10 @@ impl Drop for Ring {
             happened.clear();
         }
         if self.under_way > 0 {
-            tracing::error!(operations = self.under_way, "a ring leaves operations behind");
+            tracing::error!(
+                operations = self.under_way,
+                "io_uring operations still pending at close; leaking their buffers"
+            );
             return;
         }
         // SAFETY: both are dropped here and never used again. No operation is in flight, so the kernel
@@ -446,7 +464,7 @@ impl Drop for Ring {
 }
 
 /// Ignores harmless errors: a timeout, a signal, or completions that must be reaped first.
-fn forgive(outcome: io::Result<usize>) -> io::Result<()> {
+fn ignore_transient(outcome: io::Result<usize>) -> io::Result<()> {
     match outcome {
         Ok(_) => Ok(()),
         Err(error) => match error.raw_os_error() {
