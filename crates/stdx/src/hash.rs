@@ -1,10 +1,10 @@
 //! The 64-bit hash of a key, computed once per command and used for table look-ups.
 //!
-//! A folded-multiply hash (as in wyhash) with a seed per process: fast on short keys, and a client cannot
-//! choose colliding keys without the seed. The tail is read as overlapping words rather than copied, so a key
-//! of up to sixteen bytes costs two products and no call. Hashes under that seed are never written to disk or
-//! sent to another node. Cuckoo filters use their own fixed seed and depend on every bit, so changing this
-//! function needs a new filter format (docs/formats/cuckoo.md).
+//! A folded-multiply hash (as in wyhash): fast on short keys, and a client cannot choose colliding keys
+//! without the seed. The nodes of a cluster share one secret seed, so that a key has the same place in every
+//! copy of its partition. The tail is read as overlapping words rather than copied, so a key of up to sixteen
+//! bytes costs two products and no call. Cuckoo filters use their own fixed seed and depend on every bit, so
+//! changing this function needs a new filter format (docs/formats/cuckoo.md).
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, Hasher, RandomState};

@@ -42,11 +42,23 @@ const UNSAFE_MODULES: &[&str] = &[
     "crates/stdx/src/heap.rs",
     "crates/stdx/src/heap/blocks.rs",
     "crates/stdx/src/heap/owned.rs",
+    "crates/stdx/src/heap/sanitizer.rs",
+    "crates/stdx/src/heap/sanitizer/tests.rs",
     "crates/stdx/src/heap/span.rs",
     "crates/stdx/src/heap/spans.rs",
     "crates/stdx/src/heap/tests.rs",
     "crates/stdx/src/prefetch.rs",
-    "crates/store/src/raw.rs",
+    "crates/store/src/record.rs",
+    "crates/store/src/record/alias.rs",
+    "crates/store/src/sorted_set.rs",
+    // Safe code that the three above rely on: the size of a record's block, and how long an alias is kept.
+    "crates/store/src/record/encoding.rs",
+    "crates/store/src/record/form.rs",
+    "crates/store/src/members.rs",
+    "crates/store/src/sorted_set/order.rs",
+    // Likewise for `uring/sys.rs`: where a receive buffer lies, and which bytes a send covers.
+    "crates/net/src/io/uring/sizing.rs",
+    "crates/net/src/io/uring/outgoing.rs",
 ];
 
 /// All findings of one file.
