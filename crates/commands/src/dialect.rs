@@ -4,7 +4,6 @@
 //! name and may use any of 256 databases, so nodes with different directives understand each other, and logs
 //! never show a secret name.
 
-use crate::acl::Permission;
 use crate::lookup::{self, lookup_top_level};
 use crate::{Args, Command};
 use std::borrow::Cow;
@@ -141,17 +140,6 @@ impl Dialect {
         match self.renamed.iter().find(|(_, new)| new.as_ref().is_some_and(is_it)) {
             Some((own, _)) => Some(own.as_bytes()),
             None => (!self.is_renamed(name)).then_some(name),
-        }
-    }
-}
-
-impl Command {
-    /// The argument from which on every number names a database, if it takes any.
-    #[inline]
-    pub fn first_database(&self) -> Option<usize> {
-        match self.permission {
-            Permission::DatabasesFrom(first) => Some(usize::from(first)),
-            _ => None,
         }
     }
 }

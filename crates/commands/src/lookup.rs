@@ -7,7 +7,7 @@
 use crate::families::FAMILIES;
 use crate::server::refused::absent_type;
 use crate::transaction::EXEC_REFUSED;
-use crate::{Args, Command, Properties, Run};
+use crate::{Args, Command, Properties};
 use std::fmt;
 
 /// Why no row was found. `to_string` is the whole error reply.
@@ -48,18 +48,6 @@ pub fn find(args: Args<'_>) -> Result<&'static Command, FindError> {
     command.check_words(args.len()).map(|()| command)
 }
 
-impl Command {
-    /// Checks the number of arguments.
-    #[inline]
-    pub fn check_words(&self, argc: usize) -> Result<(), FindError> {
-        match (is_complete(self, argc), self.run) {
-            (true, _) => Ok(()),
-            (false, Run::Fanout { .. }) if self.accepts(argc) => Err(FindError::Uneven(self.name)),
-            (false, _) => Err(FindError::Arity(self.name)),
-        }
-    }
-}
-
 /// The row for a name, first argument and argument count; `None` where [`find`] returns an error.
 #[inline]
 pub fn find_row(name: &[u8], second: Option<&[u8]>, argc: usize) -> Option<&'static Command> {
@@ -69,22 +57,13 @@ pub fn find_row(name: &[u8], second: Option<&[u8]>, argc: usize) -> Option<&'sta
     {
         command = lookup_subcommand(command, second).or_else(|| itself(command))?;
     }
-    is_complete(command, argc).then_some(command)
+    command.is_complete(argc).then_some(command)
 }
 
 /// To clients DEBUG is not a container: its row parses the subcommands itself, except those with a key.
 #[cold]
 fn itself(command: &'static Command) -> Option<&'static Command> {
     command.has(Properties::PARSES_SUBCOMMANDS).then_some(command)
-}
-
-fn is_complete(command: &Command, argc: usize) -> bool {
-    let divides = match command.run {
-        Run::Fanout { group, .. } if group > 1 => (argc - 1).is_multiple_of(usize::from(group)),
-        Run::Container => false,
-        _ => true,
-    };
-    command.accepts(argc) && divides
 }
 
 /// Finds a command by the name that a client sent; `container|subcommand` is not accepted.

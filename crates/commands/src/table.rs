@@ -4,6 +4,9 @@
 //! What other servers keep in several places (routing, ACL checks, keyspace events, COMMAND INFO and DOCS,
 //! the documentation) is derived from the row. Subcommands are rows of their container.
 
+mod arity;
+mod placement;
+
 pub use crate::acl::Permission;
 pub use crate::cross_shard::{CrossShard, ListEnds};
 pub use crate::events::EventRule;
@@ -196,6 +199,23 @@ pub enum Scripted {
     Call,
     /// FCALL_RO.
     CallReadOnly,
+}
+
+impl Scripted {
+    /// Whether the script is given by its digest rather than its body.
+    pub fn is_by_digest(self) -> bool {
+        matches!(self, Scripted::EvalSha | Scripted::EvalShaReadOnly)
+    }
+
+    /// Whether it is a function of a library instead of a script.
+    pub fn is_function(self) -> bool {
+        matches!(self, Scripted::Call | Scripted::CallReadOnly)
+    }
+
+    /// Whether it must not write.
+    pub fn is_read_only(self) -> bool {
+        matches!(self, Scripted::EvalReadOnly | Scripted::EvalShaReadOnly | Scripted::CallReadOnly)
+    }
 }
 
 /// A blocking command.

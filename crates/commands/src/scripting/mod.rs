@@ -91,23 +91,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
 ];
 
-impl Scripted {
-    /// Whether the script is given by its digest rather than its body.
-    pub fn is_by_digest(self) -> bool {
-        matches!(self, Scripted::EvalSha | Scripted::EvalShaReadOnly)
-    }
-
-    /// Whether it is a function of a library instead of a script.
-    pub fn is_function(self) -> bool {
-        matches!(self, Scripted::Call | Scripted::CallReadOnly)
-    }
-
-    /// Whether it must not write.
-    pub fn is_read_only(self) -> bool {
-        matches!(self, Scripted::EvalReadOnly | Scripted::EvalShaReadOnly | Scripted::CallReadOnly)
-    }
-}
-
 /// Several arguments of a command.
 type Words<'a> = &'a [&'a [u8]];
 

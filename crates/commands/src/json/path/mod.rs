@@ -4,9 +4,8 @@
 //! `a.b[0]`) has the same grammar without the `$`, and a command answers for one match. The libraries for RFC
 //! 9535 do not serve here: they lack RedisJSON's names and operators, and cannot bound their work.
 
-mod filter;
+mod expression;
 mod parse;
-mod parse_filter;
 mod regex;
 mod select;
 mod work;
@@ -14,7 +13,7 @@ mod work;
 pub use work::Work;
 
 use crate::error::{CommandError, Outcome};
-use filter::Expression;
+use expression::Expression;
 use select::{Place, Selection};
 use smallvec::SmallVec;
 use std::borrow::Cow;

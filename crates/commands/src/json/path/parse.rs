@@ -6,6 +6,8 @@
 //! selector = string | integer | integer? ":" integer? (":" integer?)? | "*" | "?" expression
 //! ```
 
+mod filter;
+
 use super::{Child, Segment, Selector, is_legacy};
 use crate::error::{CommandError, Outcome};
 use smallvec::smallvec;

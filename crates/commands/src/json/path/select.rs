@@ -1,5 +1,7 @@
 //! Evaluates the segments of a path, depth first.
 
+mod filter;
+
 use super::{Child, Segment, Selector, Work};
 use crate::error::{CommandError, Outcome};
 use smallvec::SmallVec;

@@ -10,9 +10,9 @@
 //!            | function "(" ... ")"
 //! ```
 
-use super::filter::{Expression, Function, Relation};
-use super::parse::Parser;
+use super::Parser;
 use crate::error::Outcome;
+use crate::json::path::expression::{Expression, Function, Relation};
 use crate::json::text;
 use std::cmp::Ordering;
 use store::json::{Builder, Json};

@@ -3,53 +3,12 @@
 //! An expression gives a list of values, which is empty for a missing member or an undefined operation. A
 //! comparison holds if it does for any pair of its operands' values.
 
-use super::select::{Selection, Values};
-use super::{SELECTED_STEPS, Segment, regex};
+use super::{Selection, Values};
 use crate::error::Outcome;
 use crate::json::compare::{Numbers, as_float, equal, order};
-use std::cmp::Ordering;
+use crate::json::path::expression::{Expression, Function, Relation};
+use crate::json::path::{SELECTED_STEPS, regex};
 use store::json::{Entries, Json};
-
-/// Chains of operators are lists, so that only brackets add depth.
-#[derive(Debug)]
-pub(super) enum Expression<'a> {
-    /// A packed value.
-    Literal(Vec<u8>),
-    /// `@...`
-    Current(Vec<Segment<'a>>),
-    /// `$...`
-    Root(Vec<Segment<'a>>),
-    Not(Box<Expression<'a>>),
-    Any(Vec<Expression<'a>>),
-    All(Vec<Expression<'a>>),
-    Compare(Relation, Box<[Expression<'a>; 2]>),
-    /// An operand, then the operators' characters with theirs, from left to right.
-    Arithmetic(Box<Expression<'a>>, Vec<(char, Expression<'a>)>),
-    Call(Function, Box<Expression<'a>>),
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Relation {
-    Equal,
-    Order(fn(Ordering) -> bool),
-    /// A regular expression matches a part.
-    Search,
-    /// A regular expression matches the whole.
-    Match,
-    In,
-    SubsetOf,
-    AnyOf,
-    NoneOf,
-    Size,
-    Empty,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Function {
-    Length,
-    Count,
-    Value,
-}
 
 impl<'a> Selection<'a, '_> {
     /// Whether a filter keeps `current`. A path alone tests for existence.
