@@ -167,7 +167,7 @@ fn hello(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         }
     }
     if let Some((user, password)) = credentials
-        && !authenticate(ctx, args, (user, password))
+        && !authenticate(ctx, args, user, password)
     {
         return reply.error(WRONGPASS);
     }
@@ -210,10 +210,10 @@ fn auth(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         3 => (args.at(1), args.at(2)),
         _ => return reply.error(SYNTAX_ERROR),
     };
-    if authenticate(ctx, args, (user, password)) { reply.ok() } else { reply.error(WRONGPASS) }
+    if authenticate(ctx, args, user, password) { reply.ok() } else { reply.error(WRONGPASS) }
 }
 
-fn authenticate(ctx: &mut SessionCtx<'_>, args: Args<'_>, (name, password): (&[u8], &[u8])) -> bool {
+fn authenticate(ctx: &mut SessionCtx<'_>, args: Args<'_>, name: &[u8], password: &[u8]) -> bool {
     if let Some(user) = ctx.host.users().authenticate(name, password) {
         (ctx.session.user, ctx.session.authenticated) = (user, true);
         return true;

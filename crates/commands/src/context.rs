@@ -357,7 +357,7 @@ impl WriteCtx<'_> {
 
     /// Renames a large value, replacing the destination. The value is copied only if effects are logged.
     /// Returns false and does nothing if the value is not large.
-    pub(crate) fn move_large(&mut self, (db, key): (u8, &[u8]), (to_db, to): (u8, &[u8])) -> Outcome<bool> {
+    pub(crate) fn move_large(&mut self, db: u8, key: &[u8], to_db: u8, to: &[u8]) -> Outcome<bool> {
         let now = self.now;
         let (access, at) = self.set.of(key);
         if access.log {
@@ -426,7 +426,7 @@ impl WriteCtx<'_> {
 
     /// Puts these elements into the collection at `key`. Unless the caller has seen that it `exists`, it is
     /// created, and an expired value is removed first.
-    pub(crate) fn put_elements(&mut self, key: &[u8], (kind, exists): (Kind, bool), elements: &[&[u8]]) {
+    pub(crate) fn put_elements(&mut self, key: &[u8], kind: Kind, exists: bool, elements: &[&[u8]]) {
         if !exists {
             self.bury_expired(key);
         }

@@ -66,7 +66,8 @@ impl Sample {
     /// Chooses among the `len` elements of `all`. `one` draws any element, and `name` tells elements apart.
     pub(crate) fn draw<'a, T>(
         self,
-        (all, len): (impl Iterator<Item = T>, usize),
+        all: impl Iterator<Item = T>,
+        len: usize,
         one: impl Fn(&mut Random) -> Option<T>,
         name: impl Fn(&T) -> &'a [u8],
         random: &mut Random,

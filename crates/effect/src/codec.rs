@@ -172,19 +172,19 @@ fn encode_of_filter(out: &mut Vec<u8>, effect: &Effect<'_>) {
             write_bytes(out, header);
         }
         Effect::AddToFilter { db, key, revision, hashes } => {
-            encode_change(out, ADD_TO_FILTER, (db, key), revision, hashes.as_bytes());
+            encode_change(out, ADD_TO_FILTER, db, key, revision, hashes.as_bytes());
         }
         Effect::DeleteFromFilter { db, key, revision, hashes } => {
-            encode_change(out, DELETE_FROM_FILTER, (db, key), revision, hashes.as_bytes());
+            encode_change(out, DELETE_FROM_FILTER, db, key, revision, hashes.as_bytes());
         }
         Effect::LoadFilter { db, key, offset, bytes } => {
-            encode_change(out, LOAD_FILTER, (db, key), offset, bytes);
+            encode_change(out, LOAD_FILTER, db, key, offset, bytes);
         }
         _ => debug_assert!(false, "not an effect on a filter: {effect:?}"),
     }
 }
 
-fn encode_change(out: &mut Vec<u8>, tag: u8, (db, key): (u8, &[u8]), from: u64, bytes: &[u8]) {
+fn encode_change(out: &mut Vec<u8>, tag: u8, db: u8, key: &[u8], from: u64, bytes: &[u8]) {
     out.extend_from_slice(&[tag, db]);
     write_varint(out, from);
     write_bytes(out, key);

@@ -189,7 +189,8 @@ impl Database {
         &mut self,
         at: Locator,
         key: &[u8],
-        (kind, change): (Kind, Change<'_>),
+        kind: Kind,
+        change: Change<'_>,
         now: Moment,
         remains: &mut Vec<Remains>,
     ) {

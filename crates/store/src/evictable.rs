@@ -70,7 +70,7 @@ impl<P: Partitions> Entries for Group<'_, P> {
         visit: impl FnMut(Token, Facts),
     ) {
         self.partitions
-            .with(id, |partition| partition.sample((id, self.databases), count, random, self.now, visit));
+            .with(id, |partition| partition.sample(id, self.databases, count, random, self.now, visit));
     }
 
     fn next_deadline(&mut self, id: PartitionId) -> Option<Wall> {

@@ -216,7 +216,7 @@ pub(crate) fn overwrite_packed(packed: &mut [u8], fields: Elements<'_>) -> bool 
 pub(crate) fn drop_packed(packed: &mut Vec<u8>, field: &[u8]) {
     if let Some((field, value)) = packed::find_pair(packed, field) {
         let (from, to) = (field.at, value.end);
-        packed::remove(packed, 0, (from, to), 2);
+        packed::remove(packed, 0, from, to, 2);
     }
 }
 

@@ -12,7 +12,7 @@ use crate::record::{Encoding, Large, LargeValue, Payload, Record};
 use crate::remains::Remains;
 use crate::string::INTEGER_CHARS_MAX;
 use crate::{Filter, ValueRef};
-use effect::{Effect, Kind};
+use effect::{Effect, Elements, Kind};
 use stdx::Wall;
 
 /// Room for a usual element in the working copy of a packed collection.
@@ -57,13 +57,26 @@ pub(crate) fn of_filter(key: &[u8], filter: Filter, expire_at: Option<Wall>, acc
     KeyRecord::large(key, Encoding::FILTER, value, expire_at, access)
 }
 
-/// A record that holds a large collection.
-pub(crate) fn of_collection(
+/// A record that holds a collection of these elements, packed if they fit.
+pub(crate) fn of_elements(
     key: &[u8],
-    collection: Collection,
+    kind: Kind,
+    elements: Elements<'_>,
     expire_at: Option<Wall>,
     access: Access,
+    hash_seed: u64,
 ) -> KeyRecord {
+    if kind == Kind::ExpiringHash {
+        let hash = Collection::Expiring(Box::new(ExpiringHash::of_elements(elements, hash_seed)));
+        return of_collection(key, hash, expire_at, access);
+    }
+    let mut record = KeyRecord::of_packed(key, kind, &[], expire_at, access);
+    change_collection(&mut record, kind, Change::Whole(elements), hash_seed, &mut Vec::new());
+    record
+}
+
+/// A record that holds a large collection.
+fn of_collection(key: &[u8], collection: Collection, expire_at: Option<Wall>, access: Access) -> KeyRecord {
     let encoding = Encoding::collection(collection.kind());
     let value = LargeValue::Object(Object::Collection(Box::new(collection)));
     KeyRecord::large(key, encoding, value, expire_at, access)

@@ -157,7 +157,8 @@ impl Labels {
         }
     }
 
-    fn hash(&self, (_, text): Name<'_>) -> u32 {
+    fn hash(&self, name: Name<'_>) -> u32 {
+        let (_, text) = name;
         hash64(mix64(self.hash_seed), text) as u32
     }
 }

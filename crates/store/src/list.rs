@@ -133,7 +133,7 @@ impl List {
         self.note_growth(elements);
         match elements.iter().next() {
             Some(element) if removed == 1 && elements.len() == 1 => self.set(index, element, remains),
-            first if self.splice_in_place(index, removed, (first, elements.len())) => {}
+            first if self.splice_in_place(index, removed, first, elements.len()) => {}
             _ => {
                 self.remove(index, removed, remains);
                 self.insert_each(index, elements);
@@ -147,12 +147,7 @@ impl List {
     /// Fast path: pushes or pops one element at an end if that changes only the bytes of one chunk. Otherwise
     /// returns false and changes nothing.
     #[inline]
-    fn splice_in_place(
-        &mut self,
-        index: usize,
-        removed: usize,
-        (first, added): (Option<&[u8]>, usize),
-    ) -> bool {
+    fn splice_in_place(&mut self, index: usize, removed: usize, first: Option<&[u8]>, added: usize) -> bool {
         // A push at the end of the list, or a pop that reaches it.
         let end = match index {
             0 => End::Front,

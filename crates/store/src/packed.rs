@@ -108,7 +108,7 @@ pub(crate) fn replace(run: &mut Vec<u8>, from: usize, to: usize, entry: &[u8]) {
 }
 
 /// Removes the bytes `from..to`, which hold `entries` entries, of the run that begins at `start`.
-pub(crate) fn remove(bytes: &mut Vec<u8>, start: usize, (from, to): (usize, usize), entries: usize) {
+pub(crate) fn remove(bytes: &mut Vec<u8>, start: usize, from: usize, to: usize, entries: usize) {
     let left = count(&bytes[start..]) - entries;
     bytes.drain(start + from..start + to);
     if left == 0 {
@@ -184,10 +184,10 @@ mod tests {
         assert_eq!(texts(&run)[1], b"second");
         let first = entries(&run).next().expect("there are three");
         let (at, end) = (first.at, first.end);
-        remove(&mut run, 0, (at, end), 1);
+        remove(&mut run, 0, at, end, 1);
         assert_eq!((count(&run), texts(&run)[0]), (2, &b"second"[..]));
         let all = run.len();
-        remove(&mut run, 0, (HEAD_BYTES, all), 2);
+        remove(&mut run, 0, HEAD_BYTES, all, 2);
         assert!(run.is_empty());
     }
 }

@@ -40,16 +40,15 @@ pub use self::moved::Moved;
 pub use self::probes::{Probed, Reading};
 use crate::access::{Access, Moment, seconds_of};
 use crate::cache_leases::CacheLeases;
-use crate::collection::{Change, Collection};
+use crate::collection::Change;
 use crate::database::Database;
 use crate::filter::FilterUndo;
-use crate::hash::ExpiringHash;
 use crate::key_record::{self, KeyRecord};
 use crate::table::POSITIONS;
 use crate::undo::Inverse;
 use crate::{EntryRef, Filter, FilterMut, FilterTotals, Garbage, Locator, Undo};
 use databases::Databases;
-use effect::{Effect, Elements, INVALIDATED, Kind};
+use effect::{Effect, INVALIDATED, Kind};
 use std::cell::Cell;
 use stdx::hash::{hash64, mix64};
 use stdx::{Random, Wall};
@@ -213,14 +212,18 @@ impl Partition {
                 return false;
             }
             Effect::SetCollection { db, key, kind, elements, expire_at } => {
-                self.set_collection(db, key, at, (kind, elements), expire_at, moment);
+                let hash_seed = self.hash_seed;
+                self.set_record(db, key, at, moment, |access| {
+                    key_record::of_elements(key, kind, elements, expire_at, access, hash_seed)
+                });
             }
             Effect::Transaction { id, record } => {
                 self.transactions.set(id, record);
             }
             _ => {
-                if let (Some(change), Some(key)) = (Change::of(effect), effect.key()) {
-                    self.change_collection(effect.db(), key, at, change, moment);
+                if let (Some((kind, change)), Some(key)) = (Change::of(effect), effect.key()) {
+                    let database = self.databases.get_or_create(effect.db(), self.hash_seed);
+                    database.change_collection(at, key, kind, change, moment, &mut self.garbage.remains);
                 } else if !self.apply_to_filter(effect, at, moment) {
                     return false;
                 }
@@ -228,46 +231,6 @@ impl Partition {
         }
 
         true
-    }
-
-    fn change_collection(
-        &mut self,
-        db: u8,
-        key: &[u8],
-        at: Locator,
-        change: (Kind, Change<'_>),
-        moment: Moment,
-    ) {
-        let database = self.databases.get_or_create(db, self.hash_seed);
-        database.change_collection(at, key, change, moment, &mut self.garbage.remains);
-    }
-
-    fn set_collection(
-        &mut self,
-        db: u8,
-        key: &[u8],
-        at: Locator,
-        (kind, elements): (Kind, Elements<'_>),
-        expire_at: Option<Wall>,
-        moment: Moment,
-    ) {
-        let hash_seed = self.hash_seed;
-        let former = self.database_mut(db).set_record(at, key, moment, |access| {
-            if kind == Kind::ExpiringHash {
-                let hash = Collection::Expiring(Box::new(ExpiringHash::of_elements(elements, hash_seed)));
-                return key_record::of_collection(key, hash, expire_at, access);
-            }
-            let mut record = KeyRecord::of_packed(key, kind, &[], expire_at, access);
-            key_record::change_collection(
-                &mut record,
-                kind,
-                Change::Whole(elements),
-                hash_seed,
-                &mut Vec::new(),
-            );
-            record
-        });
-        self.garbage.discard_record(former);
     }
 
     /// The effects on filters.

@@ -32,7 +32,8 @@ struct Key<'a> {
 /// Pushes about `bytes_max` bytes of a value, starting at `from`; returns where the next part begins, if any.
 pub(crate) fn copy_part(
     db: u8,
-    (record, expire_at): (&KeyRecord, Option<Wall>),
+    record: &KeyRecord,
+    expire_at: Option<Wall>,
     from: From,
     bytes_max: usize,
     out: &mut RecordBuilder,
@@ -44,7 +45,9 @@ pub(crate) fn copy_part(
             let scratch = &mut [0; INTEGER_CHARS_MAX];
             return copy_bytes(&key, string.as_bytes(scratch), from.0, bytes_max, out);
         }
-        ValueRef::Stream(stream) => return copy_stream(&key, stream, from, bytes_max, out),
+        ValueRef::Stream(stream) => {
+            return copy_stream(&key, stream, StreamId { ms: from.0, seq: from.1 }, bytes_max, out);
+        }
         ValueRef::Hash(hash) => (Kind::Hash, hash.members()),
         ValueRef::Set(set) => (Kind::Set, set.members()),
         ValueRef::SortedSet(set) => (Kind::SortedSet, set.members()),
@@ -56,7 +59,7 @@ pub(crate) fn copy_part(
     match members {
         Some(members) => {
             let deadlines = if let ValueRef::Hash(hash) = value { Some(hash) } else { None };
-            copy_members(&key, (kind, members, deadlines), from.0, bytes_max, out)
+            copy_members(&key, kind, members, deadlines, from.0, bytes_max, out)
         }
         None => {
             with_effect(db, record, expire_at, &mut |effect| out.push(&effect));
@@ -86,7 +89,9 @@ fn copy_bytes(
 /// Members of sets, fields of hashes, elements of sorted sets: by the positions of their table.
 fn copy_members(
     key: &Key<'_>,
-    (kind, members, hash): (Kind, &Members, Option<HashRef<'_>>),
+    kind: Kind,
+    members: &Members,
+    hash: Option<HashRef<'_>>,
     from: u64,
     bytes_max: usize,
     out: &mut RecordBuilder,
@@ -162,7 +167,7 @@ fn copy_list(
 fn copy_stream(
     key: &Key<'_>,
     stream: &Stream,
-    (ms, seq): From,
+    start: StreamId,
     bytes_max: usize,
     out: &mut RecordBuilder,
 ) -> Option<From> {
@@ -176,7 +181,6 @@ fn copy_stream(
     let mut push = |change: StreamChange<'_>| out.push(&Effect::ChangeStream { db, key, change });
     let ids =
         |last| StreamChange::SetId { last, added: stream.entries_added(), deleted: stream.max_deleted_id() };
-    let start = StreamId { ms, seq };
     push(ids(start.previous().unwrap_or_default()));
     let before = |next: Option<StreamId>| next.and_then(StreamId::previous).unwrap_or(StreamId::MAX);
     let (mut bytes, mut next) = (0, stream.end_of_references(start, bytes_max / size_of::<Delivery>()));

@@ -210,7 +210,7 @@ pub(crate) fn drop_packed(packed: &mut Vec<u8>, member: &[u8]) {
     if packed.first() == Some(&MIXED) {
         let found = packed::find(&packed[1..], member);
         if let Some(packed::Entry { at, end, .. }) = found {
-            packed::remove(packed, 1, (at, end), 1);
+            packed::remove(packed, 1, at, end, 1);
         }
         return;
     }

@@ -174,8 +174,8 @@ impl Primary {
         for tag in TAGS {
             let (mut keys, mut cursor) = (BTreeSet::new(), Some(0));
             while let Some(at) = cursor {
-                let next = store
-                    .scan_tag((0, tag), at, 2, self.now, &mut |key, _| assert!(keys.insert(key.to_vec())));
+                let next =
+                    store.scan_tag(0, tag, at, 2, self.now, &mut |key, _| assert!(keys.insert(key.to_vec())));
                 cursor = Some(next).filter(|next| *next != 0);
             }
             assert_eq!(keys, self.fresh_keys(|it| it.tags.contains(&tag)));

@@ -36,7 +36,8 @@ impl<'a> Before<'a> {
         let mut before = Before { silenced, ..Before::default() };
         if wanted.has_any(Events::NEW | Events::OVERWRITTEN | Events::TYPE_CHANGED) {
             let keys = operands(command, args, ctx.db).into_iter().map(|it| (it.db, it.key));
-            before.types = Some(keys.filter_map(|key| Some((key, type_of(ctx, key)?))).collect());
+            before.types =
+                Some(keys.filter_map(|(db, key)| Some(((db, key), type_of(ctx, db, key)?))).collect());
         }
         if wanted.has_any(Events::FIELD_CHANNELS) {
             before.last_fields = Some(keys.first().map_or(Vec::new(), |key| last_fields(ctx, key, args)));
@@ -73,7 +74,7 @@ impl<'a> Before<'a> {
     }
 }
 
-fn type_of(ctx: &WriteCtx<'_>, (db, key): (u8, &[u8])) -> Option<&'static str> {
+fn type_of(ctx: &WriteCtx<'_>, db: u8, key: &[u8]) -> Option<&'static str> {
     ctx.peek_in(db, key).map(|entry| entry.value().type_name())
 }
 
@@ -86,7 +87,7 @@ fn with_key_events(events: &[Event], types: &Types<'_>, ctx: &WriteCtx<'_>) -> V
         // These remove the existing value before they set the key.
         let replaces = matches!(event.name, "rename_to" | "copy_to" | "restore");
         let is_first = !matches!(event.name, "expired" | "del" | "expire") && written.insert(key);
-        let former = if is_first { types.get(&key).copied() } else { type_of(ctx, key) };
+        let former = if is_first { types.get(&key).copied() } else { type_of(ctx, event.db, &event.key) };
         // The `expire` that MSETEX emits before `set` follows the events added here.
         let expire = all.pop_if(|last: &mut Event| (last.name, event.name) == ("expire", "set"));
         // A string whose expiry time has passed is gone at once, so setting it again creates it again.
@@ -97,7 +98,7 @@ fn with_key_events(events: &[Event], types: &Types<'_>, ctx: &WriteCtx<'_>) -> V
         let start = all.len();
         if former.is_some() && (replaces || is_set || event.name.ends_with("store")) {
             all.push(named("overwritten", Events::OVERWRITTEN));
-            if former != is_set.then_some("string").or_else(|| type_of(ctx, key)) {
+            if former != is_set.then_some("string").or_else(|| type_of(ctx, event.db, &event.key)) {
                 all.push(named("type_changed", Events::TYPE_CHANGED));
             }
         }

@@ -137,7 +137,7 @@ fn rename_key(ctx: &mut WriteCtx<'_>, args: Args<'_>, only_free: bool) -> Outcom
         return Ok(!only_free);
     }
     let attributes = ctx.attributes(from);
-    if !ctx.move_large((ctx.db, from), (ctx.db, to))? {
+    if !ctx.move_large(ctx.db, from, ctx.db, to)? {
         Taken::of(ctx.get(from))?.ok_or(CommandError::NoSuchKey)?.set(ctx, ctx.db, to)?;
         ctx.remove(from);
     }
@@ -186,7 +186,7 @@ fn move_to(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
         return Ok(false);
     }
     let attributes = ctx.attributes(key);
-    if !ctx.move_large((from, key), (to, key))? {
+    if !ctx.move_large(from, key, to, key)? {
         let Some(taken) = Taken::of(ctx.get(key))? else { return Ok(false) };
         taken.set(ctx, to, key)?;
         ctx.emit(Effect::Remove { db: from, key, cause: Cause::Deleted });

@@ -228,7 +228,7 @@ pub fn scan_partition(
         }
     };
     match &request.tag {
-        Some(tag) => ctx.only().scan_tag((ctx.db, tag), cursor, count, ctx.now, visit),
+        Some(tag) => ctx.only().scan_tag(ctx.db, tag, cursor, count, ctx.now, visit),
         None => ctx.only().scan(ctx.db, cursor, count, ctx.now, visit),
     }
 }

@@ -202,7 +202,7 @@ fn hsetex(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
             }
         }
     }
-    ctx.put_elements(key, (Kind::Hash, is_stored), request.fields);
+    ctx.put_elements(key, Kind::Hash, is_stored, request.fields);
     match request.ttl {
         Some(Ttl::Until(at)) if at <= ctx.now => {
             let len = hash_of(ctx.peek(key))?.map_or(0, |hash| hash.len());

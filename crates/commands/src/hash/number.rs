@@ -47,19 +47,20 @@ fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     };
     let sum = value.checked_add(by).ok_or(CommandError::Other("increment or decrement would overflow"))?;
     let exists = hash.is_some();
-    change(ctx, (key, exists), field, sum.to_string().as_bytes(), deadline);
+    change(ctx, key, exists, field, sum.to_string().as_bytes(), deadline);
     Ok(sum)
 }
 
 /// Sets a field and keeps its TTL; `exists` says whether the hash exists.
 fn change(
     ctx: &mut WriteCtx<'_>,
-    (key, exists): (&[u8], bool),
+    key: &[u8],
+    exists: bool,
     field: &[u8],
     value: &[u8],
     deadline: Option<Wall>,
 ) {
-    ctx.put_elements(key, (Kind::Hash, exists), &[field, value]);
+    ctx.put_elements(key, Kind::Hash, exists, &[field, value]);
     if deadline.is_some() {
         ctx.expire_fields(key, &[field], deadline);
     }
@@ -88,6 +89,6 @@ fn add_float(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<Vec<u8>> {
         })?;
     }
     let exists = hash.is_some();
-    change(ctx, (key, exists), field, &sum, deadline);
+    change(ctx, key, exists, field, &sum, deadline);
     Ok(sum)
 }

@@ -62,11 +62,11 @@ fn several(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outc
 fn sampled<'h>(hash: HashRef<'h>, count: i64, random: &mut Random) -> Vec<(&'h [u8], &'h [u8])> {
     let sample = Sample::of(count, hash.len());
     if !hash.has_many_due() {
-        return sample.draw((hash.iter(), hash.len()), |random| hash.random(random), |pair| pair.0, random);
+        return sample.draw(hash.iter(), hash.len(), |random| hash.random(random), |pair| pair.0, random);
     }
     // Drawing from the hash would mostly meet expired fields, so the live ones are collected first.
     let fields: Vec<_> = hash.iter().collect();
     let sample = if let Sample::Few(count) = sample { Sample::Many(count) } else { sample };
     let one = |random: &mut Random| fields.get(random.below(fields.len() as u64) as usize).copied();
-    sample.draw((fields.iter().copied(), fields.len()), one, |pair| pair.0, random)
+    sample.draw(fields.iter().copied(), fields.len(), one, |pair| pair.0, random)
 }

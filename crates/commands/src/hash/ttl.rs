@@ -21,26 +21,26 @@ pub(crate) const COMMANDS: &[Command] = &[
         name: "httl",
         tips: &["nondeterministic_output"],
         summary: "Returns the expiration time in seconds of fields of a hash.",
-        run: Run::Read(|ctx, args, reply| ttl(ctx, args, reply, (1_000, true))),
+        run: Run::Read(|ctx, args, reply| ttl(ctx, args, reply, 1_000, true)),
         ..BASE
     },
     Command {
         name: "hpttl",
         tips: &["nondeterministic_output"],
         summary: "Returns the expiration time in milliseconds of fields of a hash.",
-        run: Run::Read(|ctx, args, reply| ttl(ctx, args, reply, (1, true))),
+        run: Run::Read(|ctx, args, reply| ttl(ctx, args, reply, 1, true)),
         ..BASE
     },
     Command {
         name: "hexpiretime",
         summary: "Returns the expiration time of fields of a hash as a Unix timestamp.",
-        run: Run::Read(|ctx, args, reply| ttl(ctx, args, reply, (1_000, false))),
+        run: Run::Read(|ctx, args, reply| ttl(ctx, args, reply, 1_000, false)),
         ..BASE
     },
     Command {
         name: "hpexpiretime",
         summary: "Returns the expiration time of fields of a hash as a Unix milliseconds timestamp.",
-        run: Run::Read(|ctx, args, reply| ttl(ctx, args, reply, (1, false))),
+        run: Run::Read(|ctx, args, reply| ttl(ctx, args, reply, 1, false)),
         ..BASE
     },
 ];
@@ -62,7 +62,7 @@ pub(super) fn fields_of<'a>(args: Args<'a>) -> Outcome<&'a [&'a [u8]]> {
 }
 
 /// `HTTL key FIELDS count field ...` and its variants, rounded up to `unit` milliseconds.
-fn ttl(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>, (unit, is_relative): (u64, bool)) {
+fn ttl(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>, unit: u64, is_relative: bool) {
     let outcome = times(ctx, args, unit, is_relative).map(|times| reply_numbers(reply, &times));
     answer(outcome, reply);
 }

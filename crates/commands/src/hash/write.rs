@@ -80,7 +80,7 @@ fn set_fields(ctx: &mut WriteCtx<'_>, args: Args<'_>, command: &'static str) -> 
         [field, _] => usize::from(is_new(field)),
         _ => distinct(pairs.iter().step_by(2).copied().filter(|field| is_new(field))).len(),
     };
-    ctx.put_elements(key, (Kind::Hash, exists), pairs);
+    ctx.put_elements(key, Kind::Hash, exists, pairs);
     Ok(created as i64)
 }
 
@@ -91,7 +91,7 @@ fn set_new_field(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
         return Ok(false);
     }
     let exists = hash.is_some();
-    ctx.put_elements(key, (Kind::Hash, exists), args.tail(2));
+    ctx.put_elements(key, Kind::Hash, exists, args.tail(2));
     Ok(true)
 }
 

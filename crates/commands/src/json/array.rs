@@ -76,7 +76,7 @@ fn insert(ctx: &mut WriteCtx<'_>, args: Args<'_>, index: Option<i64>, reply: &mu
         let at = at.filter(|at| *at <= len).ok_or(CommandError::Other("index out of bounds"))?;
         plan.splice(found, at..at, part.clone()).map(|()| Some(len + values.len()))
     })?;
-    reply_each(reply, (&path, NO_ARRAY), results, reply_len)
+    reply_each(reply, &path, NO_ARRAY, results, reply_len)
 }
 
 fn pop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
@@ -94,7 +94,7 @@ fn pop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome
         text::check_output(output_bytes)?;
         plan.splice(found, at..at + 1, elements.part([])).map(|()| Some(Some(popped)))
     })?;
-    reply_each(reply, (&path, NO_ARRAY), results, |reply, popped| match popped {
+    reply_each(reply, &path, NO_ARRAY, results, |reply, popped| match popped {
         Some(text) => reply.bulk(&text),
         None => reply.null(),
     })
@@ -112,5 +112,5 @@ fn trim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcom
         }
         Ok(Some(end - start))
     })?;
-    reply_each(reply, (&path, NO_ARRAY), results, reply_len)
+    reply_each(reply, &path, NO_ARRAY, results, reply_len)
 }

@@ -109,7 +109,8 @@ fn change_each<T>(
 /// "does not exist or" is as `otherwise` says.
 fn reply_each<T>(
     reply: &mut Reply<'_>,
-    (path, otherwise): (&Path<'_>, &str),
+    path: &Path<'_>,
+    otherwise: &str,
     results: Vec<Option<T>>,
     write: impl Fn(&mut Reply<'_>, T),
 ) -> Outcome<()> {

@@ -43,14 +43,18 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 /// An operation on two integers, and on any other two numbers.
-type Operation = (fn(i64, i64) -> Option<i64>, fn(f64, f64) -> f64);
-const ADD: Operation = (i64::checked_add, |x, y| x + y);
-const MULTIPLY: Operation = (i64::checked_mul, |x, y| x * y);
+struct Operation {
+    exact: fn(i64, i64) -> Option<i64>,
+    inexact: fn(f64, f64) -> f64,
+}
+
+const ADD: Operation = Operation { exact: i64::checked_add, inexact: |x, y| x + y };
+const MULTIPLY: Operation = Operation { exact: i64::checked_mul, inexact: |x, y| x * y };
 
 fn calculate(
     ctx: &mut WriteCtx<'_>,
     args: Args<'_>,
-    (exact, inexact): Operation,
+    Operation { exact, inexact }: Operation,
     reply: &mut Reply<'_>,
 ) -> Outcome<()> {
     let (path, packed) = (Path::parse(args.at(2))?, text::parse(args.at(3))?);
@@ -89,7 +93,7 @@ fn toggle(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outc
         let Json::Bool(old) = found.value else { return Ok(None) };
         plan.replace(found, Json::Bool(!old)).map(|()| Some(!old))
     })?;
-    reply_each(reply, (&path, "not a bool"), results, |reply, new| {
+    reply_each(reply, &path, "not a bool", results, |reply, new| {
         if path.is_legacy() {
             reply.bulk(new.to_string().as_bytes());
         } else {
@@ -111,5 +115,5 @@ fn append(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outc
         let Json::String(old) = found.value else { return Ok(None) };
         plan.splice(found, old.len()..old.len(), packed.clone()).map(|()| Some(old.len() + suffix.len()))
     })?;
-    reply_each(reply, (&path, "not a string"), results, reply_len)
+    reply_each(reply, &path, "not a string", results, reply_len)
 }

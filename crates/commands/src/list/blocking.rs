@@ -152,12 +152,12 @@ fn blmpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 
 fn blmove(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let ends = End::parse(args.at(3)).and_then(|from| Ok((from, End::parse(args.at(4))?)));
-    let outcome = ends.and_then(|ends| move_element(ctx, (args.at(1), args.at(2)), ends, reply));
+    let outcome = ends.and_then(|(from, to)| move_element(ctx, args.at(1), args.at(2), from, to, reply));
     answer(outcome.map(|_| ()), reply);
 }
 
 fn brpoplpush(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = move_element(ctx, (args.at(1), args.at(2)), (End::Right, End::Left), reply);
+    let outcome = move_element(ctx, args.at(1), args.at(2), End::Right, End::Left, reply);
     answer(outcome.map(|_| ()), reply);
 }
 

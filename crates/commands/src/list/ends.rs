@@ -113,19 +113,20 @@ fn push(ctx: &mut WriteCtx<'_>, args: Args<'_>, end: End, makes: bool) -> Outcom
 }
 
 fn lpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = pop(ctx, args, (End::Left, "lpop"), reply);
+    let outcome = pop(ctx, args, End::Left, "lpop", reply);
     answer(outcome, reply);
 }
 
 fn rpop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = pop(ctx, args, (End::Right, "rpop"), reply);
+    let outcome = pop(ctx, args, End::Right, "rpop", reply);
     answer(outcome, reply);
 }
 
 fn pop(
     ctx: &mut WriteCtx<'_>,
     args: Args<'_>,
-    (end, name): (End, &'static str),
+    end: End,
+    name: &'static str,
     reply: &mut Reply<'_>,
 ) -> Outcome<()> {
     let key = args.at(1);

@@ -68,7 +68,7 @@ fn set(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
     let key = args.at(1);
     let list = list_of(ctx.get(key))?.ok_or(CommandError::NoSuchKey)?;
     let index = place(integer(args.at(2))?, list.len()).ok_or(CommandError::Other("index out of range"))?;
-    Found::of(&list).splice(ctx, key, (index, 1), &[args.at(3)]);
+    Found::of(&list).splice(ctx, key, index, 1, &[args.at(3)]);
     Ok(())
 }
 
@@ -82,7 +82,7 @@ fn insert(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let Some(list) = list_of(ctx.get(key))? else { return Ok(0) };
     let Some(index) = list.iter().position(|other| other == pivot) else { return Ok(-1) };
     let mut found = Found::of(&list);
-    found.splice(ctx, key, (index + behind, 0), &[element]);
+    found.splice(ctx, key, index + behind, 0, &[element]);
     Ok(found.len as i64)
 }
 
@@ -96,8 +96,8 @@ fn remove(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
         return Ok(removed as i64);
     }
     // Last run first, so that earlier runs keep their indexes.
-    for run in runs {
-        found.splice(ctx, key, run, &[]);
+    for (start, len) in runs {
+        found.splice(ctx, key, start, len, &[]);
     }
     Ok(removed as i64)
 }
@@ -146,11 +146,11 @@ fn trim(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
     let behind = found.len - kept.end;
     if behind == 0 && kept.start == 0 {
         // In Redis this is a change all the same: for WATCH, tracking clients and keyspace events.
-        found.splice(ctx, key, (0, 0), &[]);
+        found.splice(ctx, key, 0, 0, &[]);
     }
-    for cut in [(kept.end, behind), (0, kept.start)] {
-        if cut.1 > 0 {
-            found.splice(ctx, key, cut, &[]);
+    for (start, len) in [(kept.end, behind), (0, kept.start)] {
+        if len > 0 {
+            found.splice(ctx, key, start, len, &[]);
         }
     }
     Ok(())

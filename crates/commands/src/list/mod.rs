@@ -81,13 +81,7 @@ impl Found {
     }
 
     /// Replaces `removed` elements from `index` on with these; an emptied list deletes the key.
-    fn splice(
-        &mut self,
-        ctx: &mut WriteCtx<'_>,
-        key: &[u8],
-        (index, removed): (usize, usize),
-        argv: &[&[u8]],
-    ) {
+    fn splice(&mut self, ctx: &mut WriteCtx<'_>, key: &[u8], index: usize, removed: usize, argv: &[&[u8]]) {
         if self.revision == 0 {
             ctx.bury_expired(key);
         }
@@ -106,15 +100,15 @@ impl Found {
         match (end, argv) {
             (End::Left, [_, _, ..]) => {
                 let reversed: Vec<&[u8]> = argv.iter().rev().copied().collect();
-                self.splice(ctx, key, (0, 0), &reversed);
+                self.splice(ctx, key, 0, 0, &reversed);
             }
-            _ => self.splice(ctx, key, (end.start(0, self.len), 0), argv),
+            _ => self.splice(ctx, key, end.start(0, self.len), 0, argv),
         }
     }
 
     /// Removes `count` elements at one end.
     fn pop(&mut self, ctx: &mut WriteCtx<'_>, key: &[u8], end: End, count: usize) {
-        self.splice(ctx, key, (end.start(count, self.len), count), &[]);
+        self.splice(ctx, key, end.start(count, self.len), count, &[]);
     }
 }
 

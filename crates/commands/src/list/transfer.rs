@@ -46,12 +46,12 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 fn lmove(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let ends = End::parse(args.at(3)).and_then(|from| Ok((from, End::parse(args.at(4))?)));
-    let outcome = ends.and_then(|ends| move_element(ctx, (args.at(1), args.at(2)), ends, reply));
+    let outcome = ends.and_then(|(from, to)| move_element(ctx, args.at(1), args.at(2), from, to, reply));
     answer_null(reply, outcome);
 }
 
 fn rpoplpush(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = move_element(ctx, (args.at(1), args.at(2)), (End::Right, End::Left), reply);
+    let outcome = move_element(ctx, args.at(1), args.at(2), End::Right, End::Left, reply);
     answer_null(reply, outcome);
 }
 
@@ -67,8 +67,10 @@ fn answer_null(reply: &mut Reply<'_>, outcome: Outcome<bool>) {
 /// Moves an element and answers with it; false if there is none, and nothing is written.
 pub(super) fn move_element(
     ctx: &mut WriteCtx<'_>,
-    (source, destination): (&[u8], &[u8]),
-    (from, to): (End, End),
+    source: &[u8],
+    destination: &[u8],
+    from: End,
+    to: End,
     reply: &mut Reply<'_>,
 ) -> Outcome<bool> {
     let Some(list) = list_of(ctx.get(source))? else { return Ok(false) };
@@ -78,7 +80,7 @@ pub(super) fn move_element(
     };
     let (element, mut taken) = (element.unwrap_or_default().to_vec(), Found::of(&list));
     if source == destination {
-        rotate(ctx, source, taken, (from, to), &element);
+        rotate(ctx, source, taken, from, to, &element);
     } else {
         let mut given = list_of(ctx.get(destination))?.map(|list| Found::of(&list)).unwrap_or_default();
         given.push(ctx, destination, to, &[&element]);
@@ -89,10 +91,10 @@ pub(super) fn move_element(
 }
 
 /// Moves within one list. A single-element list is still rewritten, so that WATCH sees a change, as in Redis.
-fn rotate(ctx: &mut WriteCtx<'_>, key: &[u8], mut found: Found, (from, to): (End, End), element: &[u8]) {
+fn rotate(ctx: &mut WriteCtx<'_>, key: &[u8], mut found: Found, from: End, to: End, element: &[u8]) {
     if found.len == 1 || from == to {
         let index = from.start(1, found.len);
-        return found.splice(ctx, key, (index, 1), &[element]);
+        return found.splice(ctx, key, index, 1, &[element]);
     }
     found.pop(ctx, key, from, 1);
     found.push(ctx, key, to, &[element]);

@@ -58,7 +58,7 @@ fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let is_new = |member: &&[u8]| set.is_none_or(|set| !set.contains(member));
     let (members, exists) = (distinct(args.tail(2).iter().copied().filter(is_new)), set.is_some());
     if !members.is_empty() {
-        ctx.put_elements(key, (Kind::Set, exists), &members);
+        ctx.put_elements(key, Kind::Set, exists, &members);
     }
     Ok(members.len() as i64)
 }
@@ -84,7 +84,7 @@ fn move_member(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
         Some((true, len)) if from != to => {
             ctx.drop_elements(from, Kind::Set, &[member], len);
             if !is_there {
-                ctx.put_elements(to, (Kind::Set, exists), &[member]);
+                ctx.put_elements(to, Kind::Set, exists, &[member]);
             }
             Ok(true)
         }

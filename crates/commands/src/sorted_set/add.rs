@@ -142,8 +142,8 @@ impl<'a> Request<'a> {
 fn run(ctx: &mut WriteCtx<'_>, args: Args<'_>, increments: bool, reply: &mut Reply<'_>) -> Outcome<()> {
     let request = Request::parse(args, increments)?;
     let key = args.at(1);
-    if let (true, &[element]) = (request.increments, &request.elements[..]) {
-        match increment(ctx, key, element, request.conditions)? {
+    if let (true, &[(by, member)]) = (request.increments, &request.elements[..]) {
+        match increment(ctx, key, by, member, request.conditions)? {
             Some(score) => reply.double(score),
             None => reply.null(),
         }
@@ -158,7 +158,8 @@ fn run(ctx: &mut WriteCtx<'_>, args: Args<'_>, increments: bool, reply: &mut Rep
 fn increment(
     ctx: &mut WriteCtx<'_>,
     key: &[u8],
-    (by, member): Scored<'_>,
+    by: f64,
+    member: &[u8],
     conditions: Conditions,
 ) -> Outcome<Option<f64>> {
     let set = sorted_set_of(ctx.get(key))?;
@@ -174,7 +175,7 @@ fn increment(
         return Ok(None);
     }
     if current != Some(score) {
-        put_scored(ctx, (key, exists), &[(score, member)]);
+        put_scored(ctx, key, exists, &[(score, member)]);
     }
     Ok(Some(score))
 }
@@ -218,7 +219,7 @@ pub(crate) fn add(
         }
     }
     if !changes.is_empty() {
-        put_scored(ctx, (key, exists), &changes);
+        put_scored(ctx, key, exists, &changes);
     }
     Ok(added)
 }

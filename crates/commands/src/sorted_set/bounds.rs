@@ -144,7 +144,8 @@ fn window(first: i64, last: i64, len: usize) -> Range<usize> {
 /// counted from the end. An offset beyond all of the set selects nothing.
 pub(crate) fn limited(
     ranks: Range<usize>,
-    (offset, count): (i64, i64),
+    offset: i64,
+    count: i64,
     reverse: bool,
     len: usize,
 ) -> Range<usize> {
@@ -176,12 +177,12 @@ mod tests {
             (0..0, 0..0, 0..0, 0..0)
         );
         assert_eq!(window(i64::MIN, i64::MAX, 5), 0..5);
-        assert_eq!(limited(2..8, (1, 2), false, 10), 3..5);
-        assert_eq!(limited(2..8, (1, 2), true, 10), 5..7);
-        assert_eq!(limited(2..8, (4, -1), true, 10), 2..4);
-        assert_eq!(limited(2..8, (4, i64::MAX), false, 10), 6..8);
-        for nothing in [(-1, 2), (6, 1), (i64::MAX, 1), (2, 0)] {
-            assert!(limited(2..8, nothing, false, 10).is_empty());
+        assert_eq!(limited(2..8, 1, 2, false, 10), 3..5);
+        assert_eq!(limited(2..8, 1, 2, true, 10), 5..7);
+        assert_eq!(limited(2..8, 4, -1, true, 10), 2..4);
+        assert_eq!(limited(2..8, 4, i64::MAX, false, 10), 6..8);
+        for (offset, count) in [(-1, 2), (6, 1), (i64::MAX, 1), (2, 0)] {
+            assert!(limited(2..8, offset, count, false, 10).is_empty());
         }
     }
 

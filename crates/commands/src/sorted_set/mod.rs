@@ -59,12 +59,12 @@ pub(crate) fn reply_element(reply: &mut Reply<'_>, element: Scored<'_>, with_sco
 }
 
 /// Gives these members their scores, in a sorted set that `exists` or does not.
-pub(crate) fn put_scored(ctx: &mut WriteCtx<'_>, (key, exists): (&[u8], bool), elements: &[Scored<'_>]) {
+pub(crate) fn put_scored(ctx: &mut WriteCtx<'_>, key: &[u8], exists: bool, elements: &[Scored<'_>]) {
     if let [(score, member)] = elements {
-        return ctx.put_elements(key, (Kind::SortedSet, exists), &[&score.to_le_bytes(), member]);
+        return ctx.put_elements(key, Kind::SortedSet, exists, &[&score.to_le_bytes(), member]);
     }
     let scores: Vec<[u8; 8]> = elements.iter().map(|(score, _)| score.to_le_bytes()).collect();
     let pairs = scores.iter().zip(elements);
     let argv: Vec<&[u8]> = pairs.flat_map(|(score, (_, member))| [&score[..], member]).collect();
-    ctx.put_elements(key, (Kind::SortedSet, exists), &argv);
+    ctx.put_elements(key, Kind::SortedSet, exists, &argv);
 }

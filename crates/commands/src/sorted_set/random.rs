@@ -40,7 +40,8 @@ fn several(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outc
     let elements = match sorted_set_of(ctx.get(args.at(1)))? {
         None => Vec::new(),
         Some(set) => Sample::of(count, set.len()).draw(
-            (set.iter(), set.len()),
+            set.iter(),
+            set.len(),
             |random| set.random(random),
             |it| it.1,
             &mut random,

@@ -153,7 +153,8 @@ impl<'a> Request<'a> {
     /// What is asked for, in ascending order.
     fn entries<'s>(&self, set: SortedSetRef<'s>) -> SortedSetEntries<'s> {
         let ranks = self.selection.resolve(set, self.reverse);
-        set.range(limited(ranks, self.limit, self.reverse, set.len()))
+        let (offset, count) = self.limit;
+        set.range(limited(ranks, offset, count, self.reverse, set.len()))
     }
 }
 
@@ -163,26 +164,26 @@ fn zrange(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn zrevrange(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    show_fixed(ctx, args, (By::Rank, true), reply);
+    show_fixed(ctx, args, By::Rank, true, reply);
 }
 
 fn zrangebyscore(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    show_fixed(ctx, args, (By::Score, false), reply);
+    show_fixed(ctx, args, By::Score, false, reply);
 }
 
 fn zrevrangebyscore(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    show_fixed(ctx, args, (By::Score, true), reply);
+    show_fixed(ctx, args, By::Score, true, reply);
 }
 
 fn zrangebylex(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    show_fixed(ctx, args, (By::Lex, false), reply);
+    show_fixed(ctx, args, By::Lex, false, reply);
 }
 
 fn zrevrangebylex(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    show_fixed(ctx, args, (By::Lex, true), reply);
+    show_fixed(ctx, args, By::Lex, true, reply);
 }
 
-fn show_fixed(ctx: &mut ReadCtx<'_>, args: Args<'_>, (by, reverse): (By, bool), reply: &mut Reply<'_>) {
+fn show_fixed(ctx: &mut ReadCtx<'_>, args: Args<'_>, by: By, reverse: bool, reply: &mut Reply<'_>) {
     let fixed = Fixed { by: Some(by), reverse: Some(reverse), store: false };
     let outcome = show(ctx, args, fixed, reply);
     answer(outcome, reply);

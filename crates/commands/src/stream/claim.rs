@@ -58,13 +58,7 @@ struct Claim {
 
 impl Claim {
     /// Emits the claim: the consumer is marked as seen, and the claimed entries become pending for it.
-    fn apply(
-        &self,
-        ctx: &mut WriteCtx<'_>,
-        key: &[u8],
-        (group, consumer): (&[u8], &[u8]),
-        active: Option<Wall>,
-    ) {
+    fn apply(&self, ctx: &mut WriteCtx<'_>, key: &[u8], group: &[u8], consumer: &[u8], active: Option<Wall>) {
         let now = ctx.now;
         if !self.gone.is_empty() {
             change(ctx, key, StreamChange::RemovePending { group, ids: Items::new(&self.gone) });
@@ -138,7 +132,7 @@ fn idle_min(args: Args<'_>, error: &'static str) -> Outcome<i64> {
 
 fn claim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
     let (now, key, name, consumer) = (ctx.now, args.at(1), args.at(2), args.at(3));
-    let (stream, group) = group_of(ctx.read(key), (key, name))?;
+    let (stream, group) = group_of(ctx.read(key), key, name)?;
     let options = Options::parse(args, now)?;
     let (last, read) = (group.last_id(), group.entries_read());
     let active = group.consumer(consumer).and_then(store::Consumer::active);
@@ -146,7 +140,7 @@ fn claim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outco
     if options.last > last {
         change(ctx, key, StreamChange::PutGroup { group: name, last: options.last, read });
     }
-    claim.apply(ctx, key, (name, consumer), active);
+    claim.apply(ctx, key, name, consumer, active);
     Ok(())
 }
 
@@ -217,9 +211,9 @@ fn claim_next(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
             return Err(CommandError::Syntax);
         }
     }
-    let (stream, group) = group_of(ctx.read(key), (key, name))?;
+    let (stream, group) = group_of(ctx.read(key), key, name)?;
     let active = group.consumer(consumer).and_then(store::Consumer::active);
-    let (claim, next) = claim_some(stream, group, start, (count.unsigned_abs(), idle_min, only_ids), now);
+    let (claim, next) = claim_some(stream, group, start, count.unsigned_abs(), idle_min, only_ids, now);
     reply.array(3);
     reply_id(reply, next);
     reply.array(claim.claimed.len());
@@ -231,7 +225,7 @@ fn claim_next(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
     }
     reply.array(claim.gone.len());
     claim.gone.iter().for_each(|id| reply_id(reply, *id));
-    claim.apply(ctx, key, (name, consumer), active);
+    claim.apply(ctx, key, name, consumer, active);
     Ok(())
 }
 
@@ -240,7 +234,9 @@ fn claim_some(
     stream: &Stream,
     group: &Group,
     start: StreamId,
-    (count, idle_min, only_ids): (u64, i64, bool),
+    count: u64,
+    idle_min: i64,
+    only_ids: bool,
     now: Wall,
 ) -> (Claim, StreamId) {
     let (mut claim, mut left) = (Claim::default(), count);

@@ -32,7 +32,7 @@ pub(super) fn new_id(arg: &[u8]) -> Outcome<NewId> {
 
 /// An id; without a sequence, that of the first of its millisecond.
 pub(super) fn exact(arg: &[u8]) -> Outcome<StreamId> {
-    from_parts(parts(arg)?, 0)
+    parse(arg, 0)
 }
 
 /// An id, or one of the two ends, `-` and `+`; without a sequence it has this one.
@@ -40,7 +40,7 @@ pub(super) fn bound(arg: &[u8], missing_seq: u64) -> Outcome<StreamId> {
     match arg {
         b"-" => Ok(StreamId::MIN),
         b"+" => Ok(StreamId::MAX),
-        _ => from_parts(parts(arg)?, missing_seq),
+        _ => parse(arg, missing_seq),
     }
 }
 
@@ -58,7 +58,7 @@ pub(super) fn interval_start(arg: &[u8]) -> Outcome<StreamId> {
 pub(super) fn interval_end(arg: &[u8]) -> Outcome<StreamId> {
     match arg.strip_prefix(b"(") {
         Some(id) if !id.is_empty() => {
-            let id = from_parts(parts(id)?, u64::MAX)?;
+            let id = parse(id, u64::MAX)?;
             id.previous().ok_or(CommandError::Other("invalid end ID for the interval"))
         }
         _ => bound(arg, u64::MAX),
@@ -76,7 +76,8 @@ fn parts(arg: &[u8]) -> Outcome<(&[u8], Option<&[u8]>)> {
     })
 }
 
-fn from_parts((ms, seq): (&[u8], Option<&[u8]>), missing_seq: u64) -> Outcome<StreamId> {
+fn parse(arg: &[u8], missing_seq: u64) -> Outcome<StreamId> {
+    let (ms, seq) = parts(arg)?;
     Ok(StreamId { ms: number(ms)?, seq: seq.map_or(Ok(missing_seq), number)? })
 }
 

@@ -217,11 +217,11 @@ fn reply_full(reply: &mut Reply<'_>, stream: &Stream, now: Wall, count: usize) {
         reply.array_end(begin, len);
         reply.bulk(b"consumers");
         reply.array(group.consumers_len());
-        group.consumers().for_each(|(name, consumer)| reply_consumer(reply, group, (name, consumer), count));
+        group.consumers().for_each(|(name, consumer)| reply_consumer(reply, group, name, consumer, count));
     }
 }
 
-fn reply_consumer(reply: &mut Reply<'_>, group: &Group, (name, consumer): (&[u8], &Consumer), count: usize) {
+fn reply_consumer(reply: &mut Reply<'_>, group: &Group, name: &[u8], consumer: &Consumer, count: usize) {
     reply.map(5);
     reply.bulk(b"name");
     reply.bulk(name);

@@ -37,10 +37,7 @@ pub(crate) fn stream_of<'e>(entry: Option<EntryRef<'e>>) -> Outcome<Option<&'e S
 }
 
 /// A stream and a group of it that have to be there, as most commands on groups want them.
-fn group_of<'e>(
-    entry: Option<EntryRef<'e>>,
-    (key, group): (&[u8], &[u8]),
-) -> Outcome<(&'e Stream, &'e Group)> {
+fn group_of<'e>(entry: Option<EntryRef<'e>>, key: &[u8], group: &[u8]) -> Outcome<(&'e Stream, &'e Group)> {
     let found = stream_of(entry)?.and_then(|stream| Some((stream, stream.group(group)?)));
     found.ok_or_else(|| {
         let (key, group) = (String::from_utf8_lossy(key), String::from_utf8_lossy(group));

@@ -89,7 +89,7 @@ fn reply_pending(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -
         _ => return Err(CommandError::Syntax),
     };
     let (now, key, name) = (ctx.now, args.at(1), args.at(2));
-    let (_, group) = group_of(ctx.get(key), (key, name))?;
+    let (_, group) = group_of(ctx.get(key), key, name)?;
     match filter {
         None => reply_summary(group, reply),
         Some(filter) => reply_list(group, &filter, now, reply),

@@ -292,8 +292,8 @@ enum From {
 
 impl From {
     /// Where to read in the stream of this key for this group, which has to be there.
-    fn checked(entry: Option<EntryRef<'_>>, names: (&[u8], &[u8]), id: &[u8]) -> Outcome<From> {
-        group_of(entry, names).map_err(|error| match error {
+    fn checked(entry: Option<EntryRef<'_>>, key: &[u8], group: &[u8], id: &[u8]) -> Outcome<From> {
+        group_of(entry, key, group).map_err(|error| match error {
             CommandError::NoGroup(text) => {
                 CommandError::NoGroup(format!("{text} in XREADGROUP with GROUP option"))
             }
@@ -321,7 +321,7 @@ impl From {
 fn checked(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let id = Request::parse(args, true).and_then(|request| {
         let (key, id) = request.streams().next().unwrap_or_default();
-        From::checked(ctx.peek(key), (key, request.group), id).map(|_| id)
+        From::checked(ctx.peek(key), key, request.group, id).map(|_| id)
     });
     let outcome = id.map(|id| reply.bulk(id));
     answer(outcome, reply);
@@ -329,19 +329,19 @@ fn checked(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 
 fn read_group(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
     let (request, now) = (Request::parse(args, true)?, ctx.now);
-    let from = request.streams().map(|(key, id)| From::checked(ctx.read(key), (key, request.group), id));
+    let from = request.streams().map(|(key, id)| From::checked(ctx.read(key), key, request.group, id));
     let from = from.collect::<Outcome<Vec<From>>>()?;
     let mut streams = Streams::begin(reply);
     for (key, from) in request.keys.iter().zip(from) {
-        let (stream, group) = group_of(ctx.read(key), (key, request.group))?;
+        let (stream, group) = group_of(ctx.read(key), key, request.group)?;
         let read = match from {
             From::Pending(after) => {
                 streams.next(reply, key);
-                Some(redeliver((stream, group), &request, after, now, reply))
+                Some(redeliver(stream, group, &request, after, now, reply))
             }
             From::New if request.finds_any(stream, group, now) => {
                 streams.next(reply, key);
-                Some(deliver((stream, group), &request, now, reply))
+                Some(deliver(stream, group, &request, now, reply))
             }
             From::New => None,
         };
@@ -383,12 +383,7 @@ impl Read {
 }
 
 /// Writes the entries that CLAIM takes over, and then those that the group was not given yet.
-fn deliver(
-    (stream, group): (&Stream, &Group),
-    request: &Request<'_>,
-    now: Wall,
-    reply: &mut Reply<'_>,
-) -> Read {
+fn deliver(stream: &Stream, group: &Group, request: &Request<'_>, now: Wall, reply: &mut Reply<'_>) -> Read {
     let (mut delivered, begin) = (Read::default(), reply.array_begin());
     if let Some(idle_min) = request.claim {
         for (entry, pending) in stream.claimable(group, idle_min, now).take(request.count) {
@@ -426,7 +421,8 @@ fn reply_with_history(reply: &mut Reply<'_>, entry: &StreamEntry<'_>, idle: u64,
 
 /// Redelivers the consumer's pending entries; for deleted ones only the ids are written.
 fn redeliver(
-    (stream, group): (&Stream, &Group),
+    stream: &Stream,
+    group: &Group,
     request: &Request<'_>,
     after: StreamId,
     now: Wall,
@@ -454,10 +450,8 @@ fn redeliver(
 
 fn xreadgroup_ready(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> bool {
     let Ok(request) = Request::parse(args, true) else { return true };
-    request.streams().any(|(key, id)| {
-        match (From::parse(id), group_of(ctx.peek(key), (key, request.group))) {
-            (Ok(From::New), Ok((stream, group))) => request.finds_any(stream, group, ctx.now),
-            _ => true,
-        }
+    request.streams().any(|(key, id)| match (From::parse(id), group_of(ctx.peek(key), key, request.group)) {
+        (Ok(From::New), Ok((stream, group))) => request.finds_any(stream, group, ctx.now),
+        _ => true,
     })
 }

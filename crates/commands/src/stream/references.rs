@@ -186,7 +186,7 @@ pub(super) fn trim_acked(ctx: &mut WriteCtx<'_>, key: &[u8], trim: Trim, limit: 
     let Some(stream) = stream_of(ctx.peek(key))? else { return Ok(0) };
     let read_by_all = stream.groups().map(|(_, group)| group.last_id()).min().unwrap_or(StreamId::MAX);
     let limit = limit.unwrap_or(u64::MAX).min(TRIMMED_IDS_MAX);
-    let ids = stream.trimmed_around(trim, (read_by_all, limit), |id| is_needed(stream, id, None));
+    let ids = stream.trimmed_around(trim, read_by_all, limit, |id| is_needed(stream, id, None));
     let Some(&through) = ids.last() else { return Ok(0) };
     if stream.range(StreamId::MIN, through).nth(ids.len()).is_none() {
         change(ctx, key, StreamChange::Trim { through });

@@ -74,7 +74,7 @@ impl Request {
 
 fn release(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let (key, name) = (args.at(1), args.at(2));
-    let (stream, group) = group_of(ctx.get(key), (key, name))?;
+    let (stream, group) = group_of(ctx.get(key), key, name)?;
     let request = Request::parse(args)?;
     let first_rank = group.released().next_back().map_or(0, |last| last.rank + 1);
     // An id that is given twice is released twice.

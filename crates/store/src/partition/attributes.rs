@@ -74,7 +74,8 @@ impl Partition {
     /// As [`Partition::scan`], over the keys with this tag. The cost does not depend on other keys.
     pub fn scan_tag(
         &self,
-        (db, tag): (u8, &[u8]),
+        db: u8,
+        tag: &[u8],
         cursor: u64,
         count: usize,
         now: Wall,

@@ -186,7 +186,7 @@ impl Checkpoint {
                 if selected.replace(db) != Some(db) {
                     (self.encoding.database)(db, out);
                 }
-                if let Some(position) = self.encode((partition, db), record, 0, bytes_max, out) {
+                if let Some(position) = self.encode(partition, db, record, 0, bytes_max, out) {
                     self.partial = Some((db, record.key().to_vec(), position));
                     break;
                 }
@@ -210,14 +210,14 @@ impl Checkpoint {
     fn continue_value(&mut self, partition: &Partition, bytes_max: usize, out: &mut Vec<u8>) {
         let Some((db, key, position)) = self.partial.take() else { return };
         let record = partition.record(db, &key).expect("a change would have encoded the rest");
-        self.partial = self
-            .encode((partition, db), record, position, bytes_max, out)
-            .map(|position| (db, key, position));
+        self.partial =
+            self.encode(partition, db, record, position, bytes_max, out).map(|position| (db, key, position));
     }
 
     fn encode(
         &self,
-        (partition, db): (&Partition, u8),
+        partition: &Partition,
+        db: u8,
         record: &KeyRecord,
         position: u64,
         bytes_max: usize,
@@ -250,7 +250,7 @@ impl Checkpoint {
         {
             let mut copies = self.copies.remove(&db).unwrap_or_default();
             let before = copies.len();
-            self.encode((partition, db), record, 0, usize::MAX, &mut copies);
+            self.encode(partition, db, record, 0, usize::MAX, &mut copies);
             self.largest_copy_bytes = self.largest_copy_bytes.max(copies.len() - before);
             self.copies.insert(db, copies);
         }

@@ -251,7 +251,8 @@ impl Partition {
     /// keys is about equally likely, and may come twice. `id` is this partition's.
     pub fn sample(
         &self,
-        (id, databases): (PartitionId, DatabaseSet),
+        id: PartitionId,
+        databases: DatabaseSet,
         count: usize,
         random: &mut Random,
         now: Wall,
@@ -410,7 +411,7 @@ mod tests {
             assert_eq!(partition.key_of(token), None);
         }
         assert_eq!(partition.len_all(), 0);
-        partition.sample((PartitionId(5), DatabaseSet::ALL), 1, &mut Random::seeded(1), NOW, |_, _| {
+        partition.sample(PartitionId(5), DatabaseSet::ALL, 1, &mut Random::seeded(1), NOW, |_, _| {
             panic!("it is empty")
         });
     }

@@ -70,7 +70,7 @@ impl Partition {
                 Some(part) => {
                     Cursor { part: self.copy_large(part, cursor.place.min(to), bytes_max, out), ..cursor }
                 }
-                None => self.copy_homes(cursor.place..to, (bytes_max, end), out)?,
+                None => self.copy_homes(cursor.place..to, bytes_max, end, out)?,
             };
         }
         None
@@ -81,7 +81,8 @@ impl Partition {
     fn copy_homes(
         &self,
         places: Range<u64>,
-        (bytes_max, end): (usize, usize),
+        bytes_max: usize,
+        end: usize,
         out: &mut RecordBuilder,
     ) -> Option<Cursor> {
         let (db, database, from) = self.database_from(places.start)?;
@@ -114,7 +115,7 @@ impl Partition {
         let table = self.database(db)?.table();
         let record = table.with_tag_of(mark_of(hash)).find(|record| self.hash(record.key()) == hash);
         if let Some(record) = record {
-            let next = copy_part(db, (record, self.settled_expiry(db, record)), from, bytes_max, out);
+            let next = copy_part(db, record, self.settled_expiry(db, record), from, bytes_max, out);
             // After every part, because a list may start again.
             self.with_attributes(db, record, &mut |effect| out.push(&effect));
             if let Some(from) = next {

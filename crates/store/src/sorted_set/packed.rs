@@ -51,7 +51,7 @@ pub(crate) fn put_packed(packed: &mut Vec<u8>, score: f64, member: &[u8]) -> boo
         return false;
     }
     let place = bytes_before(packed, (score, member));
-    write(resize_range(packed, place..place, entry_bytes(member)), (score, member));
+    write(resize_range(packed, place..place, entry_bytes(member)), score, member);
     true
 }
 
@@ -67,7 +67,7 @@ pub(crate) fn rescore_packed(packed: &mut [u8], score: f64, member: &[u8]) -> bo
         packed.copy_within(end..end + passed, start);
         start + passed
     };
-    write(&mut packed[place..], (score, member));
+    write(&mut packed[place..], score, member);
     true
 }
 
@@ -78,7 +78,7 @@ fn bytes_before(packed: &[u8], entry: Entry<'_>) -> usize {
 }
 
 /// Writes an element at the start of `out`.
-fn write(out: &mut [u8], (score, member): Entry<'_>) {
+fn write(out: &mut [u8], score: f64, member: &[u8]) {
     out[0] = member.len() as u8;
     out[1..=member.len()].copy_from_slice(member);
     out[1 + member.len()..][..SCORE_BYTES].copy_from_slice(&unsigned_zero(score).to_le_bytes());

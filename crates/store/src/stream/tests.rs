@@ -285,7 +285,7 @@ fn the_last_id_can_be_set_back() {
 fn a_trim_around_needed_entries_ends_with_the_first_block_that_cannot_go_whole() {
     let mut stream = Stream::new();
     (1..=250).for_each(|ms| stream.append(StreamId { ms, seq: 0 }, Elements::words(&[b"f", b"v"])));
-    let removed = |trim, limit| stream.trimmed_around(trim, (StreamId::MAX, limit), |id| id.ms <= 90).len();
+    let removed = |trim, limit| stream.trimmed_around(trim, StreamId::MAX, limit, |id| id.ms <= 90).len();
     assert_eq!([200, 150, 100, 0].map(|len| removed(Trim::Length(len), u64::MAX)), [10, 100, 150, 160]);
     assert_eq!([99, 109, 110].map(|limit| removed(Trim::Length(0), limit)), [0, 10, 110]);
     assert_eq!(removed(Trim::Before(StreamId { ms: 121, seq: 0 }), u64::MAX), 30);

@@ -28,7 +28,8 @@ impl Stream {
     pub fn trimmed_around(
         &self,
         trim: Trim,
-        (end, limit): (StreamId, u64),
+        end: StreamId,
+        limit: u64,
         is_needed: impl Fn(StreamId) -> bool,
     ) -> Vec<StreamId> {
         let mut ids = Vec::new();

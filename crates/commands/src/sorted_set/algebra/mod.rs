@@ -101,24 +101,25 @@ fn inputs<'e>(
 }
 
 fn zunion(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = show(ctx, args, ("zunion", shown(Operation::Union)), reply);
+    let outcome = show(ctx, args, "zunion", shown(Operation::Union), reply);
     answer(outcome, reply);
 }
 
 fn zinter(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = show(ctx, args, ("zinter", shown(Operation::Intersection)), reply);
+    let outcome = show(ctx, args, "zinter", shown(Operation::Intersection), reply);
     answer(outcome, reply);
 }
 
 fn zdiff(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = show(ctx, args, ("zdiff", shown(Operation::Difference)), reply);
+    let outcome = show(ctx, args, "zdiff", shown(Operation::Difference), reply);
     answer(outcome, reply);
 }
 
 fn show(
     ctx: &mut ReadCtx<'_>,
     args: Args<'_>,
-    (command, form): (&str, Form),
+    command: &str,
+    form: Form,
     reply: &mut Reply<'_>,
 ) -> Outcome<()> {
     let (keys, argv) = keys_of(args, 1, command)?;
