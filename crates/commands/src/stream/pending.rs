@@ -146,7 +146,7 @@ fn reply_list(group: &Group, filter: &Filter<'_>, now: Wall, reply: &mut Reply<'
     reply.array_end(begin, len);
 }
 
-/// Milliseconds since the last delivery; `None` for a released entry, which is idle enough for anybody.
+/// Milliseconds since the last delivery; `None` for a released entry, which meets any minimum idle time.
 pub(super) fn idle_of(pending: &Pending, now: Wall) -> Option<i64> {
     pending.consumer().map(|_| now.0.cast_signed().wrapping_sub(pending.at().0.cast_signed()))
 }

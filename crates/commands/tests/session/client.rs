@@ -242,7 +242,7 @@ fn list_and_kill_choose_alike() {
 }
 
 #[test]
-fn a_wrong_filter_kills_nobody() {
+fn a_wrong_filter_kills_no_client() {
     let mut client = three_clients();
     for (filter, error) in [
         ("NOT-ID 1 0", "client-id should be greater than 0"),

@@ -103,7 +103,7 @@ mod tests {
                 .unread(&mut |unread| seen.push((unread.worker, unread.connection, unread.bytes.to_vec())));
             seen
         };
-        assert!(seen().is_empty(), "and nobody waits");
+        assert!(seen().is_empty(), "and no client waits");
         client.write_all(b"abc").expect("a short word");
         while seen().is_empty() {
             std::thread::yield_now();

@@ -196,14 +196,14 @@ impl Loop {
 
     /// Waits for events, or until the worker has something to do.
     fn wait(&mut self, events: &mut Events) -> io::Result<()> {
-        let mut patience = if self.again.is_empty() { self.core.patience() } else { Duration::ZERO };
+        let mut timeout = if self.again.is_empty() { self.core.wait_timeout() } else { Duration::ZERO };
         // epoll's timeout is in whole milliseconds; ppoll's and kqueue's are not.
-        if cfg!(target_os = "linux") && !patience.is_zero() && self.core.worker.has_waiting_batch() {
-            let time = Timespec::try_from(std::mem::take(&mut patience)).map_err(io::Error::other)?;
+        if cfg!(target_os = "linux") && !timeout.is_zero() && self.core.worker.has_waiting_batch() {
+            let time = Timespec::try_from(std::mem::take(&mut timeout)).map_err(io::Error::other)?;
             events.clear();
             rustix::event::poll(&mut [PollFd::new(self.poll.registry(), PollFlags::IN)], Some(&time))?;
         }
-        self.poll.poll(events, Some(patience))
+        self.poll.poll(events, Some(timeout))
     }
 
     fn turn(&mut self, events: &Events) {

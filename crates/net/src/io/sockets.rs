@@ -137,7 +137,7 @@ impl Core {
     }
 
     /// How long to wait for events.
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn wait_timeout(&self) -> Duration {
         match self.worker.has_unfinished() {
             true => Duration::ZERO,
             false => self.worker.next_tick().since(self.clock.mono()).min(PATIENCE_MAX),

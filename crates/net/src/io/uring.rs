@@ -147,9 +147,9 @@ impl Loop {
         self.receive_arrivals()?;
         while !self.core.is_stopping() {
             self.arm()?;
-            let patience =
-                if std::mem::take(&mut self.hurry) { Duration::ZERO } else { self.core.patience() };
-            self.ring.wait(patience, happened)?;
+            let timeout =
+                if std::mem::take(&mut self.hurry) { Duration::ZERO } else { self.core.wait_timeout() };
+            self.ring.wait(timeout, happened)?;
             if happened.is_empty() {
                 self.ring.release_idle_buffers(self.core.clock.mono());
             }

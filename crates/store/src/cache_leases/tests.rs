@@ -6,7 +6,7 @@ use super::*;
 const NOW: Wall = Wall(1_000);
 
 fn grant(leases: &mut CacheLeases, hash: u64) -> Option<u64> {
-    Some(leases.grant((0, hash), b"key", NOW, 100).expect("nobody holds it"))
+    Some(leases.grant((0, hash), b"key", NOW, 100).expect("the lease is free"))
 }
 
 fn fills(leases: &mut CacheLeases, hash: u64, token: Option<u64>, tags: &[u64]) -> bool {

@@ -229,7 +229,7 @@ mod tests {
         access_clock.count(1_000_000);
         assert_eq!(access_clock.tick(), TICKS - 2);
         access_clock.count(1_000_000);
-        assert_eq!(access_clock.tick(), TICKS - 2, "nobody caught up");
+        assert_eq!(access_clock.tick(), TICKS - 2, "the evictor has not caught up");
         access_clock.set_tick_max(TICKS + 30);
         (0..100).for_each(|_| access_clock.count(1));
         assert_eq!(access_clock.tick(), TICKS + 8);

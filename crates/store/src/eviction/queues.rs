@@ -111,7 +111,7 @@ impl Queues {
 
     /// A sampled key was set.
     pub(crate) fn written(&mut self, token: Token, access_clock: &AccessClock) {
-        self.judge(access_clock);
+        self.choose_rule(access_clock);
         if let Some(shadows) = self.shadows.as_mut().filter(|_| access_clock.is_sampled_token(token)) {
             shadows.write(token.key());
         }
@@ -123,7 +123,7 @@ impl Queues {
         if let Some(shadows) = self.shadows.as_mut().filter(|_| access_clock.is_sampled_token(token)) {
             shadows.read(token.key(), exists);
         }
-        self.judge(access_clock);
+        self.choose_rule(access_clock);
     }
 
     /// A sampled key was removed, other than by eviction.
@@ -246,7 +246,7 @@ impl Queues {
     }
 
     /// Switches to the rule that does better in the shadow caches.
-    fn judge(&mut self, access_clock: &AccessClock) {
+    fn choose_rule(&mut self, access_clock: &AccessClock) {
         let Some(shadows) = &mut self.shadows else { return };
         let keys = self.chunks.len(Region::Small) + self.chunks.len(Region::Main);
         let shift = shift_for(keys);

@@ -15,7 +15,7 @@ use crate::eviction::token::{TICKS, Token};
 const SPAN_MAX: u32 = 48;
 const SPAN_MIN: u32 = 20;
 /// Ticks between two rate changes: the time it takes to see the effect of one.
-const PATIENCE: u32 = 8;
+const RATE_CHANGE_TICKS: u32 = 8;
 /// The clock stops this many ticks after the oldest token.
 const REACH: u32 = TICKS - 2;
 
@@ -68,7 +68,8 @@ impl Ring {
     /// Speeds the clock up if needed. Call on every LRU eviction, with the current number of keys.
     pub(crate) fn regulate(&mut self, access_clock: &AccessClock, keys: u64) {
         self.evictions += 1;
-        let is_settled = self.now.wrapping_sub(self.changed) >= 2 * PATIENCE || self.evictions > keys;
+        let is_settled =
+            self.now.wrapping_sub(self.changed) >= 2 * RATE_CHANGE_TICKS || self.evictions > keys;
         if self.span() < SPAN_MIN && is_settled {
             (self.changed, self.evictions) = (self.now, 0);
             access_clock.set_uses_per_tick(access_clock.uses_per_tick() / 2);
@@ -113,7 +114,7 @@ impl Ring {
     }
 
     fn may_change(&self) -> bool {
-        self.now.wrapping_sub(self.changed) >= PATIENCE
+        self.now.wrapping_sub(self.changed) >= RATE_CHANGE_TICKS
     }
 }
 

@@ -85,7 +85,7 @@ impl Partition {
         reading
     }
 
-    /// Forgets the probes that nobody has read for a while.
+    /// Forgets the probes that were not read for a while.
     #[inline]
     pub fn expire_probes(&mut self, now: Wall) {
         if let Some(probes) =

@@ -273,6 +273,6 @@ impl Partition {
         let database = self.databases.get_mut(db);
         let changed =
             database.and_then(|database| database.change_record(at, key, |record| change(record, remains)));
-        changed.expect("nobody else removes a key of an undo log")
+        changed.expect("a key of an undo log is removed only through that log")
     }
 }

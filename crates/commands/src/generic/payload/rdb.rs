@@ -326,7 +326,7 @@ impl<R: BufRead> RdbReader<R> {
 pub fn lacking_type(code: u8, value: &[u8]) -> Option<String> {
     match code {
         extent::ARRAY => Some("it is an array".to_owned()),
-        // The type follows it; RESTORE will judge.
+        // The type follows it; RESTORE checks that.
         extent::KEY_METADATA => None,
         extent::MODULE if Reader(value).length().is_some_and(super::json::is_json) => {
             let cause = super::json::restore(&mut Reader(value)).err()?;

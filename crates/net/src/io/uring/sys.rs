@@ -293,21 +293,21 @@ impl Ring {
         ignore_transient(self.uring.submit())
     }
 
-    /// Submits the queue, waits at most `patience` for a completion, and appends completions to `happened`.
-    pub(crate) fn wait(&mut self, patience: Duration, happened: &mut Vec<Completion>) -> io::Result<()> {
-        self.wait_for(Gather::NOTHING, patience, happened)
+    /// Submits the queue, waits at most `timeout` for a completion, and appends completions to `happened`.
+    pub(crate) fn wait(&mut self, timeout: Duration, happened: &mut Vec<Completion>) -> io::Result<()> {
+        self.wait_for(Gather::NOTHING, timeout, happened)
     }
 
     /// Like `wait`, but batches completions as `gather` says. Kernels before Linux 6.12 do not batch.
     pub fn wait_for(
         &mut self,
         gather: Gather,
-        patience: Duration,
+        timeout: Duration,
         happened: &mut Vec<Completion>,
     ) -> io::Result<()> {
-        let time = Timespec::from(patience);
+        let time = Timespec::from(timeout);
         loop {
-            if patience.is_zero() {
+            if timeout.is_zero() {
                 ignore_transient(self.look())?;
             } else if gather.count > 1 && self.uring.params().is_feature_min_timeout() {
                 ignore_transient(self.enter(gather, &time))?;
