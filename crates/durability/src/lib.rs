@@ -279,7 +279,8 @@ impl Persistence {
             Arc::clone(&self.shared),
             Standalone::new(self.snapshot.clone(), &self.shared),
             Arc::clone(&self.directives),
-            (self.snapshot.0.clone(), Read::default()),
+            self.snapshot.0.clone(),
+            Read::default(),
         );
         self.run_saver(saver, None)?;
         Ok(whole)
@@ -308,7 +309,7 @@ impl Persistence {
         for damage in plan.damage().iter().take(DAMAGE_LOGGED_MAX) {
             tracing::error!(%damage, "`hypercache check {}` shows all damage", self.dir.display());
         }
-        let loaded = load::load(&plan, &self.shared, &self.dir, (self.threads, is_only_here))?;
+        let loaded = load::load(&plan, &self.shared, &self.dir, self.threads, is_only_here)?;
         let keys = self.shared.keys_held();
         self.keys_loaded.store(keys, Ordering::Relaxed);
         if no_cluster && keys > 0 {
@@ -363,7 +364,8 @@ impl Persistence {
                 snapshots: Mutex::new(snapshots),
             },
             Arc::clone(&self.directives),
-            (self.dir.clone(), read),
+            self.dir.clone(),
+            read,
         );
         self.shared.set_journal(Arc::clone(&journal) as Arc<dyn node::Journal>);
         let writer = {

@@ -99,7 +99,8 @@ pub(super) fn load(
     plan: &Plan,
     shared: &Shared,
     dir: &Path,
-    (threads, is_only_here): (usize, OnlyHere<'_>),
+    threads: usize,
+    is_only_here: OnlyHere<'_>,
 ) -> Result<Loaded, AnyError> {
     if let Some((_, damage)) = plan.refused().iter().find(|(partition, _)| is_only_here(**partition)) {
         return Err(damage_alone(dir, damage));

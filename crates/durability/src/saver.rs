@@ -132,7 +132,8 @@ impl Saver {
         shared: Arc<Shared>,
         destination: impl Destination + 'static,
         directives: Arc<Directives>,
-        (dir, read): (PathBuf, Read),
+        dir: PathBuf,
+        read: Read,
     ) -> Saver {
         Saver {
             dir,

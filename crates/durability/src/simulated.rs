@@ -28,7 +28,7 @@ impl SimulatedLog {
         new_log_id: u64,
     ) -> Result<(SimulatedLog, Vec<(PartitionId, Epoch)>), AnyError> {
         let plan = Plan::read(disk, Arc::<Progress>::default()).map_err(|error| error.to_string())?;
-        let loaded = load::load(&plan, shared, Path::new("simulated"), (1, &|_| false))?;
+        let loaded = load::load(&plan, shared, Path::new("simulated"), 1, &|_| false)?;
         let options = Options {
             // Small, so that simulations rotate segments.
             segment_bytes_max: 64 * 1024,

@@ -190,7 +190,7 @@ pub(crate) async fn forget(call: Call<'_>) -> Result<Response<Body>, Failure> {
     // This route has always ignored other parameters. A misspelt choice is none, which discards nothing.
     let pairs = call.request.uri().query().unwrap_or_default().split('&');
     let query: Vec<&str> = pairs.filter(|pair| pair.split('=').next() == Some(OLDER_COPIES.name)).collect();
-    let choice = match Input::read((&[], &[]), (&query.join("&"), call.operation.query), None)?
+    let choice = match Input::read(&[], &[], &query.join("&"), call.operation.query, None)?
         .take(&OLDER_COPIES)
         .as_deref()
     {

@@ -26,10 +26,10 @@ pub(crate) async fn handle(call: Call<'_>) -> Answer {
     let key = decode(encoded)?;
     match *request.method() {
         Method::GET | Method::HEAD => {
-            get(server, (user, correlation), &key, request.extensions_mut().remove()).await
+            get(server, user, correlation, &key, request.extensions_mut().remove()).await
         }
-        Method::PUT | Method::POST => set(server, (user, correlation), &key, request).await,
-        _ => delete(server, user, correlation, (&key, request.headers())).await,
+        Method::PUT | Method::POST => set(server, user, correlation, &key, request).await,
+        _ => delete(server, user, correlation, &key, request.headers()).await,
     }
 }
 
@@ -66,12 +66,13 @@ pub(crate) fn decode(encoded: &str) -> Result<Cow<'_, [u8]>, Failure> {
 /// `room` is there if the value is known to be large.
 async fn get(
     server: &Server,
-    (user, correlation): (&Arc<User>, &HeaderValue),
+    user: &Arc<User>,
+    correlation: &HeaderValue,
     key: &[u8],
     mut room: Option<Room>,
 ) -> Result<Response<Body>, Failure> {
     let place = server.backend.place_of(key);
-    note(server, correlation, ("GET", key), &place);
+    note(server, correlation, "GET", key, &place);
     let reply = loop {
         let words = [b"GET", key];
         let reply = match &room {
@@ -101,7 +102,8 @@ async fn get(
 
 async fn set(
     server: &Server,
-    (user, correlation): (&Arc<User>, &HeaderValue),
+    user: &Arc<User>,
+    correlation: &HeaderValue,
     key: &[u8],
     request: &mut Request<Incoming>,
 ) -> Result<Response<Body>, Failure> {
@@ -113,7 +115,7 @@ async fn set(
     let store = value::parse(&body, query, request.headers(), server.backend.marks_json())?;
     drop(body);
     let place = server.backend.place_of(key);
-    note(server, correlation, ("SET", key), &place);
+    note(server, correlation, "SET", key, &place);
     let options = entry::options_of(store.ttl_ms, store.stale, store.tags);
     let mut words: Vec<&[u8]> = vec![b"SET", key, &store.value];
     words.extend(options.iter().map(Vec::as_slice));
@@ -184,7 +186,8 @@ async fn delete(
     server: &Server,
     user: &Arc<User>,
     correlation: &HeaderValue,
-    (key, headers): (&[u8], &HeaderMap),
+    key: &[u8],
+    headers: &HeaderMap,
 ) -> Result<Response<Body>, Failure> {
     let condition = condition(headers)?;
     if matches!(condition, Some(Condition::Absent)) {
@@ -194,7 +197,7 @@ async fn delete(
         ));
     }
     let place = server.backend.place_of(key);
-    note(server, correlation, ("DEL", key), &place);
+    note(server, correlation, "DEL", key, &place);
     let reply = call(server, user, &[b"DEL", key]).await?;
     let deleted = match Reply::parse(&reply) {
         Some(Reply::Integer(count)) => count > 0,
@@ -251,7 +254,7 @@ fn write_nodes(out: &mut Vec<u8>, server: &Server, place: Option<&Place>) {
 }
 
 /// Logs the correlation id of a forwarded request, here and at the key's primary.
-fn note(server: &Server, correlation: &HeaderValue, (command, key): (&str, &[u8]), place: &Place) {
+fn note(server: &Server, correlation: &HeaderValue, command: &str, key: &[u8], place: &Place) {
     if !place.local && tracing::enabled!(tracing::Level::DEBUG) {
         let correlation_id = correlation.to_str().unwrap_or_default();
         debug!(correlation_id, command, node = server.node_name, primary = place.primary_name, "forwarding");

@@ -37,8 +37,10 @@ impl Input {
     /// Reads a body with these fields, and a query with these parameters. An empty body has no fields.
     /// Only a write has `headers` that count.
     pub(crate) fn read(
-        (body, fields): (&[u8], &[Field]),
-        (query, parameters): (&str, &[Field]),
+        body: &[u8],
+        fields: &[Field],
+        query: &str,
+        parameters: &[Field],
         headers: Option<&HeaderMap>,
     ) -> Result<Input, Failure> {
         let body = value::as_utf8(body)?;
@@ -238,11 +240,11 @@ impl<'a> Members<'a> {
         json.starts_with(opening).then(|| serde_json::from_str(json).ok())?
     }
 
-    fn push<E: Error>(&mut self, member: (String, &'a RawValue)) -> Result<(), E> {
+    fn push<E: Error>(&mut self, name: String, value: &'a RawValue) -> Result<(), E> {
         if self.0.len() == MEMBERS_MAX {
             return Err(E::custom(format!("more than {MEMBERS_MAX} fields")));
         }
-        self.0.push(member);
+        self.0.push((name, value));
         Ok(())
     }
 }
@@ -261,15 +263,15 @@ impl<'a> Visitor<'a> for Members<'a> {
     }
 
     fn visit_map<M: MapAccess<'a>>(mut self, mut members: M) -> Result<Members<'a>, M::Error> {
-        while let Some(member) = members.next_entry()? {
-            self.push(member)?;
+        while let Some((name, value)) = members.next_entry()? {
+            self.push(name, value)?;
         }
         Ok(self)
     }
 
     fn visit_seq<S: SeqAccess<'a>>(mut self, mut elements: S) -> Result<Members<'a>, S::Error> {
         while let Some(element) = elements.next_element()? {
-            self.push((String::new(), element))?;
+            self.push(String::new(), element)?;
         }
         Ok(self)
     }

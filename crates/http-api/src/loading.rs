@@ -48,7 +48,8 @@ pub async fn serve(
         let (node_name, progress) = (Arc::clone(&node_name), Arc::clone(&progress));
         connections.spawn(async move {
             let service = service_fn(|request: Request<Incoming>| {
-                let response = answer(request.uri().path(), &node_name, progress());
+                let (done, total) = progress();
+                let response = answer(request.uri().path(), &node_name, done, total);
                 async move { Ok::<_, Infallible>(response) }
             });
             let served = hyper::server::conn::http1::Builder::new()
@@ -63,7 +64,7 @@ pub async fn serve(
     }
 }
 
-fn answer(path: &str, node_name: &str, (done, total): (u64, u64)) -> Response<Body> {
+fn answer(path: &str, node_name: &str, done: u64, total: u64) -> Response<Body> {
     let reason = format!("this node is loading: {done} of {total} bytes");
     let (status, said) = match path {
         "/livez" => (StatusCode::OK, r#"{"alive":true"#),

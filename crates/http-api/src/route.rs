@@ -114,7 +114,8 @@ impl Operation {
     /// One without parameters or a body.
     pub(crate) const fn new(
         methods: &'static [&'static str],
-        (id, summary): (&'static str, &'static str),
+        id: &'static str,
+        summary: &'static str,
         run: Run,
         answers: fn() -> Value,
     ) -> Operation {

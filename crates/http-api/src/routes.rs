@@ -20,13 +20,15 @@ pub(crate) static ROUTES: &[Route] = &[
         operations: &[
             Operation::new(
                 READS,
-                ("getCache", "Read a key of database 0"),
+                "getCache",
+                "Read a key of database 0",
                 Run::Call(|call| Box::pin(cache::handle(call))),
                 node::read,
             ),
             Operation::new(
                 &["PUT", "POST"],
-                ("setCache", "Write a key of database 0"),
+                "setCache",
+                "Write a key of database 0",
                 Run::Call(|call| Box::pin(cache::handle(call))),
                 node::written,
             )
@@ -35,7 +37,8 @@ pub(crate) static ROUTES: &[Route] = &[
             .headers(node::CONDITIONS),
             Operation::new(
                 &["DELETE"],
-                ("deleteCache", "Delete a key of database 0"),
+                "deleteCache",
+                "Delete a key of database 0",
                 Run::Call(|call| Box::pin(cache::handle(call))),
                 node::deleted,
             )
@@ -47,14 +50,16 @@ pub(crate) static ROUTES: &[Route] = &[
         operations: &[
             Operation::new(
                 READS,
-                ("getEntry", "Read a value as JSON"),
+                "getEntry",
+                "Read a value as JSON",
                 Run::Call(|call| Box::pin(entries::get(call))),
                 store::read,
             )
             .headers(conditions::HEADERS),
             Operation::new(
                 &["PUT"],
-                ("setEntry", "Write a value from JSON"),
+                "setEntry",
+                "Write a value from JSON",
                 Run::Call(|call| Box::pin(entries::put(call))),
                 store::written,
             )
@@ -63,7 +68,8 @@ pub(crate) static ROUTES: &[Route] = &[
             .headers(conditions::HEADERS),
             Operation::new(
                 &["DELETE"],
-                ("deleteEntry", "Delete a key"),
+                "deleteEntry",
+                "Delete a key",
                 Run::Call(|call| Box::pin(entries::delete(call))),
                 store::deleted,
             )
@@ -75,14 +81,16 @@ pub(crate) static ROUTES: &[Route] = &[
         operations: &[
             Operation::new(
                 READS,
-                ("getRaw", "Read a value as it is, with its content type"),
+                "getRaw",
+                "Read a value as it is, with its content type",
                 Run::Call(|call| Box::pin(raw::get(call))),
                 store::raw,
             )
             .headers(conditions::HEADERS),
             Operation::new(
                 &["PUT"],
-                ("setRaw", "Store the body with its content type"),
+                "setRaw",
+                "Store the body with its content type",
                 Run::Call(|call| Box::pin(raw::put(call))),
                 store::written,
             )
@@ -91,7 +99,8 @@ pub(crate) static ROUTES: &[Route] = &[
             .headers(conditions::HEADERS),
             Operation::new(
                 &["DELETE"],
-                ("deleteRaw", "Delete a key"),
+                "deleteRaw",
+                "Delete a key",
                 Run::Call(|call| Box::pin(entries::delete(call))),
                 store::deleted,
             )
@@ -102,7 +111,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/api/stores/{name}/batch",
         operations: &[Operation::new(
             &["POST"],
-            ("batch", "Read and write several keys in one transaction"),
+            "batch",
+            "Read and write several keys in one transaction",
             Run::Call(|call| Box::pin(batch::run(call))),
             store::batch,
         )
@@ -112,7 +122,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/api/stores/{name}/counters/{*key}",
         operations: &[Operation::new(
             &["POST"],
-            ("increment", "Add to a counter"),
+            "increment",
+            "Add to a counter",
             Run::Call(|call| Box::pin(counters::increment(call))),
             store::counted,
         )
@@ -124,14 +135,16 @@ pub(crate) static ROUTES: &[Route] = &[
         operations: &[
             Operation::new(
                 &["POST"],
-                ("acquireLease", "Read a value, or get the token to fill it"),
+                "acquireLease",
+                "Read a value, or get the token to fill it",
                 Run::Call(|call| Box::pin(leases::acquire(call))),
                 store::leased,
             )
             .fields(leases::ACQUIRE),
             Operation::new(
                 &["PUT"],
-                ("fillLease", "Write the value, unless the token is void"),
+                "fillLease",
+                "Write the value, unless the token is void",
                 Run::Call(|call| Box::pin(leases::fill(call))),
                 store::filled,
             )
@@ -139,7 +152,8 @@ pub(crate) static ROUTES: &[Route] = &[
             .fields(entries::FIELDS),
             Operation::new(
                 &["DELETE"],
-                ("releaseLease", "Give a token back"),
+                "releaseLease",
+                "Give a token back",
                 Run::Call(|call| Box::pin(leases::release(call))),
                 store::released,
             )
@@ -150,7 +164,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/api/stores/{name}/keys",
         operations: &[Operation::new(
             READS,
-            ("listKeys", "List keys by prefix or tag"),
+            "listKeys",
+            "List keys by prefix or tag",
             Run::Call(|call| Box::pin(keys::list(call))),
             store::listed,
         )
@@ -161,13 +176,15 @@ pub(crate) static ROUTES: &[Route] = &[
         operations: &[
             Operation::new(
                 READS,
-                ("describeKey", "The type, TTL and tags of a key"),
+                "describeKey",
+                "The type, TTL and tags of a key",
                 Run::Call(|call| Box::pin(keys::describe(call))),
                 store::described,
             ),
             Operation::new(
                 &["PATCH"],
-                ("updateKey", "Change the TTL or tags of a key"),
+                "updateKey",
+                "Change the TTL or tags of a key",
                 Run::Call(|call| Box::pin(keys::describe(call))),
                 store::described,
             )
@@ -179,7 +196,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/api/stores/{name}/invalidate",
         operations: &[Operation::new(
             &["POST"],
-            ("invalidateTags", "Invalidate all keys with any of these tags"),
+            "invalidateTags",
+            "Invalidate all keys with any of these tags",
             Run::Call(|call| Box::pin(keys::invalidate(call))),
             store::done,
         )
@@ -189,7 +207,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/api/stores/{name}/prefixes/{*prefix}",
         operations: &[Operation::new(
             &["DELETE"],
-            ("deletePrefix", "Delete all keys with this prefix"),
+            "deletePrefix",
+            "Delete all keys with this prefix",
             Run::Call(|call| Box::pin(keys::delete_prefix(call))),
             store::done,
         )],
@@ -199,13 +218,15 @@ pub(crate) static ROUTES: &[Route] = &[
         operations: &[
             Operation::new(
                 READS,
-                ("listStores", "List the stores"),
+                "listStores",
+                "List the stores",
                 Run::Call(|call| Box::pin(definitions::list(call))),
                 store::stores,
             ),
             Operation::new(
                 &["POST"],
-                ("createStore", "Create a store"),
+                "createStore",
+                "Create a store",
                 Run::Call(|call| Box::pin(definitions::create(call))),
                 store::created,
             )
@@ -217,20 +238,23 @@ pub(crate) static ROUTES: &[Route] = &[
         operations: &[
             Operation::new(
                 READS,
-                ("getStore", "The rules and statistics of a store"),
+                "getStore",
+                "The rules and statistics of a store",
                 Run::Call(|call| Box::pin(definitions::show(call))),
                 store::shown,
             ),
             Operation::new(
                 &["PATCH"],
-                ("updateStore", "Change the rules of a store"),
+                "updateStore",
+                "Change the rules of a store",
                 Run::Call(|call| Box::pin(definitions::show(call))),
                 store::shown,
             )
             .fields(definitions::UPDATE),
             Operation::new(
                 &["DELETE"],
-                ("dropStore", "Drop a store with its keys"),
+                "dropStore",
+                "Drop a store with its keys",
                 Run::Call(|call| Box::pin(definitions::remove(call))),
                 store::done,
             ),
@@ -257,7 +281,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/health",
         operations: &[Operation::new(
             READS,
-            ("health", "Whether this node knows a quorum"),
+            "health",
+            "Whether this node knows a quorum",
             Run::Probe(admin::health),
             || node::probe("healthy"),
         )],
@@ -266,7 +291,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/livez",
         operations: &[Operation::new(
             READS,
-            ("live", "Whether this process answers"),
+            "live",
+            "Whether this process answers",
             Run::Probe(admin::live),
             || node::probe("alive"),
         )],
@@ -275,7 +301,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/readyz",
         operations: &[Operation::new(
             READS,
-            ("ready", "Whether to send clients here"),
+            "ready",
+            "Whether to send clients here",
             Run::Probe(admin::ready),
             || node::probe("ready"),
         )],
@@ -284,7 +311,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/metrics",
         operations: &[Operation::new(
             READS,
-            ("metrics", "Prometheus metrics"),
+            "metrics",
+            "Prometheus metrics",
             Run::Show(metrics::response),
             || openapi::text("text/plain"),
         )
@@ -294,7 +322,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/api/filter/stats",
         operations: &[Operation::new(
             READS,
-            ("filterStats", "Statistics of filters and resyncs"),
+            "filterStats",
+            "Statistics of filters and resyncs",
             Run::Show(filters::stats),
             node::filters,
         )
@@ -304,7 +333,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/api/keys/hot",
         operations: &[Operation::new(
             READS,
-            ("hotKeys", "The most requested keys"),
+            "hotKeys",
+            "The most requested keys",
             Run::Call(|call| Box::pin(top_keys::top(call, By::Requests))),
             || node::top("key", "requests_per_second"),
         )
@@ -314,7 +344,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/api/keys/big",
         operations: &[Operation::new(
             READS,
-            ("bigKeys", "The keys that take most memory"),
+            "bigKeys",
+            "The keys that take most memory",
             Run::Call(|call| Box::pin(top_keys::top(call, By::Bytes))),
             || node::top("key", "bytes"),
         )
@@ -324,7 +355,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/api/keys/prefixes",
         operations: &[Operation::new(
             READS,
-            ("bigPrefixes", "Memory by key prefix"),
+            "bigPrefixes",
+            "Memory by key prefix",
             Run::Call(|call| Box::pin(top_keys::top(call, By::BytesOfPrefix))),
             || node::top("prefix", "bytes"),
         )
@@ -334,7 +366,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/api/cluster/status",
         operations: &[Operation::new(
             READS,
-            ("clusterStatus", "The state of the cluster"),
+            "clusterStatus",
+            "The state of the cluster",
             Run::Show(admin::status),
             node::status,
         )
@@ -344,7 +377,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/api/cluster/members",
         operations: &[Operation::new(
             READS,
-            ("clusterMembers", "The members of the cluster"),
+            "clusterMembers",
+            "The members of the cluster",
             Run::Show(admin::members),
             node::members,
         )
@@ -354,7 +388,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/api/cluster/leave",
         operations: &[Operation::new(
             &["POST"],
-            ("leave", "Hand over all partitions and stop this node"),
+            "leave",
+            "Hand over all partitions and stop this node",
             Run::Call(|call| Box::pin(admin::leave(call.server))),
             node::done,
         )
@@ -365,14 +400,16 @@ pub(crate) static ROUTES: &[Route] = &[
         operations: &[
             Operation::new(
                 &["POST"],
-                ("drain", "Move all partitions off a member"),
+                "drain",
+                "Move all partitions off a member",
                 Run::Call(|call| Box::pin(admin::drain(call.server, call.parts[0], false))),
                 node::done,
             )
             .needs(b"shutdown"),
             Operation::new(
                 &["DELETE"],
-                ("undrain", "Give a drained member its share again"),
+                "undrain",
+                "Give a drained member its share again",
                 Run::Call(|call| Box::pin(admin::drain(call.server, call.parts[0], true))),
                 node::done,
             )
@@ -383,7 +420,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/api/cluster/forget/{*node}",
         operations: &[Operation::new(
             &["POST"],
-            ("forget", "Remove a member that is gone for good"),
+            "forget",
+            "Remove a member that is gone for good",
             Run::Call(|call| Box::pin(admin::forget(call))),
             node::done,
         )
@@ -395,14 +433,16 @@ pub(crate) static ROUTES: &[Route] = &[
         operations: &[
             Operation::new(
                 &["GET"],
-                ("planRecovery", "What a recovery would do"),
+                "planRecovery",
+                "What a recovery would do",
                 Run::Call(|call| Box::pin(admin::recover(call.server, false))),
                 node::done,
             )
             .needs(b"shutdown"),
             Operation::new(
                 &["POST"],
-                ("recover", "Make this node the only voter"),
+                "recover",
+                "Make this node the only voter",
                 Run::Call(|call| Box::pin(admin::recover(call.server, true))),
                 node::done,
             )
@@ -413,7 +453,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/api/events/stream",
         operations: &[Operation::new(
             &["GET"],
-            ("events", "The state of the cluster as server-sent events"),
+            "events",
+            "The state of the cluster as server-sent events",
             Run::Call(|call| {
                 Box::pin(ready(stream::open(call.server, call.activity, call.request.headers().clone())))
             }),
@@ -425,7 +466,8 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/",
         operations: &[Operation::new(
             READS,
-            ("page", "The dashboard"),
+            "page",
+            "The dashboard",
             Run::Show(|server| server.page.response()),
             || openapi::text("text/html"),
         )
@@ -433,13 +475,13 @@ pub(crate) static ROUTES: &[Route] = &[
     },
     Route {
         path: "/console",
-        operations: &[Operation::new(READS, ("console", "The console"), CONSOLE, || {
+        operations: &[Operation::new(READS, "console", "The console", CONSOLE, || {
             openapi::text("text/html")
         })],
     },
     Route {
         path: "/console/{*file}",
-        operations: &[Operation::new(READS, ("consoleFile", "A file of the console"), CONSOLE, || {
+        operations: &[Operation::new(READS, "consoleFile", "A file of the console", CONSOLE, || {
             openapi::text("*/*")
         })],
     },
@@ -447,19 +489,15 @@ pub(crate) static ROUTES: &[Route] = &[
         path: "/openapi.json",
         operations: &[Operation::new(
             READS,
-            ("openapi", "This document"),
+            "openapi",
+            "This document",
             Run::Show(|_| openapi::response()),
             node::document,
         )],
     },
     Route {
         path: "/internal/link",
-        operations: &[Operation::new(
-            &["GET"],
-            ("link", "A link between nodes"),
-            Run::Link,
-            Default::default,
-        )],
+        operations: &[Operation::new(&["GET"], "link", "A link between nodes", Run::Link, Default::default)],
     },
 ];
 
@@ -468,18 +506,18 @@ const UPSTASH: Run =
     Run::Call(|call| Box::pin(upstash::handle(call.server, call.activity, call.user, call.request)));
 
 const fn command(id: &'static str) -> Operation {
-    Operation::new(&["POST", "PUT"], (id, "Run a command"), UPSTASH, openapi::upstash::reply)
+    Operation::new(&["POST", "PUT"], id, "Run a command", UPSTASH, openapi::upstash::reply)
         .body(openapi::upstash::command_body)
 }
 
 const fn commands(id: &'static str, summary: &'static str) -> Operation {
-    Operation::new(&["POST", "PUT"], (id, summary), UPSTASH, openapi::upstash::replies)
+    Operation::new(&["POST", "PUT"], id, summary, UPSTASH, openapi::upstash::replies)
         .body(openapi::upstash::commands_body)
 }
 
 const fn in_path(id: &'static str) -> Operation {
     let summary = "Run the command whose words are the segments of the path, or subscribe";
-    Operation::new(&["GET", "POST", "PUT"], (id, summary), UPSTASH, openapi::upstash::reply_or_events)
+    Operation::new(&["GET", "POST", "PUT"], id, summary, UPSTASH, openapi::upstash::reply_or_events)
         .body(openapi::upstash::argument_body)
 }
 

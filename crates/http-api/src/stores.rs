@@ -85,12 +85,13 @@ impl<'a> Exchange<'a> {
         }
         let (body, room) = body::read(server, request).await?;
         session.take_over(room);
-        let query = (request.uri().query().unwrap_or_default(), operation.query);
+        let query = request.uri().query().unwrap_or_default();
         let headers = (!request.method().is_safe()).then(|| request.headers());
+        let read = |body: &[u8], fields| Input::read(body, fields, query, operation.query, headers);
         let (input, raw) = match operation.body {
-            Takes::Nothing => (Input::read((&body, &[]), query, headers)?, Vec::new()),
-            Takes::Fields(fields) => (Input::read((&body, fields), query, headers)?, Vec::new()),
-            Takes::Other(_) => (Input::read((&[], &[]), query, headers)?, body),
+            Takes::Nothing => (read(&body, &[])?, Vec::new()),
+            Takes::Fields(fields) => (read(&body, fields)?, Vec::new()),
+            Takes::Other(_) => (read(&[], &[])?, body),
         };
         Ok(Exchange { server, headers: request.headers(), store, session, input, raw })
     }

@@ -13,7 +13,9 @@ use crate::frame::{Header, Seed};
 use crate::last_segment;
 use crate::log::Shared;
 use crate::segment::{self, Ending};
-use crate::{AppendFile, Disk, FRAME_HEADER_BYTES, Failure, IoError, Kind, Position, SyncFile, names};
+use crate::{
+    AppendFile, Disk, FRAME_HEADER_BYTES, Failure, IoError, Kind, Options, Position, SyncFile, names,
+};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -107,7 +109,8 @@ pub struct Synced(BackgroundSync);
 /// return.
 pub(crate) fn create_segment(
     disk: &dyn Disk,
-    (seed, log_id): (Seed, u64),
+    seed: Seed,
+    log_id: u64,
     number: u64,
     before: Ending,
 ) -> Result<(Box<dyn AppendFile>, Ending), IoError> {
@@ -126,8 +129,11 @@ impl Flusher {
     pub(crate) fn new(
         disk: Arc<dyn Disk>,
         shared: Arc<Shared>,
-        (log_id, (segment_bytes_max, room_bytes)): (u64, (u64, usize)),
-        (number, file, ending): (u64, Box<dyn AppendFile>, Ending),
+        log_id: u64,
+        options: &Options,
+        number: u64,
+        file: Box<dyn AppendFile>,
+        ending: Ending,
     ) -> Flusher {
         Flusher {
             syncing: Syncing::new(&shared, number, &*file),
@@ -135,8 +141,8 @@ impl Flusher {
             disk,
             shared,
             log_id,
-            segment_bytes_max,
-            room_bytes,
+            segment_bytes_max: options.segment_bytes_max,
+            room_bytes: options.room_bytes,
             room_end: 0,
             file,
             number,
@@ -259,9 +265,8 @@ impl Flusher {
         self.sync()?;
         self.cut_room()?;
         let number = self.number + 1;
-        let ids = (self.shared.seed, self.log_id);
-        let (file, ending) =
-            create_segment(&*self.disk, ids, number, self.ending).map_err(|error| self.shared.fail(error))?;
+        let (file, ending) = create_segment(&*self.disk, self.shared.seed, self.log_id, number, self.ending)
+            .map_err(|error| self.shared.fail(error))?;
         self.syncing = Syncing::new(&self.shared, number, &*file);
         (self.number, self.file, self.ending) = (number, file, ending);
         (self.synced, self.marked) = (ending.length, ending.length);

@@ -168,7 +168,8 @@ pub(crate) fn put_frame(
     out: &mut Vec<u8>,
     seed: Seed,
     kind: Kind,
-    (partition, seq): (PartitionId, Seq),
+    partition: PartitionId,
+    seq: Seq,
     payload: &[u8],
 ) -> bool {
     let Some(header) = Header::new(seed, kind, partition, seq, payload) else { return false };
@@ -197,7 +198,7 @@ mod tests {
         let seed = Seed::of_log(0xfeed);
         let seq = Seq { epoch: Epoch(3), counter: 300 };
         let mut bytes = Vec::new();
-        assert!(put_frame(&mut bytes, seed, Kind::Effects, (PartitionId(7), seq), b"\x09\0"));
+        assert!(put_frame(&mut bytes, seed, Kind::Effects, PartitionId(7), seq, b"\x09\0"));
         let sums = [0x3f, 0xdb, 0x12, 0x16, 0x35, 0x28, 0x86, 0xf9];
         let rest = b"\x02\0\0\0\x01\0\x07\0\x03\0\0\0\0\0\0\0\x2c\x01\0\0\0\0\0\0\x09\0";
         assert_eq!(bytes, [&sums[..], rest].concat());

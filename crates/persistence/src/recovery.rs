@@ -122,7 +122,7 @@ impl Plan {
                 Err(error) => return Err(error),
             }
         }
-        Plan::of(disk, progress, (&names, manifest, snapshots, damage))
+        Plan::of(disk, progress, &names, manifest, snapshots, damage)
     }
 
     /// Like [`Plan::read`], for salvage, when no log will be opened afterwards: a damaged or missing manifest
@@ -150,14 +150,17 @@ impl Plan {
                 Err(error) => return Err(error),
             }
         }
-        Plan::of(disk, progress, (&names, manifest, snapshots, damage))
+        Plan::of(disk, progress, &names, manifest, snapshots, damage)
     }
 
     /// Reads the log, and decides.
     fn of(
         disk: Arc<dyn Disk>,
         progress: Arc<Progress>,
-        (names, manifest, snapshots, mut damage): (&[String], Option<Manifest>, Vec<Snapshot>, Vec<Damage>),
+        names: &[String],
+        manifest: Option<Manifest>,
+        snapshots: Vec<Snapshot>,
+        mut damage: Vec<Damage>,
     ) -> Result<Plan, RecoveryError> {
         let or_empty = manifest.clone().unwrap_or(Manifest::new(0));
         let scan = scan::scan(&*disk, &or_empty, &snapshots, names, &progress)?;

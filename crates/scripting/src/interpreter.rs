@@ -60,13 +60,14 @@ impl Interpreter {
     pub(crate) fn run(
         &self,
         path: &[&[u8]],
-        words: (&[&[u8]], &[&[u8]]),
+        keys: &[&[u8]],
+        arguments: &[&[u8]],
         host: &mut dyn Host,
     ) -> Option<std::result::Result<Value, ScriptError>> {
         let name = path.last().copied().unwrap_or_default();
         let outcome = bridge::with_host(&self.line, host, || {
             let is_resp3 = &self.line.is_resp3;
-            self.entry.run(&self.lua, path, words, |call| reply::to_reply(call, is_resp3.get()))
+            self.entry.run(&self.lua, path, keys, arguments, |call| reply::to_reply(call, is_resp3.get()))
         });
         let result = match outcome {
             Ok(outcome) => outcome?.map_err(|reason| match reason.is_empty() {

@@ -62,7 +62,7 @@ impl Loaded {
         host: &mut dyn Host,
     ) -> std::result::Result<Value, ScriptError> {
         self.interpreter.begin();
-        let result = self.interpreter.run(&[library.name(), function], (keys, arguments), host);
+        let result = self.interpreter.run(&[library.name(), function], keys, arguments, host);
         result.unwrap_or_else(|| Err(ScriptError::new(Refusal::NoFunction.text())))
     }
 }

@@ -132,6 +132,9 @@ fn install_prelude(lua: &Lua, natives: &Table, string: &Table, coroutine: &Table
     helper.raw_set("translate", lua.create_function(raise::translate)?)?;
     helper.raw_set("peek", lua.create_function(raise::peek)?)?;
     helper.raw_set("catcher", lua.create_function(run::note_place)?)?;
+    let bad_argument = |lua: &Lua, (position, text): (usize, String)| -> Result<()> {
+        Err(arguments::error(lua, position, &text))
+    };
     helper.raw_set("bad_argument", lua.create_function(bad_argument)?)?;
     helper.raw_set("iterator", bridge::iterator_function(lua)?)?;
     helper.raw_set("gmatch_arguments", native::function(lua, strings::gmatch_arguments)?)?;
@@ -149,10 +152,6 @@ fn install_prelude(lua: &Lua, natives: &Table, string: &Table, coroutine: &Table
 fn os_table(lua: &Lua) -> Result<Table> {
     let clock = memory::callback(lua, |lua, ()| bridge::ask(lua, |host| host.clock().as_secs_f64()))?;
     lua.create_table_from([("clock", clock)])
-}
-
-fn bad_argument(lua: &Lua, (position, text): (usize, String)) -> Result<()> {
-    Err(arguments::error(lua, position, &text))
 }
 
 /// A read-only proxy for `real`, with its metatable; `shown` is what `getmetatable` returns.

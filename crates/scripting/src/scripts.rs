@@ -63,11 +63,11 @@ impl Scripts {
     ) -> std::result::Result<Value, ScriptError> {
         let path: [&[u8]; 1] = [script.sha()];
         self.interpreter.begin();
-        if let Some(result) = self.interpreter.run(&path, (keys, arguments), host) {
+        if let Some(result) = self.interpreter.run(&path, keys, arguments, host) {
             return result;
         }
         self.compile(script)?;
-        let result = self.interpreter.run(&path, (keys, arguments), host);
+        let result = self.interpreter.run(&path, keys, arguments, host);
         result.expect("it has just been compiled")
     }
 }

@@ -140,7 +140,8 @@ impl CacheAside {
     /// Checks and counts the replies to a client's pipeline.
     pub(crate) fn receive(
         &mut self,
-        (client, now): (usize, Mono),
+        client: usize,
+        now: Mono,
         replies: &[Value],
         figures: &mut CacheFigures,
     ) -> Result<(), Violation> {

@@ -84,7 +84,7 @@ impl Workloads {
     /// If the client has no operation in flight.
     pub fn receive(&mut self, client: usize, replies: &[Value], now: Mono) -> Option<Vec<CommandLine>> {
         if self.cache_aside.awaits(client) {
-            let checked = self.cache_aside.receive((client, now), replies, &mut self.figures.cache);
+            let checked = self.cache_aside.receive(client, now, replies, &mut self.figures.cache);
             self.unexpected.extend(checked.err().filter(|_| self.unexpected.len() < UNEXPECTED_MAX));
             return None;
         }

@@ -29,7 +29,7 @@ pub(super) fn run(settings: &Settings, servers: &Servers, report: &mut Report) -
         for (form, name) in [(Form::Log, "the log"), (Form::Snapshot, "a snapshot")] {
             let mut rates = Vec::new();
             for target in servers.all() {
-                let rate = keys_per_second(settings, target, (processors, threads), form)?;
+                let rate = keys_per_second(settings, target, processors, threads, form)?;
                 let label = format!("recovery from {name}, {threads} processor(s), {}", target.name);
                 report.note(format!("{label:<60} {rate:>10.0} keys/s"));
                 rates.push(rate);
@@ -46,7 +46,8 @@ pub(super) fn run(settings: &Settings, servers: &Servers, report: &mut Report) -
 fn keys_per_second(
     settings: &Settings,
     target: &Target,
-    (processors, threads): (&str, usize),
+    processors: &str,
+    threads: usize,
     form: Form,
 ) -> Result<f64> {
     let keys = settings.keys(KEYS);

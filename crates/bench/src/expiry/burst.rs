@@ -52,16 +52,17 @@ struct Round {
 pub(super) fn run(
     ours: &Target,
     redis: Option<&Target>,
-    (keys, rounds): (u64, u64),
+    keys: u64,
+    rounds: u64,
     seed: u64,
 ) -> Result<Report> {
     let mut report = Report::default();
     for (shape, span_ms) in SHAPES {
-        let (quiet, expiring) = measure(ours, shape, (keys, span_ms, rounds), seed, &mut report)?;
+        let (quiet, expiring) = measure(ours, shape, keys, span_ms, rounds, seed, &mut report)?;
         report.at_most(&format!("p99.9 over the quiet one, {shape}"), expiring / quiet, RATIO_MAX, "x");
         match redis {
             Some(redis) => {
-                measure(redis, shape, (keys, span_ms, rounds), seed, &mut report)?;
+                measure(redis, shape, keys, span_ms, rounds, seed, &mut report)?;
             }
             None => report.skip("Redis beside it: there is none"),
         }
@@ -73,7 +74,9 @@ pub(super) fn run(
 fn measure(
     target: &Target,
     shape: &str,
-    (keys, span_ms, rounds): (u64, u64, u64),
+    keys: u64,
+    span_ms: u64,
+    rounds: u64,
     seed: u64,
     report: &mut Report,
 ) -> Result<(f64, f64)> {

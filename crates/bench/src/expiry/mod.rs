@@ -81,7 +81,7 @@ impl Settings {
             "burst" => {
                 let keys = if self.short { 200_000 } else { 1_000_000 };
                 let rounds = self.rounds.unwrap_or(if self.short { 1 } else { 7 });
-                burst::run(ours, redis, (keys, rounds), self.seed)
+                burst::run(ours, redis, keys, rounds, self.seed)
             }
             _ => memory::run(ours, redis, Duration::from_secs(self.seconds(600, 10).into()), self.seed),
         }

@@ -74,7 +74,7 @@ pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results
     for (_, title, options, target) in WORKLOADS.iter().filter(|(name, ..)| settings.wants(name)) {
         let turn = |group: &Group, round| -> Result<Sample> {
             let sample =
-                data.sample(&group.generator(settings), &group.pids, options, (settings.turn * 2, round));
+                data.sample(&group.generator(settings), &group.pids, options, settings.turn * 2, round);
             Ok(sample.map_err(|error| format!("{title} on {}: {error}", group.name))?)
         };
         let turns = in_turns(settings.rounds, &mut groups, |group, round| Ok(turn(group, round)?.cpu_us))?;

@@ -47,7 +47,7 @@ fn cell(settings: &Settings, target: &Target, script: &str) -> Result<String> {
     encode(&["EVAL", script, "1", "counter"], &mut request);
     let mut pairs = Vec::new();
     for round in 0..settings.rounds.div_ceil(3) {
-        let turn = || DATA.sample(&generator, &[], "--rate 20000", (settings.turn * 2, round));
+        let turn = || DATA.sample(&generator, &[], "--rate 20000", settings.turn * 2, round);
         hostile.send(&request)?;
         std::thread::sleep(DELAY);
         match RespClient::connect(server.address, BLOCKED_AFTER)?.command(&["GET", "other"]) {

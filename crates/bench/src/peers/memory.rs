@@ -115,7 +115,7 @@ pub(super) fn trace_sizes(settings: &Settings, targets: &[Target], results: &mut
         let (keys, bytes) = (sizes.len() as u64, sizes.iter().sum::<usize>() as u64);
         let title = format!("{name}, {} B", grouped(bytes.checked_div(keys).ok_or("an empty trace")?));
         let overheads =
-            measure(settings, targets, (keys, bytes), |server, ttl_s| write(server, &sizes, ttl_s))?;
+            measure(settings, targets, keys, bytes, |server, ttl_s| write(server, &sizes, ttl_s))?;
         grid.push(&title, judge(&title, keys, &overheads, [None; 2], results));
     }
     results.grids.push(grid);
@@ -142,7 +142,7 @@ fn write(server: &Running, sizes: &[usize], ttl_s: Option<u64>) -> Result<()> {
 }
 
 fn of_one_size(settings: &Settings, targets: &[Target], keys: u64, size: u64) -> Result<Overheads> {
-    measure(settings, targets, (keys, keys * size), |server, ttl_s| {
+    measure(settings, targets, keys, keys * size, |server, ttl_s| {
         generator(settings, server).fill(keys, size, ttl_s).map(drop)
     })
 }
@@ -155,7 +155,8 @@ fn generator<'a>(settings: &'a Settings, server: &'a Running) -> Generator<'a> {
 fn measure(
     settings: &Settings,
     targets: &[Target],
-    (keys, value_bytes): (u64, u64),
+    keys: u64,
+    value_bytes: u64,
     fill: impl Fn(&Running, Option<u64>) -> Result<()> + Sync,
 ) -> Result<Overheads> {
     let cases: Vec<_> = TTLS.iter().flat_map(|ttl_s| targets.iter().map(|target| (target, *ttl_s))).collect();

@@ -21,9 +21,16 @@ const MEDIAN_LIMIT: f64 = 1.4;
 /// Elements in the list before any LRANGE: more than the longest wants.
 const ELEMENTS: &str = "1000";
 
-/// Commands in each write, and requests of a test.
-const PLAIN: (u64, u64) = (1, 20_000);
-const PIPELINED: (u64, u64) = (16, 320_000);
+/// The load of each test.
+#[derive(Clone, Copy)]
+struct Load {
+    /// Commands in each write.
+    pipeline: u64,
+    requests: u64,
+}
+
+const PLAIN: Load = Load { pipeline: 1, requests: 20_000 };
+const PIPELINED: Load = Load { pipeline: 16, requests: 320_000 };
 /// The divisor of the request count for tests with hundreds of elements per request.
 const LONG_DIVISOR: u64 = 4;
 
@@ -65,7 +72,7 @@ pub(super) fn pipelined(settings: &Settings, targets: &[Target], results: &mut R
 fn compare(
     settings: &Settings,
     targets: &[Target],
-    (pipeline, requests): (u64, u64),
+    Load { pipeline, requests }: Load,
     results: &mut Results,
 ) -> Result<[f64; 2]> {
     let fill = |server: &Running| load(settings, server, &words(&["-t", "lpush", "-n", ELEMENTS])).map(drop);

@@ -125,8 +125,7 @@ pub(super) fn latency(settings: &Settings, targets: &[Target], results: &mut Res
     let rate = (contenders.speeds(settings, data, GET.options)?[BASELINE].rate * RATE_SHARE).round();
     let turns = contenders.measure(settings.rounds, |server, round| {
         let generator = Generator::new(&settings.binary, server);
-        let sample =
-            data.sample(&generator, &[], &format!("--rate {rate}"), (settings.long_turn(), round))?;
+        let sample = data.sample(&generator, &[], &format!("--rate {rate}"), settings.long_turn(), round)?;
         Ok(sample.found.latency_us)
     })?;
     let row = |of: fn(&Latency) -> f64| turns.iter().map(|it| midmean(it.iter().map(of))).collect::<Vec<_>>();

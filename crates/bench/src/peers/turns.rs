@@ -85,7 +85,7 @@ impl Contenders {
     pub(super) fn speeds(&mut self, settings: &Settings, data: Strings, options: &str) -> Result<Vec<Speed>> {
         let turns = self.measure(settings.rounds, |server, round| {
             let generator = Generator::new(&settings.binary, server);
-            data.sample(&generator, &[server.pid()], options, (settings.turn, round)).map(Speed::from)
+            data.sample(&generator, &[server.pid()], options, settings.turn, round).map(Speed::from)
         })?;
         Ok(turns.iter().map(|turns| Speed::over(turns)).collect())
     }
@@ -110,7 +110,8 @@ impl Strings {
         generator: &Generator<'_>,
         pids: &[u32],
         options: &str,
-        (turn, round): (Duration, usize),
+        turn: Duration,
+        round: usize,
     ) -> Result<Sample> {
         let Strings { keys, value_bytes } = self;
         let (seconds, warmup, seed) = (turn.as_secs_f64(), turn.as_secs_f64() / 4.0, round + 1);

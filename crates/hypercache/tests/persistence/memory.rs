@@ -100,7 +100,7 @@ fn fragmented_memory_is_compacted() {
 
 /// Fills a node, frees everything, and waits until the resident size has dropped by `bytes`. The wait is
 /// shorter than the allocator's purge delay, after which a worker would purge.
-fn goes_back(fill: &str, (free, reply): (&[&str], &str), bytes: u64) {
+fn goes_back(fill: &str, free: &[&str], reply: &str, bytes: u64) {
     let node = Node::without_log();
     let mut client = node.client();
     assert_eq!(client.ask(&["EVAL", fill, "0"]), "1");
@@ -116,13 +116,13 @@ fn goes_back(fill: &str, (free, reply): (&[&str], &str), bytes: u64) {
 #[test]
 fn flushed_memory_returns_to_the_system() {
     let fill = "for i = 1, 1000 do redis.call('set', i, string.rep('v', 100000)) end return 1";
-    goes_back(fill, (&["FLUSHALL"], "OK"), 80_000_000);
+    goes_back(fill, &["FLUSHALL"], "OK", 80_000_000);
 }
 
 #[test]
 fn the_memory_thread_gives_back_what_deletions_have_freed() {
     let delete = "for i = 1, 40000 do redis.call('del', i) end return 1";
-    goes_back(FILL_80_MB, (&["EVAL", delete, "0"], "1"), 50_000_000);
+    goes_back(FILL_80_MB, &["EVAL", delete, "0"], "1", 50_000_000);
 }
 
 /// With it at idle priority, nodes on busy processors lost their leases.

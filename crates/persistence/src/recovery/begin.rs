@@ -61,7 +61,7 @@ impl Plan {
         let after_lost = self.scan.lost_end.as_ref().map(|(marked, _)| marked.saturating_add(1));
         let number = number.max(after_lost).unwrap_or(manifest.first_segment);
         let seed = Seed::of_log(manifest.log_id);
-        let (file, ending) = create_segment(&**disk, (seed, manifest.log_id), number, before)?;
+        let (file, ending) = create_segment(&**disk, seed, manifest.log_id, number, before)?;
         let shared = Shared::new(seed, number, &self.tracks());
         let appender = Appender { shared: Arc::clone(&shared) };
         for partition in self.refused.keys().chain(lost) {
@@ -71,12 +71,16 @@ impl Plan {
                 Err(AppendError::Failed(Failure(why))) => unreachable!("nothing was written yet: {why}"),
             }
         }
-        let sizes = (options.segment_bytes_max, options.room_bytes);
-        let flusher =
-            Flusher::new(Arc::clone(disk), shared, (manifest.log_id, sizes), (number, file, ending));
-        let settings = (options.snapshots_kept, options.compress);
+        let flusher = Flusher::new(Arc::clone(disk), shared, manifest.log_id, &options, number, file, ending);
         let next = self.highest_snapshot + 1;
-        let snapshots = Snapshots::new(Arc::clone(disk), appender.clone(), manifest, next, settings);
+        let snapshots = Snapshots::new(
+            Arc::clone(disk),
+            appender.clone(),
+            manifest,
+            next,
+            options.snapshots_kept,
+            options.compress,
+        );
         Ok(Log { appender, flusher, snapshots })
     }
 

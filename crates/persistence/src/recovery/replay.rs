@@ -166,7 +166,7 @@ impl Plan {
         let first = sound.map(|(_, active)| active.from).min();
         for segment in &self.scan.segments {
             if first.is_some_and(|first| segment.number >= first.segment) {
-                self.replay_segment((segment.number, segment.ending.length), share, active, sink)?;
+                self.replay_segment(segment.number, segment.ending.length, share, active, sink)?;
             }
             self.progress.add(segment.ending.length / u64::from(share.of.max(1)));
         }
@@ -211,7 +211,8 @@ impl Plan {
 
     fn replay_segment(
         &self,
-        (number, end): (u64, u64),
+        number: u64,
+        end: u64,
         share: Share,
         active: &mut ByPartition<Active>,
         sink: &mut dyn RecoverySink,

@@ -27,7 +27,7 @@ fn disk_of(segments: &[Vec<Frame>]) -> SimDisk {
         for (kind, partition, counter, payload) in frames {
             let Some(kind) = Kind::of(*kind) else { continue };
             let seq = Seq { epoch: Epoch(1), counter: *counter };
-            assert!(put_frame(&mut bytes, seed, kind, (PartitionId(*partition), seq), payload), "short");
+            assert!(put_frame(&mut bytes, seed, kind, PartitionId(*partition), seq, payload), "short");
         }
         before = Ending::default().after(&bytes);
         files.push((names::segment(number), bytes));

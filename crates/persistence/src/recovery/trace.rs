@@ -90,7 +90,7 @@ impl Traces {
             Kind::Dropped => trace.begin(None),
             Kind::SnapshotMark => {
                 let (number, whole) = decode_mark(payload).ok_or("not the mark of a snapshot")?;
-                trace.mark(snapshots, number, whole, (header, from))?;
+                trace.mark(snapshots, number, whole, header, from)?;
                 self.marked = self.marked.max(number);
             }
             _ => {}
@@ -144,7 +144,8 @@ impl Trace {
         snapshots: &[Snapshot],
         number: u64,
         whole: bool,
-        (header, from): (&Header, Place),
+        header: &Header,
+        from: Place,
     ) -> Result<(), String> {
         let Some(snapshot) = snapshots.iter().find(|snapshot| snapshot.number == number) else {
             return Ok(());

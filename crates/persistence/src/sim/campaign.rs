@@ -54,7 +54,7 @@ pub fn crash_images(seed: u64, images: usize) -> Outcome {
         let mut work = Work::start(&disk, seed).expect("a disk that works");
         work.run(STEPS).expect("a disk that works");
         let replay = Replay::of(&disk);
-        check_images(replay, &work, (seed, 0), &[], images, &mut outcome);
+        check_images(replay, &work, seed, 0, &[], images, &mut outcome);
     }
     outcome
 }
@@ -64,7 +64,8 @@ pub fn crash_images(seed: u64, images: usize) -> Outcome {
 fn check_images(
     mut replay: Replay,
     work: &Work,
-    (seed, depth): (u64, usize),
+    seed: u64,
+    depth: usize,
     before: &[u64],
     images: usize,
     outcome: &mut Outcome,
@@ -85,7 +86,7 @@ fn check_images(
                 outcome.acknowledged += acknowledged;
                 outcome.images_behind += usize::from(depth > 0);
                 if depth < 2 && random.below(BEHIND_ONE_OF) == 0 {
-                    go_on(&disk, (random.next_u64(), depth + 1), &allowed, images, outcome);
+                    go_on(&disk, random.next_u64(), depth + 1, &allowed, images, outcome);
                 }
             }
         }
@@ -112,11 +113,11 @@ fn check_image(disk: &SimDisk, allowed: &[u64], place: &dyn Fn() -> String, outc
 }
 
 /// Opens the log of an image and works on; then checks images of that.
-fn go_on(image: &SimDisk, place: (u64, usize), before: &[u64], images: usize, outcome: &mut Outcome) {
+fn go_on(image: &SimDisk, seed: u64, depth: usize, before: &[u64], images: usize, outcome: &mut Outcome) {
     let disk = image.copy();
-    let mut work = Work::start(&disk, place.0).expect("a disk that works");
+    let mut work = Work::start(&disk, seed).expect("a disk that works");
     work.run(STEPS_BEHIND).expect("a disk that works");
-    check_images(Replay::from(image, &disk), &work, place, before, images, outcome);
+    check_images(Replay::from(image, &disk), &work, seed, depth, before, images, outcome);
 }
 
 /// Kills the process at every operation of the work that `seed` decides, and checks machine-crash images at
@@ -137,8 +138,8 @@ pub fn restarts(seed: u64, steps: usize) -> Outcome {
         let image = replay.image(Image::Everything, &mut random);
         let disk = image.copy();
         let started = Work::start(&disk, random.next_u64()).expect("a disk that works");
-        let place = (random.next_u64(), 2);
-        check_images(Replay::from(&image, &disk), &started, place, before, usize::MAX, &mut outcome);
+        let image_seed = random.next_u64();
+        check_images(Replay::from(&image, &disk), &started, image_seed, 2, before, usize::MAX, &mut outcome);
     }
     outcome
 }

@@ -38,7 +38,8 @@ impl Snapshots {
         appender: Appender,
         manifest: Manifest,
         next: u64,
-        (kept, compress): (usize, bool),
+        kept: usize,
+        compress: bool,
     ) -> Snapshots {
         let kept = kept.clamp(1, SNAPSHOTS_KEPT_MAX);
         Snapshots { disk, appender, manifest, next, kept, compress }
@@ -55,9 +56,17 @@ impl Snapshots {
         // In this order: whatever is appended from `since` on goes to this segment or a later one.
         let first_segment = self.appender.shared.segment.load(Ordering::Acquire);
         let since = self.appender.shared.lock()?.end();
-        let numbers = (self.manifest.log_id, number, first_segment);
+        let log_id = self.manifest.log_id;
         let appender = self.appender.clone();
-        Ok(SnapshotWriter::create(&*self.disk, appender, numbers, since, self.compress)?)
+        Ok(SnapshotWriter::create(
+            &*self.disk,
+            appender,
+            log_id,
+            number,
+            first_segment,
+            since,
+            self.compress,
+        )?)
     }
 
     /// Commits a snapshot: makes the file durable, then the manifest that names it, then removes snapshots

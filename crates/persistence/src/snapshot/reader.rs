@@ -114,13 +114,12 @@ impl Snapshot {
                 Some(Item::Frame { header, .. }) if header.partition != extent.partition => {
                     Err("a frame of another partition")
                 }
-                Some(Item::Frame { header, payload, .. }) => {
-                    let expected = (extent.seq, header.seq);
-                    progress.step(header.kind, expected, payload, &mut scratch).and_then(|frame| {
+                Some(Item::Frame { header, payload, .. }) => progress
+                    .step(header.kind, extent.seq, header.seq, payload, &mut scratch)
+                    .and_then(|frame| {
                         let taken = frame.is_none_or(&mut *take);
                         if taken { Ok(()) } else { Err("the effects cannot be applied") }
-                    })
-                }
+                    }),
             };
             if let Err(what) = found {
                 let (partition, what) = (Some(extent.partition), what.to_owned());
@@ -162,7 +161,8 @@ impl Progress {
     fn step<'a>(
         &mut self,
         kind: Kind,
-        (expected, found): (Seq, Seq),
+        expected: Seq,
+        found: Seq,
         payload: &'a [u8],
         scratch: &'a mut Vec<u8>,
     ) -> Result<Option<SnapshotFrame<'a>>, &'static str> {

@@ -56,7 +56,9 @@ impl SnapshotWriter {
     pub(super) fn create(
         disk: &dyn Disk,
         appender: Appender,
-        (log_id, number, first_segment): (u64, u64, u64),
+        log_id: u64,
+        number: u64,
+        first_segment: u64,
         since: Position,
         compress: bool,
     ) -> Result<SnapshotWriter, IoError> {
@@ -96,7 +98,7 @@ impl SnapshotWriter {
             return Err(SnapshotError::Misuse("the snapshot has this partition already"));
         }
         self.open = Some(Open { partition, as_of: None, start: self.end(), chunks: 0 });
-        self.put(Kind::PartitionBegun, (partition, Seq::default()), state)
+        self.put(Kind::PartitionBegun, partition, Seq::default(), state)
     }
 
     /// Marks this moment in the log: the partition's chunks, before and after this call, together give its
@@ -122,11 +124,11 @@ impl SnapshotWriter {
     pub fn chunk(&mut self, effects: &[u8]) -> Result<(), SnapshotError> {
         let Some(open) = &mut self.open else { return Err(NOT_BEGUN) };
         open.chunks += 1;
-        let place = (open.partition, Seq::default());
+        let partition = open.partition;
         self.raw_bytes += effects.len() as u64;
         match self.compress.then(|| compressed(effects)).flatten() {
-            Some(payload) => self.put(Kind::ChunkLz4, place, &payload),
-            None => self.put(Kind::Chunk, place, effects),
+            Some(payload) => self.put(Kind::ChunkLz4, partition, Seq::default(), &payload),
+            None => self.put(Kind::Chunk, partition, Seq::default(), effects),
         }
     }
 
@@ -136,7 +138,7 @@ impl SnapshotWriter {
         let Some(open) = self.open.take() else { return Err(NOT_BEGUN) };
         let seq = open.as_of.ok_or(SnapshotError::Misuse("the partition has not been marked"))?;
         let count = Seq { epoch: Epoch(0), counter: open.chunks };
-        self.put(Kind::PartitionEnded, (open.partition, count), &encode_as_of(seq))?;
+        self.put(Kind::PartitionEnded, open.partition, count, &encode_as_of(seq))?;
         let end = self.end();
         self.table.0.push(Extent { partition: open.partition, seq, start: open.start, end });
         Ok(())
@@ -173,7 +175,7 @@ impl SnapshotWriter {
         let at = self.end();
         let table = self.table.encode();
         let count = Seq { epoch: Epoch(0), counter: self.table.0.len() as u64 };
-        self.put(Kind::Table, (PartitionId(0), count), &table)?;
+        self.put(Kind::Table, PartitionId(0), count, &table)?;
         self.pending.extend(Header::bare(self.seed, Kind::Footer, at).encode(self.seed));
         self.hand_over()?;
         self.sync()
@@ -183,10 +185,16 @@ impl SnapshotWriter {
         self.handed + self.pending.len() as u64
     }
 
-    fn put(&mut self, kind: Kind, place: (PartitionId, Seq), payload: &[u8]) -> Result<(), SnapshotError> {
+    fn put(
+        &mut self,
+        kind: Kind,
+        partition: PartitionId,
+        seq: Seq,
+        payload: &[u8],
+    ) -> Result<(), SnapshotError> {
         debug_assert!(self.end() >= SNAPSHOT_HEADER_BYTES as u64, "the header comes first");
         self.appender.shared.check()?;
-        if !put_frame(&mut self.pending, self.seed, kind, place, payload) {
+        if !put_frame(&mut self.pending, self.seed, kind, partition, seq, payload) {
             return Err(SnapshotError::Misuse("a chunk of 4 GiB or more"));
         }
         if self.pending.len() < WRITE_BYTES {

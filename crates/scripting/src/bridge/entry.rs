@@ -78,7 +78,8 @@ impl Entry {
         &self,
         lua: &Lua,
         path: &[&[u8]],
-        (keys, arguments): (&[&[u8]], &[&[u8]]),
+        keys: &[&[u8]],
+        arguments: &[&[u8]],
         read: impl Fn(&mut Call<'_>) -> std::result::Result<R, Fault>,
     ) -> Result<Option<std::result::Result<R, Vec<u8>>>> {
         assert!(path.len() <= PATH_NAMES_MAX);

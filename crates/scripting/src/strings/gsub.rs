@@ -40,7 +40,7 @@ pub(super) fn gsub(lua: &Lua, values: MultiValue) -> Result<(Value, f64)> {
         let end = matcher.match_at(at).map_err(|fault| fault_error(lua, fault))?;
         if let Some(end) = end {
             count += 1;
-            replace(lua, &matcher, &replacement, (at, end), &mut out)?;
+            replace(lua, &matcher, &replacement, at, end, &mut out)?;
         }
         match (end, source.get(at)) {
             (Some(end), _) if end > at => at = end,
@@ -66,18 +66,19 @@ fn replace(
     lua: &Lua,
     matcher: &Matcher<'_>,
     replacement: &Replacement,
-    (start, end): (usize, usize),
+    start: usize,
+    end: usize,
     out: &mut Vec<u8>,
 ) -> Result<()> {
     let value = match replacement {
-        Replacement::Text(text) => return expand(lua, matcher, text, (start, end), out),
+        Replacement::Text(text) => return expand(lua, matcher, text, start, end, out),
         Replacement::Table(table) => {
-            let key = first_capture(lua, matcher, (start, end))?;
+            let key = first_capture(lua, matcher, start, end)?;
             if table.has_metatable() { run::index(lua, table, key)? } else { table.raw_get(key)? }
         }
         Replacement::Function(function) => {
             let mut captures = MultiValue::new();
-            captures.push_back(first_capture(lua, matcher, (start, end))?);
+            captures.push_back(first_capture(lua, matcher, start, end)?);
             for index in 1..matcher.captures() {
                 captures.push_back(capture(lua, matcher, index)?);
             }
@@ -125,7 +126,7 @@ fn substring(lua: &Lua, matcher: &Matcher<'_>, start: usize, end: usize) -> Resu
     Ok(Value::String(lua.create_string(bytes)?))
 }
 
-fn first_capture(lua: &Lua, matcher: &Matcher<'_>, (start, end): (usize, usize)) -> Result<Value> {
+fn first_capture(lua: &Lua, matcher: &Matcher<'_>, start: usize, end: usize) -> Result<Value> {
     if matcher.captures() == 0 { substring(lua, matcher, start, end) } else { capture(lua, matcher, 0) }
 }
 
@@ -134,7 +135,8 @@ fn expand(
     lua: &Lua,
     matcher: &Matcher<'_>,
     text: &[u8],
-    (start, end): (usize, usize),
+    start: usize,
+    end: usize,
     out: &mut Vec<u8>,
 ) -> Result<()> {
     let mut rest = text;

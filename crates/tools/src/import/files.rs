@@ -131,7 +131,7 @@ impl RedisFiles {
         }
         if let Some(delay) = import.delay {
             let route = Route { source: address, shard: None, target: address, databases: target.databases };
-            let mut scan = RestoreScan::begin(route, (delay, Delay::NONE), import.replay.has_field_ttls)?;
+            let mut scan = RestoreScan::begin(route, delay, Delay::NONE, import.replay.has_field_ttls)?;
             while !scan.step()? {}
         }
         Ok(warning)

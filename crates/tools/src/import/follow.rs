@@ -182,7 +182,7 @@ impl<'a> Follower<'a> {
         }
         let has_caught_up = self.source_before.replace(source).is_some_and(|before| self.done >= before);
         if let (true, Stage::Behind(delay)) = (has_caught_up, &self.stage) {
-            let scan = RestoreScan::begin(self.route, (*delay, Delay::MARGIN), self.replay.has_field_ttls)?;
+            let scan = RestoreScan::begin(self.route, *delay, Delay::MARGIN, self.replay.has_field_ttls)?;
             self.stage = Stage::Restoring(Box::new(scan));
             self.primary.link.set_read_timeout(READ_TIMEOUT_BUSY)?;
         }

@@ -303,11 +303,11 @@ impl Import {
                         }
                         (deadline, _) => deadline.unwrap_or_default(),
                     };
-                    let postponed = self.delay.and_then(|delay| delay.of_value((code, value)));
+                    let postponed = self.delay.and_then(|delay| delay.of_value(code, value));
                     self.replay.has_field_ttls |= postponed.is_some();
                     self.replay.has_ttls |= postponed.is_some() || expire_at.is_some();
-                    let value = postponed.as_deref().and_then(rdb_value).unwrap_or((code, value));
-                    target.restore(db, key, deadline, value, attributes(key))?;
+                    let (code, value) = postponed.as_deref().and_then(rdb_value).unwrap_or((code, value));
+                    target.restore(db, key, deadline, code, value, attributes(key))?;
                 }
                 Record::Part(part) if part.expire_at.is_some_and(|deadline| deadline <= now) => {
                     self.expired += u64::from(part.is_last);

@@ -35,7 +35,8 @@ impl<'a> RestoreScan<'a> {
     /// Starts at the first key.
     pub(super) fn begin(
         route: Route<'a>,
-        (delay, margin): (Delay, Delay),
+        delay: Delay,
+        margin: Delay,
         has_field_ttls: bool,
     ) -> Result<RestoreScan<'a>> {
         let link = Link::connect(route.target)?;
@@ -58,7 +59,7 @@ impl<'a> RestoreScan<'a> {
         has_field_ttls: bool,
     ) -> Result<RestoreScan<'a>> {
         let filter = MarginFilter::new(has_other_keys.then_some(route.source))?;
-        let scan = RestoreScan::begin(route, (Delay::MARGIN, Delay::NONE), has_field_ttls)?;
+        let scan = RestoreScan::begin(route, Delay::MARGIN, Delay::NONE, has_field_ttls)?;
         Ok(RestoreScan { filter: Some(filter), ..scan })
     }
 

@@ -112,8 +112,8 @@ impl Copier<'_> {
                 Ok(Some((Item::Null, _))) => continue,
                 _ => None,
             };
-            let Some(value) = value else { return Err(unexpected(self.source, "DUMP")) };
-            if let Some(why) = lacking_type(value.0, value.1) {
+            let Some((code, value)) = value else { return Err(unexpected(self.source, "DUMP")) };
+            if let Some(why) = lacking_type(code, value) {
                 self.target.refusals.add(&[key], why);
                 continue;
             }
@@ -122,6 +122,7 @@ impl Copier<'_> {
                 db,
                 key,
                 deadline,
+                code,
                 value,
                 attributes.as_ref().map(OwnedAttributes::borrowed),
             )?;

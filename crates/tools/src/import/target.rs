@@ -330,7 +330,8 @@ impl Target {
         db: usize,
         key: &[u8],
         deadline: u64,
-        (code, value): (u8, &[u8]),
+        code: u8,
+        value: &[u8],
         attributes: Option<Attributes<'_>>,
     ) -> Result<()> {
         if db >= self.databases && !self.store_databases.contains_key(&db) {

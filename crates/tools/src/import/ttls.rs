@@ -55,7 +55,7 @@ impl Delay {
     }
 
     /// The payload of an encoded value with the offset added to its field TTLs; `None` if it has none.
-    pub(super) fn of_value(self, (code, value): (u8, &[u8])) -> Option<Vec<u8>> {
+    pub(super) fn of_value(self, code: u8, value: &[u8]) -> Option<Vec<u8>> {
         with_field_deadlines(code, value, |deadline| self.for_fields().postpone(deadline))
     }
 
@@ -71,7 +71,10 @@ impl Delay {
             number.map(|number| delay.postpone(number.unsigned_abs().saturating_mul(unit_ms)) / unit_ms);
         let number = number.map(|number| number.to_string().into_bytes());
         let payload = words.get(3).filter(|_| name.starts_with(b"RESTORE"));
-        let payload = payload.and_then(|payload| self.of_value(rdb_value(payload)?));
+        let payload = payload.and_then(|payload| {
+            let (code, value) = rdb_value(payload)?;
+            self.of_value(code, value)
+        });
         if number.is_none() && payload.is_none() {
             return None;
         }

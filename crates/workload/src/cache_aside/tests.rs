@@ -5,7 +5,7 @@ use crate::operation::handmade::reply;
 
 fn answer(cache: &mut CacheAside, intent: Intent, text: &str) -> Option<Anomaly> {
     cache.pending.insert(0, (intent, Operation::new(Form::Plain, vec![line("GET key")])));
-    let checked = cache.receive((0, Mono(0)), &["OK", text, "OK"].map(reply), &mut CacheFigures::default());
+    let checked = cache.receive(0, Mono(0), &["OK", text, "OK"].map(reply), &mut CacheFigures::default());
     checked.err().map(|violation| violation.anomaly)
 }
 
