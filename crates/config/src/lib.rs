@@ -22,7 +22,6 @@ pub mod redis_only;
 mod relations;
 mod rewrite;
 mod save_points;
-mod secrets;
 mod source;
 mod stores;
 mod table;

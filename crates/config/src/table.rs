@@ -5,6 +5,8 @@
 //! here, plus a field of [`Config`](super::Config) or a getter of [`Directives`](super::Directives);
 //! [`index_of`] makes a misspelt name there a compile-time error.
 
+mod secrets;
+
 use super::value::{Kind, Refusal, Value};
 
 /// Where a directive belongs; the order in which the documentation shows them.

@@ -1,6 +1,6 @@
 //! The directives whose values are secrets: no log, report or error shows them.
 
-use crate::table::{DIRECTIVES, Directive, same};
+use super::{DIRECTIVES, Directive, same};
 use crate::value::Kind;
 
 // The command logs hide the values of CONFIG SET by a list of their own, which must not lack a secret.
