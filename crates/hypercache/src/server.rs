@@ -27,6 +27,7 @@ use control::{Control, StartConfig};
 use data::LoadingPage;
 use durability::Persistence;
 use http_api::{HttpState, NodeBackend, UsersGate};
+use listeners::{Bound, TlsListeners};
 use net::io;
 use net::tls::{Session, Tls};
 use node::{NodeConfig, Shared};
@@ -34,12 +35,13 @@ use process::logging;
 use process::memory_thread::MemoryThread;
 use process::usage::Allocator;
 use sha2::{Digest, Sha256};
+use socket2::Socket;
 use std::error::Error;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
-use stdx::Clock;
+use stdx::{Clock, NodeId};
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{Notify, mpsc, watch};
@@ -53,6 +55,7 @@ const DRAIN_MAX: Duration = Duration::from_secs(2);
 const DRAIN_PERIOD: Duration = Duration::from_millis(2);
 
 type AnyError = Box<dyn Error + Send + Sync>;
+type HttpTask = JoinHandle<std::io::Result<()>>;
 
 /// What would stop [`run`] although `config` is valid, as far as that shows without starting.
 pub(crate) fn check(config: &Config) -> Vec<String> {
@@ -74,52 +77,25 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     let node_id = disk.node_id;
     let bound = listeners::bind(&config)?;
     let _pid_file = files::write_pid(&config);
-    let ports = bound.ports;
-    for (name, port) in [("http-port", ports.http), ("gossip-port", ports.gossip)] {
-        config.directives.port_bound(name, port);
-    }
-    if bound.resp.is_some() {
-        config.directives.port_bound("port", ports.resp);
-    }
-    let http_connections_max = open_files::prepare(&config);
-    let tls = Tls::load(&config, &clock)?;
-    let shutdown = Arc::new(Shutdown::default());
-    let platform = Arc::new(ServerPlatform::new(&config, ports, Arc::clone(&shutdown), allocator)?);
-    platform.set_tls(tls.clone());
-    let node_config = NodeConfig {
-        node: node_id,
-        name: config.node_id.clone(),
-        workers: config.io_threads,
-        wait_for_in_sync: waits_for_commit(&config),
-        forward_timeout: config.forward_timeout,
-        resp_port: ports.resp,
-    };
-    let platform_for_node: Arc<dyn node::Platform> = Arc::<ServerPlatform>::clone(&platform);
-    let hash_key = hash_key(config.cluster_secret.expose());
-    let shared = Shared::new(node_config, clock.clone(), platform_for_node, hash_key);
-    let (wanted, link_requests) = mpsc::unbounded_channel();
-    let settings = io::Settings {
-        threads: config.io_threads,
-        keepalive: Duration::from_secs(config.directives.tcp_keepalive()),
-        backend: config.io_backend,
-    };
-    let addresses = advertise::addresses(&config, ports, &clock)?;
+    let node = Node::new(&config, node_id, &bound, &clock, allocator)?;
+    let Node { shared, platform, .. } = &node;
+
+    // The last map on disk decides whether this directory may be used, before any client is served.
+    let addresses = advertise::addresses(&config, node.ports, &clock)?;
     let last_map = cluster::raft::last_map(&disk.raft_log())?;
     control::refuse_copy(&last_map, disk.node_id, addresses.http)?;
     let users = shared.users();
     shared.follow_settings(&last_map);
-    let persistence = Persistence::with_or_without_log(&config, &shared)?;
+    let persistence = Persistence::with_or_without_log(&config, shared)?;
     durability::miss_no_log(&config, disk.node_id, disk.log_kept.as_deref(), &last_map)?;
     platform.set_persistence(Arc::clone(&persistence));
-    let redis_data = redis_data::Load::prepare(&config, &last_map, &shared)?;
+    let redis_data = redis_data::Load::prepare(&config, &last_map, shared)?;
     platform.set_redis_data(redis_data.clone());
-    let threads = io::start(settings, bound.resp, &shared, wanted)?;
+
+    let (wanted, link_requests) = mpsc::unbounded_channel();
+    let threads = io::start(io_settings(&config), bound.resp, shared, wanted)?;
     platform.set_io(&threads);
-    let http_runtime = Builder::new_multi_thread()
-        .worker_threads(config.io_threads)
-        .thread_name("http")
-        .enable_all()
-        .build()?;
+    let http_runtime = http_runtime(&config)?;
     let progress = Arc::clone(&persistence);
     let page = LoadingPage { runtime: &http_runtime, listener: &bound.http, node_name: &config.node_id };
     let load = || data::load(&persistence, &last_map, node_id);
@@ -129,8 +105,6 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     };
     disk.keep_log(config.appendonly.then_some(&config.appenddirname))?;
 
-    let control_runtime = Builder::new_current_thread().enable_all().build()?;
-    let exit = Arc::new(Notify::new());
     let start = StartConfig {
         config: &config,
         users,
@@ -140,92 +114,23 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
         addresses,
         data: Arc::new(threads.handle()),
         link_requests,
-        exit: Arc::clone(&exit),
+        exit: Arc::clone(&node.exit),
     };
-    let control = control_runtime.block_on(Control::start(start, Arc::clone(&shared)))?;
-    platform.set_facts(Box::new(control.clone()));
-    let fenced = control.clone();
-    persistence.on_failure(Box::new(move |reason| fenced.fence(reason)));
-    let (ended, control_may_end) = watch::channel(false);
-    let control_thread = drive_control(control_runtime, control.clone(), control_may_end)?;
-    let stopping_control = control.clone();
+    let control = ControlPlane::start(start, &node, &persistence)?;
     if let Some(load) = redis_data {
         let progress = Arc::clone(&load);
         let loaded =
             page.during(move || progress.bytes(), || load.run(&config, threads.handle(), &persistence));
         if let Err(error) = loaded {
-            stop_control(&ended, control_thread);
+            control.stop();
             threads.join();
             persistence.stop();
             return Err(error);
         }
     }
 
-    let state = HttpState {
-        backend: Arc::new(
-            NodeBackend::new(Arc::clone(&shared), config.is_witness())
-                .with_json_mark(config.directives.http_json_mark())
-                .with_cors_origins(config.directives.http_cors_origins()),
-        ),
-        admin: Arc::new(control),
-        gate: Arc::new(UsersGate(Arc::clone(&shared))),
-        clock,
-        node_name: config.node_id.clone(),
-        node_id: control::hex::node(node_id),
-        connections_max: http_connections_max,
-        max_body: config.http_max_body,
-        is_local: config.bind.is_loopback(),
-    };
-    let limited = Arc::clone(&shared);
-    let _memory_thread =
-        MemoryThread::start(allocator, !config.disable_thp, move || limited.limits().memory_bytes_max);
-    http_runtime.spawn(look_for_big_keys(Arc::clone(&shared)));
-    if let Some(name) = config.directives.advertised_name() {
-        http_runtime.spawn(advertise::watch(name, addresses.http.ip()));
-    }
-    let (close_http, http_closes) = watch::channel(false);
-    let secured = serve_tls(tls.as_ref(), bound.over_tls, &http_runtime, threads.handle(), &http_closes);
-    for listener in bound.further {
-        let _context = http_runtime.enter();
-        net::accept::spawn(listener, threads.handle(), shared.clock().clone(), http_closes.clone())?;
-    }
-    let http_done = http_runtime.spawn(http_api::serve(bound.http, secured, state, http_closes));
-    announce(&config, ports);
-    // Not only once the cluster is ready: the first of several nodes would block its own start.
-    systemd::notify("READY=1");
-    crate::daemon::report_ready();
-
-    http_runtime.block_on(async {
-        shutdown.wait(&exit, || stopping_control.hand_on_last_copies()).await;
-        tracing::info!("stopping");
-        systemd::notify("STOPPING=1");
-        let finish = async {
-            // Hand over first, so that other nodes execute the clients' commands from now on.
-            stopping_control.hand_over_all().await;
-            close_http.send_replace(true);
-            if tokio::time::timeout(DRAIN_MAX, drain_clients(&threads.handle(), tls.as_deref(), &http_done))
-                .await
-                .is_err()
-            {
-                tracing::info!("disconnecting clients that have not read all their replies");
-            }
-        };
-        shutdown.finish(finish).await;
-        close_http.send_replace(true);
-    });
-    stop_control(&ended, control_thread);
-    match http_runtime.block_on(http_done) {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::error!(%error, "HTTP"),
-        Err(error) => tracing::error!(%error, "HTTP"),
-    }
-    threads.join();
-    persistence.stop();
-    let saved = http_runtime.block_on(data::save_at_shutdown(&persistence, &config, &shutdown));
-    http_runtime.shutdown_timeout(Duration::from_millis(100));
-    saved?;
-    tracing::info!("bye");
-    Ok(ExitCode::SUCCESS)
+    let server = Server { control, http_runtime, threads, persistence, node, config };
+    server.serve(bound.http, bound.over_tls, bound.further, addresses.http.ip())
 }
 
 /// Like [`run`], for the command line: the `warnings` about the configuration and a failure go to the log.
@@ -241,6 +146,206 @@ pub fn run_logged(config: Config, warnings: &[String], allocator: Allocator) -> 
         }
         ExitCode::FAILURE
     })
+}
+
+fn io_settings(config: &Config) -> io::Settings {
+    io::Settings {
+        threads: config.io_threads,
+        keepalive: Duration::from_secs(config.directives.tcp_keepalive()),
+        backend: config.io_backend,
+    }
+}
+
+fn http_runtime(config: &Config) -> std::io::Result<Runtime> {
+    Builder::new_multi_thread().worker_threads(config.io_threads).thread_name("http").enable_all().build()
+}
+
+/// The state that the threads of a node share. It exists before any of them starts.
+struct Node {
+    id: NodeId,
+    shared: Arc<Shared>,
+    platform: Arc<ServerPlatform>,
+    shutdown: Arc<Shutdown>,
+    /// Notified when the node has left its cluster.
+    exit: Arc<Notify>,
+    tls: Option<Arc<Tls>>,
+    ports: Ports,
+    http_connections_max: u32,
+    allocator: Allocator,
+}
+
+impl Node {
+    fn new(
+        config: &Config,
+        id: NodeId,
+        bound: &Bound,
+        clock: &Clock,
+        allocator: Allocator,
+    ) -> Result<Node, AnyError> {
+        let ports = bound.ports;
+        for (name, port) in [("http-port", ports.http), ("gossip-port", ports.gossip)] {
+            config.directives.port_bound(name, port);
+        }
+        if bound.resp.is_some() {
+            config.directives.port_bound("port", ports.resp);
+        }
+        let http_connections_max = open_files::prepare(config);
+        let tls = Tls::load(config, clock)?;
+        let shutdown = Arc::new(Shutdown::default());
+        let platform = Arc::new(ServerPlatform::new(config, ports, Arc::clone(&shutdown), allocator)?);
+        platform.set_tls(tls.clone());
+        let node_config = NodeConfig {
+            node: id,
+            name: config.node_id.clone(),
+            workers: config.io_threads,
+            wait_for_in_sync: waits_for_commit(config),
+            forward_timeout: config.forward_timeout,
+            resp_port: ports.resp,
+        };
+        let platform_for_node: Arc<dyn node::Platform> = Arc::<ServerPlatform>::clone(&platform);
+        let hash_key = hash_key(config.cluster_secret.expose());
+        let shared = Shared::new(node_config, clock.clone(), platform_for_node, hash_key);
+        let exit = Arc::default();
+        Ok(Node { id, shared, platform, shutdown, exit, tls, ports, http_connections_max, allocator })
+    }
+}
+
+/// The control plane and its thread.
+struct ControlPlane {
+    handle: Control,
+    ended: watch::Sender<bool>,
+    thread: std::thread::JoinHandle<()>,
+}
+
+impl ControlPlane {
+    fn start(
+        start: StartConfig<'_>,
+        node: &Node,
+        persistence: &Persistence,
+    ) -> Result<ControlPlane, AnyError> {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let handle = runtime.block_on(Control::start(start, Arc::clone(&node.shared)))?;
+        node.platform.set_facts(Box::new(handle.clone()));
+        let fenced = handle.clone();
+        persistence.on_failure(Box::new(move |reason| fenced.fence(reason)));
+        let (ended, may_end) = watch::channel(false);
+        let thread = drive_control(runtime, handle.clone(), may_end)?;
+        Ok(ControlPlane { handle, ended, thread })
+    }
+
+    fn stop(self) {
+        self.ended.send_replace(true);
+        if self.thread.join().is_err() {
+            tracing::error!("the control thread panicked");
+        }
+    }
+}
+
+/// A node whose data is loaded and whose threads run.
+struct Server {
+    control: ControlPlane,
+    http_runtime: Runtime,
+    threads: io::Threads,
+    persistence: Arc<Persistence>,
+    node: Node,
+    config: Config,
+}
+
+impl Server {
+    /// Serves the remaining ports until the node is asked to stop, then stops all threads.
+    fn serve(
+        self,
+        http: TcpListener,
+        over_tls: TlsListeners,
+        further: Vec<Socket>,
+        advertised: IpAddr,
+    ) -> Result<ExitCode, AnyError> {
+        let Server { http_runtime, threads, node, config, .. } = &self;
+        let shared = &node.shared;
+        let limited = Arc::clone(shared);
+        let _memory_thread = MemoryThread::start(node.allocator, !config.disable_thp, move || {
+            limited.limits().memory_bytes_max
+        });
+        http_runtime.spawn(look_for_big_keys(Arc::clone(shared)));
+        if let Some(name) = config.directives.advertised_name() {
+            http_runtime.spawn(advertise::watch(name, advertised));
+        }
+        let (close_http, http_closes) = watch::channel(false);
+        let secured = serve_tls(node.tls.as_ref(), over_tls, http_runtime, threads.handle(), &http_closes);
+        for listener in further {
+            let _context = http_runtime.enter();
+            net::accept::spawn(listener, threads.handle(), shared.clock().clone(), http_closes.clone())?;
+        }
+        let http_done = http_runtime.spawn(http_api::serve(http, secured, self.http_state(), http_closes));
+        announce(config, node.ports);
+        // Not only once the cluster is ready: the first of several nodes would block its own start.
+        systemd::notify("READY=1");
+        crate::daemon::report_ready();
+
+        http_runtime.block_on(self.drain_at_shutdown(&close_http, &http_done));
+        self.stop(http_done)
+    }
+
+    fn http_state(&self) -> HttpState {
+        let Server { node, config, .. } = self;
+        HttpState {
+            backend: Arc::new(
+                NodeBackend::new(Arc::clone(&node.shared), config.is_witness())
+                    .with_json_mark(config.directives.http_json_mark())
+                    .with_cors_origins(config.directives.http_cors_origins()),
+            ),
+            admin: Arc::new(self.control.handle.clone()),
+            gate: Arc::new(UsersGate(Arc::clone(&node.shared))),
+            clock: node.shared.clock().clone(),
+            node_name: config.node_id.clone(),
+            node_id: control::hex::node(node.id),
+            connections_max: node.http_connections_max,
+            max_body: config.http_max_body,
+            is_local: config.bind.is_loopback(),
+        }
+    }
+
+    /// Waits for the request to stop, then hands the partitions over and answers the last commands.
+    async fn drain_at_shutdown(&self, close_http: &watch::Sender<bool>, http_done: &HttpTask) {
+        let Node { shutdown, exit, tls, .. } = &self.node;
+        let control = &self.control.handle;
+        shutdown.wait(exit, || control.hand_on_last_copies()).await;
+        tracing::info!("stopping");
+        systemd::notify("STOPPING=1");
+        let finish = async {
+            // Hand over first, so that other nodes execute the clients' commands from now on.
+            control.hand_over_all().await;
+            close_http.send_replace(true);
+            if tokio::time::timeout(
+                DRAIN_MAX,
+                drain_clients(&self.threads.handle(), tls.as_deref(), http_done),
+            )
+            .await
+            .is_err()
+            {
+                tracing::info!("disconnecting clients that have not read all their replies");
+            }
+        };
+        shutdown.finish(finish).await;
+        close_http.send_replace(true);
+    }
+
+    fn stop(self, http_done: HttpTask) -> Result<ExitCode, AnyError> {
+        let Server { control, http_runtime, threads, persistence, node, config } = self;
+        control.stop();
+        match http_runtime.block_on(http_done) {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::error!(%error, "HTTP"),
+            Err(error) => tracing::error!(%error, "HTTP"),
+        }
+        threads.join();
+        persistence.stop();
+        let saved = http_runtime.block_on(data::save_at_shutdown(&persistence, &config, &node.shutdown));
+        http_runtime.shutdown_timeout(Duration::from_millis(100));
+        saved?;
+        tracing::info!("bye");
+        Ok(ExitCode::SUCCESS)
+    }
 }
 
 /// Whether replies wait for their writes to commit: on replicas, or on disk.
@@ -274,15 +379,8 @@ fn drive_control(
     })
 }
 
-fn stop_control(ended: &watch::Sender<bool>, thread: std::thread::JoinHandle<()>) {
-    ended.send_replace(true);
-    if thread.join().is_err() {
-        tracing::error!("the control thread panicked");
-    }
-}
-
 /// Drains the clients: serves what they have already sent, until all are gone.
-async fn drain_clients(threads: &io::Handle, tls: Option<&Tls>, http: &JoinHandle<std::io::Result<()>>) {
+async fn drain_clients(threads: &io::Handle, tls: Option<&Tls>, http: &HttpTask) {
     threads.see_off_clients();
     let has_handshakes = || tls.is_some_and(|tls| tls.handshakes() > 0);
     // At least once: a client may have been accepted a moment ago.
@@ -295,7 +393,7 @@ async fn drain_clients(threads: &io::Handle, tls: Option<&Tls>, http: &JoinHandl
 /// Serves the ports for TLS, if there are any. HTTP connections come out of what is returned.
 fn serve_tls(
     tls: Option<&Arc<Tls>>,
-    (resp, https): (Vec<TcpListener>, Option<TcpListener>),
+    TlsListeners { resp, https }: TlsListeners,
     runtime: &Runtime,
     data: io::Handle,
     stop: &watch::Receiver<bool>,

@@ -24,11 +24,16 @@ pub(super) struct Bound {
     /// RESP on the other addresses, the shard port and the Unix socket.
     pub(super) further: Vec<Socket>,
     pub(super) http: TcpListener,
-    /// For RESP and for HTTP.
-    pub(super) over_tls: (Vec<TcpListener>, Option<TcpListener>),
+    pub(super) over_tls: TlsListeners,
     pub(super) gossip: UdpSocket,
     pub(super) ports: Ports,
     _socket_file: Option<RuntimeFile>,
+}
+
+/// The listeners for clients over TLS.
+pub(super) struct TlsListeners {
+    pub(super) resp: Vec<TcpListener>,
+    pub(super) https: Option<TcpListener>,
 }
 
 pub(super) fn bind(config: &Config) -> Result<Bound, AnyError> {
@@ -81,7 +86,7 @@ pub(super) fn bind(config: &Config) -> Result<Bound, AnyError> {
         resp,
         further,
         http,
-        over_tls: (tls, https),
+        over_tls: TlsListeners { resp: tls, https },
         gossip,
         ports,
         _socket_file: unix.map(RuntimeFile),
