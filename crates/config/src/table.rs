@@ -77,7 +77,7 @@ pub struct Directive {
     pub in_file: bool,
     /// The chapter of the documentation.
     pub section: Section,
-    /// What it does, in sentences.
+    /// What it does, in sentences with Markdown code and links. `--help` shows only the first.
     pub doc: &'static str,
 }
 
@@ -138,6 +138,18 @@ impl Directive {
             _ => text,
         };
         self.kind.parse(text, current)
+    }
+
+    /// [`Directive::doc`] without its Markdown, for terminals and comments.
+    pub fn plain_doc(&self) -> String {
+        let mut text = self.doc.replace('`', "");
+        while let Some((before, after)) = text.split_once("](")
+            && let Some((before, label)) = before.rsplit_once('[')
+            && let Some((_target, after)) = after.split_once(')')
+        {
+            text = format!("{before}{label}{after}");
+        }
+        text
     }
 
     /// The environment variable of this directive.
@@ -243,11 +255,12 @@ pub const DIRECTIVES: &[Directive] = &[
          affinity mask and the CPU quota allow; beyond 4, at most one per 128 MB of memory or \
          maxmemory.").redis(),
     Directive::new(Node, "io-backend", Kind::Enum(&["auto", "uring", "epoll", "mio"]), "auto",
-        "How those threads wait for the network: `uring` is io_uring (Linux 6.0 and later, unless a container forbids \
-         it), `epoll` works on every Linux, `mio` on macOS too, `auto` takes the first that works."),
+        "Network event loop of the I/O threads. `uring` is io_uring (Linux 6.0 and later, unless a container \
+         forbids it), `epoll` works on every Linux, and `mio` also on macOS. `auto` picks the first that \
+         works."),
     Directive::new(Node, "databases", Kind::Number { min: 1, max: 256 }, "16",
-        "Number of databases that this node's clients and scripts can select. Keys in higher ones are kept, \
-         replicated and backed up all the same, until FLUSHALL.").redis(),
+        "Number of databases that this node's clients and scripts can select. Keys in higher ones are still \
+         kept, replicated and backed up, until FLUSHALL.").redis(),
     Directive::new(Node, "store", Kind::Secret, "",
         "[Stores](stores.md#in-the-configuration-file) that the node creates when it starts, each as the \
          arguments of STORE CREATE: an array in the file, repeatable as a flag. STORE INFO shows what is in \
@@ -256,8 +269,8 @@ pub const DIRECTIVES: &[Directive] = &[
         "Whether the node runs in the background. The command returns once the node listens, or fails with \
          its error. Without logfile, the rest of the log is lost.").redis(),
     Directive::new(Node, "supervised", Kind::Enum(&["no", "auto", "systemd"]), "no",
-        "With `systemd`, or `auto` under systemd, daemonize has no effect. Readiness is always reported to \
-         NOTIFY_SOCKET, if that is set.").redis(),
+        "Service manager that runs the node. With `systemd`, or `auto` under systemd, daemonize has no \
+         effect. Readiness is always reported to NOTIFY_SOCKET, if that is set.").redis(),
     Directive::new(Node, "pidfile", Kind::Path, "",
         "File that holds the process id while the node runs. Failing to write it is a warning.").redis(),
 
@@ -281,15 +294,15 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Network, "https-port", Kind::Port, "0",
         "TCP port for the HTTP API and the dashboard over TLS. 0 opens none."),
     Directive::new(Network, "tls-cert-file", Kind::Path, "",
-        "Certificate of this node for both of them, in PEM, followed by those that lead to its authority. Changed files are noticed within \
-         ten seconds, and new connections get the new certificate.").redis(),
+        "Certificate chain for tls-port and https-port, in PEM, with this node's certificate first. Changed \
+         files are reloaded within ten seconds, and apply to new connections.").redis(),
     Directive::new(Network, "tls-key-file", Kind::Path, "",
-        "Its private key, in PEM and without a pass phrase.").redis(),
+        "Private key of tls-cert-file, in PEM and without a passphrase.").redis(),
     Directive::new(Network, "tls-ca-cert-file", Kind::Path, "",
-        "Authorities whose certificates clients may show, in PEM.").redis(),
+        "CA certificates that verify client certificates, in PEM.").redis(),
     Directive::new(Network, "tls-auth-clients", Kind::Enum(&["yes", "no", "optional"]), "yes",
-        "Whether a client has to show a certificate of one of those authorities: `yes`, or `no`; `optional` checks the certificates of those \
-         who show one.").redis(),
+        "Whether TLS clients need a certificate signed by tls-ca-cert-file. `optional` verifies one only if \
+         the client sends it.").redis(),
     Directive::new(Network, "advertise-address", Kind::Host, "",
         "Address or host name that other nodes and cluster clients are told to use. Empty means the address of bind or, when \
          that is 0.0.0.0 or ::, the address of the interface with the default route, or of the only interface."),
@@ -308,30 +321,30 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Network, "requirepass", Kind::Secret, "",
         "Password of the default user, for Redis clients (AUTH) and for HTTP (Authorization: Bearer). Empty means none.").live().redis(),
     Directive::new(Network, "user", Kind::Secret, "",
-        "Users that the node begins with, each as `NAME RULE ...` of ACL SETUSER: an array in the file, repeatable as a flag. Not together with \
-         aclfile. CONFIG GET never shows it."),
+        "Initial ACL users, each as `NAME RULE ...` of ACL SETUSER. An array in the file, repeatable as a \
+         flag. Cannot be combined with aclfile. CONFIG GET never shows it."),
     Directive::new(Network, "rename-command", Kind::Secret, "",
         "Commands with [other names](security.md#rename-or-disable-commands), each as `COMMAND NAME`; an \
          empty name disables it. An array in the file, repeatable as a flag. CONFIG GET never shows it."),
     Directive::new(Network, "aclfile", Kind::Path, "",
-        "File of users that the node begins with, in Redis's format; ACL LOAD reads it again and ACL SAVE writes it. What was changed \
-         by ACL SETUSER or DELUSER is kept by the cluster and comes over it.").redis(),
+        "File of initial ACL users, in Redis's format. ACL LOAD reads it again and ACL SAVE writes it. The \
+         cluster stores changes made by ACL SETUSER and DELUSER, and they override the file.").redis(),
     Directive::new(Network, "reset-users", Kind::Bool, "no",
-        "For one start, by who has locked himself out: the users of this node's configuration take the place of all that the cluster has \
-         agreed on by ACL SETUSER, DELUSER and LOAD."),
+        "Replaces the cluster's ACL users with this node's configured ones. Use it for one start if you are \
+         locked out."),
     Directive::new(Network, "acl-pubsub-default", Kind::Enum(&["allchannels", "resetchannels"]), "resetchannels",
-        "Which channels a new user may use before a rule says so.").live().redis(),
+        "Channel permissions that a new user starts with.").live().redis(),
     Directive::new(Network, "acllog-max-len", Kind::Number { min: 0, max: 1_000_000 }, "128",
-        "Most entries of ACL LOG.").live().redis(),
+        "Maximum number of entries of ACL LOG.").live().redis(),
     Directive::new(Network, "protected-mode", Kind::Bool, "yes",
-        "Clients of other machines are refused while the default user has no password, which ACL SETUSER can bring about; not with \
-         allow-insecure-bind, without which such a node does not even start beyond loopback.").live().redis(),
+        "Refuses remote clients while the default user has no password, for example after ACL SETUSER. It \
+         has no effect with allow-insecure-bind, which such a node needs to start beyond loopback.").live().redis(),
     Directive::new(Network, "allow-insecure-bind", Kind::Bool, "no",
-        "Override, by name, of the refusal to listen beyond loopback without requirepass or cluster-secret."),
+        "Allows listening beyond loopback without requirepass or cluster-secret."),
     Directive::new(Network, "unixsocket", Kind::Path, "",
         "Unix socket for Redis clients. Empty opens none.").redis(),
     Directive::new(Network, "unixsocketperm", Kind::Number { min: 0, max: 777 }, "0",
-        "Permissions of that socket in octal digits, such as 770. 0 leaves them to the umask.").redis(),
+        "Permissions of unixsocket in octal, such as 770. 0 leaves them to the umask.").redis(),
     Directive::new(Network, "tcp-backlog", Kind::Number { min: 0, max: I32_MAX }, "511",
         "Connections that may wait to be accepted, per port. The kernel caps it at somaxconn.").redis(),
     Directive::new(Network, "tcp-keepalive", Kind::Number { min: 0, max: I32_MAX }, "300",
@@ -341,20 +354,22 @@ pub const DIRECTIVES: &[Directive] = &[
         "HOST:GOSSIP_PORT of any member of the cluster to join; repeatable, and a DNS name may have several addresses. \
          Empty means that this node creates a cluster, or returns to the one it was in."),
     Directive::new(Cluster, "bootstrap-expect", Kind::Number { min: 0, max: 1_000 }, "0",
-        "How many data nodes start together. Once so many have found each other through `join` and none belongs to a cluster, they \
+        "How many data nodes start together. Once that many have found each other through `join` and none belongs to a cluster, they \
          create one; otherwise they join it. So all nodes can have the same flags. 0 means that only a node without `join` creates one."),
     Directive::new(Cluster, "forget-member-after", Kind::Number { min: 0, max: I32_MAX }, "3600",
-        "A member that has been down for so long is removed, unless it is drained, votes or has the last copy of a partition. It may \
-         join again. 0 means never.").unit("seconds"),
+        "Seconds after which a member that is down is removed. It stays if it is drained, votes or has the \
+         last copy of a partition. A removed member may join again. 0 means never.").unit("seconds"),
     Directive::new(Cluster, "cluster-secret", Kind::Secret, "",
         "Secret that nodes of one cluster share: it encrypts gossip and authenticates links. CONFIG GET never shows it."),
     Directive::new(Cluster, "cluster-secret-also", Kind::Secret, "",
         "A second secret that this node accepts, and uses with nodes that have only that one: for changing cluster-secret node by node."),
     Directive::new(Cluster, "tls-cluster", Kind::Bool, "no",
-        "Whether everything between this node and the others is encrypted, by TLS 1.3 and without certificates. Needs cluster-secret, which \
-         proves who is there. One node with `yes` is enough for its links to all others, so nodes can be switched one by one.").redis(),
+        "Whether traffic between this node and the others is encrypted with TLS 1.3. It needs no \
+         certificates: nodes authenticate with cluster-secret, which is required. A link is encrypted if \
+         either end has `yes`, so nodes can be switched one by one.").redis(),
     Directive::new(Cluster, "partitions", Kind::Number { min: 1, max: 16_384 }, "256",
-        "Number of partitions of the key space, a power of two. Decided when the cluster is created: nodes that join later take its number, whatever they say."),
+        "Number of partitions of the keyspace, a power of two. It is fixed when the cluster is created; \
+         nodes that join ignore their own value."),
     Directive::new(Cluster, "replication-factor", Kind::Number { min: 1, max: 7 }, "2",
         "Copies of every partition, the primary's included. A cluster with fewer nodes keeps as many as it has nodes. The node \
          that creates the cluster decides it; after that only CONFIG SET changes it, always for all nodes.").live(),
@@ -367,16 +382,19 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Cluster, "min-replicas-to-write", Kind::Number { min: 0, max: I32_MAX }, "0",
         "Writes to a partition with fewer good in-sync replicas are refused with `NOREPLICAS`. 0 refuses none.").live().redis(),
     Directive::new(Cluster, "min-replicas-max-lag", Kind::Number { min: 0, max: I32_MAX }, "10",
-        "A replica that has confirmed no write for longer is not a good one. 0 turns min-replicas-to-write off, as in Redis.").unit("seconds").live().redis(),
+        "Seconds without a confirmed write after which a replica no longer counts for min-replicas-to-write. \
+         0 turns that check off, as in Redis.").unit("seconds").live().redis(),
     Directive::new(Cluster, "on-last-copy-lost", Kind::Enum(&["empty", "older-copy", "wait"]), "empty",
-        "What becomes of a partition whose last in-sync copy is lost: it begins `empty`; it goes on with the newest `older-copy` that a node \
-         has kept; or it is not served and has to `wait` until this is changed. The most cautious setting of a living node holds.").live(),
+        "What happens to a partition whose last in-sync copy is lost. `empty` restarts it without keys, \
+         `older-copy` continues from the newest copy that a node has kept, and `wait` leaves it unavailable \
+         until this setting changes. The most cautious setting among live nodes applies.").live(),
     Directive::new(Cluster, "cluster-on-quorum-loss", Kind::Enum(&["stop", "stale-reads"]), "stop",
-        "What a node does that has had no contact with a majority of the voters for two seconds: refuse everything, or answer reads from \
-         whatever copies are left, which may be out of date.").live(),
+        "What a node does after two seconds without a quorum. `stop` refuses all commands on data. \
+         `stale-reads` answers reads from the remaining copies, which may be out of date.").live(),
     Directive::new(Cluster, "redirect", Kind::Enum(&["no", "moved"]), "no",
-        "What a client gets that asks this node for a key of another one: the answer, or `MOVED`, as from a node of a Redis cluster. \
-         `moved` is for cluster clients alone: it saves a hop after every change of the map, and INFO says `cluster_enabled:1`.").live(),
+        "Whether a request for another node's key is forwarded or gets MOVED, as in Redis Cluster. `moved` \
+         is only for cluster clients: it saves a hop after every change of the map, and INFO says \
+         `cluster_enabled:1`.").live(),
     Directive::new(Cluster, "sentinel-master-name", Kind::Name, "mymaster",
         "The name that SENTINEL MASTERS lists, in which redis-py looks for its service. The other SENTINEL \
          commands accept any name.").live(),
@@ -385,8 +403,9 @@ pub const DIRECTIVES: &[Directive] = &[
          scripts, and those that can wake or notify another client. `strict`: all, at the price of a round trip wherever the next key is on \
          another node.").live(),
     Directive::new(Cluster, "link-batch-delay-us", Kind::Number { min: 0, max: 40_000 }, "4000",
-        "Most microseconds for which requests and records for other nodes collect, to save CPU time. They do so only while a thread has many \
-         active clients and load delays the answers of those nodes. Without pipelines, a quarter of it applies. 0 always sends them at once.").live(),
+        "Maximum microseconds for which requests and records for other nodes are batched, to save CPU time. \
+         They are batched only while a thread has many active clients and load delays the replies of those \
+         nodes. Without pipelines, a quarter of it applies. 0 turns batching off.").live(),
     Directive::new(Cluster, "replica-reads", Kind::Bool, "yes",
         "Whether in-sync replicas answer reads, with the same guarantees as primaries. With `no`, this node forwards all reads of other \
          primaries' keys, and its own replicas forward to it.").live(),
@@ -402,15 +421,16 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Timing, "lease-renew-ms", Kind::Number { min: 10, max: MIN_MS }, "250",
         "How often a lease is renewed; at most a third of lease-ms.").unit("milliseconds"),
     Directive::new(Timing, "failover-margin-ms", Kind::Number { min: 1, max: MIN_MS }, "150",
-        "What the leader waits beyond the end of a lease before another node may be primary: covers clock drift.").unit("milliseconds"),
+        "How long the leader waits after a lease has expired before a failover, to cover clock drift.").unit("milliseconds"),
     Directive::new(Timing, "raft-heartbeat-ms", Kind::Number { min: 5, max: MIN_MS }, "50",
-        "How often the Raft leader is heard; less than half of raft-election-min-ms.").unit("milliseconds"),
+        "Interval of the Raft leader's heartbeats; less than half of raft-election-min-ms.").unit("milliseconds"),
     Directive::new(Timing, "raft-election-min-ms", Kind::Number { min: 10, max: MIN_MS }, "150",
-        "Shortest silence of the leader after which a voter stands for election.").unit("milliseconds"),
+        "Minimum time without a heartbeat before a voter starts an election.").unit("milliseconds"),
     Directive::new(Timing, "raft-election-max-ms", Kind::Number { min: 10, max: MIN_MS }, "300",
-        "Longest such silence; voters choose at random between the two. Also the timeout of Raft requests: at least two round trips.").unit("milliseconds"),
+        "Maximum time without a heartbeat before a voter starts an election. Each voter picks a random time \
+         between the two. It is also the timeout of Raft requests, so allow at least two round trips.").unit("milliseconds"),
     Directive::new(Timing, "gossip-interval-ms", Kind::Number { min: 5, max: MIN_MS }, "50",
-        "How often membership news is passed on.").unit("milliseconds"),
+        "How often membership changes are gossiped.").unit("milliseconds"),
     Directive::new(Timing, "gossip-probe-interval-ms", Kind::Number { min: 20, max: MIN_MS }, "200",
         "How often a random member is probed.").unit("milliseconds"),
     Directive::new(Timing, "gossip-probe-timeout-ms", Kind::Number { min: 5, max: MIN_MS }, "70",
@@ -419,25 +439,27 @@ pub const DIRECTIVES: &[Directive] = &[
         "How long a member stays suspect before gossip calls it down; at least gossip-probe-interval-ms.").unit("milliseconds"),
 
     Directive::new(Clients, "maxclients", Kind::Number { min: 1, max: 1_000_000 }, "10000",
-        "Most Redis client connections at one time; fewer if the process may not open so many files (ulimit -n).").live().redis(),
+        "Maximum number of Redis client connections. The limit on open files (ulimit -n) may lower it.").live().redis(),
     Directive::new(Clients, "timeout", Kind::Number { min: 0, max: I32_MAX }, "0",
         "Seconds after which an idle client is disconnected. 0 means never.").unit("seconds").live().redis(),
     Directive::new(Clients, "proto-max-bulk-len", Kind::Bytes { min: MB, max: GB }, "512mb",
         "Largest single argument of a command.").unit("bytes").live().redis(),
     Directive::new(Clients, "client-query-buffer-limit", Kind::Bytes { min: MB, max: 2 * GB }, "1gb",
-        "Most bytes of requests that one client may have waiting in the server, queued ones of a transaction included.").unit("bytes").live().redis(),
+        "Maximum bytes of one client's pending requests, including those queued in MULTI.").unit("bytes").live().redis(),
     Directive::new(Clients, "client-output-buffer-limit", Kind::BufferLimits, "normal 0 0 0 pubsub 32mb 8mb 60",
-        "Per class of client (normal, replica, pubsub): the hard limit of unsent bytes, above which it is disconnected, 0 for none; then \
-         the soft limit, above which it may stay for so many seconds. There are no clients of class replica. Classes that are not named keep their value.").live().redis(),
+        "Limits on a client's unsent replies, by class (normal, replica, pubsub). A client is disconnected \
+         above the hard limit, or after that many seconds above the soft limit; 0 means no limit. No client \
+         has the class replica. Classes that are not named keep their values.").live().redis(),
     Directive::new(Clients, "notify-keyspace-events", Kind::Events, "",
-        "Which keyspace events are published, by Redis's letters; empty: none. CONFIG SET tells all nodes, also those that start later and want none.").live().redis(),
+        "Which keyspace events are published, in Redis's letters. Empty means none. CONFIG SET applies to \
+         all nodes, including those that start later without this setting.").live().redis(),
     Directive::new(Clients, "tracking-table-max-keys", Kind::Number { min: 0, max: I32_MAX }, "1000000",
-        "Most keys that are remembered for clients of this node with CLIENT TRACKING; of one more they are told as if it had changed. 0 means \
-         no limit.").live().redis(),
+        "Maximum number of keys that this node tracks for CLIENT TRACKING. Beyond it, tracked keys are \
+         invalidated as if they had changed. 0 means no limit.").live().redis(),
     Directive::new(Clients, "stream-idmp-duration", Kind::Number { min: 1, max: 86_400 }, "100",
         "How long a new stream remembers an idempotent ID of XADD. XCFGSET changes it for one stream.").unit("seconds").live().redis(),
     Directive::new(Clients, "stream-idmp-maxsize", Kind::Number { min: 1, max: 10_000 }, "100",
-        "Most idempotent IDs that a new stream remembers of one producer. XCFGSET changes it for one stream.").live().redis(),
+        "Maximum number of idempotent IDs that a new stream remembers of one producer. XCFGSET changes it for one stream.").live().redis(),
     Directive::new(Clients, "http-max-body", Kind::Bytes { min: 1024, max: GB }, "64mb",
         "Largest body of an HTTP request.").unit("bytes"),
     Directive::new(Clients, "http-cors-origins", Kind::Name, "",
@@ -448,40 +470,41 @@ pub const DIRECTIVES: &[Directive] = &[
          With `no`, Redis clients can parse them, and HTTP reads them as strings."),
 
     Directive::new(Memory, "maxmemory", Kind::Memory, "0",
-        "Memory that this node may take beyond what it starts with, for data, copies for other nodes and overhead. At the limit keys are \
-         evicted or writes refused, see `maxmemory-policy`. A share such as `75%` is of what its container or service \
-         may use, or of the machine's memory. 0 means no limit.").unit("bytes").live().redis(),
+        "Memory limit of this node for data, replicas and overhead, beyond what it uses at startup. At the \
+         limit it evicts keys or refuses writes, according to `maxmemory-policy`. A percentage such as `75%` \
+         refers to the limit of its container or service, or else to the machine's memory. 0 means no limit.").unit("bytes").live().redis(),
     Directive::new(Memory, "maxmemory-policy", Kind::Enum(POLICIES), "noeviction",
-        "What happens at maxmemory: writes are refused (`noeviction`), or keys go, all of them being candidates or only those with a \
-         time to live (`volatile-`), by the policies of Redis and three more: `s3fifo`, `gdsf` (large and seldom used first) and \
-         `adaptive` (whichever of LRU and S3-FIFO is better at the time).").live().redis(),
+        "Eviction policy at maxmemory. `noeviction` refuses writes, `allkeys-` policies evict any key, and \
+         `volatile-` policies only keys with a TTL. Besides Redis's there are `s3fifo`, `gdsf` (large and \
+         rarely used keys first) and `adaptive` (the better of LRU and S3-FIFO at the time).").live().redis(),
     Directive::new(Memory, "maxmemory-clients", Kind::BytesOrPercent, "0",
         "Budget for memory in transit: requests, replies, records for replicas, transactions. When it is used up, the clients that cause it \
          wait or are disconnected; no key is evicted for it. A percentage is of maxmemory. 0 means 2% of maxmemory (at least 1mb), and up to \
          an eighth more while data leaves that free; without maxmemory, no limit.").unit("bytes").live().redis(),
     Directive::new(Memory, "maxmemory-copy-delay", Kind::Number { min: 0, max: DAY_MS / 1_000 }, "60",
-        "For so long a node that uses more than seven eighths of maxmemory waits for a member that is down before it makes up for the missing \
-         copies: a restart then costs no keys. Until then those partitions have one copy less. 0 never waits.").unit("seconds").live(),
+        "Seconds that a nearly full node waits before it replaces the replicas of a member that is down. It \
+         applies above seven eighths of maxmemory, so that a restart evicts no keys. Until then those \
+         partitions have one copy less. 0 never waits.").unit("seconds").live(),
     Directive::new(Memory, "maxmemory-samples", Kind::Number { min: 1, max: 64 }, "5",
-        "Keys that Redis's eviction samples. Kept for tools: here nothing depends on it.").live().redis(),
+        "Accepted for compatibility with Redis, and has no effect.").live().redis(),
     Directive::new(Memory, "activedefrag", Kind::Bool, "yes",
-        "Whether keys are moved together in the background when the process holds much more memory than it uses, as after most keys of \
-         one size have gone. Without it, maxmemory does not bound resident memory. Redis has `no` as its default.").live().redis(),
+        "Whether fragmented memory is compacted in the background. Without it, maxmemory does not bound \
+         resident memory. Redis defaults to `no`.").live().redis(),
     Directive::new(Memory, "active-defrag-ignore-bytes", Kind::Bytes { min: 1, max: u64::MAX / 2 }, "16mb",
-        "That begins when so much memory can be reclaimed, and the next threshold is passed too. Once resident memory has reached \
-         maxmemory, 3% of that is enough.").unit("bytes").live().redis(),
+        "Minimum reclaimable memory to start defragmentation. active-defrag-threshold-lower must be reached \
+         too. Once resident memory has reached maxmemory, 3% of maxmemory is enough.").unit("bytes").live().redis(),
     Directive::new(Memory, "active-defrag-threshold-lower", Kind::Number { min: 0, max: 1_000 }, "10",
-        "The same as a share of used_memory.").unit("percent").live().redis(),
+        "Minimum reclaimable memory to start defragmentation, in percent of used_memory.").unit("percent").live().redis(),
     Directive::new(Memory, "disable-thp", Kind::Bool, "no",
-        "Whether the node refrains from putting its data into huge pages. They make look-ups among many keys faster, but a command may wait \
-         some milliseconds while one is made. Redis has `yes` as its default, because it forks.").redis(),
+        "Disables transparent huge pages. They speed up lookups among many keys, but a command may wait some \
+         milliseconds while one is assembled. Redis defaults to `yes`, because it forks.").redis(),
 
     Directive::new(Persistence, "appendonly", Kind::Bool, "no",
-        "Whether every write goes to the append-only log, from which a restarted node has its data back.").redis(),
+        "Whether every write goes to the append-only log, from which a node recovers its data at startup.").redis(),
     Directive::new(Persistence, "appendfsync", Kind::Enum(&["always", "everysec", "no"]), "everysec",
-        "When the log is synced to the disk: before a write is acknowledged (all writes that arrive meanwhile share one sync), once a \
-         second, or when the system likes. What a crash of the machine can lose follows from it; a crash of the process loses \
-         only what was written in the last moment, or nothing with `always`.").redis(),
+        "When the log is synced to disk. `always` syncs before a write is acknowledged (concurrent writes \
+         share one sync), `everysec` once a second, and `no` leaves it to the kernel. That decides [what a \
+         crash can lose](persistence.md).").redis(),
     Directive::new(Persistence, "appenddirname", Kind::Name, "appendonlydir",
         "Directory of the log and of its snapshots, within `dir`.").redis(),
     Directive::new(Persistence, "dbfilename", Kind::Path, "dump.rdb",
@@ -493,18 +516,18 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Persistence, "save", Kind::SavePoints, "",
         "When all data is saved to a snapshot: pairs of seconds since the last save and records written \
          since. Without `appendonly`, also at shutdown. Empty means never; SAVE and BGSAVE \
-         work all the same.").live().redis(),
+         still work.").live().redis(),
     Directive::new(Persistence, "auto-aof-rewrite-percentage", Kind::Number { min: 0, max: 1_000_000 }, "100",
         "A snapshot replaces the log once it has grown by this share of the data saved last. 0 means never.").unit("percent").live().redis(),
     Directive::new(Persistence, "auto-aof-rewrite-min-size", Kind::Bytes { min: 0, max: u64::MAX / 2 }, "64mb",
-        "Size below which the log is not replaced by itself.").unit("bytes").live().redis(),
+        "Minimum size of the log before a snapshot replaces it automatically.").unit("bytes").live().redis(),
     Directive::new(Persistence, "rdbcompression", Kind::Bool, "yes",
         "Whether snapshots are compressed (LZ4).").live().redis(),
     Directive::new(Persistence, "save-bytes-per-second", Kind::Bytes { min: MB, max: u64::MAX / 2 }, "256mb",
-        "How fast a background save reads data at most.").unit("bytes per second").live(),
+        "Maximum rate at which a background save reads data.").unit("bytes per second").live(),
 
     Directive::new(Diagnostics, "loglevel", Kind::Enum(&["debug", "verbose", "notice", "warning"]), "notice",
-        "How much is written to the log.").live().redis(),
+        "Verbosity of the log.").live().redis(),
     Directive::new(Diagnostics, "logfile", Kind::Path, "",
         "File that the log is appended to; empty means standard error. Rotation needs no signal.").redis(),
     Directive::new(Diagnostics, "log-format", Kind::Enum(&["text", "json"]), "text",
@@ -512,19 +535,20 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Diagnostics, "slowlog-log-slower-than", Kind::Number { min: -1, max: DAY_MS * 1_000 }, "10000",
         "Commands that take longer are kept in the slow log. 0 keeps all, -1 none.").unit("microseconds").live().redis(),
     Directive::new(Diagnostics, "slowlog-max-len", Kind::Number { min: 0, max: 1_000_000 }, "128",
-        "Most entries in the slow log.").live().redis(),
+        "Maximum number of entries in the slow log.").live().redis(),
     Directive::new(Diagnostics, "commandlog-request-larger-than", Kind::Number { min: -1, max: i64::MAX }, "1048576",
         "Requests of at least this size are kept for COMMANDLOG. -1 keeps none; 16384 or less slows the node.").unit("bytes").live(),
     Directive::new(Diagnostics, "commandlog-large-request-max-len", Kind::Number { min: 0, max: 1_000_000 }, "128",
-        "Most entries in the log of large requests.").live(),
+        "Maximum number of entries in the log of large requests.").live(),
     Directive::new(Diagnostics, "commandlog-reply-larger-than", Kind::Number { min: -1, max: i64::MAX }, "1048576",
         "Commands with a reply of at least this size are kept for COMMANDLOG. -1 keeps none; 16384 or less slows the node.").unit("bytes").live(),
     Directive::new(Diagnostics, "commandlog-large-reply-max-len", Kind::Number { min: 0, max: 1_000_000 }, "128",
-        "Most entries in the log of large replies.").live(),
+        "Maximum number of entries in the log of large replies.").live(),
     Directive::new(Diagnostics, "latency-monitor-threshold", Kind::Number { min: 0, max: DAY_MS }, "0",
         "Events that take at least this long are kept for LATENCY. 0 means none.").unit("milliseconds").live().redis(),
     Directive::new(Diagnostics, "hz", Kind::Number { min: 1, max: 500 }, "10",
-        "Kept for tools: background work such as expiry runs as often as there is some.").live().redis(),
+        "Accepted for compatibility with Redis, and has no effect. Background work such as expiry runs when \
+         it is due.").live().redis(),
     Directive::new(Diagnostics, "enable-debug-command", Kind::Enum(&["no", "local", "yes"]), "no",
-        "Who may send DEBUG: nobody, clients on the same machine, or all.").redis(),
+        "Whether clients may run DEBUG. `local` allows only those on the same machine.").redis(),
 ];

@@ -41,12 +41,12 @@ Examples:
   hypercache witness --join 127.0.0.1:7946 --http-port 8082 --gossip-port 7948 --dir witness
                                                        a vote without data, so that one of the two may fail
   hypercache demo                                      three nodes on this machine, and a tour of what they do
-  hypercache cluster status                            who is in the cluster
-  hypercache top                                       which keys are asked for most
-  hypercache bench --populate                          how fast is it, over 50 connections
-  hypercache import redis://10.0.0.5:6379              everything from a running Redis, and what is written there meanwhile
-  hypercache backup cache.rdb                          the whole cluster in one file, which `restore` loads
-  hypercache check hypercache-data                     is the data on this node's disk sound?
+  hypercache cluster status                            members and their state
+  hypercache top                                       the most requested keys
+  hypercache bench --populate                          throughput and latency over 50 connections
+  hypercache import redis://10.0.0.5:6379              copy a running Redis, then follow its writes
+  hypercache backup cache.rdb                          the whole cluster in one file, which restore loads
+  hypercache check hypercache-data                     check a node's files for damage
   hypercache config show > hypercache.toml             a documented file with every directive
 
 Any Redis client works: redis-cli -p 6379 set greeting hello
@@ -139,7 +139,8 @@ fn server_command() -> Command {
 
 /// The flag of a directive. All may be repeated: the last counts, or all of them for `join`.
 fn flag(directive: &'static Directive) -> Arg {
-    let mut help = directive.doc.split(". ").next().unwrap_or_default().trim_end_matches('.').to_string();
+    let doc = directive.plain_doc();
+    let mut help = doc.split(". ").next().unwrap_or_default().trim_end_matches('.').to_string();
     if !directive.default.is_empty() {
         help += &format!(" [default: {}]", directive.default);
     }
@@ -159,7 +160,7 @@ fn config_command() -> Command {
         .value_parser(clap::builder::NonEmptyStringValueParser::new())
         .help("A TOML file or a redis.conf");
     Command::new("config")
-        .about("Check or convert a configuration file, or show what can be configured")
+        .about("Check or convert a configuration file, or list the directives")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .subcommand(Command::new("check").about("Explain every mistake in a file, with its line").arg(&file))
@@ -180,7 +181,7 @@ fn demo_command() -> Command {
         .action(ArgAction::SetTrue)
         .help("Stop afterwards; exit code 0 if all steps passed");
     Command::new("demo")
-        .about("Start a cluster on this machine, show seven things it does, and keep it running")
+        .about("Start a cluster on this machine, demonstrate it, and keep it running")
         .arg(nodes)
         .arg(once)
 }
@@ -255,7 +256,7 @@ fn stop_with_parent(parent: i32) -> Result<()> {
     }
 }
 
-/// Error replies make a run worthless, so they fail it; the report is printed all the same.
+/// Error replies make a run worthless, so they fail it; the report is still printed.
 fn run_bench(matches: &ArgMatches) -> ExitCode {
     match load::command::run(matches) {
         Ok((report, true)) => print(&report),
@@ -347,6 +348,19 @@ mod tests {
     #[test]
     fn the_command_line_is_consistent() {
         command().debug_assert();
+    }
+
+    #[test]
+    fn no_help_has_markdown() {
+        let mut commands = vec![command()];
+        while let Some(mut command) = commands.pop() {
+            commands.extend(command.get_subcommands().cloned());
+            for line in command.render_long_help().to_string().lines() {
+                let has_markdown = ["`", "](", "**"].iter().any(|mark| line.contains(mark));
+                assert!(!has_markdown, "{}: {line}", command.get_name());
+            }
+        }
+        assert!(server_command().render_long_help().to_string().contains("Commands with other names, each"));
     }
 
     #[test]

@@ -24,26 +24,26 @@ const LINES_MAX: usize = 100;
 const WRITE_BYTES: usize = 1024 * 1024;
 
 const EXAMPLES: &str = "\
-Exit codes: 0 if the directory is sound, 1 if it is damaged, 2 if it cannot be read.
+Exit codes: 0 if the directory is intact, 1 if it is damaged, 2 if it cannot be read.
 
 Examples:
-  hypercache check hypercache-data                            what is there, and is it sound?
-  hypercache check hypercache-data --extract rescued.resp     all that is sound, as commands
-  redis-cli -p 6379 --pipe < rescued.resp                     ... for any node that runs";
+  hypercache check hypercache-data                            list the files and any damage
+  hypercache check hypercache-data --extract rescued.resp     save the intact data as commands
+  redis-cli -p 6379 --pipe < rescued.resp                     load them into a running node";
 
 pub(super) fn command() -> Command {
     let dir = Arg::new("dir")
         .value_name("DIR")
         .required(true)
         .value_parser(PathBufValueParser::new())
-        .help("A node's `dir`, or the directory of the log in it");
+        .help("A node's data directory, or the log directory in it");
     let file = Arg::new("extract")
         .long("extract")
         .value_name("FILE")
         .value_parser(PathBufValueParser::new())
-        .help("Write all that is sound to this new file, as commands that `redis-cli --pipe` loads");
+        .help("Write the intact data to this new file, as commands for redis-cli --pipe");
     Command::new("check")
-        .about("Look a node's log and snapshots over without changing them, and save what is sound")
+        .about("Check a node's log and snapshots without changing them, and extract the intact data")
         .after_help(EXAMPLES)
         .arg(dir)
         .arg(file)

@@ -54,7 +54,7 @@ pub(super) fn command() -> Command {
     let watch = flag("watch", "Show it again every second, until interrupted");
     let undo = flag("undo", "Let the node hold its share of the partitions again");
     let node = Arg::new("node").value_name("NODE").required(true).help("Name of the node");
-    let status = Command::new("status").about("Members, their state, and how data is spread");
+    let status = Command::new("status").about("Show the members, their state and their partitions");
     let drain = Command::new("drain").about(
         "Move all partitions off a node that stays a member and serves clients, and wait until that is done",
     );
@@ -68,12 +68,11 @@ pub(super) fn command() -> Command {
     let if_scaled_down = Arg::new("if-scaled-down").long("if-scaled-down").value_name("FILE").help(
         "For a pre-stop hook: FILE holds the wanted number of nodes. Leave only if the number that ends the node's name is at least that",
     );
-    let force = flag("force", "Do it, instead of saying what it would mean");
-    let recover = Command::new("recover").about(
-        "Go on with the node at --http as the only voter, after a majority of the voters is lost for good",
-    );
+    let force = flag("force", "Recover now; without this flag it is a dry run");
+    let recover = Command::new("recover")
+        .about("Make the node at --http the only voter, after a permanent loss of quorum");
     Command::new("cluster")
-        .about("Look at a running cluster, or take nodes out of it")
+        .about("Inspect a running cluster, or remove nodes from it")
         .after_help(
             "Examples:\n  hypercache cluster status --watch\n  hypercache cluster drain node-2\n  hypercache cluster leave \
              --http 127.0.0.1:8081\n  hypercache cluster forget node-3",

@@ -16,7 +16,7 @@ const NODES_MAX: i64 = 100;
 const DEFAULT_SEED: &str = "127.0.0.1:7946";
 
 const EXAMPLES: &str = "\
-It also takes the flags of `hypercache server`. A link to hypercache that is named multi-node-demo runs this command.
+It also takes the flags of hypercache server. A link to hypercache that is named multi-node-demo runs this command.
 
 Examples:
   hypercache multi-node-demo 1

@@ -32,11 +32,9 @@ pub(super) fn command() -> Command {
         .value_name("WORD")
         .default_value(RANKINGS[0].0)
         .value_parser(RANKINGS.map(|(word, ..)| word))
-        .help(
-            "What to rank them by: their memory by size, that of all keys with one prefix together by prefix",
-        );
+        .help("Rank by request rate, by memory per key (size), or by memory per key prefix");
     Command::new("top")
-        .about("Show the keys of all nodes that clients ask for most, or that take most memory, every second")
+        .about("Show the cluster's most requested or largest keys, every second")
         .args(connection_args())
         .args([count, by])
 }

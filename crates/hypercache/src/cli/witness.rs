@@ -39,7 +39,7 @@ const NAMES: &[&str] = &[
 ];
 
 const EXAMPLES: &str = "\
-A cluster of two nodes cannot tell a dead node from a cut cable. With a witness as the third voter, either node goes on
+A cluster of two nodes cannot tell a dead node from a broken network. With a witness as the third voter, either node serves
 when the other fails. It needs little memory and disk; put it on a third machine.
 
 Examples:

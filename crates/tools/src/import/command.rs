@@ -25,27 +25,24 @@ Examples:
   hypercache import dump.rdb                                    a file that SAVE or BGSAVE has written
   hypercache import rediss://cache.example.com --scan           from a service that allows no replicas, over TLS
   hypercache import redis://127.0.0.1:6379 --scan --flush --to 10.0.0.5:6379
-                                                                the way back to Redis; --flush deletes its old data";
+                                                                migrate back to Redis; --flush deletes its old data";
 
 /// The subcommand.
 pub fn command() -> Command {
     let source = Arg::new("source").value_name("SOURCE").required(true).help(
         "An RDB file, an .aof file or its .manifest, or redis://[USER:PASSWORD@]HOST[:PORT], rediss:// \
-         over TLS [default password: the environment's REDISCLI_AUTH]",
+         over TLS [default password: REDISCLI_AUTH]",
     );
     Command::new("import")
-        .about("Bring the data of a running Redis or Valkey, or of an RDB file, into HyperCache")
+        .about("Import the data of a running Redis or Valkey, or of an RDB file")
         .after_help(EXAMPLES)
         .arg(source)
         .args(node_arguments("to"))
         .args(loading_arguments())
         .arg(flag("cluster", "With --replace: import the whole Redis Cluster, not only the node named"))
         .arg(flag("no-users", "Do not check that HyperCache has the source's ACL users"))
-        .arg(flag("once", "End after the snapshot"))
-        .arg(flag(
-            "scan",
-            "Ask for key after key, without replication; what is written meanwhile may be missed",
-        ))
+        .arg(flag("once", "Exit after the snapshot"))
+        .arg(flag("scan", "Copy with SCAN instead of replication; concurrent writes may be missed"))
 }
 
 pub(crate) fn flag(name: &'static str, help: &'static str) -> Arg {
@@ -58,20 +55,20 @@ pub(crate) fn node_arguments(name: &'static str) -> [Arg; 5] {
         .long(name)
         .value_name("HOST:PORT")
         .default_value("127.0.0.1:6379")
-        .help("Any node of HyperCache; over TLS with rediss:// before it");
+        .help("Any HyperCache node; prefix rediss:// for TLS");
     let password = Arg::new("requirepass")
         .long("requirepass")
         .value_name("PASSWORD")
-        .help("Password there, or USER:PASSWORD [default: the environment's HYPERCACHE_REQUIREPASS or HYPERCACHE_REQUIREPASS_FILE]");
+        .help("Password of that node, or USER:PASSWORD [default: HYPERCACHE_REQUIREPASS or HYPERCACHE_REQUIREPASS_FILE]");
     let file = |name: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name("FILE").value_parser(value_parser!(PathBuf)).help(help)
     };
     [
         address,
         password,
-        file("cacert", "Authorities to trust over TLS [default: those of the system]"),
-        file("cert", "Certificate to show over TLS, to servers that ask for one").requires("key"),
-        file("key", "Its key").requires("cert"),
+        file("cacert", "CA certificates to trust [default: those of the system]"),
+        file("cert", "Client certificate for TLS").requires("key"),
+        file("key", "Private key of --cert").requires("cert"),
     ]
 }
 
@@ -85,8 +82,8 @@ pub(crate) fn loading_arguments() -> [Arg; 3] {
         .help("Connections that load the snapshot");
     [
         connections,
-        flag("flush", "Delete everything that HyperCache holds first").conflicts_with("replace"),
-        flag("replace", "Keep what HyperCache holds, but for keys that the source has as well"),
+        flag("flush", "Delete all data in the target first").conflicts_with("replace"),
+        flag("replace", "Overwrite keys of the same name, and keep the target's others"),
     ]
 }
 

@@ -16,7 +16,7 @@ const THREADS_MAX: u64 = 256;
 const DEFAULT_THETA: f64 = 0.99;
 
 const EXAMPLES: &str = "\
-Latency counts from when a request was sent or, with --rate, from when it fell due: what a stalled server delays is counted as late.
+Latency counts from when a request was sent or, with --rate, from when it was scheduled, which corrects for coordinated omission.
 
 Examples:
   hypercache bench --populate                                  GET of 100,000 keys, 50 connections
@@ -38,7 +38,7 @@ pub fn command() -> clap::Command {
         Arg::new(name).long(name).value_name(value).help(help)
     };
     clap::Command::new("bench")
-        .about("Load a server and measure it: HyperCache, or any that speaks RESP, its HTTP API or memcached's protocol")
+        .about("Benchmark a server over RESP, HyperCache's HTTP API or memcached's protocol")
         .after_help(EXAMPLES)
         .arg(text("host", "HOST", "127.0.0.1", "Server to load"))
         .arg(
@@ -50,7 +50,7 @@ pub fn command() -> clap::Command {
             "PASSWORD",
             "Password of the server [default: HYPERCACHE_REQUIREPASS, or the file HYPERCACHE_REQUIREPASS_FILE]",
         ))
-        .arg(text("protocol", "WORD", "resp", "What to speak").value_parser(["resp", "http", "memcached"]))
+        .arg(text("protocol", "WORD", "resp", "Protocol of the server").value_parser(["resp", "http", "memcached"]))
         .arg(text("command", "WORD", "get", "get, set, mget:N, ping or mixed").value_parser(parse_command))
         .arg(text("read-ratio", "SHARE", "0.8", "Share of reads in mixed").value_parser(parse_share))
         .arg(number("threads", "1", 1, THREADS_MAX, "Threads that generate load"))
@@ -65,7 +65,7 @@ pub fn command() -> clap::Command {
         .arg(number("value-size", "64", 0, VALUE_BYTES_MAX, "Bytes of a value"))
         .arg(optional("ttl", "SECONDS", "Time to live of written keys").value_parser(value_parser!(u64).range(1..)))
         .arg(
-            optional("wait", "REPLICAS", "End every pipeline of requests with WAIT for so many replicas")
+            optional("wait", "REPLICAS", "End every pipeline of requests with WAIT for this many replicas")
                 .value_parser(value_parser!(u64))
                 .conflicts_with("rate"),
         )
@@ -74,15 +74,15 @@ pub fn command() -> clap::Command {
             optional("rate", "N", "Operations per second, sent on time whether or not the server keeps up")
                 .value_parser(parse_rate),
         )
-        .arg(text("warmup", "SECONDS", "1", "Time before anything is counted").value_parser(parse_seconds))
-        .arg(text("duration", "SECONDS", "10", "Time that is counted").value_parser(parse_duration))
+        .arg(text("warmup", "SECONDS", "1", "Warm-up time, which is not measured").value_parser(parse_seconds))
+        .arg(text("duration", "SECONDS", "10", "Time to measure").value_parser(parse_duration))
         .arg(
-            optional("requests", "N", "Number of requests that are counted, instead of a duration")
+            optional("requests", "N", "Number of requests to measure, instead of a duration")
                 .value_parser(value_parser!(u64).range(1..)),
         )
-        .arg(text("seed", "N", "1", "Start of the random choices").value_parser(value_parser!(u64)))
-        .arg(text("io-backend", "WORD", "auto", "What the load threads wait with").value_parser(["auto", "uring", "epoll", "mio"]))
-        .arg(text("output", "WORD", "text", "How the result is printed").value_parser(["text", "json"]))
+        .arg(text("seed", "N", "1", "Random seed").value_parser(value_parser!(u64)))
+        .arg(text("io-backend", "WORD", "auto", "Event loop of the load threads").value_parser(["auto", "uring", "epoll", "mio"]))
+        .arg(text("output", "WORD", "text", "Output format").value_parser(["text", "json"]))
 }
 
 /// Runs what the command line asks for: the report, and whether there were no errors.
