@@ -143,11 +143,11 @@ impl Directives {
         port: "port",
         /// Port for clients over TLS; 0 is none.
         tls_port: "tls-port",
-        /// The port that other nodes are told for `http-port`; 0 is that one.
+        /// The port advertised to other nodes for `http-port`; 0 is that one.
         advertise_http_port: "advertise-http-port",
-        /// The port that other nodes are told for `gossip-port`; 0 is that one.
+        /// The port advertised to other nodes for `gossip-port`; 0 is that one.
         advertise_gossip_port: "advertise-gossip-port",
-        /// The port that cluster clients are told; 0 is the one that the node listens on.
+        /// The port announced to cluster clients; 0 is the one that the node listens on.
         cluster_announce_port: "cluster-announce-port",
         /// Most client connections.
         maxclients: "maxclients",
@@ -306,7 +306,7 @@ impl Directives {
         }
     }
 
-    /// The address that cluster clients are told, if it is not the one for other nodes.
+    /// The address announced to cluster clients, if it is not the one for other nodes.
     pub fn cluster_announce_ip(&self) -> Option<std::net::IpAddr> {
         match self.read().value(const { index_of("cluster-announce-ip") }) {
             Value::Address(address) => *address,
@@ -314,7 +314,7 @@ impl Directives {
         }
     }
 
-    /// The host name that cluster clients are told; empty if they get an address.
+    /// The host name announced to cluster clients; empty if they get an address.
     pub fn announced_hostname(&self) -> String {
         let name = self.read().value(const { index_of("cluster-announce-hostname") }).to_string();
         match name.is_empty() && self.cluster_announce_ip().is_none() {

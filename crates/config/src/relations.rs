@@ -27,7 +27,7 @@ pub(super) fn contradictions(settings: &Settings) -> Vec<Mistake> {
     ports(settings, &mut report);
     tls(settings, &mut report);
     if settings.value(TLS_CLUSTER) == &Value::Bool(true) && settings.secret(SECRET).is_empty() {
-        let text = "tls-cluster needs cluster-secret, by which nodes prove who they are: without it they would encrypt for anybody";
+        let text = "tls-cluster needs cluster-secret, with which nodes authenticate each other";
         report(&[TLS_CLUSTER, SECRET], text.to_owned());
     }
     if !settings.secret(SECRET_ALSO).is_empty() && settings.secret(SECRET).is_empty() {
@@ -165,7 +165,7 @@ fn tls(settings: &Settings, report: Report<'_>) {
     }
     if settings.value(CLIENTS) != &Value::Word("no") && is_missing(AUTHORITIES) {
         let text = format!(
-            "{port_name} needs tls-ca-cert-file, by which certificates of clients are judged; with tls-auth-clients no they \
+            "{port_name} needs tls-ca-cert-file to verify client certificates; with tls-auth-clients no they \
              need none"
         );
         report(&[CLIENTS, port], text);
@@ -190,10 +190,7 @@ fn exposure(settings: &Settings, report: Report<'_>) {
     const FILE: usize = index_of("aclfile");
     let has_file = matches!(settings.value(FILE), Value::Path(path) if !path.as_os_str().is_empty());
     if has_file && !settings.secret(USER).is_empty() {
-        report(
-            &[USER, FILE],
-            "users are described by user and by aclfile: only one of them is possible".to_owned(),
-        );
+        report(&[USER, FILE], "user and aclfile are both set: use only one".to_owned());
     }
     if let Value::Address(Some(address)) = settings.value(ADVERTISE)
         && address.is_unspecified()

@@ -228,15 +228,13 @@ fn contradictions_are_explained_at_the_line_that_causes_them() {
         "tls-port = 6390\ntls-key-file = \"node.key\"",
         &[
             "1:1: tls-port needs tls-cert-file",
-            "1:1: tls-port needs tls-ca-cert-file, by which certificates of clients are judged; with tls-auth-clients no they need \
+            "1:1: tls-port needs tls-ca-cert-file to verify client certificates; with tls-auth-clients no they need \
              none",
         ],
     );
     check(
         "tls-cluster = true",
-        &[
-            "1:1: tls-cluster needs cluster-secret, by which nodes prove who they are: without it they would encrypt for anybody",
-        ],
+        &["1:1: tls-cluster needs cluster-secret, with which nodes authenticate each other"],
     );
     check("lease-ms = 500", &["1:1: 3 x lease-renew-ms (250) must be at most lease-ms (500)"]);
     check(

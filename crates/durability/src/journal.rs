@@ -138,7 +138,7 @@ impl LogJournal {
         shared: &Shared,
         to_sync: &mpsc::Sender<BackgroundSync>,
     ) -> Result<(), WriterError> {
-        let mut told = Position(0);
+        let mut reported = Position(0);
         loop {
             let stopping = self.stopping.load(Ordering::SeqCst);
             if let Some(refused) = self.refused.get() {
@@ -151,9 +151,9 @@ impl LogJournal {
             if let Some(sync) = turn.sync {
                 to_sync.send(sync).map_err(|_| WriterError::SyncerEnded)?;
             }
-            if turn.durable > told {
-                told = turn.durable;
-                shared.journal_is_durable(told.0);
+            if turn.durable > reported {
+                reported = turn.durable;
+                shared.journal_is_durable(reported.0);
             }
             if turn.idle {
                 if stopping {

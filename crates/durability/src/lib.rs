@@ -428,7 +428,7 @@ impl Persistence {
         }
     }
 
-    /// Abandons the save in progress; false if there is none, or if somebody waits for it.
+    /// Abandons the save in progress; false if there is none, or if a client waits for it.
     pub fn cancel_save(&self) -> bool {
         self.running.get().is_some_and(|running| running.saver.cancel())
     }

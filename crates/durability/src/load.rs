@@ -103,12 +103,12 @@ pub(super) fn load(
     is_only_here: OnlyHere<'_>,
 ) -> Result<Loaded, AnyError> {
     if let Some((_, damage)) = plan.refused().iter().find(|(partition, _)| is_only_here(**partition)) {
-        return Err(damage_alone(dir, damage));
+        return Err(last_copy_damaged(dir, damage));
     }
     if let Some(damage) = plan.lost_end()
         && (0..PARTITIONS_MAX).map(PartitionId).any(is_only_here)
     {
-        return Err(damage_alone(dir, damage));
+        return Err(last_copy_damaged(dir, damage));
     }
     let of = u16::try_from(threads.max(1)).unwrap_or(u16::MAX);
     let results = std::thread::scope(|scope| {
@@ -135,7 +135,7 @@ pub(super) fn load(
             if let Some(damage) = &partition.damage
                 && is_only_here(partition.partition.partition)
             {
-                return Err(damage_alone(dir, damage));
+                return Err(last_copy_damaged(dir, damage));
             }
             loaded.settle(shared, partition, &states);
         }
@@ -145,7 +145,7 @@ pub(super) fn load(
 }
 
 /// A node must not start without acknowledged data that no other node has.
-fn damage_alone(dir: &Path, damage: &Damage) -> AnyError {
+fn last_copy_damaged(dir: &Path, damage: &Damage) -> AnyError {
     format!(
         "{}: {damage}. No other node has the partition, so this one does not start. {}",
         dir.display(),

@@ -48,11 +48,11 @@ pub(crate) enum SaveFailure {
     Snapshot(#[from] SnapshotError),
     #[error("partition {0} has been syncing for {PARTITION_TIMEOUT:?}")]
     Syncing(PartitionId),
-    #[error("given up, because the server stops")]
+    #[error("aborted because the server is stopping")]
     Stopping,
     #[error("cancelled")]
     Cancelled,
-    #[error("the disk is nearly full: what is left is for the log")]
+    #[error("the disk is nearly full: the remaining space is reserved for the log")]
     DiskFull,
 }
 
@@ -165,7 +165,7 @@ impl Saver {
         Ok(())
     }
 
-    /// Abandons the save in progress; false if there is none, or if somebody waits for it.
+    /// Abandons the save in progress; false if there is none, or if a client waits for it.
     pub(crate) fn cancel(&self) -> bool {
         let mut desk = self.desk.lock();
         desk.cancelled = desk.requested && desk.tell.is_none();
@@ -328,7 +328,7 @@ impl Saver {
             self.save_partition(partition, writer, log, &mut pace)?;
             self.partitions_done.fetch_add(1, Ordering::Relaxed);
         }
-        self.may_go_on()
+        self.check_can_continue()
     }
 
     /// A save that fills the disk would take the log down with it.
@@ -355,7 +355,7 @@ impl Saver {
     ) -> Result<(), SaveFailure> {
         let mut began = self.now();
         loop {
-            self.may_go_on()?;
+            self.check_can_continue()?;
             match self.shared.begin_copy(partition) {
                 Ok(copy) => {
                     if self.write_copy(partition, copy, writer, log, pace)? {
@@ -389,7 +389,7 @@ impl Saver {
                 .encode();
         writer.begin_partition(partition, &state)?;
         while !copy.is_complete() {
-            self.may_go_on()?;
+            self.check_can_continue()?;
             // One string is one piece however long it is, and no key is to be evicted for that.
             self.shared.set_apart(true);
             let step = write_pieces(&mut copy, writer, |last| log.before_mark(partition, last));
@@ -405,8 +405,8 @@ impl Saver {
         Ok(writer.end_partition().map(|()| true)?)
     }
 
-    /// Whether a save may go on, or why not.
-    fn may_go_on(&self) -> Result<(), SaveFailure> {
+    /// Whether a save may continue, or why not.
+    fn check_can_continue(&self) -> Result<(), SaveFailure> {
         if self.desk.lock().stopping {
             return Err(SaveFailure::Stopping);
         }

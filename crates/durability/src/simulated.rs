@@ -15,7 +15,7 @@ pub struct SimulatedLog {
     shared: Arc<Shared>,
     flusher: Flusher,
     /// The position up to which durability was reported to the node.
-    told: u64,
+    reported: u64,
 }
 
 impl SimulatedLog {
@@ -39,16 +39,16 @@ impl SimulatedLog {
         };
         let log = plan.begin(&loaded.lost, options).map_err(|error| error.to_string())?;
         shared.set_journal(Arc::new(LogJournal::new(log.appender, SyncPolicy::Always)));
-        Ok((SimulatedLog { shared: Arc::clone(shared), flusher: log.flusher, told: 0 }, loaded.whole))
+        Ok((SimulatedLog { shared: Arc::clone(shared), flusher: log.flusher, reported: 0 }, loaded.whole))
     }
 
     /// One round of the writer thread: makes everything appended durable, and notifies the node.
     pub fn turn(&mut self) -> Result<(), AnyError> {
         let now = self.shared.clock().mono();
         let turn = self.flusher.turn(SyncPolicy::Always, now).map_err(|failure| failure.to_string())?;
-        if turn.durable.0 > self.told {
-            self.told = turn.durable.0;
-            self.shared.journal_is_durable(self.told);
+        if turn.durable.0 > self.reported {
+            self.reported = turn.durable.0;
+            self.shared.journal_is_durable(self.reported);
         }
         Ok(())
     }

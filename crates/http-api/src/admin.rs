@@ -38,7 +38,7 @@ pub trait Admin: Send + Sync + 'static {
     fn nodes_json(&self) -> String;
     /// Whether to send clients here: this node is in the cluster and every partition has a primary.
     fn is_ready(&self) -> bool;
-    /// Whether this node knows a quorum.
+    /// Whether this node has a quorum.
     fn is_healthy(&self) -> bool;
     /// Why this node serves no more until it is restarted.
     fn failure(&self) -> Option<&str>;
@@ -48,7 +48,7 @@ pub trait Admin: Send + Sync + 'static {
     fn leave(&self) -> Pending<'_, Result<(), String>>;
     /// Moves all partitions off a member, given by name or hexadecimal id; `undo` gives it its share again.
     fn drain<'a>(&'a self, node: &'a str, undo: bool) -> Pending<'a, Result<(), String>>;
-    /// Removes a member that is gone for good, by name or hexadecimal id.
+    /// Removes a permanently lost member, by name or hexadecimal id.
     fn forget<'a>(&'a self, node: &'a str) -> Pending<'a, Result<(), String>>;
     /// Like [`Admin::forget`], with a choice for the older copies of its data; returns the consequences.
     fn forget_with<'a>(&'a self, node: &'a str, choice: OlderCopies) -> Pending<'a, Result<String, String>> {

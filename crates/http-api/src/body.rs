@@ -47,7 +47,7 @@ pub(crate) async fn read(
 
 /// Drains a refused request. Many clients read the response only after sending everything, and sending to a
 /// closed connection makes their system drop the response. Returns false if not all of it was read.
-pub(crate) async fn hear_out(request: &mut Request<Incoming>) -> bool {
+pub(crate) async fn drain(request: &mut Request<Incoming>) -> bool {
     // A client that waits for `100 Continue` has sent no body yet, and is refused at once.
     let waits = request.headers().contains_key(EXPECT);
     let body = request.body_mut();

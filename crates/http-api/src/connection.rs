@@ -92,7 +92,7 @@ impl Activity {
     }
 
     /// Waits for [`Activity::leave`].
-    pub(super) async fn told_to_leave(&self) {
+    pub(super) async fn close_requested(&self) {
         self.leaves.notified().await;
     }
 
@@ -167,7 +167,7 @@ impl Drop for Busy {
     }
 }
 
-/// What requests come over.
+/// The transport of requests.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin + AsRawFd + 'static {}
 
 impl Stream for TcpStream {}
@@ -224,7 +224,7 @@ async fn run(server: &Arc<Server>, stream: impl Stream, activity: &Arc<Activity>
                 warn!(client = %activity.peer, "closing an HTTP connection that does not read its response, to free memory for others");
                 return Ok(());
             }
-            () = activity.told_to_leave() => {
+            () = activity.close_requested() => {
                 if activity.is_idle() {
                     return Ok(());
                 }

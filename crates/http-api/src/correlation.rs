@@ -26,7 +26,7 @@ impl Source {
     /// The client's id if it is fit to be echoed and logged, else a new one of 16 hex digits.
     pub(crate) fn id_of(&self, headers: &HeaderMap) -> HeaderValue {
         match headers.get(&HEADER) {
-            Some(given) if is_fit(given.as_bytes()) => given.clone(),
+            Some(given) if is_valid(given.as_bytes()) => given.clone(),
             _ => self.make(),
         }
     }
@@ -39,7 +39,7 @@ impl Source {
 }
 
 /// Printable ASCII, not empty, not long: nothing that could disturb a log.
-fn is_fit(id: &[u8]) -> bool {
+fn is_valid(id: &[u8]) -> bool {
     (1..=LEN_MAX).contains(&id.len()) && id.iter().all(|byte| (0x20..0x7f).contains(byte))
 }
 

@@ -1,6 +1,6 @@
 //! `GET /api/filter/stats`: the filters of this node, and what comparing digests of partitions has spared.
 //!
-//! `stats` keeps the first HyperCache's field names: `size`, `capacity`, `load_factor`, `memory_usage`. Here
+//! `stats` has the fields: `size`, `capacity`, `load_factor`, `memory_usage`. Here
 //! they total all filter keys: no filter fronts the store ([why](../../../docs/design/0010-digests.md)).
 
 use super::Server;

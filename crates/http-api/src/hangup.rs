@@ -71,7 +71,7 @@ impl Drop for Hangups {
     }
 }
 
-/// Wakes those who wait, until it is stopped.
+/// Wakes the waiting requests, until it is stopped.
 fn run(mut selector: Poll, waiting: &Waiting) {
     let mut events = Events::with_capacity(EVENTS_MAX);
     while !events.iter().any(|event| event.token() == STOP) {

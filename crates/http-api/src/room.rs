@@ -25,9 +25,9 @@ impl Room {
             return None;
         }
         let granted = Arc::new(Notify::new());
-        let told = Arc::clone(&granted);
+        let notify = Arc::clone(&granted);
         let reservation =
-            server.backend.reserve(COPIES * length as u64, Box::new(move || told.notify_one()))?;
+            server.backend.reserve(COPIES * length as u64, Box::new(move || notify.notify_one()))?;
         Some(Room::Reserved { reservation: Arc::new(reservation), granted })
     }
 

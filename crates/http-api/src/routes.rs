@@ -282,7 +282,7 @@ pub(crate) static ROUTES: &[Route] = &[
         operations: &[Operation::new(
             READS,
             "health",
-            "Whether this node knows a quorum",
+            "Whether this node has a quorum",
             Run::Probe(admin::health),
             || node::probe("healthy"),
         )],
@@ -421,7 +421,7 @@ pub(crate) static ROUTES: &[Route] = &[
         operations: &[Operation::new(
             &["POST"],
             "forget",
-            "Remove a member that is gone for good",
+            "Remove a permanently lost member",
             Run::Call(|call| Box::pin(admin::forget(call))),
             node::done,
         )
@@ -516,7 +516,7 @@ const fn commands(id: &'static str, summary: &'static str) -> Operation {
 }
 
 const fn in_path(id: &'static str) -> Operation {
-    let summary = "Run the command whose words are the segments of the path, or subscribe";
+    let summary = "Run the command whose arguments are the segments of the path, or subscribe";
     Operation::new(&["GET", "POST", "PUT"], id, summary, UPSTASH, openapi::upstash::reply_or_events)
         .body(openapi::upstash::argument_body)
 }

@@ -44,7 +44,7 @@ pub(crate) async fn handle(
                 Err(mut failure) => {
                     explain(&correlation, &failure);
                     if let Some(request) = request.as_mut().filter(|_| !failure.closes) {
-                        failure.closes = !body::hear_out(request).await;
+                        failure.closes = !body::drain(request).await;
                     }
                     if is_upstash {
                         upstash::failure_response(server, failure)

@@ -69,7 +69,7 @@ impl Session {
     }
 
     /// Passes the memory reserved for the request's body on with the next commands. A handler that kept it
-    /// could wait for ever, since the node reserves in the same queue.
+    /// could wait forever, since the node reserves in the same queue.
     pub(crate) fn take_over(&mut self, room: Option<Room>) {
         self.reservation = room.and_then(Room::into_reservation);
     }

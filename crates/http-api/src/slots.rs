@@ -49,9 +49,9 @@ impl Slots {
         timeout(LEAVING_MAX, Arc::clone(&self.free).acquire_owned()).await.ok()?.ok()
     }
 
-    /// Waits until all have left; false if that takes longer than `patience`.
-    pub(super) async fn all_left(&self, patience: Duration) -> bool {
-        timeout(patience, self.free.acquire_many(self.max)).await.is_ok()
+    /// Waits until all have left; false if that takes longer than `wait_max`.
+    pub(super) async fn all_left(&self, wait_max: Duration) -> bool {
+        timeout(wait_max, self.free.acquire_many(self.max)).await.is_ok()
     }
 }
 
@@ -94,14 +94,14 @@ mod tests {
             held.push(runtime.block_on(slots.wait()).expect("a free slot"));
         }
         assert!(slots.admit(&next));
-        runtime.block_on(idle.told_to_leave());
+        runtime.block_on(idle.close_requested());
         held.pop();
         held.push(runtime.block_on(slots.wait()).expect("the slot of the idle one"));
         let second = next.begin();
         assert!(!slots.admit(&last), "all are busy");
         drop(request);
         assert!(slots.admit(&last));
-        runtime.block_on(busy.told_to_leave());
+        runtime.block_on(busy.close_requested());
         drop(second);
     }
 }

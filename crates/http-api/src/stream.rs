@@ -89,7 +89,7 @@ async fn feed(
     let mut stop = server.stop.clone();
     let mut ticks = interval(STATUS_PERIOD);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut told: Option<Arc<Snapshot>> = None;
+    let mut sent: Option<Arc<Snapshot>> = None;
     let mut next = Bytes::from(event("log", &server.admin.recent_events_json()));
     while matches!(timeout(STALL_MAX, sender.send(next)).await, Ok(Ok(()))) {
         next = tokio::select! {
@@ -105,8 +105,8 @@ async fn feed(
                     break;
                 }
                 let snapshot = server.snapshots.get(&server.clock, || take(&server));
-                let text = tell(told.as_deref(), &snapshot);
-                told = Some(snapshot);
+                let text = events_since(sent.as_deref(), &snapshot);
+                sent = Some(snapshot);
                 text
             }
         };
@@ -121,7 +121,7 @@ fn take(server: &Server) -> Snapshot {
 }
 
 /// The events for a client whose last snapshot was `before`.
-fn tell(before: Option<&Snapshot>, now: &Snapshot) -> Bytes {
+fn events_since(before: Option<&Snapshot>, now: &Snapshot) -> Bytes {
     if before.is_some_and(|before| before.ring == now.ring) {
         return now.status.clone();
     }
@@ -149,8 +149,8 @@ mod tests {
         assert!(Arc::ptr_eq(&first, &snapshots.get(&clock, || take("[2]"))));
         clock.advance(SNAPSHOT_AGE_MAX);
         let second = snapshots.get(&clock, || take("[2]"));
-        assert_eq!(tell(None, &first), "sevent: ring\ndata: [1]\n\n");
-        assert_eq!(tell(Some(&first), &second), "sevent: ring\ndata: [2]\n\n");
-        assert_eq!(tell(Some(&second), &second), "s");
+        assert_eq!(events_since(None, &first), "sevent: ring\ndata: [1]\n\n");
+        assert_eq!(events_since(Some(&first), &second), "sevent: ring\ndata: [2]\n\n");
+        assert_eq!(events_since(Some(&second), &second), "s");
     }
 }

@@ -48,7 +48,7 @@ impl Ttl {
         }
         let name = shown(name);
         let Some(unit_ms) = unit_ms(&name) else {
-            if is_vague(&name) {
+            if is_ambiguous(&name) {
                 self.ignore(name);
             }
             return;
@@ -136,7 +136,7 @@ pub(crate) fn is_name(name: &str) -> bool {
 /// Whether [`Ttl::offer`] uses or reports a name.
 pub(crate) fn is_about_ttl(name: &str) -> bool {
     let name = shown(name);
-    unit_ms(&name).is_some() || is_vague(&name)
+    unit_ms(&name).is_some() || is_ambiguous(&name)
 }
 
 fn letters(name: &str) -> String {
@@ -152,7 +152,7 @@ fn unit_ms(name: &str) -> Option<u64> {
 }
 
 /// Whether a name looks like a TTL whose unit, or whether it is a duration at all, would be a guess.
-fn is_vague(name: &str) -> bool {
+fn is_ambiguous(name: &str) -> bool {
     match letters(name).as_str() {
         "ex" | "px" | "exp" | "exat" | "pxat" | "maxage" | "timeout" | "timetolive" | "lifetime" => true,
         other => other.starts_with("ttl") || other.ends_with("ttl") || other.contains("expir"),

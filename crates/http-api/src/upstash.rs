@@ -139,7 +139,7 @@ async fn transaction_if(
             return Ok(refusal(format, &error));
         }
         let reply = session.exec(commands.len()).await?;
-        // A null array says that a watched key has changed. The conditions may hold all the same.
+        // A null array says that a watched key has changed. The conditions may still hold.
         if !reply.starts_with(b"*-1") {
             return answer(session, format, Kind::Transaction, &reply);
         }

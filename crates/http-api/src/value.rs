@@ -33,7 +33,7 @@ pub const TTL_SECONDS_MAX: u64 = 10 * 31_557_600;
 pub(crate) struct Store {
     /// The bytes to store.
     pub(crate) value: Vec<u8>,
-    /// Milliseconds to live, at least 1; `None`: for ever.
+    /// Milliseconds to live, at least 1; `None`: forever.
     pub(crate) ttl_ms: Option<u64>,
     /// The seconds of its stale window.
     pub(crate) stale: Option<Vec<u8>>,

@@ -1,4 +1,4 @@
-//! The process around the node: directives, secrets and facts about memory and processor time.
+//! The process around the node: directives, secrets and its use of memory and CPU time.
 
 use crate::lazy_free::LazyFreeThread;
 use crate::server::redis_data;
@@ -27,7 +27,7 @@ use store::Garbage;
 
 pub use process::usage::{Allocator, processor_time, resident_bytes};
 
-/// Facts that the control plane adds to INFO, and its opinion of members.
+/// What the control plane adds to INFO, and its view of members.
 pub trait ClusterFacts: Send + Sync {
     /// Raft and gossip fields of INFO.
     fn complete_info(&self, info: &mut InfoData);
@@ -85,14 +85,14 @@ pub struct ServerPlatform {
     /// Path of the binary.
     executable: String,
     shutdown: Arc<Shutdown>,
-    facts: OnceLock<Box<dyn ClusterFacts>>,
+    control: OnceLock<Box<dyn ClusterFacts>>,
     io: OnceLock<(Backend, io::Handle)>,
     persistence: OnceLock<Arc<Persistence>>,
     redis_data: OnceLock<Option<Arc<redis_data::Load>>>,
     tls: OnceLock<Option<Arc<Tls>>>,
     allocator: Allocator,
     memory_peak: AtomicU64,
-    /// The allocator slot of the thread whose memory is not counted, or [`NOBODY`]. Every write reads it.
+    /// The allocator slot of the thread whose memory is not counted, or [`NO_THREAD`]. Every write reads it.
     apart: AtomicUsize,
     /// What that thread held when this began, in bytes.
     apart_before: AtomicI64,
@@ -102,7 +102,7 @@ pub struct ServerPlatform {
 }
 
 /// In `apart`: the memory of every thread is counted.
-const NOBODY: usize = usize::MAX;
+const NO_THREAD: usize = usize::MAX;
 
 impl ServerPlatform {
     /// The platform of a process that listens on `ports`; clients ask for its end at `shutdown`.
@@ -140,13 +140,13 @@ impl ServerPlatform {
             ),
             executable: std::env::current_exe().map(|path| path.display().to_string()).unwrap_or_default(),
             shutdown,
-            facts: OnceLock::new(),
+            control: OnceLock::new(),
             io: OnceLock::new(),
             persistence: OnceLock::new(),
             redis_data: OnceLock::new(),
             tls: OnceLock::new(),
             memory_peak: AtomicU64::new(0),
-            apart: AtomicUsize::new(NOBODY),
+            apart: AtomicUsize::new(NO_THREAD),
             apart_before: AtomicI64::new(0),
             memory_at_start: allocator.used_bytes(),
             discarded: LazyFreeThread::start(allocator),
@@ -155,9 +155,9 @@ impl ServerPlatform {
     }
 
     /// Sets what the control plane knows, once it runs.
-    pub fn set_facts(&self, facts: Box<dyn ClusterFacts>) {
-        if self.facts.set(facts).is_err() {
-            tracing::error!("the facts of the cluster were set twice");
+    pub fn set_facts(&self, control: Box<dyn ClusterFacts>) {
+        if self.control.set(control).is_err() {
+            tracing::error!("the control plane was set twice");
         }
     }
 
@@ -317,8 +317,8 @@ impl Platform for ServerPlatform {
     }
 
     fn propose(&self, command: MapCommand, answer: ProposalAnswer) {
-        match self.facts.get() {
-            Some(facts) => facts.propose(command, answer),
+        match self.control.get() {
+            Some(control) => control.propose(command, answer),
             None => answer(ProposalOutcome::Failed("this node is starting".to_owned())),
         }
     }
@@ -382,7 +382,7 @@ impl Platform for ServerPlatform {
     fn memory_used(&self) -> Option<u64> {
         let held = self.allocator.used_bytes();
         let apart = match self.apart.load(Ordering::Acquire) {
-            NOBODY => 0,
+            NO_THREAD => 0,
             place => {
                 let grown = self.allocator.used_bytes_of(place) - self.apart_before.load(Ordering::Relaxed);
                 u64::try_from(grown).unwrap_or(0)
@@ -395,7 +395,7 @@ impl Platform for ServerPlatform {
         let place = (self.allocator.own_place)();
         // The shared slot also counts other threads.
         if !is_apart || place == stdx::allocator::SHARED_PLACE {
-            return self.apart.store(NOBODY, Ordering::Release);
+            return self.apart.store(NO_THREAD, Ordering::Release);
         }
         self.apart_before.store(self.allocator.used_bytes_of(place), Ordering::Relaxed);
         self.apart.store(place, Ordering::Release);
@@ -430,8 +430,8 @@ impl Platform for ServerPlatform {
         info.replication.replid.clone_from(&self.run_id);
         info.hypercache.http_port = self.ports.http;
         info.hypercache.gossip_port = self.ports.gossip;
-        if let Some(facts) = self.facts.get() {
-            facts.complete_info(info);
+        if let Some(control) = self.control.get() {
+            control.complete_info(info);
         }
         if let Some(persistence) = self.persistence.get() {
             persistence.complete_info(&mut info.persistence);
@@ -442,7 +442,7 @@ impl Platform for ServerPlatform {
     }
 
     fn health(&self, node: NodeId) -> NodeHealth {
-        self.facts.get().map_or(NodeHealth::Up, |facts| facts.health(node))
+        self.control.get().map_or(NodeHealth::Up, |control| control.health(node))
     }
 
     fn save(&self, ended: Option<Ended>) -> Result<(), SaveError> {

@@ -266,7 +266,7 @@ impl Server {
         let _memory_thread = MemoryThread::start(node.allocator, !config.disable_thp, move || {
             limited.limits().memory_bytes_max
         });
-        http_runtime.spawn(look_for_big_keys(Arc::clone(shared)));
+        http_runtime.spawn(scan_for_big_keys(Arc::clone(shared)));
         if let Some(name) = config.directives.advertised_name() {
             http_runtime.spawn(advertise::watch(name, advertised));
         }
@@ -422,7 +422,7 @@ fn serve_tls(
 }
 
 /// Finds out for BIGKEYS what takes memory, a little at a time.
-async fn look_for_big_keys(shared: Arc<Shared>) {
+async fn scan_for_big_keys(shared: Arc<Shared>) {
     loop {
         tokio::time::sleep(shared.look_for_big_keys()).await;
     }

@@ -30,14 +30,14 @@ enum Stage {
 pub struct Shutdown {
     stage: watch::Sender<Stage>,
     /// Clients that sent SHUTDOWN. They get a reply only if it is aborted.
-    askers: Mutex<Vec<Ended>>,
+    callers: Mutex<Vec<Ended>>,
     /// The options of the last SHUTDOWN, unless it was aborted.
     mode: Mutex<Option<ShutdownMode>>,
 }
 
 impl Default for Shutdown {
     fn default() -> Shutdown {
-        Shutdown { stage: watch::Sender::new(Stage::None), askers: Mutex::default(), mode: Mutex::default() }
+        Shutdown { stage: watch::Sender::new(Stage::None), callers: Mutex::default(), mode: Mutex::default() }
     }
 }
 
@@ -51,17 +51,17 @@ impl Shutdown {
     }
 
     /// Requests shutdown: `now`, or once other nodes have this one's last copies.
-    pub fn ask(&self, now: bool, asker: Option<Ended>) {
-        self.askers.lock().extend(asker);
+    pub fn ask(&self, now: bool, caller: Option<Ended>) {
+        self.callers.lock().extend(caller);
         self.advance(if now { Stage::Now } else { Stage::Soon });
         if *self.stage.borrow() == Stage::Now {
-            self.answer_askers("");
+            self.answer_callers("");
         }
     }
 
     /// Requests shutdown after the save that has just begun; see [`Shutdown::saved`].
-    pub fn ask_after_save(&self, asker: Option<Ended>) {
-        self.askers.lock().extend(asker);
+    pub fn ask_after_save(&self, caller: Option<Ended>) {
+        self.callers.lock().extend(caller);
         self.advance(Stage::AfterSave);
     }
 
@@ -87,7 +87,7 @@ impl Shutdown {
         });
         if is_aborted {
             *self.mode.lock() = None;
-            self.answer_askers(ABORTED);
+            self.answer_callers(ABORTED);
         }
         is_aborted
     }
@@ -103,8 +103,8 @@ impl Shutdown {
         let mut stages = self.stage.subscribe();
         loop {
             tokio::select! {
-                _ = terminate.recv() => self.told_by("SIGTERM"),
-                _ = interrupt.recv() => self.told_by("SIGINT"),
+                _ = terminate.recv() => self.on_signal("SIGTERM"),
+                _ = interrupt.recv() => self.on_signal("SIGINT"),
                 _ = stages.wait_for(|stage| *stage >= Stage::Soon) => tracing::info!("SHUTDOWN"),
                 () = left.notified() => return tracing::info!("left the cluster"),
             }
@@ -136,16 +136,16 @@ impl Shutdown {
         }
     }
 
-    fn told_by(&self, signal: &str) {
+    fn on_signal(&self, signal: &str) {
         tracing::info!("{signal}");
         self.advance(Stage::Soon);
     }
 
     /// Sends `text` as an error to the clients that sent SHUTDOWN. If it is empty they get no reply: as in
     /// Redis, the closed connection is the answer.
-    fn answer_askers(&self, text: &str) {
-        let askers = std::mem::take(&mut *self.askers.lock());
-        askers.into_iter().for_each(|asker| asker(Err(text.to_owned())));
+    fn answer_callers(&self, text: &str) {
+        let callers = std::mem::take(&mut *self.callers.lock());
+        callers.into_iter().for_each(|caller| caller(Err(text.to_owned())));
     }
 
     /// Makes the shutdown irrevocable; false if it was aborted.
@@ -158,7 +158,7 @@ impl Shutdown {
             is_asked_for
         });
         if is_final {
-            self.answer_askers("");
+            self.answer_callers("");
         }
         is_final
     }
@@ -184,10 +184,10 @@ mod tests {
     type Told = Arc<Mutex<Vec<Result<(), String>>>>;
 
     /// A client that waits, and the replies it gets.
-    fn asker() -> (Option<Ended>, Told) {
-        let told = Arc::new(Mutex::new(Vec::new()));
-        let heard = Arc::clone(&told);
-        (Some(Box::new(move |outcome| heard.lock().push(outcome))), told)
+    fn caller() -> (Option<Ended>, Told) {
+        let outcomes = Arc::new(Mutex::new(Vec::new()));
+        let recorded = Arc::clone(&outcomes);
+        (Some(Box::new(move |outcome| recorded.lock().push(outcome))), outcomes)
     }
 
     #[tokio::test]
@@ -201,34 +201,34 @@ mod tests {
             };
             own.wait(&Notify::new(), prepared).await;
         });
-        assert!(!shutdown.abort(), "nobody has asked for it");
+        assert!(!shutdown.abort(), "no shutdown was requested");
         for round in 1..3 {
-            let (asker, told) = asker();
-            shutdown.ask(false, asker);
+            let (caller, outcomes) = caller();
+            shutdown.ask(false, caller);
             while waits.load(Ordering::Relaxed) < round {
                 yield_now().await;
             }
             assert!(shutdown.abort());
-            assert_eq!(*told.lock(), [Err(ABORTED.to_owned())]);
+            assert_eq!(*outcomes.lock(), [Err(ABORTED.to_owned())]);
             yield_now().await;
             assert!(!ends.is_finished());
         }
-        let (asker, told) = asker();
-        shutdown.ask(true, asker);
+        let (caller, outcomes) = caller();
+        shutdown.ask(true, caller);
         ends.await.expect("it ends");
         assert!(!shutdown.abort(), "too late");
-        assert_eq!(*told.lock(), [Err(String::new())], "the end of its connection is the answer");
+        assert_eq!(*outcomes.lock(), [Err(String::new())], "the end of its connection is the answer");
     }
 
     #[test]
     fn a_failed_save_cancels_shutdown_unless_forced() {
         let shutdown = Shutdown::default();
-        let (first, told) = asker();
+        let (first, outcomes) = caller();
         shutdown.ask_after_save(first);
         shutdown.saved(false, true);
-        assert_eq!(*told.lock(), [Err(ABORTED.to_owned())]);
+        assert_eq!(*outcomes.lock(), [Err(ABORTED.to_owned())]);
         shutdown.saved(false, false);
-        assert_eq!(*shutdown.stage.borrow(), Stage::None, "nobody waits for that save");
+        assert_eq!(*shutdown.stage.borrow(), Stage::None, "no client waits for that save");
         shutdown.ask_after_save(None);
         shutdown.saved(false, false);
         assert_eq!(*shutdown.stage.borrow(), Stage::Soon);

@@ -27,7 +27,7 @@ fn the_receiving_node_and_the_primary_log_the_id() {
                 let is_primary = response.contains(&format!("\"primary\":\"{}\"", node.name));
                 let wait = Wait::begin();
                 while node.log().contains(&id) != (is_primary || node.name == entry.name) {
-                    assert!(wait.goes_on(), "{id} at {}: {response}", node.name);
+                    assert!(wait.has_time_left(), "{id} at {}: {response}", node.name);
                 }
             }
         }

@@ -25,7 +25,7 @@ impl Node {
         let child = command.env("TMPDIR", dir.path()).spawn().expect("the binary runs");
         let (node, wait) = (Node { child, ports, _dir: dir }, Wait::begin());
         while !node.get("/readyz").is_ok_and(|response| response.starts_with("HTTP/1.1 200")) {
-            assert!(wait.goes_on(), "{:?}", node.get("/readyz"));
+            assert!(wait.has_time_left(), "{:?}", node.get("/readyz"));
         }
         node
     }

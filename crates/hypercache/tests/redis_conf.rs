@@ -80,7 +80,7 @@ fn a_daemon_starts_from_a_redis_conf() {
         daemon.signal(Signal::TERM).expect("the pidfile names it");
         let wait = Wait::begin();
         while file("pid").exists() || file("sock").exists() {
-            assert!(wait.goes_on(), "its files are not removed");
+            assert!(wait.has_time_left(), "its files are not removed");
         }
         assert_eq!(std::fs::read(file("dump.rdb")).expect("there"), RDB);
     }
@@ -104,7 +104,7 @@ fn a_node_leaves_the_socket_and_pidfile_of_another_alone() {
     let wait = Wait::begin();
     // The socket is removed after the pidfile.
     while file("a.sock").exists() {
-        assert!(wait.goes_on(), "the first node does not stop");
+        assert!(wait.has_time_left(), "the first node does not stop");
     }
     std::fs::remove_file(&first.0).expect("removed");
     assert!(second.0.exists());

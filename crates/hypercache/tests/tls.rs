@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use support::{Wait, free_ports, program, wait};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_MAX: Duration = Duration::from_secs(20);
 const NEW_KEY: &str = "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
 
 /// Ways to wait for clients. io_uring is taken where there is one.
@@ -48,7 +48,7 @@ impl Server {
         let server = Server { child: command.spawn().expect("the binary runs"), dir, resp, https };
         let begun = Wait::begin();
         while server.ask(server.resp, true, b"SET begun yes\r\n", 5).is_none_or(|reply| reply != b"+OK\r\n") {
-            assert!(begun.goes_on(), "it does not begin to serve");
+            assert!(begun.has_time_left(), "it does not begin to serve");
         }
         server
     }
@@ -75,7 +75,7 @@ impl Server {
         let name = ServerName::try_from("localhost").expect("a name");
         let session = ClientConnection::new(Arc::new(config), name).expect("a client");
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()?;
-        stream.set_read_timeout(Some(PATIENCE)).expect("a plain socket");
+        stream.set_read_timeout(Some(WAIT_MAX)).expect("a plain socket");
         Some(StreamOwned::new(session, stream))
     }
 
@@ -171,7 +171,7 @@ fn a_new_certificate_is_noticed() {
     certify(server.dir.path(), "node");
     let changed = Wait::begin();
     while certificate().expect("a connection") == old {
-        assert!(changed.goes_on(), "the old certificate is still in use");
+        assert!(changed.has_time_left(), "the old certificate is still in use");
     }
     old_client.read_exact(&mut [0; 7]).expect("connections stay as they are");
     old_client.sock.set_nonblocking(true).expect("a socket");
@@ -212,8 +212,8 @@ fn import_uses_tls_to_source_and_target() {
         let identity = ["--cert", "client.crt", "--key", "client.key"];
         program().current_dir(&source.dir).args(words).args(identity).output().expect("the binary runs")
     };
-    let told = String::from_utf8_lossy(&import("ca.crt").stderr).into_owned();
-    assert!(told.contains("invalid peer certificate"), "{told}");
+    let stderr = String::from_utf8_lossy(&import("ca.crt").stderr).into_owned();
+    assert!(stderr.contains("invalid peer certificate"), "{stderr}");
     let output = import("both.crt");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert_eq!(target.ask(target.resp, false, b"GET moved\r\n", 10), Some(b"$4\r\nover\r\n".to_vec()));
@@ -302,7 +302,7 @@ fn a_client_that_does_not_read_is_disconnected_and_blocks_no_other() {
         };
         let cut_off = Wait::begin();
         while clients() > 1 {
-            assert!(cut_off.goes_on(), "{kind}: it is still there");
+            assert!(cut_off.has_time_left(), "{kind}: it is still there");
         }
         let mut rest = Vec::new();
         assert!(client.read_to_end(&mut rest).is_err(), "{kind}: {} bytes and a proper end", rest.len());

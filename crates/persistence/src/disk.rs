@@ -92,7 +92,7 @@ pub(crate) fn read_small(disk: &dyn Disk, name: &str, bytes_max: u64) -> io::Res
     };
     let length = file.length()?;
     if length > bytes_max {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "larger than it can be"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "larger than the format allows"));
     }
     let mut bytes = vec![0; usize::try_from(length).unwrap_or_default()];
     file.read_exact_at(0, &mut bytes)?;

@@ -105,8 +105,8 @@ impl fmt::Display for SnapshotError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             SnapshotError::Failed(failure) => failure.fmt(f),
-            SnapshotError::Io(error) => write!(f, "the snapshot was given up: {error}"),
-            SnapshotError::Mark(error) => write!(f, "the snapshot was given up: {error}"),
+            SnapshotError::Io(error) => write!(f, "the snapshot was aborted: {error}"),
+            SnapshotError::Mark(error) => write!(f, "the snapshot was aborted: {error}"),
             SnapshotError::NotDurable(position) => write!(f, "the log is not durable up to {}", position.0),
             SnapshotError::Uncovered(partition) => write!(f, "partition {partition} is not in the snapshot"),
             SnapshotError::Misuse(what) => f.write_str(what),

@@ -142,11 +142,11 @@ impl Header {
     pub(crate) fn decode(seed: Seed, bytes: &[u8]) -> Option<Header> {
         let (header, _) = bytes.split_first_chunk::<FRAME_HEADER_BYTES>()?;
         let (sum, covered) = header.split_first_chunk()?;
-        (seed.sum(covered) == u32::from_le_bytes(*sum)).then(|| Header::glance(header))?
+        (seed.sum(covered) == u32::from_le_bytes(*sum)).then(|| Header::peek_unverified(header))?
     }
 
     /// Parses the header at the front of `bytes` without verifying its checksum: only a guess.
-    pub(crate) fn glance(bytes: &[u8]) -> Option<Header> {
+    pub(crate) fn peek_unverified(bytes: &[u8]) -> Option<Header> {
         let (header, _) = bytes.split_first_chunk::<FRAME_HEADER_BYTES>()?;
         let mut fields = Fields(header);
         fields.u32()?;

@@ -64,7 +64,7 @@ impl Manifest {
             let entry = Entry { number: number.parse().ok()?, first_segment: first_segment.parse().ok()? };
             manifest.snapshots.push(entry);
         }
-        // Written anew it must be the same: that includes the checksum, and that nothing follows.
+        // Encoded again, it must be the same: that includes the checksum, and that nothing follows.
         (manifest.encode() == bytes).then_some(manifest)
     }
 

@@ -122,10 +122,10 @@ impl FrameReader {
     }
 
     /// The unverified header and payload at `offset`, if they are already in memory.
-    pub(crate) fn glance(&self, offset: u64) -> Option<(Header, &[u8])> {
+    pub(crate) fn peek_unverified(&self, offset: u64) -> Option<(Header, &[u8])> {
         let skip = usize::try_from(offset.checked_sub(self.window_at)?).ok()?;
         let window = self.window.get(skip..)?;
-        let header = Header::glance(window)?;
+        let header = Header::peek_unverified(window)?;
         let payload = window.get(FRAME_HEADER_BYTES..usize::try_from(header.frame_bytes()).ok()?)?;
         Some((header, payload))
     }
@@ -166,7 +166,7 @@ impl FrameReader {
         if !inside {
             let wanted = length.max(BLOCK_BYTES).min(self.end - offset);
             let wanted = usize::try_from(wanted).map_err(io::Error::other)?;
-            // What one giant frame needed is not held for ever.
+            // What one giant frame needed is not held forever.
             self.window.resize(wanted, 0);
             self.window.shrink_to(wanted.max(BLOCK_BYTES as usize));
             self.file.read_exact_at(offset, &mut self.window)?;

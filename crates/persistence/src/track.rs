@@ -51,7 +51,7 @@ impl Track {
                 | Kind::Amendment,
                 hold,
             ) => hold,
-            _ => return Err("a frame that has no place in a log"),
+            _ => return Err("a frame of a kind that is invalid in a log"),
         };
         match (kind, self.last) {
             (Kind::Emptied | Kind::CopyBegun, _) | (_, None) => {}

@@ -1,4 +1,4 @@
-//! Files of each version of the formats, kept for ever: every later version has to read them. How they were
+//! Files of each version of the formats, kept forever: every later version has to read them. How they were
 //! written is below; they are never written again, a new format gets new files beside them.
 
 mod common;

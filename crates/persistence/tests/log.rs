@@ -64,7 +64,7 @@ fn each_policy_syncs_on_its_schedule() {
             if let Some(sync) = turn.sync {
                 let durable = log.appender.durable();
                 let synced = sync.run().expect("a disk that works");
-                assert_eq!(log.appender.durable(), durable, "nobody has said so yet");
+                assert_eq!(log.appender.durable(), durable, "the sync is not reported yet");
                 log.flusher.synced(synced).expect("a disk that works");
                 assert_eq!(log.appender.durable(), turn.written);
             }

@@ -104,8 +104,8 @@ fn a_damaged_header_loses_all_partitions_that_are_not_reset_after_it() {
     log.appender.emptied(partition(2), seq(4, 9), b"").expect("anything may be begun");
     log.flusher.close().expect("a disk that works");
     let plan = plan(&damaged);
-    assert!(plan.refused().is_empty(), "the one was noted as dropped, the other began anew");
-    assert_eq!(plan.damage().len(), 1, "but the damage is told");
+    assert!(plan.refused().is_empty(), "the one was noted as dropped, the other was reset");
+    assert_eq!(plan.damage().len(), 1, "but the damage is reported");
     assert_eq!(plan.partitions().map(|found| found.partition.0).collect::<Vec<_>>(), [2]);
 }
 

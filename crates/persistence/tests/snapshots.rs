@@ -127,7 +127,7 @@ fn a_snapshot_that_would_lose_something_is_refused() {
     );
     log.appender.emptied(partition(2), seq(2, 0), b"state").expect("anything may be begun");
     flush(&mut log);
-    log.snapshots.commit(&mut writer).expect("the other has begun anew since");
+    log.snapshots.commit(&mut writer).expect("the other was reset since");
     assert!(matches!(log.snapshots.commit(&mut writer), Err(SnapshotError::Misuse(_))));
     let model = recover(&disk).0;
     let mut writer = log.snapshots.begin().expect("a disk that works");

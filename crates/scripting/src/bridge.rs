@@ -97,7 +97,7 @@ impl Line {
         self.host.take().map(|host| Lent { line: self, host })
     }
 
-    /// Asks the host whether the script may go on. Without a host it is killed.
+    /// Asks the host whether the script may continue. Without a host it is killed.
     pub(crate) fn tick(&self) -> Tick {
         self.host().map_or(Tick::Kill, |mut host| host.get().tick())
     }

@@ -36,7 +36,7 @@ impl Settings {
     }
 }
 
-/// Lua for one thread. Interpreters are made when first needed, and anew after a script that has left one
+/// Lua for one thread. Interpreters are made when first needed, and again after a script that has left one
 /// with too little memory to go on.
 pub struct Engine {
     settings: Settings,

@@ -24,7 +24,7 @@ impl Level {
 /// The host's answer to the periodic check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Tick {
-    /// The script may go on.
+    /// The script may continue.
     Continue,
     /// The script ends now, as with [`Tick::Kill`], because it has run for too long.
     TimeOut,

@@ -53,7 +53,7 @@
 //! - `cjson`, `cmsgpack`, `struct` and `bit` are written here, with Redis's results and error texts.
 //!
 //! A misbehaving script costs its caller an error and harms no other client: instructions are counted and the
-//! host is asked at intervals whether to go on, Lua's allocator and our own buffers have a memory limit,
+//! host is asked at intervals whether to continue, Lua's allocator and our own buffers have a memory limit,
 //! nesting of every kind has a named maximum, and bytecode is never loaded.
 //!
 //! Differences from redis-server: `next` called by name finds a read-only table empty; `cjson` settings last

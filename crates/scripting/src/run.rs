@@ -87,7 +87,7 @@ fn kill(lua: &Lua, reason: &[u8]) -> Result<Error> {
     Ok(Error::external(Raise::Kill))
 }
 
-/// Asks the host whether the script may go on; also from within a callback that takes long.
+/// Asks the host whether the script may continue; also from within a callback that takes long.
 pub(crate) fn pause(lua: &Lua) -> Result<()> {
     let tick =
         if bridge::line(lua).is_killed.get() { Tick::Kill } else { bridge::ask(lua, |host| host.tick())? };

@@ -12,7 +12,7 @@ const KEYS: u64 = 10_000_000;
 const VALUE_BYTES: u64 = 100;
 /// Restarts of each server, and how long one may take.
 const RESTARTS: usize = 3;
-const PATIENCE: Duration = Duration::from_secs(300);
+const WAIT_MAX: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(50);
 const LIMIT: f64 = 2.0;
 
@@ -60,7 +60,7 @@ fn keys_per_second(
         let asked = Instant::now();
         sleep(POLL);
         while persistence_figure(server.address, "aof_rewrite_in_progress")? != 0 {
-            if asked.elapsed() > PATIENCE {
+            if asked.elapsed() > WAIT_MAX {
                 return Err(format!("{} does not end its rewrite", target.name).into());
             }
             sleep(POLL);
@@ -68,7 +68,7 @@ fn keys_per_second(
     }
     let mut seconds = Vec::new();
     for _ in 0..RESTARTS {
-        let took = server.restart(target.name, PATIENCE)?;
+        let took = server.restart(target.name, WAIT_MAX)?;
         server.expect_keys(keys, target.name)?;
         println!("  {:<12} {processors:<4} restart in {:.2} s", target.name, took.as_secs_f64());
         seconds.push(took.as_secs_f64());

@@ -93,12 +93,12 @@ pub(super) fn run(settings: &Settings, servers: &Servers, report: &mut Report) -
         }
     }
     for (index, pipeline) in PIPELINES.iter().enumerate() {
-        judge(&contenders, index, pipeline, report);
+        check_limits(&contenders, index, pipeline, report);
     }
     Ok(())
 }
 
-fn judge(contenders: &[Contender], index: usize, pipeline: &str, report: &mut Report) {
+fn check_limits(contenders: &[Contender], index: usize, pipeline: &str, report: &mut Report) {
     for contender in contenders {
         report.note(format!(
             "SET, pipeline {pipeline}, {:<24} {:>9.0} op/s {:>6.2} us CPU",

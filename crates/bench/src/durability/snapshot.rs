@@ -19,7 +19,7 @@ const PERIOD: Duration = Duration::from_secs(10);
 /// A save begins once the load has run for this share of a period, so that its start is in the result.
 const DELAY_DIVISOR: u32 = 10;
 const POLL: Duration = Duration::from_millis(20);
-const PATIENCE: Duration = Duration::from_secs(600);
+const WAIT_MAX: Duration = Duration::from_secs(600);
 const MEMORY_LIMIT: f64 = 5.0;
 const MIB: f64 = 1024.0 * 1024.0;
 
@@ -90,7 +90,7 @@ impl Writes<'_> {
             during.p999_ms = during.p999_ms.max(phase.p999_ms);
             during.max_ms = during.max_ms.max(phase.max_ms);
             during.peak_bytes = during.peak_bytes.max(phase.peak_bytes);
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > WAIT_MAX {
                 return Err(format!("{} does not end its save", target.name).into());
             }
         }

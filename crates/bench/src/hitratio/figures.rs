@@ -7,18 +7,18 @@ const OBJECTS_MIN: u64 = 100;
 /// Points below the better of LRU and S3-FIFO that the adaptive policy may be.
 const TOLERANCE: f64 = 0.5;
 
-/// The policy that is judged on every row.
-pub(super) const JUDGED: &str = "allkeys-adaptive";
+/// The policy that is checked on every row.
+pub(super) const CHECKED_POLICY: &str = "allkeys-adaptive";
 /// The policy for caches that are limited by the bytes of their values.
 pub(super) const BY_BYTES: &str = "allkeys-gdsf";
 
 /// Explicit hit-ratio targets: trace, unit, share, policy, percent.
 const ASKED: [(&str, Unit, f64, &str, f64); 6] = [
-    ("oltp", Unit::Objects, 0.01, JUDGED, 46.0),
-    ("scarab_recs", Unit::Objects, 0.01, JUDGED, 42.3),
-    ("orm_busy", Unit::Objects, 0.001, JUDGED, 49.5),
-    ("corda", Unit::Objects, 0.001, JUDGED, 33.0),
-    ("lirs_loop", Unit::Objects, 0.1, JUDGED, 8.5),
+    ("oltp", Unit::Objects, 0.01, CHECKED_POLICY, 46.0),
+    ("scarab_recs", Unit::Objects, 0.01, CHECKED_POLICY, 42.3),
+    ("orm_busy", Unit::Objects, 0.001, CHECKED_POLICY, 49.5),
+    ("corda", Unit::Objects, 0.001, CHECKED_POLICY, 33.0),
+    ("lirs_loop", Unit::Objects, 0.1, CHECKED_POLICY, 8.5),
     ("cdn_adaptsize", Unit::Bytes, 0.1, BY_BYTES, 37.0),
 ];
 
@@ -53,7 +53,7 @@ impl Row {
     }
 
     /// Whether the general rule holds for it: never much below the better of LRU and S3-FIFO.
-    pub(super) fn is_judged(&self) -> bool {
+    pub(super) fn has_general_limit(&self) -> bool {
         self.unit == Unit::Objects && self.size >= OBJECTS_MIN
     }
 
@@ -62,7 +62,7 @@ impl Row {
         let mut limits: Vec<(f64, &str)> =
             self.asked().filter(|(asked, _)| *asked == policy).map(|(_, limit)| (limit, "asked")).collect();
         if let (true, Some(lru), Some(s3fifo)) =
-            (self.is_judged() && policy == JUDGED, self.figure("LRU"), self.figure("S3FIFO"))
+            (self.has_general_limit() && policy == CHECKED_POLICY, self.figure("LRU"), self.figure("S3FIFO"))
         {
             limits.push((lru.max(s3fifo) - TOLERANCE, "better of LRU and S3-FIFO"));
         }
@@ -108,7 +108,9 @@ pub(super) fn rows(figures: &str) -> Vec<Row> {
             row.figures.insert(algorithm.to_owned(), ratio * 100.0);
         }
     }
-    rows.retain(|row| row.figure("LRU").is_some() && (row.is_judged() || row.asked().next().is_some()));
+    rows.retain(|row| {
+        row.figure("LRU").is_some() && (row.has_general_limit() || row.asked().next().is_some())
+    });
     rows
 }
 
@@ -130,7 +132,7 @@ mod tests {
         );
         let labels: Vec<String> = rows.iter().map(Row::label).collect();
         assert_eq!(labels, ["oltp 1%", "orm_busy 0.1%", "cdn_adaptsize 10% of bytes"]);
-        let limits: Vec<f64> = rows[0].limits(JUDGED).iter().map(|limit| limit.0).collect();
+        let limits: Vec<f64> = rows[0].limits(CHECKED_POLICY).iter().map(|limit| limit.0).collect();
         assert_eq!(limits.len(), 2);
         assert!((limits[0] - 46.0).abs() < 1e-9 && (limits[1] - 45.969).abs() < 1e-9);
         assert_eq!(rows[2].limits(BY_BYTES), [(37.0, "asked")]);

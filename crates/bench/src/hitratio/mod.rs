@@ -18,7 +18,7 @@ mod table;
 
 use crate::trace;
 use contender::Contender;
-use figures::{BY_BYTES, JUDGED, Row, Unit};
+use figures::{BY_BYTES, CHECKED_POLICY, Row, Unit};
 use harness::Result;
 use harness::servers::Target;
 use std::path::PathBuf;
@@ -30,9 +30,9 @@ const USAGE: &str = "\
 usage: compare hitratio [--short] [--trace NAME...] [--share SHARE...] [--policy NAME...] [--binary PATH]
 
 A share is of a trace's keys, such as 0.01. A policy is a value of maxmemory-policy, with redis: before it for that of Redis. Without --policy all rows are measured with
-those that are judged, and some with the others.";
+those that are checked, and some with the others.";
 
-/// Policies measured on short traces besides those that are judged.
+/// Policies measured on short traces besides those that are checked.
 const OTHERS: [&str; 4] = ["allkeys-lru", "allkeys-s3fifo", "redis:allkeys-lru", "redis:allkeys-lfu"];
 /// Traces of few enough requests for that.
 const COMPARED: [&str; 7] =
@@ -89,7 +89,7 @@ impl Settings {
     /// The columns of the table.
     fn columns(&self) -> Vec<&str> {
         if self.policies.is_empty() {
-            return [JUDGED, BY_BYTES].into_iter().chain(OTHERS).collect();
+            return [CHECKED_POLICY, BY_BYTES].into_iter().chain(OTHERS).collect();
         }
         self.policies.iter().map(String::as_str).collect()
     }
@@ -101,7 +101,7 @@ impl Settings {
         }
         match policy {
             BY_BYTES => row.unit == Unit::Bytes,
-            JUDGED => row.unit == Unit::Objects,
+            CHECKED_POLICY => row.unit == Unit::Objects,
             _ => row.unit == Unit::Objects && COMPARED.contains(&row.trace.as_str()),
         }
     }
@@ -117,7 +117,7 @@ pub(crate) fn main(arguments: &[String]) -> ExitCode {
     crate::cli::run("hitratio", USAGE, arguments, Settings::parse, measure_all)
 }
 
-/// Measures the rows asked for, trace by trace; whether everything that was judged holds.
+/// Measures the rows asked for, trace by trace; whether everything that was checked holds.
 fn measure_all(settings: &Settings) -> Result<bool> {
     let Ok(figures) = std::fs::read_to_string(settings.traces_dir.join("FIGURES.csv")) else {
         println!("skipped: there are no traces at {}", settings.traces_dir.display());
@@ -160,7 +160,7 @@ fn measure_all(settings: &Settings) -> Result<bool> {
         measured.push(Measured { row, found });
     }
     println!("\n{}\n", table::markdown(&columns, &measured));
-    let report = table::judge(&columns, &measured, settings.is_whole());
+    let report = table::check_limits(&columns, &measured, settings.is_whole());
     for line in report.rows() {
         println!("{line}");
     }

@@ -1,10 +1,10 @@
 //! The table of a run, and its verdicts.
 
-use super::figures::{JUDGED, Row};
+use super::figures::{CHECKED_POLICY, Row};
 use super::replay::Found;
 use harness::report::Report;
 
-/// Mean reduction of misses against exact LRU that is aimed at, in percent, over all rows that are judged.
+/// Mean reduction of misses against exact LRU that is aimed at, in percent, over all rows that are checked.
 const REDUCTION_AIM: f64 = 6.5;
 
 /// One row with what was measured, in the order of the policies.
@@ -35,7 +35,7 @@ pub(super) fn cell(found: &Found) -> String {
 }
 
 /// Checks all rows against their targets. The mean over all rows is checked only if `is_whole`.
-pub(super) fn judge(policies: &[&str], measured: &[Measured], is_whole: bool) -> Report {
+pub(super) fn check_limits(policies: &[&str], measured: &[Measured], is_whole: bool) -> Report {
     let mut report = Report::default();
     let mut reductions = Vec::new();
     for Measured { row, found } in measured {
@@ -44,7 +44,9 @@ pub(super) fn judge(policies: &[&str], measured: &[Measured], is_whole: bool) ->
             for (limit, why) in row.limits(policy) {
                 report.at_least(&format!("{}, {policy}, {why}", row.label()), found.hit_ratio, limit, "%");
             }
-            if let (true, true, Some(lru)) = (*policy == JUDGED, row.is_judged(), row.figure("LRU")) {
+            if let (true, true, Some(lru)) =
+                (*policy == CHECKED_POLICY, row.has_general_limit(), row.figure("LRU"))
+            {
                 reductions.push((found.hit_ratio - lru) / (100.0 - lru) * 100.0);
             }
         }
@@ -70,15 +72,18 @@ mod tests {
     #[test]
     fn rows_are_compared_with_the_simulators() {
         let text = "\noltp,objects,0.1,18688,LRU,0.6,,x\noltp,objects,0.1,18688,S3FIFO,0.7,,x\n";
-        let judged = |hit_ratio: f64| {
+        let checked = |hit_ratio: f64| {
             let row = figures::rows(text).remove(0);
             let measured =
                 Measured { row, found: vec![Some(Found { hit_ratio, held: 18_600.4, held_range: (0, 0) })] };
-            (markdown(&[JUDGED], std::slice::from_ref(&measured)), judge(&[JUDGED], &[measured], true))
+            (
+                markdown(&[CHECKED_POLICY], std::slice::from_ref(&measured)),
+                check_limits(&[CHECKED_POLICY], &[measured], true),
+            )
         };
-        let (table, report) = judged(70.0);
+        let (table, report) = checked(70.0);
         assert!(table.ends_with("| oltp 10% | 18688 | 60.00 | 70.00 | 70.00 (18600) |"), "{table}");
         assert!(report.passed());
-        assert!(!judged(69.4).1.passed());
+        assert!(!checked(69.4).1.passed());
     }
 }

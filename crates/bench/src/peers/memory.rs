@@ -75,7 +75,7 @@ fn by_size(settings: &Settings, targets: &[Target], sizes: &[u64], results: &mut
         let keys = if goals.is_some() { MILLION } else { MILLION.min(POINT_BYTES / size) } / scale(settings);
         let overheads = of_one_size(settings, targets, keys, size)?;
         let title = format!("{} B", grouped(size));
-        grid.push(&title, judge(&title, keys, &overheads, goals.unwrap_or_default(), results));
+        grid.push(&title, check_limits(&title, keys, &overheads, goals.unwrap_or_default(), results));
         points.push((size, overheads));
     }
     results.plot = Some(plot::overheads(&names(targets).collect::<Vec<_>>(), &points));
@@ -88,7 +88,7 @@ pub(super) fn key_counts(settings: &Settings, targets: &[Target], results: &mut 
     for size in [32, 100] {
         for keys in KEY_COUNTS.map(|keys| keys / scale(settings)) {
             let (title, overheads) = (format!("{size} B"), of_one_size(settings, targets, keys, size)?);
-            grid.push(&title, judge(&title, keys, &overheads, [None; 2], results));
+            grid.push(&title, check_limits(&title, keys, &overheads, [None; 2], results));
         }
     }
     results.grids.push(grid);
@@ -116,7 +116,7 @@ pub(super) fn trace_sizes(settings: &Settings, targets: &[Target], results: &mut
         let title = format!("{name}, {} B", grouped(bytes.checked_div(keys).ok_or("an empty trace")?));
         let overheads =
             measure(settings, targets, keys, bytes, |server, ttl_s| write(server, &sizes, ttl_s))?;
-        grid.push(&title, judge(&title, keys, &overheads, [None; 2], results));
+        grid.push(&title, check_limits(&title, keys, &overheads, [None; 2], results));
     }
     results.grids.push(grid);
     Ok(())
@@ -192,8 +192,8 @@ fn grid(corner: &str, targets: &[Target]) -> Grid {
     Grid::new("Resident bytes per key beyond key and value", corner, columns)
 }
 
-/// Holds our figures against Valkey's and against their targets; returns the cells of the row.
-fn judge(
+/// Checks our figures against Valkey's and against their targets; returns the cells of the row.
+fn check_limits(
     title: &str,
     keys: u64,
     overheads: &Overheads,
@@ -224,8 +224,13 @@ mod tests {
     #[test]
     fn only_a_figure_that_is_not_below_valkeys_fails() {
         let mut results = Results::default();
-        let row =
-            judge("32 B", 1_000, &[vec![25.0, 36.0], vec![76.0, 76.0]], [Some(22.0), None], &mut results);
+        let row = check_limits(
+            "32 B",
+            1_000,
+            &[vec![25.0, 36.0], vec![76.0, 76.0]],
+            [Some(22.0), None],
+            &mut results,
+        );
         assert_eq!(row, ["1,000", "**25.0** (target 22)", "36.0", "**76.0**", "76.0"]);
         assert_eq!(results.missed, ["memory per key (32 B, TTL) is 76.00, and must be below 76.00"]);
     }

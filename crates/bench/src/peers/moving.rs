@@ -18,7 +18,7 @@ const ROUNDS_MAX: usize = 3;
 const SLOTS: i64 = 16_384;
 const LIMIT: f64 = 1.5;
 const POLL: Duration = Duration::from_millis(10);
-const PATIENCE: Duration = Duration::from_secs(120);
+const WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// Rounds of both, and the ratio of their medians.
 pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
@@ -47,7 +47,7 @@ pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results
 fn joined(settings: &Settings, target: &Target) -> Result<Duration> {
     let first = Running::start(target, BOTH_PROCESSORS, 1)?;
     fill(settings, &first, target.name)?;
-    let mut client = RespClient::connect(first.address, PATIENCE)?;
+    let mut client = RespClient::connect(first.address, WAIT_MAX)?;
     let Reply::Bulk(nodes) = client.command(&["CLUSTER", "NODES"])? else {
         return Err("CLUSTER NODES is no text".into());
     };
@@ -68,13 +68,13 @@ fn migrated(settings: &Settings, target: &Target) -> Result<Duration> {
         Running::start_with(target, BOTH_PROCESSORS, 1, &more)
     };
     let (first, second) = (start(bus_ports[0])?, start(bus_ports[1])?);
-    let mut client = RespClient::connect(first.address, PATIENCE)?;
+    let mut client = RespClient::connect(first.address, WAIT_MAX)?;
     expect_ok(client.command(&["CLUSTER", "ADDSLOTSRANGE", "0", &(SLOTS - 1).to_string()])?)?;
     let port = second.address.port().to_string();
     expect_ok(client.command(&["CLUSTER", "MEET", "127.0.0.1", &port, &bus_ports[1].to_string()])?)?;
     wait_until_whole(&mut client)?;
     fill(settings, &first, target.name)?;
-    let Reply::Bulk(id) = RespClient::connect(second.address, PATIENCE)?.command(&["CLUSTER", "MYID"])?
+    let Reply::Bulk(id) = RespClient::connect(second.address, WAIT_MAX)?.command(&["CLUSTER", "MYID"])?
     else {
         return Err("CLUSTER MYID is no text".into());
     };
@@ -87,7 +87,7 @@ fn migrated(settings: &Settings, target: &Target) -> Result<Duration> {
 /// A node of a Valkey cluster refuses everything for some seconds after it was given slots.
 fn wait_until_whole(client: &mut RespClient) -> Result<()> {
     let asked = Instant::now();
-    while asked.elapsed() < PATIENCE {
+    while asked.elapsed() < WAIT_MAX {
         if let Reply::Bulk(info) = client.command(&["CLUSTER", "INFO"])?
             && info.starts_with(b"cluster_state:ok")
         {
@@ -111,7 +111,7 @@ fn expect_ok(reply: Reply) -> Result<()> {
 /// Waits until `new` is the primary of half of the slots, as `client`'s server says.
 fn wait_for_half(client: &mut RespClient, new: &Running, begun: Instant) -> Result<Duration> {
     let port = Reply::Integer(i64::from(new.address.port()));
-    while begun.elapsed() < PATIENCE {
+    while begun.elapsed() < WAIT_MAX {
         let Reply::Array(ranges) = client.command(&["CLUSTER", "SLOTS"])? else {
             return Err("CLUSTER SLOTS is no array".into());
         };

@@ -5,7 +5,7 @@
 use super::progress;
 use std::fmt;
 
-/// What a figure is held against.
+/// What a figure is checked against.
 #[derive(Clone, Copy)]
 pub(super) enum Bound {
     AtLeast(f64),
@@ -87,7 +87,7 @@ pub(super) struct Results {
 }
 
 impl Results {
-    /// Holds a figure against a limit.
+    /// Checks a figure against a limit.
     pub(super) fn limit(&mut self, what: &str, measured: f64, limit: Bound) {
         if !limit.holds(measured) {
             self.missed.push(format!("{what} is {measured:.2}, and must be {limit}"));

@@ -1,4 +1,4 @@
-//! A log and a snapshot with attributes and invalidations, kept for ever: every later version has to read
+//! A log and a snapshot with attributes and invalidations, kept forever: every later version has to read
 //! them.
 
 use super::extract;

@@ -130,7 +130,7 @@ mod tests {
         );
     }
 
-    /// A log and a snapshot with transaction records, kept for ever: every later version has to read them.
+    /// A log and a snapshot with transaction records, kept forever: every later version has to read them.
     fn fixture() -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/transaction-records")
     }

@@ -48,7 +48,7 @@ impl BesideLog {
             flusher.write().and_then(|_| flusher.sync())?;
             drop(flusher);
             match snapshots.commit(&mut writer) {
-                // A partition has begun anew since then: the log has to be durable up to there as well.
+                // A partition was reset since then: the log has to be durable up to there as well.
                 Err(SnapshotError::NotDurable(_)) => {}
                 committed => return Ok(committed?),
             }

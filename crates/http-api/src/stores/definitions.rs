@@ -1,4 +1,4 @@
-//! `/api/stores` and `/api/stores/{name}`: STORES and STORE, under the first HyperCache's field names.
+//! `/api/stores` and `/api/stores/{name}`: STORES and STORE over HTTP.
 
 use super::{Exchange, NAME, Replies, store_of, unexpected, units};
 use crate::failure::Failure;
@@ -12,7 +12,7 @@ use hyper::header::{HeaderValue, LOCATION};
 use serde_json::{Value, json};
 use store::eviction::Policy;
 
-/// The first HyperCache's policies, and the nearest of ours.
+/// Short names of policies, and what they stand for.
 const POLICIES: [(&str, &str); 4] =
     [("lru", "allkeys-lru"), ("lfu", "allkeys-lfu"), ("fifo", "allkeys-s3fifo"), ("ttl", "volatile-ttl")];
 const BYTES_MAX: i64 = 1 << 50;
@@ -22,7 +22,7 @@ const POLICY: Field = Field::optional(
     Kind::Word(|| {
         Policy::all().map(Policy::name).chain(POLICIES.map(|(name, _)| name)).chain(["default"]).collect()
     }),
-    "Which keys go at max_memory.",
+    "Which keys are evicted at max_memory.",
 );
 const MEMORY: Field = Field::optional(
     "max_memory",
@@ -32,7 +32,7 @@ const MEMORY: Field = Field::optional(
 const TTL: Field = Field::optional(
     "default_ttl",
     Kind::Amount(TTL_SECONDS_MAX as i64, units::DURATION),
-    "Seconds to live for writes that give none; 0 is for ever.",
+    "Seconds to live for writes that give none; 0 means no TTL.",
 );
 const PERSISTENCE: Field = Field::optional(
     "persistence",

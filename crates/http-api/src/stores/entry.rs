@@ -92,16 +92,16 @@ impl Entry {
     /// Adds the field `data`, with the value.
     pub(super) fn show(&self, key: &[u8], object: Object) -> Object {
         object.nested("data", |data| {
-            self.facts(data.bytes("key", key).with("value", |out| self.write_value(out)))
+            self.metadata(data.bytes("key", key).with("value", |out| self.write_value(out)))
         })
     }
 
     /// Adds the field `data`, without the value.
     pub(super) fn acknowledge(&self, key: &[u8], object: Object) -> Object {
-        object.nested("data", |data| self.facts(data.bytes("key", key)))
+        object.nested("data", |data| self.metadata(data.bytes("key", key)))
     }
 
-    fn facts(&self, data: Object) -> Object {
+    fn metadata(&self, data: Object) -> Object {
         let content_type = self.content_type.as_deref().map(String::from_utf8_lossy);
         self.ttl.show(data.field("content_type", content_type).field("etag", &self.etag))
     }

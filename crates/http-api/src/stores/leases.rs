@@ -39,9 +39,9 @@ pub(crate) async fn acquire(call: Call<'_>) -> Answer {
             words.extend([&option[..], value]);
         }
     }
-    let mut found = look(&mut exchange, words.clone()).await?;
+    let mut found = get_now(&mut exchange, words.clone()).await?;
     if let Some(wait) = wait.filter(|ms| found.state == "busy" && ms != b"0") {
-        found = look_after(&wait, &mut exchange, words).await?;
+        found = get_after_wait(&wait, &mut exchange, words).await?;
     }
     Ok(exchange.ok(|object| {
         let object = object.field("state", found.state).field("token", found.token);
@@ -53,7 +53,7 @@ pub(crate) async fn acquire(call: Call<'_>) -> Answer {
 }
 
 /// CACHE.GET, with the content type and TTL of the same moment.
-async fn look(exchange: &mut Exchange<'_>, words: Words<'_>) -> Result<Found, Failure> {
+async fn get_now(exchange: &mut Exchange<'_>, words: Words<'_>) -> Result<Found, Failure> {
     let mut replies = exchange.atomically(&Entry::commands(words)).await?;
     let mut reply = replies.array()?;
     let state = reply.text()?.ok_or_else(unexpected)?;
@@ -61,14 +61,18 @@ async fn look(exchange: &mut Exchange<'_>, words: Words<'_>) -> Result<Found, Fa
 }
 
 /// Waits for a fill. A transaction cannot wait, so a value that comes is read again with its content type.
-async fn look_after(wait_ms: &[u8], exchange: &mut Exchange<'_>, words: Words<'_>) -> Result<Found, Failure> {
+async fn get_after_wait(
+    wait_ms: &[u8],
+    exchange: &mut Exchange<'_>,
+    words: Words<'_>,
+) -> Result<Found, Failure> {
     let mut reply = Replies::of(exchange.run(&[&words[..], &[b"WAIT", wait_ms]].concat()).await?)?;
     let state = reply.text()?.ok_or_else(unexpected)?;
     match (reply.bytes()?.is_some(), reply.text()?) {
         (false, token) => Ok(Found { state, entry: None, token }),
-        (true, None) => look(exchange, words).await,
+        (true, None) => get_now(exchange, words).await,
         (true, token) => {
-            let found = look(exchange, vec![words[0], words[1], b"LEASE", b"0"]).await?;
+            let found = get_now(exchange, vec![words[0], words[1], b"LEASE", b"0"]).await?;
             let state = if found.entry.is_some() { found.state } else { "miss".to_owned() };
             Ok(Found { state, entry: found.entry, token })
         }

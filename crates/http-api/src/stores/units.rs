@@ -1,4 +1,4 @@
-//! Sizes and durations as the first HyperCache writes them: `1GB`, `1h30m`.
+//! Sizes and durations as text: `1GB`, `1h30m`.
 
 use crate::field::Form;
 

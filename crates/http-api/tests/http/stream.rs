@@ -48,7 +48,7 @@ fn status_ring_and_log_arrive() {
     server.cluster.happened.send(json!({"text": "now"})).expect("the stream listens");
     assert_eq!(next(&mut client), ("log".to_owned(), json!({"text": "now"})));
     assert_eq!(next(&mut client).0, "status");
-    assert_eq!(next(&mut client).0, "status", "the ring is not told again while it stays the same");
+    assert_eq!(next(&mut client).0, "status", "the ring is not sent again while it stays the same");
     *server.cluster.ring.lock() = "[{\"partition\":1}]".to_owned();
     assert_eq!(next_of(&mut client, "ring"), json!([{"partition": 1}]));
 }

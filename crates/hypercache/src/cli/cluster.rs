@@ -104,14 +104,18 @@ fn run_action(action: &str, matches: &ArgMatches, client: &AdminClient) -> ExitC
         "status" => {
             let as_json = matches.get_flag("json");
             match matches.get_flag("watch") {
-                false => conclude(status::look(client, as_json)),
+                false => conclude(status::fetch(client, as_json)),
                 true => status::watch(client, as_json),
             }
         }
         "leave" => conclude(leave::run(client)),
         "recover" => {
             let path = "/api/cluster/recover";
-            tell(if matches.get_flag("force") { client.post(path, &nothing()) } else { client.get(path) })
+            print_answer(if matches.get_flag("force") {
+                client.post(path, &nothing())
+            } else {
+                client.get(path)
+            })
         }
         _ => {
             let node = matches.get_one::<String>("node").expect("clap requires it");
@@ -122,13 +126,13 @@ fn run_action(action: &str, matches: &ArgMatches, client: &AdminClient) -> ExitC
             }
             match action {
                 "drain" if matches.get_flag("undo") => {
-                    tell(client.delete(&format!("/api/cluster/drain/{node}")))
+                    print_answer(client.delete(&format!("/api/cluster/drain/{node}")))
                 }
                 "drain" => conclude(drain::run(client, node)),
                 _ => {
                     let choice = ["keep-newest", "discard"].into_iter().find(|flag| matches.get_flag(flag));
                     let query = choice.map(|choice| format!("?older_copies={choice}")).unwrap_or_default();
-                    tell(client.post(&format!("/api/cluster/forget/{node}{query}"), &nothing()))
+                    print_answer(client.post(&format!("/api/cluster/forget/{node}{query}"), &nothing()))
                 }
             }
         }
@@ -155,7 +159,7 @@ fn nothing() -> Value {
 }
 
 /// Prints the result of a request.
-fn tell(answer: Result<Response, ClientError>) -> ExitCode {
+fn print_answer(answer: Result<Response, ClientError>) -> ExitCode {
     conclude(accepted(answer).map(|json| format!("{}\n", json["message"].as_str().unwrap_or("done"))))
 }
 

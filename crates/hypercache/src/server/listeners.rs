@@ -132,7 +132,7 @@ fn listen_unix(config: &Config, path: &Path) -> io::Result<Socket> {
     }
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.bind(&SockAddr::unix(path)?)?;
-    // Before it listens, so that nobody connects under wider permissions.
+    // Before it listens, so that no client connects under wider permissions.
     if let Some(mode) = config.directives.unixsocketperm() {
         std::fs::set_permissions(path, Permissions::from_mode(mode))?;
     }

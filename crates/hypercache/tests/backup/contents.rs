@@ -5,7 +5,7 @@ use crate::support::{Client, Wait, free_ports, wait};
 use crate::{backup, cluster, fails, restore, scratch_file, succeeds};
 use std::process::{Child, Command, Stdio};
 
-/// A backup of [`fill_all`] in format 1. It is kept for ever.
+/// A backup of [`fill_all`] in format 1. It is kept forever.
 pub(crate) const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/backup/fixtures/format-1.rdb");
 const LIBRARY: &str = "#!lua name=answers\nredis.register_function('answer', function() return 42 end)";
 
@@ -181,7 +181,7 @@ fn redis_loads_what_redis_cli_fetches() {
             .stdout(Stdio::null());
         let (_redis, wait) = (Redis(server.spawn().expect("`cargo xtask test` installs it")), Wait::begin());
         while Client::connect(port).is_none_or(|mut client| client.ask(&["DBSIZE"]) != keys) {
-            assert!(wait.goes_on(), "Redis does not load the file of {option}");
+            assert!(wait.has_time_left(), "Redis does not load the file of {option}");
         }
         check(&mut Client::connect(port).expect("it listens"), cases);
     }

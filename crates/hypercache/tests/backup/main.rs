@@ -33,14 +33,14 @@ fn wait_settled(nodes: &[Process]) {
     };
     let wait = Wait::begin();
     while !nodes.iter().all(is_settled) {
-        assert!(wait.goes_on(), "not settled: {}", nodes[0].log());
+        assert!(wait.has_time_left(), "not settled: {}", nodes[0].log());
     }
 }
 
 fn wait_logged(node: &Process, text: &str) {
     let wait = Wait::begin();
     while !node.log().contains(text) {
-        assert!(wait.goes_on(), "no {text:?} in {}", node.log());
+        assert!(wait.has_time_left(), "no {text:?} in {}", node.log());
     }
 }
 

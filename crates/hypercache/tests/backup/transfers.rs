@@ -64,7 +64,7 @@ fn backups_under_transfers_restore_to_the_right_total_on_one_node_and_on_five() 
     for (file, node) in files.iter().zip(source.iter().cycle()) {
         let (before, wait) = (load.transfers.load(Relaxed), Wait::begin());
         while load.transfers.load(Relaxed) < before + 50 {
-            assert!(wait.goes_on(), "transfers have stopped");
+            assert!(wait.has_time_left(), "transfers have stopped");
         }
         succeeds(&mut backup(file, node));
     }

@@ -1,4 +1,4 @@
-//! Who may do what: ACLs and origins.
+//! Access control: ACLs and origins.
 
 use super::Api;
 use serde_json::json;

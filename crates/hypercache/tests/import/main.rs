@@ -20,7 +20,7 @@ const EMPTY: &[u8] = b"REDIS0004\xff";
 fn start_node(flags: &[&str]) -> Process {
     let (node, wait) = (Process::start("server", "n", None, flags), Wait::begin());
     while Client::connect(node.ports[0]).is_none_or(|mut client| client.ask(&["DBSIZE"]) != "0") {
-        assert!(wait.goes_on(), "{}", node.log());
+        assert!(wait.has_time_left(), "{}", node.log());
     }
     node
 }
@@ -55,7 +55,7 @@ impl Import {
     fn says(&self, text: &str) {
         let wait = Wait::begin();
         while !self.output().contains(text) {
-            assert!(wait.goes_on(), "no {text:?} in {}", self.output());
+            assert!(wait.has_time_left(), "no {text:?} in {}", self.output());
         }
     }
 

@@ -342,7 +342,7 @@ fn wait_until_alone(client: &mut Client) {
             break;
         }
         tries += 1;
-        assert!(tries < 500, "somebody is still connected: {list}");
+        assert!(tries < 500, "a client is still connected: {list}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }

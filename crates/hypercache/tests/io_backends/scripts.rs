@@ -123,7 +123,7 @@ fn a_long_script_sees_a_consistent_state() {
             let sum: u32 = reply.trim().trim_start_matches(':').parse().expect(&reply);
             assert_eq!(sum % 10_000, 0, "it has seen two values");
         }
-        // What it does it does once, however often it begins anew.
+        // Its writes apply once, however often it restarts.
         other.check(&[b"SET", b"n", b"0"], b"+OK\r\n");
         for count in [&b":1\r\n"[..], b":2\r\n", b":3\r\n"] {
             busy.check(&[b"EVAL", LATE, b"1", b"n"], count);

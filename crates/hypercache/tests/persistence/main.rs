@@ -291,7 +291,7 @@ fn the_last_node_of_a_cluster_refuses_a_damaged_log() {
     let wait = Wait::begin();
     let mut client = node.client();
     while client.ask(&["SET", TOGETHER, "v"]) != "OK" || client.ask(&["WAIT", "1", "100"]) != "1" {
-        assert!(wait.goes_on(), "{}", node.log());
+        assert!(wait.has_time_left(), "{}", node.log());
     }
     other.leave();
     client.check(&[(&format!("SET {TOGETHER}:last 0123456789"), "OK")]);
@@ -360,7 +360,7 @@ fn a_damaged_snapshot_is_refused_reported_and_salvaged() {
         "the same place and reason"
     );
     assert!(said.contains("\nbut damaged in a snapshot: ") && said.contains("\n50 keys are in "), "{said}");
-    // Without its last frame the snapshot has no table; what it holds is found all the same.
+    // Without its last frame the snapshot has no table; what it holds is still found.
     std::fs::write(&snapshot, &bytes[..bytes.len() - 10]).expect("writable");
     std::fs::remove_file(&file).expect("it was written");
     let (code, said) = check_directory(node.path(), Some(&file));

@@ -89,7 +89,7 @@ fn fragmented_memory_is_compacted() {
     client.check(&[("CONFIG SET active-defrag-ignore-bytes 10mb activedefrag yes", "OK")]);
     let wait = Wait::begin();
     while resident() > before - 90_000_000 || node.info("active_defrag_running") != "0" {
-        assert!(wait.goes_on(), "{before} bytes resident before, {} now", resident());
+        assert!(wait.has_time_left(), "{before} bytes resident before, {} now", resident());
     }
     // Of the 5,000 keys that are left, only those in the newest span may stay where they are.
     let moved = node.info("active_defrag_key_hits").parse::<u64>().expect("a number");
@@ -109,7 +109,7 @@ fn goes_back(fill: &str, free: &[&str], reply: &str, bytes: u64) {
     assert_eq!(client.ask(free), reply);
     let wait = Wait::begin();
     while resident() > before - bytes {
-        assert!(wait.goes_on(), "{before} bytes resident before, {} now", resident());
+        assert!(wait.has_time_left(), "{before} bytes resident before, {} now", resident());
     }
 }
 
@@ -170,7 +170,7 @@ fn data_goes_into_huge_pages_unless_they_are_disabled() {
     };
     let wait = Wait::begin();
     while huge_kib(&usual) < 8 * 1024 {
-        assert!(wait.goes_on(), "{} KiB in huge pages", huge_kib(&usual));
+        assert!(wait.has_time_left(), "{} KiB in huge pages", huge_kib(&usual));
     }
     assert_eq!(huge_kib(&disabled), 0);
 }

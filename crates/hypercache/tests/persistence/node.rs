@@ -56,7 +56,7 @@ impl Node {
         let wait = Wait::begin();
         while self.try_client().is_none_or(|mut client| client.ask(&["GET", "nothing"]) != "(nil)") {
             let ended = self.child.as_mut().expect("spawned above").try_wait().expect("a child of ours");
-            assert!(ended.is_none() && wait.goes_on(), "it does not serve: {}", self.log());
+            assert!(ended.is_none() && wait.has_time_left(), "it does not serve: {}", self.log());
         }
     }
 
@@ -143,7 +143,7 @@ impl Node {
     pub(crate) fn wait_for(&self, field: &str, value: &str) {
         let wait = Wait::begin();
         while self.info(field) != value {
-            assert!(wait.goes_on(), "{field} is {}", self.info(field));
+            assert!(wait.has_time_left(), "{field} is {}", self.info(field));
         }
     }
 

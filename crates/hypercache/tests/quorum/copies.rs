@@ -13,7 +13,7 @@ fn await_reply(node: &Process, command: &str, expected: &str) {
         if reply.starts_with(expected) {
             return;
         }
-        assert!(wait.goes_on(), "{command}: {reply}\n{}", node.log());
+        assert!(wait.has_time_left(), "{command}: {reply}\n{}", node.log());
     }
 }
 
@@ -21,7 +21,7 @@ fn await_reply(node: &Process, command: &str, expected: &str) {
 fn await_log(node: &Process, text: &str) {
     let wait = Wait::begin();
     while !node.log().contains(text) {
-        assert!(wait.goes_on(), "not logged: {text}\n{}", node.log());
+        assert!(wait.has_time_left(), "not logged: {text}\n{}", node.log());
     }
 }
 
@@ -105,7 +105,7 @@ fn lost_partitions_wait_for_the_operator_if_that_is_wanted() {
     await_log(&witness, "two is up again");
     let wait = Wait::begin();
     while !first.has_clients_port() || metric(&first, "hypercache_partitions_lost") != 256 {
-        assert!(wait.goes_on(), "{}", first.log());
+        assert!(wait.has_time_left(), "{}", first.log());
     }
     assert!(first.client().ask(&["GET", "key"]).starts_with("-CLUSTERDOWN"));
     for node in [&first, &second] {

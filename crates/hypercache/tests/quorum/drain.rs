@@ -36,7 +36,7 @@ fn a_drained_node_holds_nothing_and_serves_everything() {
 
     // It may be stopped and started as often as need be.
     let errors = write_during(&mut nodes[0].client(), 2, || nodes[1].kill());
-    assert_eq!(errors, [""; 0], "nobody notices");
+    assert_eq!(errors, [""; 0], "no client notices");
     nodes[1].restart();
     wait_formed(&nodes.iter().collect::<Vec<_>>());
     assert_eq!(held(&nodes[0], "two"), Some(0));
@@ -45,7 +45,7 @@ fn a_drained_node_holds_nothing_and_serves_everything() {
         nodes[0].command(&["cluster", "drain", "two", "--undo"]);
         let wait = Wait::begin();
         while held(&nodes[0], "two") == Some(0) || nodes[0].status()["settled"] != true {
-            assert!(wait.goes_on(), "it gets nothing back: {:#}", nodes[0].status());
+            assert!(wait.has_time_left(), "it gets nothing back: {:#}", nodes[0].status());
         }
     });
     assert_eq!(errors, [""; 0], "{}", logs(&nodes));
@@ -72,14 +72,14 @@ fn a_restarted_node_learns_which_events_are_wanted() {
     nodes[1].restart();
     let wait = Wait::begin();
     while nodes[1].get("/livez").is_none() {
-        assert!(wait.goes_on(), "{}", nodes[1].log());
+        assert!(wait.has_time_left(), "{}", nodes[1].log());
     }
     // It may not have heard of the cluster yet.
     nodes[1].client().check(&[("MULTI", "OK"), ("EXISTS x", "QUEUED"), ("EXEC", "0")]);
     wait_formed(&nodes.iter().collect::<Vec<_>>());
     let (mut client, wait) = (nodes[1].client(), Wait::begin());
     while client.ask(&["CONFIG", "GET", "notify-keyspace-events"]) != "notify-keyspace-events AKE" {
-        assert!(wait.goes_on(), "{}", client.ask(&["CONFIG", "GET", "notify-keyspace-events"]));
+        assert!(wait.has_time_left(), "{}", client.ask(&["CONFIG", "GET", "notify-keyspace-events"]));
     }
 }
 
@@ -161,7 +161,7 @@ fn a_rolling_restart_loses_no_data_and_causes_no_errors() {
         nodes[index].restart();
         let wait = Wait::begin();
         while nodes[index].get("/readyz").is_none_or(|answer| answer.status != 200) {
-            assert!(wait.goes_on(), "it does not become ready: {}", logs(&nodes));
+            assert!(wait.has_time_left(), "it does not become ready: {}", logs(&nodes));
         }
     }
     let mut client = nodes[0].client();

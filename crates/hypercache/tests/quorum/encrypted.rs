@@ -42,7 +42,7 @@ impl Tap {
     }
 
     fn has_seen(&self, words: &str) -> bool {
-        let seen = self.0.lock().expect("nobody panics with it");
+        let seen = self.0.lock().expect("the lock is not poisoned");
         seen.windows(words.len()).any(|window| window == words.as_bytes())
     }
 }
@@ -50,7 +50,7 @@ impl Tap {
 fn pass_on(mut from: TcpStream, mut to: TcpStream, seen: &Mutex<Vec<u8>>) {
     let mut buffer = [0; 65_536];
     while let Ok(length @ 1..) = from.read(&mut buffer) {
-        seen.lock().expect("nobody panics with it").extend_from_slice(&buffer[..length]);
+        seen.lock().expect("the lock is not poisoned").extend_from_slice(&buffer[..length]);
         if to.write_all(&buffer[..length]).is_err() {
             break;
         }
@@ -100,7 +100,7 @@ fn encryption_is_enabled_node_by_node_without_errors() {
             nodes[index].restart();
             let wait = Wait::begin();
             while nodes[index].get("/readyz").is_none_or(|answer| answer.status != 200) {
-                assert!(wait.goes_on(), "it does not become ready: {}", nodes[index].log());
+                assert!(wait.has_time_left(), "it does not become ready: {}", nodes[index].log());
             }
         });
         let logs: Vec<String> = nodes.iter().map(Process::log).collect();

@@ -142,7 +142,7 @@ fn a_script_logs_one_line() {
     assert_eq!(node.client().ask(&["EVAL", script, "0"]), "(nil)");
     let wait = crate::support::Wait::begin();
     while !node.log().contains("forged") {
-        assert!(wait.goes_on(), "{}", node.log());
+        assert!(wait.has_time_left(), "{}", node.log());
     }
     let log = node.log();
     let line = log.lines().find(|line| line.contains("forged")).expect("seen above");

@@ -51,7 +51,7 @@ fn with_a_witness_two_nodes_survive_the_loss_of_any_member() {
         wait_formed(&[&first, &second, &witness]);
     }
     let errors = write_during(&mut first.client(), 2, || witness.kill());
-    assert_eq!(errors, [""; 0], "nobody notices that a witness is gone");
+    assert_eq!(errors, [""; 0], "no client notices that a witness is gone");
     witness.restart();
     wait_formed(&[&first, &second, &witness]);
 }
@@ -80,11 +80,11 @@ fn a_witness_has_no_data_and_says_so() {
     let mut client = first.client();
     client.check(&[("SET a 1", "OK"), ("SET b 2", "OK"), ("SET c 3", "OK"), ("DBSIZE", "3")]);
     assert_eq!(client.ask(&["CLUSTER", "NODES"]).lines().count(), 2, "clients have no business with it");
-    assert_eq!(client.ask(&["ACL", "SETUSER", "somebody", "on"]), "OK", "nobody waits for it either");
+    assert_eq!(client.ask(&["ACL", "SETUSER", "somebody", "on"]), "OK", "no client waits for it either");
     witness.http().post("/api/cluster/leave", &json!({})).expect("an answer");
     let wait = support::Wait::begin();
     while first.status()["members"].as_array().is_none_or(|members| members.len() != 2) {
-        assert!(wait.goes_on(), "it does not leave: {}", witness.log());
+        assert!(wait.has_time_left(), "it does not leave: {}", witness.log());
     }
 }
 
@@ -124,13 +124,13 @@ fn without_a_quorum_service_stops_within_the_lease_and_says_so() {
     // The node refuses first, and logs then.
     let wait = support::Wait::begin();
     while !first.log().contains("the quorum is lost") {
-        assert!(wait.goes_on(), "{}", first.log());
+        assert!(wait.has_time_left(), "{}", first.log());
     }
 
     client.check(&[("CONFIG SET cluster-on-quorum-loss stale-reads", "OK")]);
     let wait = support::Wait::begin();
     while client.ask(&["GET", "key"]) != "old" {
-        assert!(wait.goes_on(), "no stale reads: {}", first.log());
+        assert!(wait.has_time_left(), "no stale reads: {}", first.log());
     }
     client.check(&[("MGET key other nothing", "old 1 (nil)")]);
     assert!(client.ask(&["SET", "key", "new"]).starts_with("-CLUSTERDOWN"), "only reads");
@@ -139,7 +139,7 @@ fn without_a_quorum_service_stops_within_the_lease_and_says_so() {
     witness.restart();
     let wait = support::Wait::begin();
     while client.ask(&["SET", "key", "new"]) != "OK" {
-        assert!(wait.goes_on(), "a quorum again: {}", first.log());
+        assert!(wait.has_time_left(), "a quorum again: {}", first.log());
     }
     client.check(&[("GET key", "new"), ("GET other", "1")]);
     assert_eq!((info(&mut client, "lease"), info(&mut client, "quorum")), ("held".into(), "ok".into()));
@@ -150,7 +150,7 @@ fn the_level_of_the_log_can_be_changed() {
     let node = Process::start("server", "one", None, &["--loglevel", "warning"]);
     let wait = Wait::begin();
     while !node.has_clients_port() {
-        assert!(wait.goes_on(), "{}", node.log());
+        assert!(wait.has_time_left(), "{}", node.log());
     }
     let said = |node: &Process| {
         node.get("/api/cache/nothing");
@@ -159,6 +159,6 @@ fn the_level_of_the_log_can_be_changed() {
     assert!(!said(&node), "{}", node.log());
     assert_eq!(node.client().ask(&["CONFIG", "SET", "loglevel", "debug"]), "OK");
     while !said(&node) {
-        assert!(wait.goes_on(), "{}", node.log());
+        assert!(wait.has_time_left(), "{}", node.log());
     }
 }

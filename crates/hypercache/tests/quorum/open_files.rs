@@ -24,11 +24,11 @@ fn clients_beyond_the_file_limit_get_an_error() {
     command.args(["--gossip-port", &ports[2], "--dir"]).arg(dir.path());
     let _server = Server(command.stderr(Stdio::null()).spawn().expect("prlimit is part of every Linux"));
     let port = ports[0].parse().expect("a port");
-    let patience = Wait::begin();
+    let wait = Wait::begin();
     let mut first = loop {
         match Client::connect(port) {
             Some(client) => break client,
-            None => assert!(patience.goes_on(), "nobody listens"),
+            None => assert!(wait.has_time_left(), "the port is closed"),
         }
     };
     let said = first.ask(&["CONFIG", "GET", "maxclients"]);

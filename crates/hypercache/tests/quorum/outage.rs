@@ -26,7 +26,7 @@ fn check_all(node: &Process) {
     for number in 0..KEYS {
         let key = format!("key:{number}");
         let mut reply = client.ask(&["GET", &key]);
-        while reply.starts_with('-') && wait.goes_on() {
+        while reply.starts_with('-') && wait.has_time_left() {
             reply = client.ask(&["GET", &key]);
         }
         assert_eq!(reply, number.to_string(), "{key}: {:#}\n{}", node.status(), node.log());

@@ -10,7 +10,7 @@ use std::process::{Child, Output, Stdio};
 use std::time::Duration;
 
 /// Longest an HTTP request may take.
-const HTTP_PATIENCE: Duration = Duration::from_secs(5);
+const HTTP_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// A directory and ports, with a process or without.
 pub(crate) struct Process {
@@ -125,7 +125,7 @@ impl Process {
 
     /// A new connection of a Redis client.
     pub(crate) fn client(&self) -> Client {
-        Client::connect(self.ports[0]).unwrap_or_else(|| panic!("nobody listens: {}", self.log()))
+        Client::connect(self.ports[0]).unwrap_or_else(|| panic!("the port is closed: {}", self.log()))
     }
 
     /// The answer to a GET over HTTP, if there is one.
@@ -135,7 +135,7 @@ impl Process {
 
     /// A client of its HTTP port.
     pub(crate) fn http(&self) -> AdminClient {
-        AdminClient::new(&format!("127.0.0.1:{}", self.ports[1]), HTTP_PATIENCE)
+        AdminClient::new(&format!("127.0.0.1:{}", self.ports[1]), HTTP_WAIT_MAX)
     }
 
     /// The output of a CLI command against this member; it has to succeed.
@@ -225,7 +225,7 @@ pub(crate) fn wait_formed(members: &[&Process]) {
     while !members.iter().all(is_formed) {
         let seen: Vec<_> =
             members.iter().map(|one| format!("{}: {:#}\n{}", one.name, one.status(), one.log())).collect();
-        assert!(wait.goes_on(), "not formed: {}", seen.join("\n"));
+        assert!(wait.has_time_left(), "not formed: {}", seen.join("\n"));
     }
 }
 
@@ -233,7 +233,7 @@ pub(crate) fn wait_formed(members: &[&Process]) {
 pub(crate) fn wait_until(process: &Process, is_done: impl Fn(&Process) -> bool) {
     let wait = Wait::begin();
     while !is_done(process) {
-        assert!(wait.goes_on(), "{:#}\n{}", process.status(), process.log());
+        assert!(wait.has_time_left(), "{:#}\n{}", process.status(), process.log());
     }
 }
 

@@ -25,7 +25,7 @@ fn check(client: &mut Client, prefix: &str) {
 fn wait_for_writes(node: &Process) {
     let (wait, mut client) = (Wait::begin(), node.client());
     while client.ask(&["SET", "again", "1"]) != "OK" {
-        assert!(wait.goes_on(), "no writes: {:#}\n{}", node.status(), node.log());
+        assert!(wait.has_time_left(), "no writes: {:#}\n{}", node.status(), node.log());
     }
 }
 
@@ -37,7 +37,7 @@ fn wait_for_the_loss(node: &Process, left: usize) {
         status["members"].as_array().into_iter().flatten().filter(|member| member["state"] == "up").count()
     };
     while node.status()["quorum"] != false || hears(&node.status()) > left {
-        assert!(wait.goes_on(), "the others are not missed: {:#}\n{}", node.status(), node.log());
+        assert!(wait.has_time_left(), "the others are not missed: {:#}\n{}", node.status(), node.log());
     }
 }
 
@@ -57,7 +57,13 @@ fn after_an_outage_two_of_three_have_everything() {
             (0..KEYS).all(|number| client.ask(&["GET", &format!("before:{number}")]) == number.to_string())
         };
         while !nodes[1].has_clients_port() || !has_all(&nodes[1]) {
-            assert!(wait.goes_on(), "without {}: {:#}\n{}", nodes[0].name, nodes[1].status(), nodes[1].log());
+            assert!(
+                wait.has_time_left(),
+                "without {}: {:#}\n{}",
+                nodes[0].name,
+                nodes[1].status(),
+                nodes[1].log()
+            );
         }
         assert_eq!(nodes[1].client().ask(&["DEL", &key]), "1");
         nodes[0].restart();
@@ -112,7 +118,7 @@ fn survivors_find_each_other_with_what_they_have_in_memory() {
     let wait = Wait::begin();
     while fourth.status()["settled"] != true || fourth.status()["members"].as_array().map(Vec::len) != Some(4)
     {
-        assert!(wait.goes_on(), "it does not join: {:#}", fourth.status());
+        assert!(wait.has_time_left(), "it does not join: {:#}", fourth.status());
     }
     write(&mut fourth.client(), "before");
     // Every partition has a copy at one of the two others, and both their processes go on.
@@ -122,7 +128,13 @@ fn survivors_find_each_other_with_what_they_have_in_memory() {
     third.command(&["cluster", "recover", "--force"]);
     let wait = Wait::begin();
     while third.status()["settled"] != true {
-        assert!(wait.goes_on(), "not whole: {:#}\n{}\n---\n{}", third.status(), third.log(), fourth.log());
+        assert!(
+            wait.has_time_left(),
+            "not whole: {:#}\n{}\n---\n{}",
+            third.status(),
+            third.log(),
+            fourth.log()
+        );
     }
     for node in [third, &fourth] {
         wait_for_writes(node);

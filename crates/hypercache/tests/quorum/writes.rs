@@ -26,7 +26,7 @@ pub(crate) fn write_through(clients: &mut [Client], round: usize, disturb: impl 
         let wait = Wait::begin();
         while writers.iter().any(|writer| writer.acknowledged.load(Ordering::Relaxed) < WRITES) {
             let is_writing = !threads.iter().any(ScopedJoinHandle::is_finished);
-            assert!(wait.goes_on() && is_writing, "no writes to begin with");
+            assert!(wait.has_time_left() && is_writing, "no writes to begin with");
         }
         disturb();
         for writer in &writers {
@@ -34,9 +34,9 @@ pub(crate) fn write_through(clients: &mut [Client], round: usize, disturb: impl 
         }
         let wait = Wait::begin();
         while !threads.iter().all(ScopedJoinHandle::is_finished) {
-            assert!(wait.goes_on(), "writes do not go on");
+            assert!(wait.has_time_left(), "writes do not go on");
         }
-        threads.into_iter().map(|thread| thread.join().expect("it has told why")).unzip()
+        threads.into_iter().map(|thread| thread.join().expect("the writer has reported its failure")).unzip()
     });
     for (key, value) in kept.into_iter().flatten() {
         assert_eq!(clients[0].ask(&["GET", &key]), value, "{key} was acknowledged");
@@ -44,7 +44,7 @@ pub(crate) fn write_through(clients: &mut [Client], round: usize, disturb: impl 
     errors.into_iter().flatten().collect()
 }
 
-/// Ends the writers, so that a test that fails meanwhile does not wait for them for ever.
+/// Ends the writers, so that a test that fails meanwhile does not wait for them forever.
 struct Ending<'a>(&'a [Writer]);
 
 impl Drop for Ending<'_> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use stdx::{Clock, Mono, Random};
 
 /// Longest a test waits for anything.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_MAX: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(20);
 /// Ports to choose from.
 const PORTS: u64 = 18_000;
@@ -26,9 +26,9 @@ impl Wait {
     }
 
     /// Pauses; false once it has taken too long.
-    pub(crate) fn goes_on(&self) -> bool {
+    pub(crate) fn has_time_left(&self) -> bool {
         std::thread::sleep(PAUSE);
-        self.0.mono().since(self.1) < PATIENCE
+        self.0.mono().since(self.1) < WAIT_MAX
     }
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn wait(child: &mut Child) -> ExitStatus {
     loop {
         match child.try_wait().expect("a child of ours") {
             Some(status) => return status,
-            None if wait.goes_on() => {}
+            None if wait.has_time_left() => {}
             None => {
                 child.kill().expect("a child of ours");
                 panic!("it does not end");
@@ -79,7 +79,7 @@ impl Client {
     pub(crate) fn connect(port: u16) -> Option<Client> {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()?;
         stream
-            .set_read_timeout(Some(PATIENCE))
+            .set_read_timeout(Some(WAIT_MAX))
             .and_then(|()| stream.set_nodelay(true))
             .expect("a plain socket");
         Some(Client(BufReader::new(stream)))

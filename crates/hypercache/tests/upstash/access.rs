@@ -1,4 +1,4 @@
-//! Who may run what.
+//! Access control for commands over HTTP.
 
 use crate::{check, start};
 

@@ -46,7 +46,7 @@ impl RealDisk {
     /// The path of `name` for a change.
     fn path_to_write(&self, name: &str) -> io::Result<PathBuf> {
         if self.lock.is_none() {
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, "opened only to read"));
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, "opened read-only"));
         }
         Ok(self.dir.join(name))
     }

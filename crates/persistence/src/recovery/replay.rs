@@ -47,7 +47,7 @@ impl Scout {
         }
         self.lead = self.lead.saturating_sub(1);
         while self.lead < FRAMES_AHEAD
-            && let Some((header, payload)) = frames.glance(self.at)
+            && let Some((header, payload)) = frames.peek_unverified(self.at)
         {
             if header.kind == Kind::Effects && share.has(header.partition) {
                 sink.soon(header.partition, payload);
@@ -104,7 +104,7 @@ struct Active {
 
 impl Active {
     /// Whether to skip the frame at `place`. Counts the records lost to damage.
-    fn passes_over(&mut self, place: Place, kind: Kind) -> bool {
+    fn skips(&mut self, place: Place, kind: Kind) -> bool {
         if place < self.from {
             return true;
         }
@@ -226,7 +226,7 @@ impl Plan {
             scout.advance(&frames, share, sink);
             let place = Place { segment: number, offset: frames.offset() };
             let unwanted = |header: &Header| match active.get_mut(header.partition) {
-                Some(active) => active.passes_over(place, header.kind),
+                Some(active) => active.skips(place, header.kind),
                 None => true,
             };
             if frames.skip_if(unwanted).map_err(IoError::of("reading", &name))? {
@@ -236,7 +236,7 @@ impl Plan {
                 None => return Ok(()),
                 Some(Item::Frame { header, payload, .. }) => {
                     if let Some(active) = active.get_mut(header.partition) {
-                        give(place, &name, &header, payload, active, sink);
+                        apply_frame(place, &name, &header, payload, active, sink);
                     }
                 }
                 Some(Item::Unsound(unsound)) => {
@@ -248,8 +248,12 @@ impl Plan {
                     let concerned = unsound.header.map(|header| header.partition);
                     for (partition, active) in active.iter_mut() {
                         if concerned.is_none_or(|concerned| concerned == partition) {
-                            active.damage =
-                                Some(found(&name, unsound.offset, partition, "it was sound a moment ago"));
+                            active.damage = Some(found(
+                                &name,
+                                unsound.offset,
+                                partition,
+                                "the file changed during recovery",
+                            ));
                         }
                     }
                 }
@@ -263,7 +267,7 @@ fn found(name: &str, offset: u64, partition: PartitionId, what: &str) -> Damage 
 }
 
 /// Gives one frame of a partition to the sink.
-fn give(
+fn apply_frame(
     place: Place,
     name: &str,
     header: &Header,

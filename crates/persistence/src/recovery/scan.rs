@@ -36,7 +36,7 @@ pub(crate) struct Scan {
     pub(crate) traces: Traces,
     pub(crate) damage: Vec<Damage>,
     pub(crate) tail: Option<Tail>,
-    /// A last segment in which there is nothing yet, to be made anew.
+    /// A last segment in which there is nothing yet, to be recreated.
     pub(crate) unused: Option<u64>,
     /// The segment that was the last and is gone, with the damage that says so.
     pub(crate) lost_end: Option<(u64, Damage)>,

@@ -69,7 +69,7 @@ fn gaps_and_unexpected_frames_damage_only_their_partition() {
     let recovered = plan.replay(Share::ALL, &mut model).expect("readable");
     let counters: Vec<_> =
         recovered.iter().map(|one| (one.partition.partition.0, one.partition.last.counter)).collect();
-    assert_eq!(counters, [(1, 2), (3, 8)], "the third began anew behind its gap");
+    assert_eq!(counters, [(1, 2), (3, 8)], "the third was reset after its gap");
 }
 
 proptest! {

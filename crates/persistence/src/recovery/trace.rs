@@ -122,7 +122,7 @@ impl Traces {
 }
 
 impl Trace {
-    /// The partition begins anew, or is no longer held: what came before does not matter, damaged or not.
+    /// The partition is reset, or is no longer held: what came before does not matter, damaged or not.
     fn begin(&mut self, source: Option<Source>) {
         (self.damage, self.cut) = (None, None);
         self.sources.clear();

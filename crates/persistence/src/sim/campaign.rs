@@ -86,7 +86,7 @@ fn check_images(
                 outcome.acknowledged += acknowledged;
                 outcome.images_behind += usize::from(depth > 0);
                 if depth < 2 && random.below(BEHIND_ONE_OF) == 0 {
-                    go_on(&disk, random.next_u64(), depth + 1, &allowed, images, outcome);
+                    continue_from(&disk, random.next_u64(), depth + 1, &allowed, images, outcome);
                 }
             }
         }
@@ -113,7 +113,14 @@ fn check_image(disk: &SimDisk, allowed: &[u64], place: &dyn Fn() -> String, outc
 }
 
 /// Opens the log of an image and works on; then checks images of that.
-fn go_on(image: &SimDisk, seed: u64, depth: usize, before: &[u64], images: usize, outcome: &mut Outcome) {
+fn continue_from(
+    image: &SimDisk,
+    seed: u64,
+    depth: usize,
+    before: &[u64],
+    images: usize,
+    outcome: &mut Outcome,
+) {
     let disk = image.copy();
     let mut work = Work::start(&disk, seed).expect("a disk that works");
     work.run(STEPS_BEHIND).expect("a disk that works");
@@ -184,7 +191,7 @@ fn check_failed(work: &mut Work, failure: &crate::Failure) {
     let acknowledged = work.acknowledged();
     let syncs = work.disk.syncs();
     for _ in 0..10 {
-        assert_eq!(work.run(1).err().as_ref(), Some(failure), "for ever, and for the same reason");
+        assert_eq!(work.run(1).err().as_ref(), Some(failure), "forever, and for the same reason");
     }
     let Some(log) = &mut work.log else { return };
     for result in [log.flusher.write(), log.flusher.sync(), log.appender.appended()] {

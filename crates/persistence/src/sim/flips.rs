@@ -23,7 +23,7 @@ pub struct Flips {
     pub all_refused: usize,
     /// Noticed as damage; partitions were refused.
     pub some_refused: usize,
-    /// Noticed as damage that harms no partition: they begin anew after it, or an older snapshot was there.
+    /// Noticed as damage that harms no partition: they are reset after it, or an older snapshot was there.
     pub survived: usize,
     /// Taken for a torn tail after the last mark; no more than that was lost.
     pub cut: usize,
@@ -79,7 +79,7 @@ fn check(disk: &SimDisk, work: &Work, place: &str, outcome: &mut Flips) {
         if work.digests.last() == Some(&model.digest()) {
             outcome.harmless += 1;
         } else {
-            assert!(plan.tail().is_some(), "{place}: something was lost and nobody says so");
+            assert!(plan.tail().is_some(), "{place}: data was lost without a report");
             outcome.cut += 1;
         }
         return;

@@ -41,7 +41,7 @@ struct Inode {
     durable: Vec<u8>,
     /// Offset of the first write since the last sync; from there on a crash may also alter `durable`.
     written_from: usize,
-    /// From here on `now` is lost for good because a sync failed, as is everything after it in a crash.
+    /// From here on `now` is lost because a sync failed, as is everything after it in a crash.
     lost_from: Option<usize>,
 }
 

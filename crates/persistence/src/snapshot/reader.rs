@@ -56,7 +56,7 @@ impl Snapshot {
         file.read_exact_at(0, &mut header).map_err(IoError::of("reading", &name))?;
         if (1..=VERSION).all(|version| encode_header(version, seed, log_id, number, first_segment) != header)
         {
-            return Err(damage(0, "the header is not what the manifest promises of it"));
+            return Err(damage(0, "the header does not match the manifest"));
         }
         match read_table(file, seed, length).map_err(IoError::of("reading", &name))? {
             Ok(table) => Ok(Snapshot { number, table, seed }),
@@ -224,5 +224,5 @@ fn read_table(file: Box<dyn ReadFile>, seed: Seed, length: u64) -> std::io::Resu
         _ => None,
     };
     let complete = frames.offset() == footer_at;
-    Ok(table.filter(|_| complete).ok_or((table_at, "the table of partitions is not sound")))
+    Ok(table.filter(|_| complete).ok_or((table_at, "the table of partitions is invalid")))
 }

@@ -92,7 +92,7 @@ impl SnapshotWriter {
             return Err(SnapshotError::Misuse("a partition of the snapshot has not been ended"));
         }
         if self.finished {
-            return Err(SnapshotError::Misuse("the snapshot has been committed or given up"));
+            return Err(SnapshotError::Misuse("the snapshot has been committed or aborted"));
         }
         if self.table.find(partition).is_some() || self.table.0.len() >= PARTITIONS_MAX {
             return Err(SnapshotError::Misuse("the snapshot has this partition already"));
@@ -170,7 +170,7 @@ impl SnapshotWriter {
             return Err(SnapshotError::Misuse("a partition of the snapshot has not been ended"));
         }
         if std::mem::replace(&mut self.finished, true) {
-            return Err(SnapshotError::Misuse("the snapshot has been committed or given up"));
+            return Err(SnapshotError::Misuse("the snapshot has been committed or aborted"));
         }
         let at = self.end();
         let table = self.table.encode();

@@ -243,7 +243,7 @@ impl<'a> Call<'a> {
         Fault::Argument(position, format!("{expected} expected, got {got}"))
     }
 
-    /// Asks the host whether the script may go on.
+    /// Asks the host whether the script may continue.
     pub(crate) fn pause(&self) -> std::result::Result<(), Fault> {
         match self.line.tick() {
             Tick::Continue => Ok(()),
@@ -280,7 +280,7 @@ impl<'a> Call<'a> {
         unsafe { ffi::lua_settop(self.state, self.place()) };
     }
 
-    /// The next key and its value, in the order of Lua's `next`. After the last it begins anew.
+    /// The next key and its value, in the order of Lua's `next`. After the last it starts over.
     pub(crate) fn next(&mut self) -> Option<(Seen<'a>, Seen<'a>)> {
         assert!(self.depth > 0, "a table was entered");
         // SAFETY: see above.
@@ -294,7 +294,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Lets [`Call::next`] begin anew.
+    /// Lets [`Call::next`] start over.
     pub(crate) fn rewind(&mut self) {
         assert!(self.depth > 0, "a table was entered");
         // SAFETY: see above.

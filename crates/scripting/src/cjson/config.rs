@@ -95,22 +95,22 @@ fn encode_invalid_numbers(lua: &Lua, values: MultiValue, config: &mut Config) ->
             };
         }
     }
-    let told = match config.encode_invalid_numbers {
+    let current = match config.encode_invalid_numbers {
         InvalidNumbers::Refused => Value::Boolean(false),
         InvalidNumbers::Written => Value::Boolean(true),
         InvalidNumbers::Null => "null".into_lua(lua)?,
     };
-    Ok(MultiValue::from_vec(vec![told]))
+    Ok(MultiValue::from_vec(vec![current]))
 }
 
 fn integer_only(lua: &Lua, values: MultiValue, setting: &mut i32, min: i32, max: i32) -> Result<MultiValue> {
-    let told = integer(&limited(lua, values, 1)?, 1, setting, min, max)?;
-    Ok(MultiValue::from_vec(vec![told]))
+    let current = integer(&limited(lua, values, 1)?, 1, setting, min, max)?;
+    Ok(MultiValue::from_vec(vec![current]))
 }
 
 fn switch_only(lua: &Lua, values: MultiValue, setting: &mut bool) -> Result<MultiValue> {
-    let told = switch(&limited(lua, values, 1)?, 1, setting)?;
-    Ok(MultiValue::from_vec(vec![told]))
+    let current = switch(&limited(lua, values, 1)?, 1, setting)?;
+    Ok(MultiValue::from_vec(vec![current]))
 }
 
 fn limited(lua: &Lua, values: MultiValue, count_max: usize) -> Result<Arguments<'_>> {

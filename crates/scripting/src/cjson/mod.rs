@@ -37,9 +37,9 @@ pub(crate) fn table(lua: &Lua, settings: &Settings) -> Result<Table> {
         let held = settings.clone();
         let function = move |lua: &Lua, values: MultiValue| {
             let mut config = held.0.get();
-            let told = option(lua, values, &mut config);
+            let current = option(lua, values, &mut config);
             held.0.set(config);
-            told
+            current
         };
         table.raw_set(name, memory::callback(lua, function)?)?;
     }

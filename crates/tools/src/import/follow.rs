@@ -136,7 +136,7 @@ impl<'a> Follower<'a> {
             }
             if end.is_none() && self.shared.is_interrupted() {
                 if !matches!(self.stage, Stage::CaughtUp) {
-                    self.shared.must_go_on()?;
+                    self.shared.check_can_continue()?;
                 }
                 end = Some(offset_of(&mut self.offset_link)?);
             }
@@ -148,7 +148,7 @@ impl<'a> Follower<'a> {
                 return Ok(self.commands);
             }
             if let Some(rate) = self.progress.is_due(self.commands) {
-                let behind = self.look_at_source()?;
+                let behind = self.poll_source()?;
                 let (commands, behind) = (self.commands, bytes(behind));
                 let refused = match self.refusals.count {
                     0 => String::new(),
@@ -174,7 +174,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Acknowledges, and returns how many bytes the source is ahead.
-    fn look_at_source(&mut self) -> Result<u64> {
+    fn poll_source(&mut self) -> Result<u64> {
         self.primary.acknowledge(self.done)?;
         let source = offset_of(&mut self.offset_link)?;
         if let Some(shard) = self.route.shard {

@@ -122,8 +122,8 @@ fn run(options: &Options) -> Result<Outcome> {
     let shared = Arc::new(Shared::new(options, shards.len().max(1)));
     let mut import = Import::new(&shared);
     let followed = match shards.is_empty() {
-        true => import.bring(options, None, &mut target, &mut progress),
-        false => import.bring_shards(options, &shards, &mut target),
+        true => import.import_source(options, None, &mut target, &mut progress),
+        false => import.import_shards(options, &shards, &mut target),
     };
     progress.end_line();
     match followed {
@@ -205,7 +205,7 @@ impl Import {
     }
 
     /// Imports all shards at once, because a primary drops a replica that keeps it waiting.
-    fn bring_shards(
+    fn import_shards(
         &mut self,
         options: &Options,
         shards: &[Shard],
@@ -219,7 +219,7 @@ impl Import {
             for (shard, (import, target, followed)) in shards.iter().zip(&mut parts) {
                 scope.spawn(move || {
                     let brought =
-                        import.bring(options, Some(shard), target, &mut Progress::of(&shard.address));
+                        import.import_source(options, Some(shard), target, &mut Progress::of(&shard.address));
                     let checked = brought.and_then(|commands| {
                         *followed = commands;
                         shard.must_be_unchanged(&mut Link::connect(&shard.address)?)
@@ -239,7 +239,7 @@ impl Import {
     }
 
     /// Imports one file or server. Returns the number of commands after the snapshot, if it followed them.
-    fn bring(
+    fn import_source(
         &mut self,
         options: &Options,
         shard: Option<&Shard>,
@@ -289,7 +289,7 @@ impl Import {
         loop {
             let record =
                 reader.next_record().map_err(|error| anyhow!("the snapshot cannot be read: {error}"))?;
-            self.shared.must_go_on()?;
+            self.shared.check_can_continue()?;
             self.shared.flush_once(target)?;
             let field = std::mem::take(&mut next_attributes);
             let attributes = |key: &[u8]| read_attributes(&field).filter(|it| it.0 == key).map(|it| it.1);

@@ -33,7 +33,7 @@ pub(super) fn scan(
         copier.source.ask(&["SELECT", &database.at_source.to_string()])?;
         let mut cursor = b"0".to_vec();
         loop {
-            shared.must_go_on()?;
+            shared.check_can_continue()?;
             let page = copier.source.scan(&cursor, SCAN_KEYS)?;
             copier.copy(database.at_target, &page.items)?;
             let Target { keys, bytes, .. } = *copier.target;

@@ -88,7 +88,7 @@ impl Shared {
     }
 
     /// For a thread that has not caught up: fails if it should give up.
-    pub(super) fn must_go_on(&self) -> Result<()> {
+    pub(super) fn check_can_continue(&self) -> Result<()> {
         ensure!(!self.is_interrupted(), "interrupted before the target had caught up");
         self.must_not_have_failed()
     }

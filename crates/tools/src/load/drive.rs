@@ -85,7 +85,7 @@ fn drive<W: Wire>(mut in_flight: InFlight<'_>, mut wire: W, clock: &Clock) -> Re
     let mut due = Vec::new();
     loop {
         let now = clock.mono();
-        let patience = in_flight.release(now);
+        let wait_max = in_flight.release(now);
         send_due(&mut in_flight, &mut wire, clock, &mut due)?;
         if in_flight.is_over(now) {
             break;
@@ -93,7 +93,7 @@ fn drive<W: Wire>(mut in_flight: InFlight<'_>, mut wire: W, clock: &Clock) -> Re
         if in_flight.in_flight() > 0 && in_flight.silence(now) > STALL_MAX {
             bail!("{} requests without a reply for {STALL_MAX:?}", in_flight.in_flight());
         }
-        wire.wait(patience, &mut in_flight, clock)?;
+        wire.wait(wait_max, &mut in_flight, clock)?;
     }
     Ok(in_flight.finish(thread_time().saturating_sub(cpu_before)))
 }

@@ -21,10 +21,10 @@ pub(super) trait Wire {
     /// Submits what `send` has queued.
     fn push(&mut self) -> Result<(), WireError>;
 
-    /// Waits up to `patience` for replies and records them.
+    /// Waits up to `wait_max` for replies and records them.
     fn wait(
         &mut self,
-        patience: Duration,
+        wait_max: Duration,
         in_flight: &mut InFlight<'_>,
         clock: &Clock,
     ) -> Result<(), WireError>;

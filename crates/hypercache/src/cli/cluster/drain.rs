@@ -13,20 +13,20 @@ use process::console::print;
 /// Drains the node with this name or id. Interrupting the command stops the wait, not the drain.
 pub(super) fn run(client: &AdminClient, node: &str) -> Result<String> {
     accepted(client.post(&format!("/api/cluster/drain/{node}"), &nothing()))?;
-    let (mut last, mut was_heard) = (None, false);
+    let (mut last, mut was_draining) = (None, false);
     loop {
         let status = accepted(client.get("/api/cluster/status"))?;
         let is_it = |member: &&Value| member["name"] == node || member["id"] == node;
         let member =
             members(&status).iter().find(is_it).with_context(|| format!("{node} is no longer a member"))?;
         // The queried node's map may not show the drain yet.
-        match (was_heard, member["draining"] == true) {
+        match (was_draining, member["draining"] == true) {
             (true, false) => bail!("{node} is no longer drained: the drain was cancelled"),
-            (_, heard) => was_heard = heard,
+            (_, is_draining) => was_draining = is_draining,
         }
         let held = ["primaries", "replicas", "learners"].map(|role| member[role].as_u64().unwrap_or(0));
         let left: u64 = held.iter().sum();
-        if was_heard && left == 0 {
+        if was_draining && left == 0 {
             return Ok(format!(
                 "{node} holds no partitions; `drain {node} --undo` gives it its share again\n"
             ));

@@ -10,11 +10,11 @@ use net::admin_client::AdminClient;
 
 /// Shows the status every second.
 pub(super) fn watch(client: &AdminClient, as_json: bool) -> ExitCode {
-    crate::cli::watch::watch(if as_json { "" } else { "\n" }, || look(client, as_json))
+    crate::cli::watch::watch(if as_json { "" } else { "\n" }, || fetch(client, as_json))
 }
 
 /// The status now, as JSON or as a table.
-pub(super) fn look(client: &AdminClient, as_json: bool) -> Result<String> {
+pub(super) fn fetch(client: &AdminClient, as_json: bool) -> Result<String> {
     let status = accepted(client.get("/api/cluster/status"))?;
     match status["members"].is_array() {
         _ if as_json => Ok(format!("{status:#}\n")),

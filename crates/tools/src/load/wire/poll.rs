@@ -96,11 +96,11 @@ impl Wire for Poller {
 
     fn wait(
         &mut self,
-        patience: Duration,
+        wait_max: Duration,
         in_flight: &mut InFlight<'_>,
         clock: &Clock,
     ) -> Result<(), WireError> {
-        match self.poll.poll(&mut self.events, Some(patience)) {
+        match self.poll.poll(&mut self.events, Some(wait_max)) {
             Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(()),
             result => result?,
         }

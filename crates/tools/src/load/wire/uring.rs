@@ -133,13 +133,13 @@ impl Wire for RingWire {
 
     fn wait(
         &mut self,
-        patience: Duration,
+        wait_max: Duration,
         in_flight: &mut InFlight<'_>,
         clock: &Clock,
     ) -> Result<(), WireError> {
         let count = (in_flight.reads_expected() / GATHER_SHARE).clamp(1, GATHER_MAX);
         let gather = Gather { count: count as u32, longest_us: GATHER_US_MAX };
-        self.ring.wait_for(gather, patience, &mut self.happened)?;
+        self.ring.wait_for(gather, wait_max, &mut self.happened)?;
         let now = clock.mono();
         let mut happened = std::mem::take(&mut self.happened);
         for completion in happened.drain(..) {
