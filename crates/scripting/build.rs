@@ -75,7 +75,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let out = PathBuf::from(env::var_os("OUT_DIR").ok_or("cargo sets OUT_DIR")?);
     let (original, patched) = (find_sources(&out.join("original"))?, out.join("patched"));
     fs::create_dir_all(&patched)?;
-    let (mut core, mut sources) = (Vec::new(), Vec::new());
+    let mut core = Vec::new();
+    let mut sources = Vec::new();
     for entry in fs::read_dir(&original)? {
         let name = entry?.file_name();
         let mut text = fs::read_to_string(original.join(&name))?;

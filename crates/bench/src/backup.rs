@@ -48,7 +48,8 @@ pub(crate) fn main(arguments: &[String]) -> ExitCode {
 }
 
 fn compare(context: &Context) -> Result<bool> {
-    let (keys, mut report) = (context.operations(300_000, 20_000), Report::default());
+    let keys = context.operations(300_000, 20_000);
+    let mut report = Report::default();
     let file = std::env::temp_dir().join(format!("hypercache-bench-{}.rdb", std::process::id()));
     let [small, large] = [keys, 10 * keys].map(|keys| measure(context, keys, &file));
     let removed = std::fs::remove_file(&file);
@@ -69,7 +70,8 @@ fn compare(context: &Context) -> Result<bool> {
 }
 
 fn measure(context: &Context, keys: u64, file: &Path) -> Result<Costs> {
-    let (binary, mut costs) = (&context.binary, Costs::default());
+    let binary = &context.binary;
+    let mut costs = Costs::default();
     let start = || -> Result<_> {
         let cluster = Cluster::formed(binary, &Options::nodes(3).flag("--io-threads", "1"))?;
         cluster.wait_settled(3, REPLY_TIMEOUT)?;

@@ -8,7 +8,8 @@ use toml_edit::{Array, DocumentMut, value};
 /// The TOML for the file at `path`, and warnings. Whether its values fit together is not checked, as the
 /// environment and flags may complete them.
 pub fn convert(path: &Path) -> Result<(String, Vec<String>), Vec<Mistake>> {
-    let (mut settings, mut mistakes) = (Settings::default(), Vec::new());
+    let mut settings = Settings::default();
+    let mut mistakes = Vec::new();
     settings.apply_file(path, &mut mistakes);
     if !mistakes.is_empty() {
         return Err(mistakes);

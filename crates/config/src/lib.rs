@@ -292,7 +292,8 @@ pub fn process_environment() -> Result<BTreeMap<String, String>, Vec<Mistake>> {
 pub fn password_from_environment() -> Result<Option<String>, Mistake> {
     let mut variables = process_environment().map_err(|mut mistakes| mistakes.remove(0))?;
     variables.retain(|name, _| name.starts_with("HYPERCACHE_REQUIREPASS"));
-    let (mut settings, mut mistakes) = (Settings::default(), Vec::new());
+    let mut settings = Settings::default();
+    let mut mistakes = Vec::new();
     settings.apply_environment(&variables, &mut mistakes);
     let password = settings.secret(const { index_of("requirepass") });
     mistakes.pop().map_or_else(|| Ok((!password.is_empty()).then(|| password.expose().to_owned())), Err)

@@ -174,7 +174,9 @@ pub fn split(line: &str) -> Option<Vec<String>> {
 pub(crate) fn with_value(text: &str, index: usize, value: &Value) -> String {
     let directive = &DIRECTIVES[index];
     let newline = if text.contains("\r\n") { "\r\n" } else { "\n" };
-    let (mut lines, mut position, mut has_includes) = (Vec::new(), None, false);
+    let mut lines = Vec::new();
+    let mut position = None;
+    let mut has_includes = false;
     for line in text.lines() {
         let name = split(line).and_then(|words| words.into_iter().next()).unwrap_or_default();
         if table::find(&name) == Some(index) {

@@ -45,7 +45,8 @@ pub(super) fn rewrite(path: &Path, settings: &Settings) -> Result<(), RewriteErr
         }
         text = document.to_string();
     }
-    let (mut again, mut mistakes) = (Settings::default(), Vec::new());
+    let mut again = Settings::default();
+    let mut mistakes = Vec::new();
     again.apply_text(path, &text, &mut mistakes);
     let is_there = |index: &usize| again.value(*index).to_string() == settings.value(*index).to_string();
     if !mistakes.is_empty() || !changed.iter().all(is_there) {

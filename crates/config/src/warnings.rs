@@ -10,7 +10,8 @@ const SECRET_BYTES_MIN: usize = 16;
 pub(super) fn of_sources(settings: &Settings) -> Vec<String> {
     let mut warnings = Vec::from_iter(redis_only::notice(&settings.notes.ignored));
     for (index, directive) in DIRECTIVES.iter().enumerate() {
-        let (value, place) = (settings.value(index), settings.place(index));
+        let value = settings.value(index);
+        let place = settings.place(index);
         if matches!(value, Value::Secret(_) | Value::Path(_)) && has_variable(&value.to_string()) {
             warnings.push(format!(
                 "{place}: {} seems to name a variable, but nothing is substituted and it is used as written: \
@@ -65,7 +66,8 @@ pub(super) fn all(config: &Config) -> Vec<String> {
         && config.directives.advertised_name().is_none()
         && config.bind.is_unspecified()
     {
-        let (count, address) = (advertise::candidates(config.bind).len(), config.advertised_address());
+        let count = advertise::candidates(config.bind).len();
+        let address = config.advertised_address();
         if count > 1 || (count == 0 && !config.join.is_empty()) {
             warnings.push(format!(
                 "this machine has no default route and {count} addresses beside loopback: other nodes are told {address}. \

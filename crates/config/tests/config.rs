@@ -134,8 +134,9 @@ fn every_secret_can_come_from_a_file() {
         std::fs::write(dir.path().join(name), text).expect("writable");
         dir.path().join(name).display().to_string()
     };
-    let (password, users, empty) =
-        (file("password", "two words\r\n"), file("users", "a on >x\nb on >y\n"), file("empty", "\n"));
+    let password = file("password", "two words\r\n");
+    let users = file("users", "a on >x\nb on >y\n");
+    let empty = file("empty", "\n");
     let load = |pairs: &[(&str, &str)]| config::load(&[], &environment(pairs));
     let files = [
         ("HYPERCACHE_REQUIREPASS_FILE", &*password),

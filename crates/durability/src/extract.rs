@@ -89,7 +89,8 @@ fn replay(plan: &Plan, rebuilt: &mut Rebuilt) -> Result<Vec<Partial>, RecoveryEr
     for one in recovered.into_iter().chain(salvaged) {
         let partition = one.partition.partition;
         if one.damage.is_some() || !one.partition.whole {
-            let (left_out, damage) = (one.left_out, one.damage);
+            let left_out = one.left_out;
+            let damage = one.damage;
             partial.insert(partition, Partial { partition, keys: 0, left_out, damage });
         }
     }
@@ -159,7 +160,8 @@ impl CommandWriter<'_> {
     fn attributes(&mut self, partition: &Partition, effect: &Effect<'_>) -> io::Result<()> {
         let Effect::SetAttributes { db, key, attributes } = *effect else { return Ok(()) };
         let Some(entry) = partition.peek(db, key, partition.hash(key), self.now) else { return Ok(()) };
-        let (options, scratch) = (options_for(attributes), &mut [0; 20]);
+        let options = options_for(attributes);
+        let scratch = &mut [0; 20];
         let words: Vec<&[u8]> = match entry.value() {
             ValueRef::String(value) if attributes.stale_ms > 0 || !attributes.content_type.is_empty() => {
                 let set = [&b"SET"[..], key, value.as_bytes(scratch), b"XX", b"KEEPTTL"];
@@ -313,7 +315,8 @@ mod tests {
 
     #[test]
     fn collections_become_commands() {
-        let (half, infinite) = (0.5f64.to_le_bytes(), f64::INFINITY.to_le_bytes());
+        let half = 0.5f64.to_le_bytes();
+        let infinite = f64::INFINITY.to_le_bytes();
         let words: [&[u8]; 4] = [&infinite, b"b", &half, b"a"];
         let elements = Elements::words(&words);
         let kind = Kind::SortedSet;
@@ -328,7 +331,8 @@ mod tests {
 
     #[test]
     fn a_stream_is_restored_as_a_whole() {
-        let (id, fields) = (effect::StreamId { ms: 1, seq: 0 }, Elements::words(&[b"f", b"v"]));
+        let id = effect::StreamId { ms: 1, seq: 0 };
+        let fields = Elements::words(&[b"f", b"v"]);
         let change = effect::StreamChange::Append { id, fields };
         let mut out = Vec::new();
         let mut partition = Partition::new(HASH_SEED);

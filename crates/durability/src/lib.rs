@@ -369,8 +369,9 @@ impl Persistence {
         );
         self.shared.set_journal(Arc::clone(&journal) as Arc<dyn node::Journal>);
         let writer = {
-            let (persistence, journal, flusher) =
-                (Arc::clone(self), Arc::clone(&journal), Arc::clone(&flusher));
+            let persistence = Arc::clone(self);
+            let journal = Arc::clone(&journal);
+            let flusher = Arc::clone(&flusher);
             critical_thread::spawn("aof-writer", move || {
                 if let Err(failure) = journal.write(&flusher, &persistence.shared) {
                     persistence.fail(&failure.to_string());
@@ -385,7 +386,8 @@ impl Persistence {
         saver: Saver,
         log: Option<(Arc<LogJournal>, JoinHandle<()>)>,
     ) -> Result<(), AnyError> {
-        let (saver, (journal, writer)) = (Arc::new(saver), log.unzip());
+        let saver = Arc::new(saver);
+        let (journal, writer) = log.unzip();
         let saving = {
             let saver = Arc::clone(&saver);
             critical_thread::spawn("aof-saver", move || saver.run())?

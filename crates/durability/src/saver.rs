@@ -234,7 +234,8 @@ impl Saver {
             drop(desk);
             self.destination.refresh();
             let (records, bytes) = self.destination.written();
-            let (purges, outcome) = (self.shared.purges_wanted(), self.destination.save(self));
+            let purges = self.shared.purges_wanted();
+            let outcome = self.destination.save(self);
             if matches!(outcome, Ok(_) | Err(SaveFailure::Cancelled)) {
                 self.desk.lock().purges = purges;
             }
@@ -302,7 +303,8 @@ impl Saver {
             None => Some((self.now(), self.shared.clock().wall())),
             Some(_) => desk.saved_at,
         };
-        let (tell, failure) = (desk.tell.take(), desk.failure.as_ref().map(ToString::to_string));
+        let tell = desk.tell.take();
+        let failure = desk.failure.as_ref().map(ToString::to_string);
         drop(desk);
         if let Some(tell) = tell {
             tell(failure.map_or(Ok(()), Err));
@@ -334,7 +336,8 @@ impl Saver {
     /// A save that fills the disk would take the log down with it.
     fn disk_is_nearly_full(&self) -> bool {
         let Ok(disk) = rustix::fs::statvfs(&self.dir) else { return false };
-        let (all, free) = (disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize);
+        let all = disk.f_blocks * disk.f_frsize;
+        let free = disk.f_bavail * disk.f_frsize;
         free < FREE_BYTES_MIN.min(all / FREE_SHARE)
     }
 
@@ -426,7 +429,8 @@ fn write_pieces(
     writer: &mut SnapshotWriter,
     before_mark: impl FnOnce(Seq) -> Result<Option<Tail>, SnapshotError>,
 ) -> Result<Option<usize>, SnapshotError> {
-    let (mut marked, before) = (Ok(()), copy.written_bytes());
+    let mut marked = Ok(());
+    let before = copy.written_bytes();
     let mark = |last| {
         let tail = before_mark(last).and_then(|tail| writer.mark().map(|_| tail));
         tail.unwrap_or_else(|error| {

@@ -190,7 +190,8 @@ pub(super) async fn drive(
 
 async fn run(server: &Arc<Server>, stream: impl Stream, activity: &Arc<Activity>) -> hyper::Result<()> {
     let service = service_fn(|request| {
-        let (server, activity) = (Arc::clone(server), Arc::clone(activity));
+        let server = Arc::clone(server);
+        let activity = Arc::clone(activity);
         async move { Ok::<Response<Body>, Infallible>(service::handle(&server, &activity, request).await) }
     });
     let mut abandoned = pin!(activity.is_abandoned(server, stream.as_raw_fd()));
@@ -206,7 +207,8 @@ async fn run(server: &Arc<Server>, stream: impl Stream, activity: &Arc<Activity>
     let mut look = pin!(sleep(FIRST_REQUEST_MAX));
     let mut stall = pin!(activity.stalls());
     let mut stop = server.stop.clone();
-    let (mut seen, mut stopping) = (0, false);
+    let mut seen = 0;
+    let mut stopping = false;
     loop {
         tokio::select! {
             biased;

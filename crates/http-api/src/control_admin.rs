@@ -101,7 +101,8 @@ impl Admin for Control {
     }
 
     fn gossip_figures(&self) -> GossipFigures {
-        let (status, stats) = (self.status(), self.gossip_stats());
+        let status = self.status();
+        let stats = self.gossip_stats();
         let in_state = |state| status.members.iter().filter(|member| member.state == state).count() as u64;
         GossipFigures {
             alive: in_state("up"),

@@ -41,9 +41,11 @@ impl Hangups {
     pub(crate) fn start() -> io::Result<Hangups> {
         let selector = Poll::new()?;
         let registry = selector.registry().try_clone()?;
-        let (stop, waiting) = (Arc::new(Waker::new(&registry, STOP)?), Arc::<Waiting>::default());
+        let stop = Arc::new(Waker::new(&registry, STOP)?);
+        let waiting = Arc::<Waiting>::default();
         // A waker that is closed takes its event with it, so the thread keeps it open.
-        let (kept, shared) = (Arc::clone(&stop), Arc::clone(&waiting));
+        let kept = Arc::clone(&stop);
+        let shared = Arc::clone(&waiting);
         std::thread::Builder::new().name("http-hangups".into()).spawn(move || {
             run(selector, &shared);
             drop(kept);

@@ -152,8 +152,8 @@ impl Reader {
         let mut seen = Vec::new();
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (name, text) = pair.split_once('=').unwrap_or((pair, ""));
-            let (name, bytes) =
-                (ttl::shown(&String::from_utf8_lossy(&form_decode(name)?)), form_decode(text)?);
+            let name = ttl::shown(&String::from_utf8_lossy(&form_decode(name)?));
+            let bytes = form_decode(text)?;
             let field = find(fields, &name).ok_or_else(|| unknown("parameter", &name, fields))?;
             let refused = |why: String| Failure::bad_request(format!("the parameter \"{name}\" {why}"));
             let (kind, max) = match field.kind {

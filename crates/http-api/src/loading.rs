@@ -31,7 +31,8 @@ pub async fn serve(
 ) -> io::Result<()> {
     listener.set_nonblocking(true)?;
     let listener = TcpListener::from_std(listener)?;
-    let (node_name, progress) = (Arc::new(node_name), Arc::new(progress));
+    let node_name = Arc::new(node_name);
+    let progress = Arc::new(progress);
     // Dropping the set ends its connections.
     let mut connections = JoinSet::new();
     loop {
@@ -45,7 +46,8 @@ pub async fn serve(
                 continue;
             }
         };
-        let (node_name, progress) = (Arc::clone(&node_name), Arc::clone(&progress));
+        let node_name = Arc::clone(&node_name);
+        let progress = Arc::clone(&progress);
         connections.spawn(async move {
             let service = service_fn(|request: Request<Incoming>| {
                 let (done, total) = progress();

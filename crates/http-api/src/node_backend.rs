@@ -54,7 +54,8 @@ impl NodeBackend {
             return respond(format!("-{WITNESS}\r\n").into_bytes());
         }
         let worker = self.next_worker.fetch_add(1, Ordering::Relaxed);
-        let (user, words) = (Some(Arc::clone(user)), Words::copy_of(words));
+        let user = Some(Arc::clone(user));
+        let words = Words::copy_of(words);
         self.shared.call(worker, Call { user, db: DB, version: Version::Resp2, words, has_room, respond });
     }
 
@@ -121,7 +122,8 @@ impl Backend for NodeBackend {
     }
 
     fn databases(&self) -> Vec<(u8, Option<String>)> {
-        let (stores, numbered) = (self.shared.stores(), self.shared.dialect().databases());
+        let stores = self.shared.stores();
+        let numbered = self.shared.dialect().databases();
         let all = (0..=u8::MAX).map(|db| (db, stores.of_db(db).map(|store| store.name.clone())));
         all.filter(|(db, name)| name.is_some() || u16::from(*db) < numbered).collect()
     }

@@ -179,7 +179,8 @@ mod tests {
 
     #[test]
     fn every_method_of_the_table_is_described_under_a_name_of_its_own() {
-        let (document, mut ids) = (document(), BTreeSet::new());
+        let document = document();
+        let mut ids = BTreeSet::new();
         for route in ROUTES.iter().filter(|route| route.path != "/internal/link") {
             for method in route.allow().to_str().expect("ASCII").split(", ") {
                 let described = &document["paths"][route.path.replace('*', "")][method.to_lowercase()];

@@ -82,7 +82,8 @@ pub(crate) struct Call<'a> {
 impl Route {
     /// The parts of `path`, if it is this route's.
     pub(crate) fn matches<'a>(&self, mut path: &'a str) -> Option<Parts<'a>> {
-        let (mut template, mut parts) = (self.path, Parts::default());
+        let mut template = self.path;
+        let mut parts = Parts::default();
         for part in &mut parts {
             let Some((literal, rest)) = template.split_once('{') else { break };
             path = path.strip_prefix(literal)?;

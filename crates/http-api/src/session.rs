@@ -97,7 +97,8 @@ impl Session {
         commands: &[C],
     ) -> Result<Vec<Value>, Failure> {
         commands.iter().try_for_each(|words| self.queue_own(words.as_ref()))?;
-        let (mut replies, mut gathered) = (Vec::with_capacity(commands.len()), 0);
+        let mut replies = Vec::with_capacity(commands.len());
+        let mut gathered = 0;
         while replies.len() < commands.len() {
             if gathered > self.gathered_max {
                 let message =

@@ -88,7 +88,8 @@ mod tests {
         let slots = Slots::new(2);
         let activity = || Arc::new(Activity::of((Ipv4Addr::LOCALHOST, 0).into()));
         let (busy, idle, next, last) = (activity(), activity(), activity(), activity());
-        let (request, mut held) = (busy.begin(), Vec::new());
+        let request = busy.begin();
+        let mut held = Vec::new();
         for one in [&busy, &idle] {
             assert!(slots.admit(one));
             held.push(runtime.block_on(slots.wait()).expect("a free slot"));

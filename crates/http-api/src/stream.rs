@@ -115,7 +115,8 @@ async fn feed(
 }
 
 fn take(server: &Server) -> Snapshot {
-    let (status, nodes) = (server.admin.status_json(), server.admin.nodes_json());
+    let status = server.admin.status_json();
+    let nodes = server.admin.nodes_json();
     let status = event("status", &format!("{{\"status\":{status},\"nodes\":{nodes}}}"));
     Snapshot { status: Bytes::from(status), ring: server.admin.ring_json() }
 }

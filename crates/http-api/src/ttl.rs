@@ -161,8 +161,8 @@ fn is_ambiguous(name: &str) -> bool {
 
 /// The milliseconds of a number of units; 0 is none.
 fn milliseconds(name: &str, text: &str, unit_ms: u64) -> Result<Option<u64>, Failure> {
-    let (max, unit) =
-        (TTL_SECONDS_MAX * 1_000 / unit_ms, if unit_ms == 1 { "milliseconds" } else { "seconds" });
+    let max = TTL_SECONDS_MAX * 1_000 / unit_ms;
+    let unit = if unit_ms == 1 { "milliseconds" } else { "seconds" };
     let refused = |why: &str| {
         let shown = shown(text);
         Failure::bad_request(format!(

@@ -91,7 +91,8 @@ async fn run(
     user: &Arc<User>,
     request: &mut Request<Incoming>,
 ) -> Result<Response<Body>, Failure> {
-    let (target, format) = (Target::of(request.uri())?, Format::of(request.headers())?);
+    let target = Target::of(request.uri())?;
+    let format = Format::of(request.headers())?;
     let (body, room) = body::read(server, request).await?;
     let mut session = Session::open(server, activity, user, target.store.as_deref()).await?;
     session.take_over(room);

@@ -64,7 +64,8 @@ impl LazyFreeThread {
 
     /// Frees `garbage` in the background, or at once if there is no thread.
     pub(crate) fn free(&self, garbage: Garbage) {
-        let (bytes, objects) = (garbage.memory_bytes(), garbage.objects());
+        let bytes = garbage.memory_bytes();
+        let objects = garbage.objects();
         self.progress.pending_objects.fetch_add(objects, Ordering::Relaxed);
         self.progress.given_bytes.fetch_add(bytes, Ordering::AcqRel);
         if self.sender.send((garbage, bytes)).is_err() {

@@ -221,7 +221,8 @@ impl Platform for ServerPlatform {
     }
 
     fn config_set(&self, pairs: &[(&str, &[u8])]) -> Result<(), ConfigError> {
-        let (mut texts, mut ignored) = (Vec::new(), Vec::new());
+        let mut texts = Vec::new();
+        let mut ignored = Vec::new();
         for &(name, value) in pairs {
             let refused = |reason| ConfigError::Refused { name: name.to_owned(), reason };
             match redis_only::judge(name, &String::from_utf8_lossy(value)) {
@@ -324,8 +325,8 @@ impl Platform for ServerPlatform {
     }
 
     fn limits(&self) -> Limits {
-        let (directives, size) =
-            (&self.directives, |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX));
+        let directives = &self.directives;
+        let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
         let buffers = directives.client_output_buffer_limit();
         let soft =
             |limit: BufferLimit| SoftLimit { bytes: size(limit.soft_bytes), seconds: limit.soft_seconds };
@@ -498,7 +499,8 @@ impl Platform for ServerPlatform {
 
     fn fragmentation(&self) -> Option<Fragmentation> {
         let threshold_bytes = self.directives.defrag_threshold(self.allocator.used_bytes())?;
-        let ([resident, files], heap) = (process::usage::resident_and_file_bytes(), stdx::heap::Usage::now());
+        let [resident, files] = process::usage::resident_and_file_bytes();
+        let heap = stdx::heap::Usage::now();
         Some(Fragmentation {
             heap_bytes: heap.sparse_bytes,
             other_bytes: resident.saturating_sub(files + heap.touched_bytes + (self.allocator.held_bytes)()),

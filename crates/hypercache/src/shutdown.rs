@@ -192,8 +192,10 @@ mod tests {
 
     #[tokio::test]
     async fn shutdown_can_be_aborted_while_replicas_sync() {
-        let (shutdown, waits) = (Arc::new(Shutdown::default()), Arc::new(AtomicUsize::new(0)));
-        let (own, counted) = (Arc::clone(&shutdown), Arc::clone(&waits));
+        let shutdown = Arc::new(Shutdown::default());
+        let waits = Arc::new(AtomicUsize::new(0));
+        let own = Arc::clone(&shutdown);
+        let counted = Arc::clone(&waits);
         let ends = tokio::spawn(async move {
             let prepared = || {
                 counted.fetch_add(1, Ordering::Relaxed);

@@ -15,7 +15,8 @@ fn the_receiving_node_and_the_primary_log_the_id() {
     let nodes = process::cluster(&["a", "b", "c"], &["--loglevel", "debug"]);
     for (method, body) in [("PUT", r#"{"value":1}"#), ("GET", ""), ("DELETE", "")] {
         for entry in &nodes {
-            let (id, mut response) = (format!("{method}-through-{}", entry.name), String::new());
+            let id = format!("{method}-through-{}", entry.name);
+            let mut response = String::new();
             let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, entry.ports[1])).expect("it listens");
             let head = format!("host: localhost\r\nconnection: close\r\ncontent-length: {}", body.len());
             let request =

@@ -18,12 +18,14 @@ struct Node {
 
 impl Node {
     fn start(command: &mut Command) -> Node {
-        let (ports, dir) = (free_ports(), tempfile::tempdir().expect("a temporary directory"));
+        let ports = free_ports();
+        let dir = tempfile::tempdir().expect("a temporary directory");
         for (flag, port) in ["--port", "--http-port", "--gossip-port"].into_iter().zip(ports) {
             command.args([flag, &port.to_string()]);
         }
         let child = command.env("TMPDIR", dir.path()).spawn().expect("the binary runs");
-        let (node, wait) = (Node { child, ports, _dir: dir }, Wait::begin());
+        let node = Node { child, ports, _dir: dir };
+        let wait = Wait::begin();
         while !node.get("/readyz").is_ok_and(|response| response.starts_with("HTTP/1.1 200")) {
             assert!(wait.has_time_left(), "{:?}", node.get("/readyz"));
         }

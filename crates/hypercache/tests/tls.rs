@@ -38,7 +38,8 @@ impl Server {
         for name in ["node", "client"] {
             certify(dir.path(), name);
         }
-        let ([resp, https, _], [_, http, gossip]) = (free_ports(), free_ports());
+        let [resp, https, _] = free_ports();
+        let [_, http, gossip] = free_ports();
         let arguments = format!(
             "server --dir data --port 0 --tls-port {resp} --https-port {https} --http-port {http} --gossip-port {gossip} \
              --tls-cert-file node.crt --tls-key-file node.key --tls-ca-cert-file ca.crt --tls-auth-clients {clients} {more}"

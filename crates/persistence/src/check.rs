@@ -131,7 +131,9 @@ fn walk_file(
         match item {
             Item::Frame { offset, header, payload, .. } => {
                 *report.frames.entry(header.kind).or_default() += 1;
-                let (kind, partition, seq) = (header.kind, header.partition, header.seq);
+                let kind = header.kind;
+                let partition = header.partition;
+                let seq = header.seq;
                 take(Entry { file: name, offset, kind, partition, seq, payload });
             }
             // Zeros that are not really preallocated space are reported by the recovery plan.

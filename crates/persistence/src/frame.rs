@@ -150,8 +150,10 @@ impl Header {
         let (header, _) = bytes.split_first_chunk::<FRAME_HEADER_BYTES>()?;
         let mut fields = Fields(header);
         fields.u32()?;
-        let (payload_sum, length) = (fields.u32()?, fields.u32()?);
-        let (kind, zero) = (Kind::of(fields.u8()?)?, fields.u8()?);
+        let payload_sum = fields.u32()?;
+        let length = fields.u32()?;
+        let kind = Kind::of(fields.u8()?)?;
+        let zero = fields.u8()?;
         let partition = PartitionId(fields.u16()?);
         let seq = Seq { epoch: Epoch(fields.u64()?), counter: fields.u64()? };
         (zero == 0).then_some(Header { kind, partition, seq, length, payload_sum })

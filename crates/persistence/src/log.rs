@@ -293,7 +293,8 @@ impl Appender {
         let seed = self.shared.seed;
         let mut buffer = self.shared.lock()?;
         let track = buffer.place(partition).track;
-        let (seq, whole) = (track.last.unwrap_or_default(), track.hold == Hold::Whole);
+        let seq = track.last.unwrap_or_default();
+        let whole = track.hold == Hold::Whole;
         let payload = encode_mark(snapshot, whole);
         let header = Header::new(seed, Kind::SnapshotMark, partition, seq, &payload);
         let header = header.ok_or(AppendError::TooLong)?;

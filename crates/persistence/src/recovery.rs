@@ -113,7 +113,8 @@ impl Plan {
             let file = names::MANIFEST.to_owned();
             return Err(Damage { file, offset: 0, partition: None, what }.into());
         }
-        let (mut snapshots, mut damage) = (Vec::new(), Vec::new());
+        let mut snapshots = Vec::new();
+        let mut damage = Vec::new();
         for entry in manifest.iter().flat_map(|manifest| &manifest.snapshots) {
             let log_id = manifest.as_ref().map_or(0, |manifest| manifest.log_id);
             match Snapshot::open(&*disk, log_id, *entry) {
@@ -168,7 +169,8 @@ impl Plan {
         let files = names.iter().filter_map(|name| names::snapshot_number(name));
         let named = or_empty.snapshots.iter().map(|entry| entry.number);
         let highest_snapshot = files.chain(named).max().unwrap_or(0).max(scan.traces.marked);
-        let (sources, refused) = (BTreeMap::new(), BTreeMap::new());
+        let sources = BTreeMap::new();
+        let refused = BTreeMap::new();
         let mut plan =
             Plan { disk, progress, manifest, snapshots, scan, sources, refused, damage, highest_snapshot };
         plan.decide();

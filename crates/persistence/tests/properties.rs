@@ -91,7 +91,8 @@ proptest! {
     ) {
         let options = Options { segment_bytes_max, snapshots_kept: kept, compress, ..OPTIONS };
         let disk = SimDisk::default();
-        let (mut log, mut model) = (open_with(&disk, options), Model::default());
+        let mut log = open_with(&disk, options);
+        let mut model = Model::default();
         for step in &steps {
             take(step, &mut log, &mut model);
             if matches!(step, Step::Restart) {

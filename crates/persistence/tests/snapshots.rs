@@ -208,7 +208,8 @@ fn a_lenient_plan_reads_refused_partitions() {
     let (disk, mut log, model) = begun(OPTIONS);
     log.flusher.rotate().expect("a disk that works");
     snapshot(&mut log, &model, &[1, 2]);
-    let (manifest, snapshot) = ("manifest", "snapshot-0000000001.snap");
+    let manifest = "manifest";
+    let snapshot = "snapshot-0000000001.snap";
     let without_table = flip(&disk, snapshot, |length| length - 1);
     for broken in [without(&disk, manifest), flip(&disk, manifest, |_| 3), without_table] {
         let disk: Arc<dyn persistence::Disk> = Arc::new(broken);
@@ -259,7 +260,8 @@ fn an_empty_first_segment_is_never_missing() {
     assert_eq!(snapshot(&mut log, &Model::default(), &[]).removed, 1);
     let restarted = disk.copy();
     open(&restarted).flusher.close().expect("a disk that works");
-    let (mut replay, mut random) = (Replay::from(&disk, &restarted), stdx::Random::seeded(1));
+    let mut replay = Replay::from(&disk, &restarted);
+    let mut random = stdx::Random::seeded(1);
     while replay.step() {
         for image in Image::ALL {
             let plan = plan(&replay.image(image, &mut random));

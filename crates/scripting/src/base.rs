@@ -234,7 +234,8 @@ pub(crate) fn compile_text(
         // After a blank, the compiler treats the mark as a stray byte in source text.
         text.insert(0, b' ');
     }
-    let (text, name) = (lua.create_string(text)?, lua.create_string(name)?);
+    let text = lua.create_string(text)?;
+    let name = lua.create_string(name)?;
     memory::limited(lua, || compile.call((text, name)))
 }
 

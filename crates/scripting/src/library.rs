@@ -84,7 +84,8 @@ impl Library {
 
     /// The library of a text that [`Library::to_text`] has made; `None` if this version cannot read it.
     pub fn from_text(text: &[u8]) -> Option<Library> {
-        let (mut functions, mut rest) = (Vec::new(), text);
+        let mut functions = Vec::new();
+        let mut rest = text;
         loop {
             let end = memchr::memchr(b'\n', rest)?;
             let (line, behind) = rest.split_at_checked(end + 1)?;
@@ -115,7 +116,8 @@ impl Library {
 /// A line of [`Library::to_text`].
 fn function_of(line: &[u8]) -> Option<FunctionInfo> {
     let mut words = protocol::split_words(line).ok()?.into_iter();
-    let (name, names) = (words.next()?, words.next()?);
+    let name = words.next()?;
+    let names = words.next()?;
     let mut flags = Flags::default();
     for name in names.split(|byte| *byte == b',').filter(|name| !name.is_empty()) {
         flags = flags.with(Flags::by_name(name)?);

@@ -177,7 +177,8 @@ impl<'a> ToReply<'_, 'a> {
         }
         if let Seen::Table = self.field(Field::VerbatimString) {
             self.call.enter()?;
-            let (format, text) = (self.field(Field::Format), self.field(Field::String));
+            let format = self.field(Field::Format);
+            let text = self.field(Field::String);
             self.call.leave();
             if let (Seen::Text(format), Seen::Text(text)) = (format, text) {
                 return Ok(Value::Verbatim { format: verbatim_format(format), text: text.to_vec() });

@@ -226,7 +226,8 @@ fn unpack(lua: &Lua, values: MultiValue) -> Result<MultiValue> {
     let arguments = Arguments::new(lua, values);
     let text = arguments.string(1)?;
     let data = arguments.string(2)?;
-    let (text, data) = (text.as_bytes(), data.as_bytes());
+    let text = text.as_bytes();
+    let data = data.as_bytes();
     let offset = arguments.optional_integer(3, 1)?;
     if offset == 0 {
         return Err(arguments.error(3, "offset must be 1 or greater"));

@@ -127,9 +127,11 @@ impl<'a> Checker<'a> {
         for (by, operation) in self.history.iter().enumerate() {
             let mut is_expected = !matches!(operation.outcome, Outcome::Stopped(_));
             for (step, command) in operation.commands.iter().enumerate() {
-                let (list, reply) = (lists.entry(&command[1]).or_default(), operation.replies.get(step));
+                let list = lists.entry(&command[1]).or_default();
+                let reply = operation.replies.get(step);
                 if command[0] == "RPUSH" {
-                    let (element, length) = (command[2].parse().expect("generated"), reply.and_then(number));
+                    let element = command[2].parse().expect("generated");
+                    let length = reply.and_then(number);
                     is_expected &= length.is_some() == reply.is_some();
                     list.appends.push(Append { by, step, element, length });
                 } else if let Some(reply) = reply {

@@ -157,7 +157,8 @@ impl CacheAside {
     }
 
     fn read(&mut self, row: usize) -> (Intent, String) {
-        let (key, lease) = (key(row), pick(&mut self.random, &[5, 100, 1_000]));
+        let key = key(row);
+        let lease = pick(&mut self.random, &[5, 100, 1_000]);
         let text = match self.random.below(8) {
             0 | 1 => format!("GET {key}"),
             2 => format!("CACHE.GET {key} LEASE {lease} WAIT 10"),
@@ -168,7 +169,9 @@ impl CacheAside {
     }
 
     fn fill(&mut self, Load { row, version, token }: &Load) -> (Intent, String) {
-        let (key, table, row) = (key(*row), row / TABLE_ROWS, source(*row));
+        let key = key(*row);
+        let table = row / TABLE_ROWS;
+        let row = source(*row);
         if self.random.chance(0.05) {
             return (Intent::Release, format!("CACHE.RELEASE {key} {token}"));
         }
@@ -180,7 +183,8 @@ impl CacheAside {
     /// Changes a row or its whole table; the invalidation to send.
     fn write(&mut self, row: usize) -> (Intent, String) {
         let table = row / TABLE_ROWS;
-        let (one, all) = (row..row + 1, table * TABLE_ROWS..(table + 1) * TABLE_ROWS - 1);
+        let one = row..row + 1;
+        let all = table * TABLE_ROWS..(table + 1) * TABLE_ROWS - 1;
         let (rows, text) = match self.random.below(8) {
             0 => (one, format!("{} {}", pick(&mut self.random, &["UNLINK", "GETDEL"]), key(row))),
             1 => (one, format!("EXPIRE {} 0", key(row))),

@@ -195,7 +195,8 @@ impl Generic {
             17 => &["DEL $key"],
             _ => self.key_type.reads,
         };
-        let (template, key) = (pick(random, templates), pick(random, keys));
+        let template = pick(random, templates);
+        let key = pick(random, keys);
         self.expand(template, key, written, random)
     }
 

@@ -99,7 +99,8 @@ impl KeyGroup {
 
     pub(crate) fn generate(&mut self, random: &mut Random) -> Operation {
         let is_first = self.not_refused() == 0;
-        let (keys, written) = (&self.keys, &mut self.written);
+        let keys = &self.keys;
+        let written = &mut self.written;
         match &self.generator {
             Generator::Append => append::generate(keys, written, random),
             Generator::Bank => bank::generate(keys, random),
@@ -154,7 +155,8 @@ mod tests {
     /// The anomalies in 30 groups on one store that runs operations in pairs. In `interleaved_share` of the
     /// pairs, one runs after the first command of the other.
     fn anomalies(workload: Workload, interleaved_share: f64) -> BTreeSet<Anomaly> {
-        let (mut random, mut found) = (Random::seeded(1), BTreeSet::new());
+        let mut random = Random::seeded(1);
+        let mut found = BTreeSet::new();
         for _ in 0..30 {
             let mut group = KeyGroup::new(workload, "group".to_owned(), &mut random);
             let mut store = Model::restore(&Vec::new());

@@ -58,7 +58,9 @@ impl Servers {
 impl Settings {
     fn parse(arguments: &[String]) -> Result<Settings> {
         let root = harness::context::repository_root();
-        let (mut binary, mut short, mut rounds) = (root.join("target/dist/hypercache"), false, None);
+        let mut binary = root.join("target/dist/hypercache");
+        let mut short = false;
+        let mut rounds = None;
         let mut parts = Vec::new();
         let mut rest = arguments.iter();
         while let Some(argument) = rest.next() {

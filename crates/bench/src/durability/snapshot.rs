@@ -83,7 +83,8 @@ impl Writes<'_> {
             server.come_to_rest(target.name)?;
         }
         let quiet = self.phase(&server, false)?;
-        let (resident_before, began) = (server.resident()?, Instant::now());
+        let resident_before = server.resident()?;
+        let began = Instant::now();
         let mut during = self.phase(&server, true)?;
         while has_data && persistence_figure(server.address, "rdb_bgsave_in_progress")? != 0 {
             let phase = self.phase(&server, false)?;

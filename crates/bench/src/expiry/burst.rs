@@ -123,7 +123,9 @@ fn round(address: SocketAddr, keys: u64, span_ms: u64, seed: u64) -> Result<Roun
     }
     sleep(Duration::from_millis(first_ms.saturating_sub(wall_ms())));
     gets.restart();
-    let (mut expiring, mut slices, began) = (Histogram::default(), 0, Instant::now());
+    let mut expiring = Histogram::default();
+    let mut slices = 0;
+    let began = Instant::now();
     loop {
         expiring.merge(&gets.slice()?);
         slices += 1;

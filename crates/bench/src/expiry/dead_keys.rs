@@ -43,7 +43,9 @@ impl Found {
     }
 
     fn describe(&self, name: &str) -> String {
-        let (mean, most, cpu) = (self.mean(), self.most(), self.cpu.as_secs_f64());
+        let mean = self.mean();
+        let most = self.most();
+        let cpu = self.cpu.as_secs_f64();
         format!(
             "{name}: {mean:.2}% dead in the mean, {most:.2}% at most, {} keys held at the end, {cpu:.2} s of CPU",
             self.held
@@ -75,7 +77,8 @@ fn measure(target: &Target, seconds: u32, seed: u64) -> Result<Found> {
     let mut client = RespClient::connect(server.address, TIMEOUT)?;
     let mut stream = Stream::start(server.address, seed)?;
     let cpu_before = cpu_of(server.pid())?;
-    let (mut shares, mut held) = (Vec::new(), 0);
+    let mut shares = Vec::new();
+    let mut held = 0;
     for second in 1..=seconds {
         stream.run_until(Duration::from_secs(second.into()))?;
         held = keys_held(&mut client)?;

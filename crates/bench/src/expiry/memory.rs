@@ -128,7 +128,8 @@ fn load(address: SocketAddr, duration: Duration, seed: u64) -> Result<u64> {
         .map(|token| Ok((Connection::open(address, poll.registry(), token)?, 0)))
         .collect::<Result<Vec<(Connection, u64)>>>()?;
     let mut commands = Commands { random: Random::seeded(seed), value: vec![b'v'; 1 << VALUE_BITS_MAX] };
-    let (began, mut answered) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut answered = 0;
     let mut buffer = vec![0; RECEIVE_BYTES];
     for (connection, waiting) in &mut connections {
         *waiting = commands.push_batch(connection.out());

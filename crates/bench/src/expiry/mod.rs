@@ -102,7 +102,8 @@ fn run_all(settings: &Settings) -> Result<bool> {
         Ok(redis) => println!("{}: {}", redis.name, redis.version),
         Err(error) => println!("skipped: Redis is not compared: {error}"),
     }
-    let (mut failed, mut skipped) = (0, 0);
+    let mut failed = 0;
+    let mut skipped = 0;
     for part in PARTS.iter().filter(|part| settings.wants(part)) {
         println!("\n== {part}");
         let began = Instant::now();

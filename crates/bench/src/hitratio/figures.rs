@@ -76,7 +76,9 @@ impl Row {
     }
 
     fn asked(&self) -> impl Iterator<Item = (&'static str, f64)> {
-        let (trace, unit, share) = (&self.trace, self.unit, self.share);
+        let trace = &self.trace;
+        let unit = self.unit;
+        let share = self.share;
         let here = move |asked: &&(&str, Unit, f64, &str, f64)| {
             asked.0 == trace && asked.1 == unit && asked.2 == share
         };

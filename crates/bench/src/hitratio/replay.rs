@@ -40,7 +40,9 @@ pub(super) fn replay(
     limit: &mut Limit,
 ) -> Result<Found> {
     let size = |request: &Request| value_bytes.unwrap_or(request.bytes as usize);
-    let (mut misses, mut served, mut next_look) = (0u64, 0u64, 0u64);
+    let mut misses = 0u64;
+    let mut served = 0u64;
+    let mut next_look = 0u64;
     let mut missed: Vec<Request> = Vec::new();
     let mut held: Vec<u64> = Vec::new();
     let mut rest = requests;

@@ -44,7 +44,9 @@ pub(super) fn rows() -> Vec<String> {
 }
 
 pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
-    let (mut groups, mut clusters, mut pairs) = (Vec::new(), Vec::new(), Vec::new());
+    let mut groups = Vec::new();
+    let mut clusters = Vec::new();
+    let mut pairs = Vec::new();
     let options = Options::nodes(3).flag("--replication-factor", "2").flag("--acks", "insync");
     let one_thread = options.clone().flag("--io-threads", "1");
     for (name, options) in [("HyperCache", options), ("HyperCache, io-threads 1", one_thread)] {
@@ -80,7 +82,8 @@ pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results
         let turns = in_turns(settings.rounds, &mut groups, |group, round| Ok(turn(group, round)?.cpu_us))?;
         let costs: Vec<f64> = turns.into_iter().map(midmean).collect();
         for (place, (group, us)) in groups.iter().zip(&costs).enumerate() {
-            let (mut ratio, mut goal) = (format!("{:.2}x", us / costs[valkey]), String::new());
+            let mut ratio = format!("{:.2}x", us / costs[valkey]);
+            let mut goal = String::new();
             if let Some(target) = target.filter(|_| place < valkey) {
                 Bound::AtMost(target).mark(us / costs[valkey], &mut ratio);
                 goal = format!("{target}x");

@@ -107,7 +107,9 @@ impl Shape {
     fn commands(&self, scale: u64) -> impl Iterator<Item = Vec<String>> {
         let (keys, elements) =
             if self.keys > 1 { (self.keys / scale, self.elements) } else { (1, self.elements / scale) };
-        let (at_once, add, words) = (self.at_once(), self.add, self.words);
+        let at_once = self.at_once();
+        let add = self.add;
+        let words = self.words;
         (0..keys * elements).step_by(at_once as usize).map(move |first| {
             let key = format!("key:{}", first / elements);
             let added = (first..first + at_once).flat_map(words);
@@ -162,9 +164,11 @@ fn send_all(
     commands: impl Iterator<Item = Vec<String>>,
     look: impl Fn(&Reply) -> Result<()>,
 ) -> Result<u64> {
-    let (mut total, mut commands) = (0, commands.peekable());
+    let mut total = 0;
+    let mut commands = commands.peekable();
     while commands.peek().is_some() {
-        let (mut request, mut sent) = (Vec::new(), 0);
+        let mut request = Vec::new();
+        let mut sent = 0;
         for command in commands.by_ref().take(COMMANDS_AT_ONCE) {
             encode(&command, &mut request);
             sent += 1;

@@ -57,7 +57,8 @@ fn grow(target: &Target, keys: u64) -> Result<Vec<Duration>> {
     let (mut request, mut replies) = (Vec::new(), vec![0; expected.len()]);
     let mut windows = vec![Duration::ZERO; keys.div_ceil(KEYS_PER_WINDOW) as usize];
     (0..PIPELINE).for_each(|place| encode(&["SET", &format!("{place:016}"), "8 bytes."], &mut request));
-    let (command_bytes, key_at) = (request.len() / PIPELINE as usize, "*3\r\n$3\r\nSET\r\n$16\r\n".len());
+    let command_bytes = request.len() / PIPELINE as usize;
+    let key_at = "*3\r\n$3\r\nSET\r\n$16\r\n".len();
     for first in (0..keys).step_by(PIPELINE as usize) {
         let prefix = format!("key:{first:010}");
         for command in request.chunks_mut(command_bytes) {

@@ -43,7 +43,8 @@ fn cell(settings: &Settings, target: &Target, script: &str) -> Result<String> {
     if !target.is_floor() {
         DATA.fill(settings, &server)?;
     }
-    let (mut hostile, mut request) = (RespClient::connect(server.address, TIMEOUT)?, Vec::new());
+    let mut hostile = RespClient::connect(server.address, TIMEOUT)?;
+    let mut request = Vec::new();
     encode(&["EVAL", script, "1", "counter"], &mut request);
     let mut pairs = Vec::new();
     for round in 0..settings.rounds.div_ceil(3) {

@@ -69,7 +69,8 @@ pub(super) fn more(settings: &Settings, targets: &[Target], results: &mut Result
 }
 
 fn by_size(settings: &Settings, targets: &[Target], sizes: &[u64], results: &mut Results) -> Result<()> {
-    let (mut grid, mut points) = (grid("value", targets), Vec::new());
+    let mut grid = grid("value", targets);
+    let mut points = Vec::new();
     for size in sizes.iter().copied().filter(|size| settings.wants(&row_name(*size))) {
         let goals = TARGETS.iter().find(|(of, _)| *of == size).map(|(_, goals)| *goals);
         let keys = if goals.is_some() { MILLION } else { MILLION.min(POINT_BYTES / size) } / scale(settings);
@@ -87,7 +88,8 @@ pub(super) fn key_counts(settings: &Settings, targets: &[Target], results: &mut 
     let mut grid = grid("value", targets);
     for size in [32, 100] {
         for keys in KEY_COUNTS.map(|keys| keys / scale(settings)) {
-            let (title, overheads) = (format!("{size} B"), of_one_size(settings, targets, keys, size)?);
+            let title = format!("{size} B");
+            let overheads = of_one_size(settings, targets, keys, size)?;
             grid.push(&title, check_limits(&title, keys, &overheads, [None; 2], results));
         }
     }
@@ -112,7 +114,8 @@ pub(super) fn trace_sizes(settings: &Settings, targets: &[Target], results: &mut
                 sizes.push(request.bytes as usize);
             }
         }
-        let (keys, bytes) = (sizes.len() as u64, sizes.iter().sum::<usize>() as u64);
+        let keys = sizes.len() as u64;
+        let bytes = sizes.iter().sum::<usize>() as u64;
         let title = format!("{name}, {} B", grouped(bytes.checked_div(keys).ok_or("an empty trace")?));
         let overheads =
             measure(settings, targets, keys, bytes, |server, ttl_s| write(server, &sizes, ttl_s))?;
@@ -127,7 +130,8 @@ fn write(server: &Running, sizes: &[usize], ttl_s: Option<u64>) -> Result<()> {
     let mut client = RespClient::connect(server.address, TIMEOUT)?;
     let value = vec![b'v'; sizes.iter().copied().max().unwrap_or_default()];
     let ttl = ttl_s.unwrap_or_default().to_string();
-    let (mut batch, mut sent) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut sent = 0;
     for (count, size) in (1..).zip(sizes) {
         let key = format!("key:{count:012}");
         let words = [b"SET", key.as_bytes(), &value[..*size], b"EX", ttl.as_bytes()];

@@ -78,7 +78,8 @@ fn migrated(settings: &Settings, target: &Target) -> Result<Duration> {
     else {
         return Err("CLUSTER MYID is no text".into());
     };
-    let (last, id) = ((SLOTS / 2 - 1).to_string(), String::from_utf8(id)?);
+    let last = (SLOTS / 2 - 1).to_string();
+    let id = String::from_utf8(id)?;
     let begun = Instant::now();
     expect_ok(client.command(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "0", &last, "NODE", &id])?)?;
     wait_for_half(&mut client, &second, begun)

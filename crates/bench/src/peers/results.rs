@@ -142,7 +142,8 @@ mod tests {
 
     #[test]
     fn a_missed_limit_fails_and_a_missed_target_is_marked() {
-        let (mut results, mut cell) = (Results::default(), "1.9x".to_owned());
+        let mut results = Results::default();
+        let mut cell = "1.9x".to_owned();
         results.limit("ratio", 2.0, Bound::AtLeast(2.0));
         Bound::AtMost(1.9).mark(1.9, &mut cell);
         assert_eq!((results.missed.len(), cell.as_str()), (0, "1.9x"));

@@ -67,7 +67,8 @@ impl Settings {
             peers: vec!["valkey".to_owned(), "redis".to_owned()],
             chosen: BTreeSet::new(),
         };
-        let (mut rest, mut rounds) = (arguments.iter(), None);
+        let mut rest = arguments.iter();
+        let mut rounds = None;
         while let Some(argument) = rest.next() {
             let mut value = || rest.next().ok_or(format!("{argument} needs a value"));
             match argument.as_str() {

@@ -58,7 +58,10 @@ fn shift(target: &Target) -> Result<Found> {
     let flags = words(&["--maxmemory", &MAXMEMORY.to_string(), "--maxmemory-policy", "allkeys-lru"]);
     let server = Running::start_with(target, BOTH_PROCESSORS, DEFAULT_THREADS, &flags)?;
     let mut client = RespClient::connect(server.address, TIMEOUT)?;
-    let (mut in_use, mut resident, mut kept, mut refused) = (Vec::new(), Vec::new(), 0, 0);
+    let mut in_use = Vec::new();
+    let mut resident = Vec::new();
+    let mut kept = 0;
+    let mut refused = 0;
     for size in SIZES {
         let value = "v".repeat(size);
         for _ in 0..STEPS_PER_SIZE {

@@ -157,7 +157,8 @@ impl Servers {
     /// Sends `commands` as one request, `requests` times, to servers that start empty.
     fn cpu_us_per_request(&self, program: &Path, commands: &[String], requests: u64) -> Result<f64> {
         execute(&mut RespClient::connect(self.address, TIMEOUT)?, &["FLUSHALL"])?;
-        let (sequence, before) = (format!("-- {}", commands.join(" ; ")), self.cpu()?);
+        let sequence = format!("-- {}", commands.join(" ; "));
+        let before = self.cpu()?;
         // The program counts the commands of a sequence one by one.
         let count = requests * commands.len() as u64;
         run_load(program, self.address, count, &sequence.split(' ').collect::<Vec<_>>())?;

@@ -114,7 +114,9 @@ impl Strings {
         round: usize,
     ) -> Result<Sample> {
         let Strings { keys, value_bytes } = self;
-        let (seconds, warmup, seed) = (turn.as_secs_f64(), turn.as_secs_f64() / 4.0, round + 1);
+        let seconds = turn.as_secs_f64();
+        let warmup = turn.as_secs_f64() / 4.0;
+        let seed = round + 1;
         let line = format!(
             "{options} --connections {CONNECTIONS} --keys {keys} --value-size {value_bytes} \
              --warmup {warmup} --duration {seconds} --seed {seed}"

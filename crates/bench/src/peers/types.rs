@@ -83,7 +83,8 @@ pub(super) fn rows() -> Vec<String> {
 
 pub(super) fn run(settings: &Settings, targets: &[Target], results: &mut Results) -> Result<()> {
     pin_to(LOAD_PROCESSOR.parse()?)?;
-    let (targets, keys) = (with_floor(targets)?, settings.keys(KEYS));
+    let targets = with_floor(targets)?;
+    let keys = settings.keys(KEYS);
     let mut contenders = Contenders::start(&targets, &[], |server| fill(server, keys))?;
     let title = "CPU time per command in us (Valkey's over it)";
     let mut grid = Grid::new(title, "command", names(&targets).chain(["target"]));
@@ -127,8 +128,10 @@ fn fill(server: &Running, keys: u64) -> Result<()> {
 
 /// Pipelines that hold every key once in each variant, in random order.
 fn batches(commands: &[&str], keys: u64) -> Vec<Vec<u8>> {
-    let (template, mut random) = (Template::new(commands), Random::seeded(1));
-    let (mut numbers, mut batches) = ((0..keys).collect::<Vec<_>>(), Vec::new());
+    let template = Template::new(commands);
+    let mut random = Random::seeded(1);
+    let mut numbers = (0..keys).collect::<Vec<_>>();
+    let mut batches = Vec::new();
     for variant in 1..=VARIANTS {
         (1..keys).for_each(|place| numbers.swap(place as usize, random.below(place + 1) as usize));
         batches.extend(

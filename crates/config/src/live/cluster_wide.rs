@@ -54,11 +54,13 @@ impl Directives {
     /// this node. Returns warnings about them, and about values of its configuration that are overridden.
     pub fn adopt(&self, values: &[(&str, Option<&str>)]) -> Vec<String> {
         let mut current = self.settings.write().expect("no thread panics while it holds the settings");
-        let (mut next, mut warnings) = (current.clone(), Vec::new());
+        let mut next = current.clone();
+        let mut warnings = Vec::new();
         for (name, text) in values {
             // A later release may know more directives.
             let Some(index) = table::find(name) else { continue };
-            let (own, place) = (self.configured.value(index), self.configured.place(index));
+            let own = self.configured.value(index);
+            let place = self.configured.place(index);
             match text.map(|text| changed(&next, &[(name, text)])) {
                 None => next.set(index, own.clone(), place.clone()),
                 Some(Ok(settings)) => next = settings,

@@ -15,7 +15,8 @@ fn fixture(name: &str) -> PathBuf {
 
 /// The numbers of keys and of expired keys in a fixture, and the commands that make it.
 fn read(name: &str) -> (u64, u64, String) {
-    let (disk, mut out) = (RealDisk::open_to_read(&fixture(name)).expect("part of the sources"), Vec::new());
+    let disk = RealDisk::open_to_read(&fixture(name)).expect("part of the sources");
+    let mut out = Vec::new();
     let extracted = extract(Arc::new(disk), Wall(1), &mut out).expect("readable");
     let out = String::from_utf8(out).expect("plain keys");
     let words: Vec<&str> = out.lines().filter(|line| !line.starts_with(['*', '$'])).collect();
@@ -50,7 +51,9 @@ fn write_default_ttl_fixture() {
 #[test]
 #[ignore = "writes the fixture, once"]
 fn write_fixture() {
-    let (db, mut keys, mut later) = (0, RecordBuilder::new(), RecordBuilder::new());
+    let db = 0;
+    let mut keys = RecordBuilder::new();
+    let mut later = RecordBuilder::new();
     for key in ["kept", "dead", "stale", "prefixed", "removed"].map(str::as_bytes) {
         keys.push(&Effect::SetString { db, key, value: b"v", expire_at: None });
         let tags = [key];

@@ -50,7 +50,8 @@ fn committed_effects(
     records: &Records,
     is_complete: impl Fn(PartitionId) -> bool,
 ) -> Option<Vec<(PartitionId, &[u8])>> {
-    let (mut prepared, mut has_committed) = (Vec::new(), false);
+    let mut prepared = Vec::new();
+    let mut has_committed = false;
     for (&partition, record) in records {
         let record = TransactionRecord::decode(record).ok()?;
         has_committed |= match record.prepared {
@@ -91,8 +92,8 @@ mod tests {
 
     /// The effect that sets the record of a transaction.
     fn record(id: u8, participants: &[u16], prepared: Option<&[u8]>) -> Vec<u8> {
-        let (participants, mut record) =
-            (participants.iter().copied().map(PartitionId).collect(), Vec::new());
+        let participants = participants.iter().copied().map(PartitionId).collect();
+        let mut record = Vec::new();
         TransactionRecord { participants, prepared }.encode(&mut record);
         encoded(&Effect::Transaction { id: [id; 16], record: &record })
     }

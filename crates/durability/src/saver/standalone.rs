@@ -87,7 +87,8 @@ struct OwnLog {
 impl MarkedLog for OwnLog {
     fn before_mark(&mut self, partition: PartitionId, last: Seq) -> Result<Option<Tail>, SnapshotError> {
         self.log.appender.continued(partition, last)?;
-        let (appender, refused) = (self.log.appender.clone(), Arc::clone(&self.refused));
+        let appender = self.log.appender.clone();
+        let refused = Arc::clone(&self.refused);
         Ok(Some(Box::new(move |seq, effects| {
             if let Err(error) = appender.append(partition, seq, effects) {
                 refused.lock().get_or_insert(error);

@@ -39,7 +39,8 @@ fn write_log(text: &mut Text, persistence: &PersistenceInfo) {
 }
 
 fn write_saves(text: &mut Text, persistence: &PersistenceInfo) {
-    let (saving, last) = (&persistence.saving, unix_seconds(persistence.last_save));
+    let saving = &persistence.saving;
+    let last = unix_seconds(persistence.last_save);
     text.one("hypercache_saves_total", Kind::Counter, "Snapshots saved.", saving.saves);
     for (name, help, value) in [
         ("hypercache_save_in_progress", "1: a snapshot is being saved.", saving.since.is_some().into()),

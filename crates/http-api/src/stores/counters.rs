@@ -42,7 +42,8 @@ impl Increment {
 
     pub(super) fn read(&self, replies: &mut Replies) -> Result<Counter, Failure> {
         let mut pair = replies.array()?;
-        let (value, added) = (pair.integer()?, pair.integer()?);
+        let value = pair.integer()?;
+        let added = pair.integer()?;
         if added == 0 && self.by != b"0" {
             return Err(Failure::new(StatusCode::CONFLICT, "the counter would overflow 64 bits"));
         }

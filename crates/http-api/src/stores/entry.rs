@@ -162,7 +162,8 @@ impl Write {
     /// From the fields of a JSON body.
     pub(super) fn from_fields(input: &mut Input) -> Result<Write, Failure> {
         let json = String::from_utf8(input.require(&VALUE)).expect("JSON is text");
-        let (bytes, is_string) = (value::stored(&json, false)?, json.starts_with('"'));
+        let bytes = value::stored(&json, false)?;
+        let is_string = json.starts_with('"');
         let (value, implied) = if input.take(&ENCODING).is_some() {
             let decoded = STANDARD.decode(bytes).ok().filter(|_| is_string);
             let refused = || Failure::bad_request("the field \"value\" is not base64, as \"encoding\" says");

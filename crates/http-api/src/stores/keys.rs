@@ -45,8 +45,10 @@ pub(crate) async fn list(call: Call<'_>) -> Answer {
     let mut exchange = Exchange::in_store(call).await?;
     let [prefix, tag, cursor, count] = [PREFIX, TAG, CURSOR, COUNT].map(|field| exchange.input.take(&field));
     let wanted = count.and_then(|count| protocol::parse_i64(&count)).map_or(COUNT_DEFAULT, |it| it as usize);
-    let (pattern, count) = (pattern_of(&prefix.unwrap_or_default()), wanted.to_string());
-    let (mut keys, mut cursor) = (Vec::new(), cursor.unwrap_or(b"0".to_vec()));
+    let pattern = pattern_of(&prefix.unwrap_or_default());
+    let count = wanted.to_string();
+    let mut keys = Vec::new();
+    let mut cursor = cursor.unwrap_or(b"0".to_vec());
     for _ in 0..ROUNDS_MAX {
         let mut words: Words<'_> = match &tag {
             Some(tag) => vec![b"TAG.KEYS", tag],
@@ -102,7 +104,8 @@ pub(crate) async fn describe(call: Call<'_>) -> Answer {
     let Some(kind) = replies.text()?.filter(|kind| kind != "none") else {
         return Ok(exchange.not_found(&key));
     };
-    let (tags, ttl) = (replies.array()?.strings()?, replies.ttl()?);
+    let tags = replies.array()?.strings()?;
+    let ttl = replies.ttl()?;
     Ok(exchange.ok(|object| {
         object.nested("data", |data| {
             ttl.show(data.bytes("key", &key).field("type", kind))
@@ -133,7 +136,8 @@ async fn if_it_exists(
 
 pub(crate) async fn invalidate(call: Call<'_>) -> Answer {
     let mut exchange = Exchange::in_store(call).await?;
-    let (tags, stale) = (exchange.input.take_all(&TAGS), exchange.input.take(&STALE));
+    let tags = exchange.input.take_all(&TAGS);
+    let stale = exchange.input.take(&STALE);
     let mut words: Words<'_> = vec![b"TAG.INVALIDATE"];
     words.extend(tags.iter().map(Vec::as_slice));
     // Always, so that no tag is taken for the option.

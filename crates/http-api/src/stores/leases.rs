@@ -81,7 +81,8 @@ async fn get_after_wait(
 
 pub(crate) async fn fill(call: Call<'_>) -> Answer {
     let (mut exchange, key) = Exchange::on_key(call).await?;
-    let (token, write) = (exchange.input.require(&TOKEN), Write::from_fields(&mut exchange.input)?);
+    let token = exchange.input.require(&TOKEN);
+    let write = Write::from_fields(&mut exchange.input)?;
     let commands = exchange.with_ttl(write.command(vec![b"CACHE.FILL", &key, &token]));
     let mut replies = exchange.atomically(&commands).await?;
     if replies.integer()? == 0 {

@@ -48,7 +48,8 @@ impl Feed {
 
     /// Returns false if the client is gone.
     pub(super) async fn send(&self, bytes: Vec<u8>) -> bool {
-        let (mut rest, mut stalled) = (Bytes::from(bytes), 0);
+        let mut rest = Bytes::from(bytes);
+        let mut stalled = 0;
         while !rest.is_empty() {
             match timeout(CHECK_PERIOD, self.sender.reserve()).await {
                 Ok(Ok(place)) => {
@@ -83,7 +84,9 @@ impl Feed {
     ) {
         let mut checks = interval(CHECK_PERIOD);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut message, mut out, mut quiet) = (Some(first), Vec::new(), 0);
+        let mut message = Some(first);
+        let mut out = Vec::new();
+        let mut quiet = 0;
         loop {
             if let Some(Err(failure)) = message.take().map(|message| render::event(&mut out, &message)) {
                 return self.abort(&failure.message);

@@ -77,7 +77,8 @@ impl Target {
         }
         let is_base64 = super::render::choice(headers, ARGUMENT_ENCODING, &["base64"])?.is_some();
         let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
-        let (mut commands, mut arguments) = (Vec::new(), 0);
+        let mut commands = Vec::new();
+        let mut arguments = 0;
         let mut add = |json: &[u8]| {
             if commands.len() == COMMANDS_MAX {
                 return Err(format!("more than {COMMANDS_MAX} commands"));

@@ -18,7 +18,8 @@ fn labels_of(text: &str) -> Vec<(String, String)> {
     while !rest.is_empty() {
         let (name, after) = rest.split_once("=\"").unwrap_or_else(|| panic!("no value in {rest}"));
         assert!(is_name(name), "{name}");
-        let (mut value, mut characters) = (String::new(), after.char_indices());
+        let mut value = String::new();
+        let mut characters = after.char_indices();
         let end = loop {
             match characters.next().unwrap_or_else(|| panic!("an open quote in {rest}")) {
                 (at, '"') => break at,
@@ -38,8 +39,10 @@ fn labels_of(text: &str) -> Vec<(String, String)> {
 
 /// Reads the text format and panics where it breaks a rule.
 fn check(text: &str) -> Samples {
-    let (mut samples, mut seen) = (Samples::new(), BTreeSet::new());
-    let (mut help, mut family) = (String::new(), (String::new(), String::new()));
+    let mut samples = Samples::new();
+    let mut seen = BTreeSet::new();
+    let mut help = String::new();
+    let mut family = (String::new(), String::new());
     assert!(text.ends_with('\n'), "the last line ends too");
     for line in text.lines() {
         if let Some(rest) = line.strip_prefix("# HELP ") {

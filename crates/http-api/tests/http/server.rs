@@ -26,8 +26,9 @@ impl Server {
     pub(crate) fn start() -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("it is bound");
-        let (store, cluster, door) =
-            (Arc::<Store>::default(), Arc::<Cluster>::default(), Arc::<Door>::default());
+        let store = Arc::<Store>::default();
+        let cluster = Arc::<Cluster>::default();
+        let door = Arc::<Door>::default();
         let state = HttpState {
             backend: Arc::clone(&store) as Arc<_>,
             admin: Arc::clone(&cluster) as Arc<_>,

@@ -11,7 +11,8 @@ pub(super) fn normalize(
     let mut arguments = arguments.into_iter().peekable();
     let mut own: Vec<OsString> = arguments.by_ref().take(2).collect();
     let is_server = own.get(1).is_some_and(|subcommand| subcommand == "server");
-    let (mut foreign, mut save_points) = (Vec::new(), Vec::new());
+    let mut foreign = Vec::new();
+    let mut save_points = Vec::new();
     let is_value = |it: &OsString| it.to_str().is_some_and(|it| !it.starts_with("--") && it != "-h");
     while let Some(argument) = arguments.next() {
         let Some((name, mut words)) = argument.to_str().filter(|_| is_server).and_then(known_flag) else {

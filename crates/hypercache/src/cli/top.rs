@@ -54,7 +54,8 @@ fn render(answer: &Value, [(number_title, number), (name_title, name)]: &[Column
     let mut out = format!("{number_title:>12}  {name_title}\n");
     for row in answer["keys"].as_array().into_iter().flatten() {
         // A key may hold anything, a terminal's commands too.
-        let (number, key) = (row[number].to_string(), row[name].as_str().unwrap_or_default());
+        let number = row[number].to_string();
+        let key = row[name].as_str().unwrap_or_default();
         out += &format!("{number:>12}  {}\n", key.escape_debug());
     }
     out

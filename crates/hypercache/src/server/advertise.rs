@@ -51,7 +51,8 @@ pub(super) async fn watch(name: String, advertised: IpAddr) {
 }
 
 fn await_address(name: &str, bind: IpAddr, clock: &Clock) -> Result<IpAddr, AnyError> {
-    let (began, mut is_logged) = (clock.mono(), false);
+    let began = clock.mono();
+    let mut is_logged = false;
     loop {
         let waited = clock.mono().since(began);
         match resolve(name, bind) {

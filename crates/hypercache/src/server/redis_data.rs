@@ -49,7 +49,8 @@ impl Load {
         last_map: &ClusterMap,
         shared: &Arc<Shared>,
     ) -> Result<Option<Arc<Load>>, AnyError> {
-        let (is_unfinished, has_data) = (config.dir.join(LOADING).exists(), durability::has_data(config));
+        let is_unfinished = config.dir.join(LOADING).exists();
+        let has_data = durability::has_data(config);
         let is_new = is_unfinished || (!last_map.is_bootstrapped() && !has_data);
         let is_alone = config.join.is_empty() && last_map.members.keys().all(|node| *node == shared.me());
         let was_loaded = config.dir.join(LOADED).exists();
@@ -61,7 +62,8 @@ impl Load {
                 source.is_none() && path.extension().is_some_and(|it| it == "rdb" || it == "aof")
             });
         if let Some(path) = found.map(|it| it.path).chain(others).next() {
-            let (path, own) = (path.display(), &config.appenddirname);
+            let path = path.display();
+            let own = &config.appenddirname;
             if loads {
                 tracing::warn!(
                     "{path} is not loaded, because dbfilename, appendfilename and appendonly do not choose \
@@ -97,7 +99,8 @@ impl Load {
         };
         mark(&config.dir, Some(LOADING))?;
         shared.set_loading(true);
-        let (path, started) = (source.map(|it| it.path), shared.clock().wall());
+        let path = source.map(|it| it.path);
+        let started = shared.clock().wall();
         Ok(Some(Arc::new(Load { files, path, shared: Arc::clone(shared), started, keys: OnceLock::new() })))
     }
 

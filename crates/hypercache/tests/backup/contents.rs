@@ -62,7 +62,9 @@ fn check_all(node: &Process) {
 
 #[test]
 fn all_types_databases_functions_and_users_come_back() {
-    let (source, target, file) = (cluster(2, &["--appendonly", "yes"]), cluster(1, &[]), scratch_file());
+    let source = cluster(2, &["--appendonly", "yes"]);
+    let target = cluster(1, &[]);
+    let file = scratch_file();
     fill_all(&source[0]);
     let report = succeeds(&mut backup(&file, &source[1]));
     assert!(report.starts_with("keys: 11, function libraries: 1, users: 2,"), "{report}");
@@ -72,7 +74,9 @@ fn all_types_databases_functions_and_users_come_back() {
 
 #[test]
 fn json_documents_come_back() {
-    let (source, target, file) = (&cluster(1, &[])[0], &cluster(1, &[])[0], scratch_file());
+    let source = &cluster(1, &[])[0];
+    let target = &cluster(1, &[])[0];
+    let file = scratch_file();
     let large = format!("[{}null]", r#"{"b":0.5,"a":"é"},"#.repeat(20_000));
     assert_eq!(source.client().ask(&["JSON.MSET", "large", "$", &large, "small", "$", "7"]), "OK");
     source.client().check(&[("PEXPIREAT small 99999999999999", "1")]);
@@ -98,7 +102,8 @@ fn the_first_format_is_restored_and_existing_keys_need_a_flag() {
 
 #[test]
 fn requirepass_works_after_a_restore_and_is_never_overridden_in_silence() {
-    let (node, file) = (&cluster(1, &[])[0], scratch_file());
+    let node = &cluster(1, &[])[0];
+    let file = scratch_file();
     succeeds(&mut backup(&file, node));
     succeeds(&mut restore(&file, node));
     let mut admin = node.client();
@@ -113,7 +118,9 @@ fn large_values_come_back_in_parts() {
     const FILL: &str = "for i = 1, 1500 do local e = string.rep(i .. '-', 200) redis.call('rpush', 'l', e) \
         redis.call('sadd', 's', e) redis.call('hset', 'h', i, e) redis.call('zadd', 'z', i / 7, e) \
         redis.call('append', 't', e) end return redis.call('pexpireat', 'l', 99999999999999)";
-    let (one, two, file) = (cluster(1, &[]), cluster(2, &[]), scratch_file());
+    let one = cluster(1, &[]);
+    let two = cluster(2, &[]);
+    let file = scratch_file();
     let read = |node: &Process| {
         let ask = |command: &str| node.client().ask(&command.split(' ').collect::<Vec<_>>());
         let mut words = ask("HGETALL h").split(' ').map(str::to_owned).collect::<Vec<_>>();
@@ -134,7 +141,9 @@ fn large_values_come_back_in_parts() {
 
 #[test]
 fn passwords_are_needed_and_a_restore_does_not_remove_them() {
-    let (node, file, secret) = (&cluster(1, &[])[0], scratch_file(), scratch_file());
+    let node = &cluster(1, &[])[0];
+    let file = scratch_file();
+    let secret = scratch_file();
     node.client().check(&[
         ("ACL SETUSER saver on >pw +ping +replconf +sync", "OK"),
         ("ACL SETUSER default >closed", "OK"),
@@ -168,18 +177,21 @@ impl Drop for Redis {
 
 #[test]
 fn redis_loads_what_redis_cli_fetches() {
-    let (nodes, dir) = (cluster(3, &[]), tempfile::tempdir().expect("a temporary directory"));
+    let nodes = cluster(3, &[]);
+    let dir = tempfile::tempdir().expect("a temporary directory");
     fill(&nodes[0], &[FILTERS, PLAIN].concat());
     assert!(nodes[0].client().ask(&["SYNC"]).contains("replication protocol is not supported"));
     for (option, cases, keys) in [("--rdb", PLAIN, "6"), ("--functions-rdb", &[][..], "0")] {
-        let (ours, port) = (nodes[1].ports[0].to_string(), free_ports()[0]);
+        let ours = nodes[1].ports[0].to_string();
+        let port = free_ports()[0];
         succeeds(Command::new("redis-cli").current_dir(&dir).args(["-p", &ours, option, "dump.rdb"]));
         let mut server = Command::new("redis-server");
         server
             .current_dir(&dir)
             .args(["--bind", "127.0.0.1", "--port", &port.to_string()])
             .stdout(Stdio::null());
-        let (_redis, wait) = (Redis(server.spawn().expect("`cargo xtask test` installs it")), Wait::begin());
+        let _redis = Redis(server.spawn().expect("`cargo xtask test` installs it"));
+        let wait = Wait::begin();
         while Client::connect(port).is_none_or(|mut client| client.ask(&["DBSIZE"]) != keys) {
             assert!(wait.has_time_left(), "Redis does not load the file of {option}");
         }

@@ -35,7 +35,8 @@ impl Stalled {
     /// It has to fail, and leave nothing that can be restored.
     #[track_caller]
     fn must_fail(self, node: &Process, reason: &str) {
-        let (output, file) = (self.finish(), scratch_file());
+        let output = self.finish();
+        let file = scratch_file();
         has_failed(&output, reason);
         std::fs::write(&file, output.stdout).expect("a temporary file");
         fails(restore(&file, node).arg("--flush"), "nothing was changed");
@@ -44,8 +45,9 @@ impl Stalled {
 
 #[test]
 fn a_damaged_file_is_refused_before_anything_changes() {
-    let (node, file, sound) =
-        (&cluster(1, &[])[0], scratch_file(), std::fs::read(FIXTURE).expect("it is there"));
+    let node = &cluster(1, &[])[0];
+    let file = scratch_file();
+    let sound = std::fs::read(FIXTURE).expect("it is there");
     node.client().check(&[("SET own 1", "OK")]);
     let mut damaged = vec![[&sound[..], b"\n"].concat(), [&sound[..sound.len() - 8], &[0; 8]].concat()];
     for at in (0..sound.len()).step_by(sound.len() / 20).chain([7, sound.len() - 1]) {
@@ -60,7 +62,8 @@ fn a_damaged_file_is_refused_before_anything_changes() {
 
 #[test]
 fn a_stalled_backup_stops_neither_writes_nor_handovers_and_a_lost_node_fails_it() {
-    let (mut nodes, file) = (cluster(1, &["--replication-factor", "3"]), scratch_file());
+    let mut nodes = cluster(1, &["--replication-factor", "3"]);
+    let file = scratch_file();
     write_values(&nodes[0], "a");
     let stalled = Stalled::begin(&nodes[0]);
     for name in ["n1", "n2"] {
@@ -85,7 +88,8 @@ fn a_stalled_backup_stops_neither_writes_nor_handovers_and_a_lost_node_fails_it(
 
 #[test]
 fn a_value_that_is_evicted_between_its_parts_is_not_left_truncated() {
-    let (source, dir) = (&cluster(1, &[])[0], tempfile::tempdir().expect("a temporary directory"));
+    let source = &cluster(1, &[])[0];
+    let dir = tempfile::tempdir().expect("a temporary directory");
     source.client().check(&[("SETRANGE large 29999999 x", "30000000")]);
     let file = dir.path().join("backup");
     succeeds(&mut backup(&file, source));

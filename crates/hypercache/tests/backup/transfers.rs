@@ -32,7 +32,8 @@ fn total(node: &Process) -> i64 {
 }
 
 fn start_transfers(node: &Process, seed: u64, load: Arc<Load>) -> JoinHandle<()> {
-    let (mut client, mut random) = (node.client(), Random::seeded(seed));
+    let mut client = node.client();
+    let mut random = Random::seeded(seed);
     std::thread::spawn(move || {
         while !load.is_over.load(Relaxed) {
             let [from, to] = [(); 2].map(|()| format!("account:{}", random.below(ACCOUNTS)));
@@ -53,8 +54,10 @@ fn start_transfers(node: &Process, seed: u64, load: Arc<Load>) -> JoinHandle<()>
 
 #[test]
 fn backups_under_transfers_restore_to_the_right_total_on_one_node_and_on_five() {
-    let (source, one) = (cluster(3, &[]), cluster(1, &[]));
-    let (accounts, balance) = (accounts(), BALANCE.to_string());
+    let source = cluster(3, &[]);
+    let one = cluster(1, &[]);
+    let accounts = accounts();
+    let balance = BALANCE.to_string();
     let pairs = accounts.iter().flat_map(|account| [account.as_str(), &balance]);
     assert_eq!(source[0].client().ask(&["MSET"].into_iter().chain(pairs).collect::<Vec<_>>()), "OK");
     let load = Arc::new(Load::default());
@@ -62,7 +65,8 @@ fn backups_under_transfers_restore_to_the_right_total_on_one_node_and_on_five() 
     let clients: Vec<_> = (0..CLIENTS).map(start).collect();
     let files = [(); BACKUPS].map(|()| scratch_file());
     for (file, node) in files.iter().zip(source.iter().cycle()) {
-        let (before, wait) = (load.transfers.load(Relaxed), Wait::begin());
+        let before = load.transfers.load(Relaxed);
+        let wait = Wait::begin();
         while load.transfers.load(Relaxed) < before + 50 {
             assert!(wait.has_time_left(), "transfers have stopped");
         }

@@ -33,7 +33,8 @@ fn limits_say_their_names_and_a_count_allocates_nothing() {
         client.send(request.as_bytes()).expect("it reads");
         has(&client.reply(), limit);
     }
-    let (mut client, half) = (node.client(), "x".repeat(600_000));
+    let mut client = node.client();
+    let half = "x".repeat(600_000);
     client.check(&[("MULTI", "OK")]);
     assert_eq!(client.ask(&["SET", "k", &half]), "QUEUED");
     has(&client.ask(&["SET", "k", &half]), "client-query-buffer-limit");

@@ -42,7 +42,8 @@ fn data_is_saved_when_redis_would_save_it() {
 #[test]
 fn a_snapshot_is_one_point_in_time_and_damage_is_refused() {
     let mut node = start(&["--save-bytes-per-second", "1mb"]);
-    let (mut client, mut round) = (ready(&node), 0);
+    let mut client = ready(&node);
+    let mut round = 0;
     (0..100).for_each(|key| client.check(&[(&format!("SETRANGE {key} 4999 x"), "5000")]));
     client.check(&[("MSET a 0 b 0 c 0", "OK"), ("BGSAVE", "Background saving started")]);
     while !shows(&node, "rdb_saves:1") {
@@ -57,7 +58,8 @@ fn a_snapshot_is_one_point_in_time_and_damage_is_refused() {
     for file in ["snapshot-0000000001.snap", "aof-0000000002.log"] {
         let file = path(&node, SNAPSHOT).join(file);
         let sound = fs::read(&file).expect("it is there");
-        let (mut flipped, half) = (sound.clone(), sound.len() / 2);
+        let mut flipped = sound.clone();
+        let half = sound.len() / 2;
         flipped[half] ^= 1;
         for damaged in [&flipped[..], &sound[..half]] {
             fs::write(&file, damaged).expect("written");
@@ -72,7 +74,8 @@ fn a_snapshot_is_one_point_in_time_and_damage_is_refused() {
 #[test]
 fn a_node_that_cannot_save_does_not_exit() {
     let mut node = start(&["--save", "3600 1"]);
-    let (mut client, obstacle) = (ready(&node), path(&node, "hypercache-snapshot.tmp"));
+    let mut client = ready(&node);
+    let obstacle = path(&node, "hypercache-snapshot.tmp");
     fs::write(&obstacle, "").expect("written");
     has(&client.ask(&["SAVE"]), "-ERR");
     client.check(&[("SET k v", "OK"), ("SHUTDOWN", "-closed")]);

@@ -11,7 +11,8 @@ fn the_acl_holds_on_every_route() {
         ("ACL SETUSER app on >pw ~app:* +@read +@write db=s", "OK"),
         ("ACL SETUSER writer on >pw %W~app:* +set +select", "OK"),
     ]);
-    let (app, value) = ("Authorization: Bearer app:pw", r#"{"value":3}"#);
+    let app = "Authorization: Bearer app:pw";
+    let value = r#"{"value":3}"#;
     for (request, body) in [
         ("GET cache/secret", ""),
         ("HEAD raw/secret", ""),
@@ -52,7 +53,8 @@ fn only_pages_of_listed_origins_read_and_write() {
     let api = Api::one_node(&["--http-cors-origins", "http://localhost:3000,https://App.example/"]);
     api.redis(&[("CONFIG SET requirepass pw", "OK")]);
     let from = |origin| format!("Origin: {origin}\nSec-Fetch-Site: cross-site\n");
-    let (listed, user) = (from("https://app.example"), "Authorization: Bearer pw");
+    let listed = from("https://app.example");
+    let user = "Authorization: Bearer pw";
     let asks =
         "Access-Control-Request-Method: POST\nAccess-Control-Request-Headers: authorization,upstash-encoding";
     for (path, body) in

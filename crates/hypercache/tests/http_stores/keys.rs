@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 
 /// The keys of all pages.
 fn listed(api: &Api, query: &str) -> BTreeSet<String> {
-    let (mut keys, mut cursor) = (BTreeSet::new(), json!("0"));
+    let mut keys = BTreeSet::new();
+    let mut cursor = json!("0");
     while let Some(from) = cursor.as_str() {
         let mut page = api.ok(&format!("GET keys?count=7&cursor={from}&{query}"), "");
         keys.extend(serde_json::from_value::<Vec<String>>(page["keys"].take()).expect("names"));

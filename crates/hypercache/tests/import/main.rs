@@ -18,7 +18,8 @@ use support::{Client, Wait, program, wait};
 const EMPTY: &[u8] = b"REDIS0004\xff";
 
 fn start_node(flags: &[&str]) -> Process {
-    let (node, wait) = (Process::start("server", "n", None, flags), Wait::begin());
+    let node = Process::start("server", "n", None, flags);
+    let wait = Wait::begin();
     while Client::connect(node.ports[0]).is_none_or(|mut client| client.ask(&["DBSIZE"]) != "0") {
         assert!(wait.has_time_left(), "{}", node.log());
     }

@@ -73,7 +73,8 @@ impl Source {
 }
 
 fn serve(mut connection: TcpStream, state: &Mutex<State>) -> io::Result<()> {
-    let (mut input, mut byte) = (Vec::new(), [0]);
+    let mut input = Vec::new();
+    let mut byte = [0];
     let bulk = |text: String| format!("${}\r\n{text}", text.len());
     loop {
         connection.read_exact(&mut byte)?;

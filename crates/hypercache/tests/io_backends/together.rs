@@ -14,7 +14,8 @@ fn concurrent_clients_get_their_own_replies() {
 
 /// A hundred clients served in one turn of one thread: some with long replies, some that close or break.
 pub(crate) fn many_at_once(server: &mut Server) {
-    let (mut first, large) = (server.client(), vec![b'l'; 8 << 20]);
+    let mut first = server.client();
+    let large = vec![b'l'; 8 << 20];
     first.check(&[b"SET", b"large", &large], b"+OK\r\n");
     let mut clients: Vec<_> = (0..100).map(|_| server.client()).collect();
     clients.iter_mut().for_each(|client| client.check(&[b"PING"], b"+PONG\r\n"));

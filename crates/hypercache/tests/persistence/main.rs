@@ -47,7 +47,8 @@ fn write_everything(client: &mut Client) {
         ("PEXPIREAT bloom 4000000000456", "1"),
     ]);
     for db in 1..16 {
-        let (select, value) = (format!("SELECT {db}"), format!("SET here {db}"));
+        let select = format!("SELECT {db}");
+        let value = format!("SET here {db}");
         client.check(&[(&select, "OK"), (&value, "OK")]);
     }
     client.check(&[("SET moved v", "OK"), ("FLUSHDB", "OK"), ("EXISTS here moved", "0"), ("SELECT 0", "OK")]);
@@ -131,7 +132,8 @@ fn large_values_do_not_hold_the_log_up() {
     let ended = AtomicBool::new(false);
     let large = "x".repeat(70 * 1024 * 1024);
     std::thread::scope(|scope| {
-        let (mut busy, ended) = (node.client(), &ended);
+        let mut busy = node.client();
+        let ended = &ended;
         scope.spawn(move || {
             while !ended.load(Ordering::Relaxed) {
                 assert!(!busy.ask(&["INCR", "counter"]).starts_with('-'));
@@ -411,7 +413,8 @@ fn a_log_is_not_forgotten_by_a_start_with_another_directory() {
     let refusal = node.refusal();
     assert!(refusal.contains("restore it, or point appenddirname at it"), "{refusal}");
     node.flags = &[];
-    let (log, aside) = (node.log_path(), node.path().join("aside"));
+    let log = node.log_path();
+    let aside = node.path().join("aside");
     std::fs::rename(&log, &aside).expect("its own directory");
     assert!(node.refusal().contains("restore it"), "{}", node.log());
     drop(std::fs::remove_dir_all(&log));
@@ -435,7 +438,8 @@ fn a_log_is_not_voided_by_a_node_that_does_not_know_its_cluster() {
     node.client().check(&[("SET k v", "OK")]);
     node.shut_down();
     // As after only the log's directory was copied.
-    let (raft_log, aside) = (node.path().join("raft.log"), node.path().join("aside"));
+    let raft_log = node.path().join("raft.log");
+    let aside = node.path().join("aside");
     std::fs::rename(&raft_log, &aside).expect("it is there");
     let refusal = node.refusal();
     assert!(refusal.contains("holds 1 keys of a cluster that this node does not know"), "{refusal}");

@@ -155,7 +155,8 @@ fn data_goes_into_huge_pages_unless_they_are_disabled() {
     if !huge_pages_are_up_to_the_process() {
         return eprintln!("skipped: this kernel decides on huge pages by itself");
     }
-    let (mut disabled, usual) = (Node::without_log(), Node::without_log());
+    let mut disabled = Node::without_log();
+    let usual = Node::without_log();
     disabled.kill();
     disabled.flags = &["--disable-thp", "yes"];
     disabled.restart();

@@ -16,7 +16,8 @@ fn mentions_secret(path: &Path) -> bool {
 #[test]
 fn the_keys_reach_no_file_and_are_gone_after_a_restart() {
     for mut node in [Node::start("always"), Node::without_log()] {
-        let (mut client, write) = (node.client(), format!("MSET a {SECRET} b {SECRET}"));
+        let mut client = node.client();
+        let write = format!("MSET a {SECRET} b {SECRET}");
         client.check(&[("STORE CREATE s DB 1 PERSIST no", "OK"), ("SET a 0", "OK")]);
         client.check(&[("SELECT 2", "OK"), ("SET a 2", "OK")]);
         client.check(&[("SELECT s", "OK"), (&write, "OK"), ("SAVE", "OK"), (&write, "OK")]);
@@ -36,7 +37,8 @@ fn the_keys_reach_no_file_and_are_gone_after_a_restart() {
 #[test]
 fn persist_no_removes_the_keys_from_the_files() {
     for mut node in [Node::start("always"), Node::without_log()] {
-        let (mut client, write) = (node.client(), format!("SET a {SECRET}"));
+        let mut client = node.client();
+        let write = format!("SET a {SECRET}");
         client.check(&[("STORE CREATE s", "OK"), ("SELECT s", "OK"), (&write, "OK"), ("SAVE", "OK")]);
         assert!(mentions_secret(node.path()));
         client.check(&[("STORE SET s PERSIST no", "OK"), ("GET a", SECRET)]);

@@ -6,7 +6,8 @@ use crate::support::{Client, free_ports};
 #[test]
 fn a_node_with_only_a_unix_socket_stays_alone_until_it_has_a_port() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let (socket, [port, http, gossip]) = (dir.path().join("s").display().to_string(), free_ports());
+    let socket = dir.path().join("s").display().to_string();
+    let [port, http, gossip] = free_ports();
     let mut a = Process::start_on([0, http, gossip], "server", "a", None, &["--unixsocket", &socket]);
     wait_until(&a, is_ready);
     let b = Process::start("server", "b", Some(&a), &[]);

@@ -7,7 +7,8 @@ use crate::{with_witness, with_witness_and};
 /// Waits until a command is answered so, or with an error that begins so.
 #[track_caller]
 fn await_reply(node: &Process, command: &str, expected: &str) {
-    let (wait, words) = (Wait::begin(), command.split(' ').collect::<Vec<_>>());
+    let wait = Wait::begin();
+    let words = command.split(' ').collect::<Vec<_>>();
     loop {
         let reply = node.client().ask(&words);
         if reply.starts_with(expected) {

@@ -38,7 +38,8 @@ async fn map_tcp(outer: u16, inner: u16, delay: Duration) {
             sleep(delay * 2).await;
             let Ok(server) = TcpStream::connect((HOST, inner)).await else { return };
             client.set_nodelay(true).and(server.set_nodelay(true)).expect("sockets");
-            let (client, server) = (client.into_split(), server.into_split());
+            let client = client.into_split();
+            let server = server.into_split();
             tokio::join!(copy_late(client.0, server.1, delay), copy_late(server.0, client.1, delay));
         });
     }
@@ -57,7 +58,8 @@ async fn map_udp(outer: u16, inner: u16, delay: Duration) {
 }
 
 fn distant_cluster(round_trip_ms: u64, more: &str) -> (Runtime, Vec<Process>) {
-    let (runtime, delay) = (Runtime::new().expect("a runtime"), Duration::from_millis(round_trip_ms / 2));
+    let runtime = Runtime::new().expect("a runtime");
+    let delay = Duration::from_millis(round_trip_ms / 2);
     let outer = [free_ports(), free_ports(), free_ports()];
     let seeds = outer.map(|ports| format!("--join {HOST}:{}", ports[2])).join(" ");
     let nodes = outer.iter().enumerate().map(|(at, [_, http, gossip])| {
@@ -95,7 +97,8 @@ fn the_defaults_serve_fail_over_and_rebalance_with_round_trips_of_150_ms() {
     let is_done = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = (0..4)
         .map(|_| {
-            let (mut client, is_done) = (nodes[1].client(), Arc::clone(&is_done));
+            let mut client = nodes[1].client();
+            let is_done = Arc::clone(&is_done);
             let writes: String = (0..64).map(|key| format!("SET key{key} v\r\n")).collect();
             std::thread::sleep(Duration::from_millis(70));
             std::thread::spawn(move || {

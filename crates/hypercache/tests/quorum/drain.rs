@@ -77,7 +77,8 @@ fn a_restarted_node_learns_which_events_are_wanted() {
     // It may not have heard of the cluster yet.
     nodes[1].client().check(&[("MULTI", "OK"), ("EXISTS x", "QUEUED"), ("EXEC", "0")]);
     wait_formed(&nodes.iter().collect::<Vec<_>>());
-    let (mut client, wait) = (nodes[1].client(), Wait::begin());
+    let mut client = nodes[1].client();
+    let wait = Wait::begin();
     while client.ask(&["CONFIG", "GET", "notify-keyspace-events"]) != "notify-keyspace-events AKE" {
         assert!(wait.has_time_left(), "{}", client.ask(&["CONFIG", "GET", "notify-keyspace-events"]));
     }
@@ -91,7 +92,8 @@ fn elements_popped_for_clients_of_a_stopping_node_reach_them() {
     let queue = |number: usize| format!("queue:{number}");
     let mut consumers: Vec<_> = (0..QUEUES).map(|_| nodes[1].client()).collect();
     let mut producer = nodes[0].client();
-    let (is_over, mut pushed) = (AtomicBool::new(false), 0);
+    let is_over = AtomicBool::new(false);
+    let mut pushed = 0;
     let taken: Vec<Vec<String>> = std::thread::scope(|scope| {
         let threads: Vec<_> = consumers
             .iter_mut()

@@ -19,7 +19,8 @@ impl Tap {
     fn of(node: &Process) -> Tap {
         let [_, http, gossip] = node.ports;
         let seen: Arc<Mutex<Vec<u8>>> = Arc::default();
-        let (all, listener) = (Arc::clone(&seen), TcpListener::bind((TAPPED, http)).expect("a free port"));
+        let all = Arc::clone(&seen);
+        let listener = TcpListener::bind((TAPPED, http)).expect("a free port");
         std::thread::spawn(move || {
             for near in listener.incoming() {
                 let near = near.expect("a connection");
@@ -33,7 +34,8 @@ impl Tap {
         });
         let datagrams = UdpSocket::bind((TAPPED, gossip)).expect("a free port");
         std::thread::spawn(move || {
-            let (way_on, mut datagram) = (UdpSocket::bind("127.0.0.1:0").expect("a free port"), [0; 65_536]);
+            let way_on = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+            let mut datagram = [0; 65_536];
             while let Ok(length) = datagrams.recv(&mut datagram) {
                 way_on.send_to(&datagram[..length], (Ipv4Addr::LOCALHOST, gossip)).expect("a small datagram");
             }

@@ -104,7 +104,8 @@ fn without_a_quorum_service_stops_within_the_lease_and_says_so() {
     second.kill();
     witness.kill();
     let killed = clock.mono();
-    let (mut last_answer, mut refusal) = (Duration::ZERO, String::new());
+    let mut last_answer = Duration::ZERO;
+    let mut refusal = String::new();
     while !refusal.contains("quorum") {
         let asked = clock.mono().since(killed);
         match client.ask(&["GET", "key"]).as_str() {

@@ -17,7 +17,8 @@ impl Drop for Server {
 #[test]
 fn clients_beyond_the_file_limit_get_an_error() {
     const FILES: usize = 400;
-    let (ports, dir) = (free_ports().map(|port| port.to_string()), tempfile::tempdir().expect("a directory"));
+    let ports = free_ports().map(|port| port.to_string());
+    let dir = tempfile::tempdir().expect("a directory");
     let mut command = Command::new("prlimit");
     command.arg(format!("--nofile={FILES}:{FILES}")).arg(program().get_program());
     command.args(["server", "--io-threads", "1", "--port", &ports[0], "--http-port", &ports[1]]);

@@ -22,7 +22,8 @@ fn write(node: &Process, keys: Range<usize>) {
 #[track_caller]
 fn check_all(node: &Process) {
     wait_until(node, Process::has_clients_port);
-    let (wait, mut client) = (Wait::begin(), node.client());
+    let wait = Wait::begin();
+    let mut client = node.client();
     for number in 0..KEYS {
         let key = format!("key:{number}");
         let mut reply = client.ask(&["GET", &key]);
@@ -104,7 +105,8 @@ fn a_log_that_was_cut_short_loses_against_its_replicas() {
 fn an_older_directory_loses_against_its_replicas() {
     let mut nodes = cluster(&["one", "two", "three"], FLAGS);
     write(&nodes[0], 0..KEYS / 2);
-    let (data, backup) = (nodes[0].data_dir(), nodes[0].data_dir().with_extension("old"));
+    let data = nodes[0].data_dir();
+    let backup = nodes[0].data_dir().with_extension("old");
     nodes[0].pause();
     copy_directory(&data, &backup);
     nodes[0].resume();
@@ -121,7 +123,8 @@ fn an_older_directory_loses_against_its_replicas() {
 #[test]
 fn an_older_directory_rejoins_a_running_cluster() {
     let mut nodes = filled_cluster();
-    let (data, backup) = (nodes[2].data_dir(), nodes[2].data_dir().with_extension("old"));
+    let data = nodes[2].data_dir();
+    let backup = nodes[2].data_dir().with_extension("old");
     nodes[2].kill();
     copy_directory(&data, &backup);
     nodes[2].restart();

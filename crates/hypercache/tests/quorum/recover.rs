@@ -23,7 +23,8 @@ fn check(client: &mut Client, prefix: &str) {
 /// Waits until `node` executes writes.
 #[track_caller]
 fn wait_for_writes(node: &Process) {
-    let (wait, mut client) = (Wait::begin(), node.client());
+    let wait = Wait::begin();
+    let mut client = node.client();
     while client.ask(&["SET", "again", "1"]) != "OK" {
         assert!(wait.has_time_left(), "no writes: {:#}\n{}", node.status(), node.log());
     }
@@ -51,7 +52,8 @@ fn after_an_outage_two_of_three_have_everything() {
         nodes.iter_mut().for_each(Process::kill);
         nodes.rotate_left(missing);
         nodes[1..].iter_mut().for_each(Process::restart);
-        let (wait, key) = (Wait::begin(), format!("before:{}", KEYS - 1));
+        let wait = Wait::begin();
+        let key = format!("before:{}", KEYS - 1);
         let has_all = |node: &Process| {
             let mut client = node.client();
             (0..KEYS).all(|number| client.ask(&["GET", &format!("before:{number}")]) == number.to_string())

@@ -145,7 +145,8 @@ fn the_cluster_secret_changes_node_by_node() {
     assert!(nodes[0].log().contains("cluster-secret is short"));
     let mut client = nodes[0].client();
     (0..400).for_each(|number| client.check(&[(&format!("SET {{scanned}}{number} v"), "OK")]));
-    let (mut cursor, mut scanned) = ("0".to_owned(), BTreeSet::new());
+    let mut cursor = "0".to_owned();
+    let mut scanned = BTreeSet::new();
     while scanned.is_empty() {
         cursor = scan(&nodes[0], &cursor, &mut scanned);
         assert_ne!(cursor, "0", "the iteration is left unfinished");

@@ -6,7 +6,8 @@ use crate::writes::write_during;
 
 /// The names of the members for which `field` is `value`.
 fn members(process: &Process, field: &str, value: impl Into<serde_json::Value>) -> Vec<String> {
-    let (status, value) = (process.status(), value.into());
+    let status = process.status();
+    let value = value.into();
     let all = status["members"].as_array().into_iter().flatten();
     let mut names: Vec<String> = all
         .filter(|member| member[field] == value)
@@ -43,7 +44,8 @@ fn each_node_in_turn_returns_under_its_name_without_its_directory_and_address() 
     let cluster_id = nodes[0].status()["cluster_id"].clone();
     nodes[0].client().check(&[("SET before all", "OK")]);
     for round in 0..6 {
-        let (at, is_graceful) = (round % 3, round < 3);
+        let at = round % 3;
+        let is_graceful = round < 3;
         let errors = write_during(&mut nodes[(at + 1) % 3].client(), round, || {
             if is_graceful {
                 nodes[at].terminate();

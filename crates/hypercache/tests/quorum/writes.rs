@@ -70,7 +70,8 @@ impl Writer {
     }
 
     fn write(&self, client: &mut Client) -> Written {
-        let (mut kept, mut errors) = (Vec::new(), Vec::new());
+        let mut kept = Vec::new();
+        let mut errors = Vec::new();
         for number in 0u64.. {
             if self.acknowledged.load(Ordering::Relaxed) >= self.enough.load(Ordering::Relaxed) {
                 break;

@@ -102,7 +102,9 @@ fn values_larger_than_the_budget_for_clients_get_through() {
     let expected = json!([{"result": "OK"}, {"result": value}, {"result": "OK"}, {"result": value}]);
     std::thread::scope(|scope| {
         for line in ["POST /redis/pipeline", "POST /redis/stores/1/pipeline", "POST /redis/multi-exec"] {
-            let (node, body, expected) = (&node, &body, &expected);
+            let node = &node;
+            let body = &body;
+            let expected = &expected;
             scope.spawn(move || {
                 let answer = send(node, line, &[], body).answer();
                 let replies = serde_json::from_str::<Value>(&answer[4..]);
@@ -139,7 +141,8 @@ fn requests_are_never_redirected_and_wait_out_a_failover() {
 fn a_transaction_runs_only_while_its_conditions_hold() {
     let node = start(&[]);
     node.client().check(&[("RPUSH l a b", "2"), ("ACL SETUSER ann on >pw ~l* +@read +@write", "OK")]);
-    let (post, edit) = ("POST /redis/multi-exec", r#"[["LINDEX","l",0,"a"],["LSET","l",0,"x"]]"#);
+    let post = "POST /redis/multi-exec";
+    let edit = r#"[["LINDEX","l",0,"a"],["LSET","l",0,"x"]]"#;
     check(
         &node,
         &["authorization: Bearer ann:pw", "hypercache-conditions: 1"],

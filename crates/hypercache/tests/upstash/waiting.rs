@@ -62,7 +62,8 @@ fn a_subscriber_that_does_not_read_is_disconnected() {
     let node = start(&["--client-output-buffer-limit", "pubsub 1mb 0 0"]);
     let mut events = send(&node, "POST /redis/subscribe/a", &[], "");
     events.paragraph();
-    let (mut publisher, payload) = (node.client(), "x".repeat(100_000));
+    let mut publisher = node.client();
+    let payload = "x".repeat(100_000);
     assert!((0..1_000).any(|_| publisher.ask(&["PUBLISH", "a", &payload]) == "0"));
 }
 

@@ -221,8 +221,10 @@ impl Reading<'_> {
     /// Where the last segment ends: at the first invalid place that a crash explains, or with the file.
     fn find_end(&mut self, name: &str, length: u64) -> Result<u64, IoError> {
         let mut frames = self.reader(name, length)?;
-        let (mut claimed, mut unsound) = (0, Vec::new());
-        let (mut sound_behind, mut room_at) = (0, length);
+        let mut claimed = 0;
+        let mut unsound = Vec::new();
+        let mut sound_behind = 0;
+        let mut room_at = length;
         loop {
             match frames.next().map_err(IoError::of("reading", name))? {
                 None => break,
@@ -273,7 +275,8 @@ impl Reading<'_> {
                     None => self.scan.damage_to_all(name, place.offset, place.what),
                     Some(header) => {
                         let partition = Some(header.partition);
-                        let (file, what) = (name.to_owned(), place.what.to_owned());
+                        let file = name.to_owned();
+                        let what = place.what.to_owned();
                         let damage = Damage { file, offset: place.offset, partition, what };
                         self.scan.traces.damaged_payload(&header, &damage);
                         self.scan.note(damage);

@@ -163,7 +163,8 @@ impl Work {
         }
         self.clock.advance(Duration::from_secs(2));
         let now = self.clock.mono();
-        let (before, acknowledged) = (self.disk.journal_length(), self.acknowledged());
+        let before = self.disk.journal_length();
+        let acknowledged = self.acknowledged();
         let turn = self.flusher()?.turn(SyncPolicy::EverySecond, now)?;
         if self.disk.journal_length() > before {
             self.marked = acknowledged;
@@ -179,7 +180,8 @@ impl Work {
 
     fn write(&mut self) -> Result<(), Failure> {
         // Whatever is written carries a mark of what was durable then.
-        let (before, acknowledged) = (self.disk.journal_length(), self.acknowledged());
+        let before = self.disk.journal_length();
+        let acknowledged = self.acknowledged();
         self.flusher()?.write()?;
         if self.disk.journal_length() > before {
             self.marked = acknowledged;
@@ -267,7 +269,8 @@ impl Work {
         }
         let Some(log) = &mut self.log else { return Ok(()) };
         let writer = log.snapshots.begin()?;
-        let (done, chunks) = (BTreeSet::new(), VecDeque::new());
+        let done = BTreeSet::new();
+        let chunks = VecDeque::new();
         self.snapshot = Some(Writing { writer, done, chunks, is_open: false });
         Ok(())
     }

@@ -99,7 +99,8 @@ impl Snapshots {
         self.manifest = manifest;
         let (effect_bytes, file_bytes) = writer.bytes();
         let removed = self.remove_unneeded();
-        let (number, partitions) = (writer.number, writer.partitions());
+        let number = writer.number;
+        let partitions = writer.partitions();
         Ok(SnapshotSummary { number, partitions, effect_bytes, file_bytes, removed })
     }
 

@@ -122,7 +122,8 @@ impl Snapshot {
                     }),
             };
             if let Err(what) = found {
-                let (partition, what) = (Some(extent.partition), what.to_owned());
+                let partition = Some(extent.partition);
+                let what = what.to_owned();
                 return Ok(Err(Damage { file: name, offset, partition, what }));
             }
         }

@@ -47,7 +47,8 @@ pub(crate) struct Functions<'a> {
 impl Entry {
     pub(crate) fn new(lua: &Lua, given: Functions<'_>) -> Result<Entry> {
         let line = Rc::clone(&line(lua));
-        let (mut places, mut own) = ([0; 8], std::ptr::null_mut());
+        let mut places = [0; 8];
+        let mut own = std::ptr::null_mut();
         let values = (given.handler, given.names, given.functions, given.globals, "KEYS", "ARGV", "", "");
         // SAFETY: eight values are on the stack, and go from there into the registry.
         unsafe {

@@ -18,7 +18,8 @@ pub(super) fn gsub(lua: &Lua, values: MultiValue) -> Result<(Value, f64)> {
     let arguments = Arguments::new(lua, values);
     let source = arguments.string(1)?;
     let pattern = arguments.string(2)?;
-    let (source, pattern) = (source.as_bytes(), pattern.as_bytes());
+    let source = source.as_bytes();
+    let pattern = pattern.as_bytes();
     let matches_max =
         if arguments.is_absent_or_nil(4) { source.len() as i64 + 1 } else { i64::from(arguments.int(4)?) };
     let replacement = match arguments.get(3) {

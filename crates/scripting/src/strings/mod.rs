@@ -28,7 +28,8 @@ pub(crate) fn install(lua: &Lua, string: &Table) -> Result<()> {
 
 /// `string.find` and, without `wants_place`, `string.match`.
 fn find(call: &mut Call<'_>, wants_place: bool) -> Outcome {
-    let (source, pattern) = (call.text(1)?, call.text(2)?);
+    let source = call.text(1)?;
+    let pattern = call.text(2)?;
     let start = start_of(call.integer(3, Some(1))?, source.len());
     let is_plain = !matches!(call.argument(4), Seen::Nil | Seen::Boolean(false));
     if wants_place && (is_plain || is_plain_text(pattern)) {
@@ -113,7 +114,8 @@ impl From<matcher::Fault> for Fault {
 
 /// The arguments of `gmatch`, checked.
 pub(crate) fn gmatch_arguments(call: &mut Call<'_>) -> Outcome {
-    let (source, pattern) = (call.text(1)?, call.text(2)?);
+    let source = call.text(1)?;
+    let pattern = call.text(2)?;
     call.give(Seen::Text(source));
     call.give(Seen::Text(pattern));
     Ok(())
@@ -121,7 +123,8 @@ pub(crate) fn gmatch_arguments(call: &mut Call<'_>) -> Outcome {
 
 /// One step of `gmatch` from an offset: returns the next offset and the captures, or nothing at the end.
 pub(crate) fn gmatch_step(call: &mut Call<'_>) -> Outcome {
-    let (source, pattern) = (call.text(1)?, call.text(2)?);
+    let source = call.text(1)?;
+    let pattern = call.text(2)?;
     let start = usize::try_from(call.integer(3, None)?).unwrap_or(usize::MAX);
     let mut matcher = Matcher::new(call.line(), source, c_string(pattern));
     for from in start..=source.len() {

@@ -39,7 +39,9 @@ impl Contents {
 
     /// Reads one backup, and leaves what follows it in `input`. `doing` begins the lines of progress.
     pub(super) fn read(input: impl BufRead, doing: &str, progress: &mut Progress) -> Result<Contents> {
-        let (mut reader, mut contents, mut expected) = (RdbReader::of_backup(input), Contents::default(), 0);
+        let mut reader = RdbReader::of_backup(input);
+        let mut contents = Contents::default();
+        let mut expected = 0;
         match reader.next_record()? {
             Record::Field(name, format) if name == FORMAT_FIELD.as_bytes() => ensure!(
                 format == FORMAT.as_bytes(),
@@ -71,7 +73,8 @@ impl Contents {
                 Record::End => return Ok(Contents { bytes: reader.offset(), ..contents }),
             }
             if let Some(rate) = progress.is_due(contents.keys) {
-                let (keys, size) = (contents.keys, bytes(reader.offset()));
+                let keys = contents.keys;
+                let size = bytes(reader.offset());
                 let share = keys * 100 / expected.unsigned_abs().max(keys).max(1);
                 progress.say(&format!("{doing}: {keys} keys ({share}%), {size}, {rate}"));
             }

@@ -19,7 +19,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const TAIL_BYTES: usize = 512;
 
 pub(super) fn run(path: &Path, source: &Address, has_users: bool) -> Result<Outcome> {
-    let (mut progress, is_piped) = (Progress::begin(), path == Path::new(STANDARD_STREAM));
+    let mut progress = Progress::begin();
+    let is_piped = path == Path::new(STANDARD_STREAM);
     ensure!(
         !(is_piped && io::stdout().is_terminal()),
         "standard output is a terminal: redirect it to a file"
@@ -60,7 +61,8 @@ fn fetch(
     out: &mut dyn Write,
     progress: &mut Progress,
 ) -> Result<Contents> {
-    let (stop, mut link) = (stop_flag()?, Link::connect(source)?);
+    let stop = stop_flag()?;
+    let mut link = Link::connect(source)?;
     link.ask(&["REPLCONF", "capa", "eof", "rdb-only", "1"])?;
     if has_users {
         link.ask(&["REPLCONF", "rdb-users", "1"]).map_err(|error| anyhow!("{error}; see --no-users"))?;

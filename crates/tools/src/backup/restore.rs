@@ -94,7 +94,8 @@ impl Checked {
         kept: Option<&[Vec<u8>]>,
         progress: &mut Progress,
     ) -> Result<Outcome> {
-        let (Checked { file, contents }, mut import) = (self, Import::default());
+        let Checked { file, contents } = self;
+        let mut import = Import::default();
         stores.create(target)?;
         import.snapshot(RdbReader::of_backup(file), Some(contents.bytes), target, progress)?;
         let missing = contents.lasting_keys.saturating_sub(target.count_keys()? + target.refusals.count);
@@ -135,7 +136,8 @@ fn restore_users(target: &mut Target, users: &[Vec<u8>], kept: &[Vec<u8>]) -> Re
     // This connection may lose its permissions with the default user.
     users.sort_by_key(|words| words.first() == Some(&DEFAULT_USER));
     let present = target.ask(&[b"ACL", b"LIST"])?;
-    let (mut restored, mut notes) = (0, String::new());
+    let mut restored = 0;
+    let mut notes = String::new();
     for (name, rules) in users.iter().filter_map(|words| words.split_first()) {
         if kept.iter().any(|kept| kept == name) {
             notes += &format!("user {} keeps its present password and rules\n", name.escape_ascii());

@@ -27,9 +27,11 @@ impl<R: BufRead> AofReader<R> {
         if self.input.fill_buf()?.is_empty() {
             return Ok(Next::End);
         }
-        let (mut commands, mut in_transaction) = (Vec::new(), false);
+        let mut commands = Vec::new();
+        let mut in_transaction = false;
         loop {
-            let (mut entry, offset) = (Vec::new(), self.offset);
+            let mut entry = Vec::new();
+            let offset = self.offset;
             if !self.entry(&mut entry).with_context(|| format!("the command at byte {offset} is damaged"))? {
                 return Ok(Next::CutShort);
             }

@@ -116,7 +116,8 @@ impl RedisFiles {
         progress: &mut Progress,
     ) -> Result<Option<String>> {
         import.delay = self.has_commands.then(Delay::new);
-        let (mut sender, mut warning) = (Sender { import, address, target, progress }, None);
+        let mut sender = Sender { import, address, target, progress };
+        let mut warning = None;
         for (nth, (path, bytes)) in (1..).zip(&self.files) {
             let name = path.display();
             let file = Counted(File::open(path).with_context(|| name.to_string())?, &self.read_bytes);

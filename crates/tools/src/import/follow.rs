@@ -149,7 +149,8 @@ impl<'a> Follower<'a> {
             }
             if let Some(rate) = self.progress.is_due(self.commands) {
                 let behind = self.poll_source()?;
-                let (commands, behind) = (self.commands, bytes(behind));
+                let commands = self.commands;
+                let behind = bytes(behind);
                 let refused = match self.refusals.count {
                     0 => String::new(),
                     count => format!(", {count} refused"),

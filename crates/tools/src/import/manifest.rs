@@ -49,7 +49,8 @@ impl Manifest {
                 _ => bail!("expected one `{key}`"),
             }
         };
-        let (name, seq) = (value("file")?, protocol::parse_i64(value("seq")?).context("`seq` is no number")?);
+        let name = value("file")?;
+        let seq = protocol::parse_i64(value("seq")?).context("`seq` is no number")?;
         ensure!(!name.contains(&b'/'), "`file` must be a name, not a path");
         let file = path.with_file_name(OsStr::from_bytes(name));
         match value("type")? {

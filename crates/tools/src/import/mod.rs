@@ -336,7 +336,8 @@ impl Import {
 
     /// The report for the user.
     pub(crate) fn outcome(&self, target: &Target, followed: Option<u64>, progress: &Progress) -> Outcome {
-        let (keys, size) = (target.keys, bytes(target.bytes));
+        let keys = target.keys;
+        let size = bytes(target.bytes);
         let mut text = format!("{keys} keys, {size}, in {:.1} s\n", progress.elapsed().as_secs_f64());
         if let Some(commands) = followed {
             text += &format!("{commands} commands replicated after the snapshot\n");

@@ -136,7 +136,8 @@ impl<'a> RestoreScan<'a> {
         while !cursors.is_empty() {
             let scans =
                 cursors.iter().map(|(key, cursor)| encoded(&[b"HSCAN", *key, cursor, b"COUNT", SCAN_FIELDS]));
-            let (replies, mut fields) = (self.pipeline(scans.collect())?, Vec::new());
+            let replies = self.pipeline(scans.collect())?;
+            let mut fields = Vec::new();
             for ((key, _), reply) in std::mem::take(&mut cursors).into_iter().zip(replies) {
                 let page = Page::of(reply).ok_or_else(|| self.failure(b"HSCAN returns no fields"))?;
                 cursors.extend(page.next.map(|cursor| (key, cursor)));

@@ -52,8 +52,10 @@ fn joined<'a>(parts: &[&[&'a [u8]]]) -> Words<'a> {
 /// XADD with a producer. The source names the entry's id, which a client may not do, so the entry is added
 /// and then recorded. The trim comes last, since it may remove the entry.
 fn idempotent_add<'a>(words: &[&'a [u8]]) -> Option<Vec<Words<'a>>> {
-    let (key, mut rest) = (*words.get(1)?, words.get(2..)?);
-    let (mut message, mut trim) = (None, Vec::new());
+    let key = *words.get(1)?;
+    let mut rest = words.get(2..)?;
+    let mut message = None;
+    let mut trim = Vec::new();
     loop {
         match rest.first()?.to_ascii_uppercase().as_slice() {
             b"IDMPAUTO" => message = Some(rest.split_off(..2)?),
@@ -67,7 +69,8 @@ fn idempotent_add<'a>(words: &[&'a [u8]]) -> Option<Vec<Words<'a>>> {
             _ => break,
         }
     }
-    let (message, (&id, fields)) = (message?, rest.split_first()?);
+    let message = message?;
+    let (&id, fields) = rest.split_first()?;
     // A duplicate, which has added nothing.
     if id == b"*" {
         return Some(Vec::new());

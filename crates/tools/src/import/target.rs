@@ -137,7 +137,9 @@ impl TargetConnection {
 
     /// Waits for all replies to the sent batch and returns the errors. The batch is empty afterwards.
     pub(crate) fn collect(&mut self) -> Result<Vec<Failed>> {
-        let (mut failed, mut rest, mut passed) = (Vec::new(), self.batch.as_slice(), 0);
+        let mut failed = Vec::new();
+        let mut rest = self.batch.as_slice();
+        let mut passed = 0;
         for nth in 0..self.commands {
             let Some(error) = error_in(self.link.frame()?) else { continue };
             while passed < nth {
@@ -162,7 +164,8 @@ impl TargetConnection {
 
     /// Like `finish`, for a batch that was already sent.
     fn settle(&mut self, refusals: &mut Refusals) -> Result<()> {
-        let (clock, name) = (Clock::system(), self.link.name().to_owned());
+        let clock = Clock::system();
+        let name = self.link.name().to_owned();
         let began = clock.mono();
         loop {
             let (again, refused): (Vec<_>, Vec<_>) =
@@ -344,7 +347,8 @@ impl Target {
         let connection = self.connections.get_mut(self.current).context(NO_CONNECTION)?;
         connection.select(*self.store_databases.get(&db).unwrap_or(&db), &mut self.refusals)?;
         let (head, tail) = payload_of(code, value);
-        let (deadline, length) = (deadline.to_string(), head.len() + value.len() + tail.len());
+        let deadline = deadline.to_string();
+        let length = head.len() + value.len() + tail.len();
         let mut before =
             if value.len() > COPIED_BYTES_MAX { Vec::new() } else { std::mem::take(&mut connection.batch) };
         let options = attributes.map(options_for).unwrap_or_default();

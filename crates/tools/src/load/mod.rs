@@ -160,7 +160,8 @@ fn measure(options: &Options) -> Result<Report> {
             templates: &templates,
         };
         let tally = run_phase(&plan, &streams, &clock)?;
-        let (errors, keys) = (tally.errors, options.keys);
+        let errors = tally.errors;
+        let keys = options.keys;
         ensure!(errors == 0, "{errors} of {keys} keys could not be written{}", tally.first_error());
     }
     let plan = Plan {

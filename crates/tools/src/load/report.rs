@@ -61,7 +61,8 @@ impl Report {
     }
 
     fn text(&self) -> String {
-        let (options, tally) = (&self.options, &self.tally);
+        let options = &self.options;
+        let tally = &self.tally;
         let mut text = format!("{}\n\n", describe(options));
         let whole = tally.whole.as_secs_f64().max(f64::EPSILON);
         let megabytes = |bytes: u64| bytes as f64 / 1e6 / whole;
@@ -102,7 +103,8 @@ impl Report {
     }
 
     fn json(&self) -> Value {
-        let (options, tally) = (&self.options, &self.tally);
+        let options = &self.options;
+        let tally = &self.tally;
         let mut latency = json!({
             "min": tally.latencies.min() as f64 / 1e3,
             "mean": tally.latencies.mean() / 1e3,

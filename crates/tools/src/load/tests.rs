@@ -19,7 +19,8 @@ fn server(stall_at: usize, stall: Duration) -> u16 {
     let port = listener.local_addr().expect("it is bound").port();
     let answered = Arc::new(AtomicUsize::new(0));
     let serve = move |mut stream: TcpStream, answered: &AtomicUsize| {
-        let (mut buffer, mut bytes) = (vec![0; 64 * 1024], 0);
+        let mut buffer = vec![0; 64 * 1024];
+        let mut bytes = 0;
         while let Ok(count @ 1..) = stream.read(&mut buffer) {
             bytes += count;
             let requests = bytes / REQUEST.len();

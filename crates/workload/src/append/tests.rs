@@ -35,7 +35,8 @@ fn circular_information_flow_is_found() {
 
 #[test]
 fn read_skew_and_write_skew_are_found() {
-    let (both, last) = ("1 5 A x 1 -> :1; A y 2 -> :1", "6 7 R x -> [1]; R y -> [2]");
+    let both = "1 5 A x 1 -> :1; A y 2 -> :1";
+    let last = "6 7 R x -> [1]; R y -> [2]";
     let witness = check(&[both, "2 3 R x -> [1]; R y -> []", last], &[Cycle]);
     assert!(witness.contains("wr:") && witness.contains("rw:"), "{witness}");
     check(&[both, "2 3 R x -> []; R y -> []", last], &[]);
@@ -53,7 +54,8 @@ fn a_stale_read_is_a_cycle_through_real_time() {
 
 #[test]
 fn a_transaction_in_doubt_happens_late_or_never_but_wholly() {
-    let (in_doubt, nothing) = ("1 ? A x 1; A y 2", "3 4 R x -> []; R y -> []");
+    let in_doubt = "1 ? A x 1; A y 2";
+    let nothing = "3 4 R x -> []; R y -> []";
     check(&[in_doubt, nothing], &[]);
     check(&[in_doubt, nothing, "8 9 R x -> [1]; R y -> [2]"], &[]);
     check(&[in_doubt, nothing, "8 9 R x -> [1]; R y -> []"], &[HalfApplied]);

@@ -33,7 +33,8 @@ fn an_old_version_after_an_answered_invalidation_is_a_violation() {
 #[test]
 fn a_read_that_overlaps_the_invalidation_may_be_old() {
     let mut cache = CacheAside::new(1);
-    let (invalidation, (read, _)) = (cache.change(0..1, true, false), cache.read(0));
+    let invalidation = cache.change(0..1, true, false);
+    let (read, _) = cache.read(0);
     assert_eq!(answer(&mut cache, invalidation, "OK"), None);
     assert_eq!(answer(&mut cache, read, "[hit 0 nil]"), None);
 }

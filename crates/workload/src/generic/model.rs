@@ -59,7 +59,8 @@ impl Model {
     }
 
     fn run(&mut self, run: &Run, args: Args<'_>, out: &mut Vec<u8>) {
-        let (record, touched) = (&mut RecordBuilder::new(), &mut Vec::new());
+        let record = &mut RecordBuilder::new();
+        let touched = &mut Vec::new();
         let mut access = [Access { id: PartitionId(0), store: &mut self.store, record, touched, log: true }];
         let reply = &mut Reply::new(out, Version::Resp2);
         match run {

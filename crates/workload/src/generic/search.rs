@@ -38,7 +38,9 @@ pub(crate) fn check(history: &[Operation], read_all: &[CommandLine], steps_max: 
     operations.sort_by_key(|operation| std::cmp::Reverse((!operation.is_acknowledged(), operation.ended)));
     let acknowledged = operations.iter().enumerate().filter(|(_, operation)| operation.is_acknowledged());
     let required: u64 = acknowledged.map(|(index, _)| 1 << index).sum();
-    let (mut stack, mut visited, mut longest) = (vec![Prefix::default()], HashSet::new(), Prefix::default());
+    let mut stack = vec![Prefix::default()];
+    let mut visited = HashSet::new();
+    let mut longest = Prefix::default();
     let mut steps = 0;
     while let Some(prefix) = stack.pop() {
         if prefix.done & required == required {

@@ -13,7 +13,8 @@ use process::console::print;
 /// Drains the node with this name or id. Interrupting the command stops the wait, not the drain.
 pub(super) fn run(client: &AdminClient, node: &str) -> Result<String> {
     accepted(client.post(&format!("/api/cluster/drain/{node}"), &nothing()))?;
-    let (mut last, mut was_draining) = (None, false);
+    let mut last = None;
+    let mut was_draining = false;
     loop {
         let status = accepted(client.get("/api/cluster/status"))?;
         let is_it = |member: &&Value| member["name"] == node || member["id"] == node;
