@@ -3,7 +3,7 @@
 //! Pure functions of the map. The Raft leader proposes the result of [`plan`] whenever the map changes. The
 //! primary proposes promotions and hand-overs: only it knows whether a learner has caught up, and can pause
 //! its clients for the cut-over. Every step is a compare-and-set, so proposing a plan twice is harmless.
-//! From feature level 7 the primary also drops replicas: see [`is_left_to_primary`].
+//! The primary also drops replicas: see [`is_left_to_primary`].
 //!
 //! A move is made of these steps: add a learner, promote it, hand the primary over if it moves, drop the
 //! member that is not wanted any more. A copy is given up only when every wanted one is in sync.
@@ -154,9 +154,8 @@ pub fn surplus_replica(assignment: &Assignment, wanted: &[NodeId]) -> Option<Nod
 }
 
 /// Whether the leader leaves a planned change to the primary, which alone knows when read leases have ended.
-pub fn is_left_to_primary(map: &ClusterMap, change: &PartitionChange) -> bool {
+pub fn is_left_to_primary(change: &PartitionChange) -> bool {
     matches!(change.op, PartitionOp::DropInSync(_))
-        && map.feature_level() >= crate::FeatureLevel::REPLICA_READS
 }
 
 /// The member that is to take the place of a slow replica, unless there is a learner already.

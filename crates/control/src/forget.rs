@@ -143,10 +143,6 @@ impl Core {
         let deadline = self.clock.mono() + SURVEY_PATIENCE;
         loop {
             let map = self.raft.map();
-            // Nodes of the first release do not tell their older copies.
-            if map.feature_level() < FeatureLevel::FLOW_CONTROL {
-                return (map, Survey::default());
-            }
             let survey = self.survey_copies(&map).await;
             if survey.obstacle.is_none() || self.clock.mono() >= deadline {
                 return (map, survey);

@@ -1,6 +1,6 @@
 //! `on-last-copy-lost`: records each node's setting in the map; the leader finds older copies of lost data.
 
-use cluster::{ClusterMap, FeatureLevel, LastCopyPolicy, MapCommand, Member, PartitionChange, PartitionOp};
+use cluster::{ClusterMap, LastCopyPolicy, MapCommand, Member, PartitionChange, PartitionOp};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -104,7 +104,7 @@ pub(super) async fn run(core: Arc<Core>) {
     loop {
         sleep(PERIOD).await;
         let map = core.raft.map();
-        if map.feature_level() < FeatureLevel::FLOW_CONTROL || !core.is_registered(&map) {
+        if !core.is_registered(&map) {
             continue;
         }
         let (node, policy) = (core.me.node, core.plane.last_copy_policy());

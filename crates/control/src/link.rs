@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! dialer                                                            acceptor
-//!   GET /internal/link, Upgrade: hypercache-link/6, newest version,
+//!   GET /internal/link, Upgrade: hypercache-link/13, newest version,
 //!     cluster, from, from incarnation, to, to incarnation, kind,
 //!     encrypted, nonce A, proof = MAC("hello", all of these)  ---->  400/401/403/409/426 with a reason, or
 //!                         <----  101: version, incarnation, nonce B
@@ -210,7 +210,7 @@ impl Key {
     }
 
     /// All fields have a fixed length, so no two offers have the same text. The proof in the request is that
-    /// of the oldest version offered, which an acceptor that does not negotiate can check.
+    /// of the oldest version offered, since none is agreed yet.
     fn over(&self, role: &[u8; 8], offer: &Offer, answer: Option<(&Reply, &Binding)>) -> Hmac<Sha256> {
         let mut mac = self.0.clone();
         let version = answer.map_or(offer.versions.min, |(reply, _)| reply.version);
@@ -236,7 +236,7 @@ impl Key {
         let (nonce, binding) = answer.map(|(reply, binding)| (reply.nonce, *binding)).unwrap_or_default();
         mac.update(&nonce);
         mac.update(&binding);
-        if answer.is_some() && version >= Version::FEATURE_LEVELS {
+        if answer.is_some() {
             mac.update(&offer.versions.min.0.to_be_bytes());
             mac.update(&offer.versions.max.0.to_be_bytes());
         }
@@ -382,11 +382,25 @@ impl Links {
     }
 
     /// The reason to refuse a node that does not support the cluster's `level`; logged once per incarnation.
-    pub(super) fn refuse_outdated(&self, (node, incarnation): (NodeId, u64), level: FeatureLevel) -> String {
+    pub(super) fn refuse_outdated(&self, node: NodeId, incarnation: u64, level: FeatureLevel) -> String {
         let reason = format!(
             "node {} is refused: the cluster is at feature level {level}, which its release does not support. Upgrade that node",
             hex::node(node)
         );
+        self.warn_once(node, incarnation, reason)
+    }
+
+    /// The reason to refuse a node that is older than the previous release; logged once per incarnation.
+    fn refuse_unsupported(&self, node: NodeId, incarnation: u64) -> String {
+        let reason = format!(
+            "node {} is refused: its build is too old for a rolling upgrade to this release. Upgrade all nodes to 0.1.0 \
+             (feature level 7) first, or stop all nodes and start them with this release. See docs/upgrading.md",
+            hex::node(node)
+        );
+        self.warn_once(node, incarnation, reason)
+    }
+
+    fn warn_once(&self, node: NodeId, incarnation: u64, reason: String) -> String {
         let mut outdated = self.outdated.lock();
         if outdated.len() >= OUTDATED_MAX {
             outdated.clear();

@@ -74,7 +74,7 @@ impl Core {
     }
 
     fn refuse_outdated(&self, asker: Asker) -> Answer {
-        Answer::Refused(self.links.refuse_outdated((asker.node, asker.incarnation), self.feature_level()))
+        Answer::Refused(self.links.refuse_outdated(asker.node, asker.incarnation, self.feature_level()))
     }
 
     async fn admit(self: &Arc<Self>, asker: Asker, member: Member) -> Answer {

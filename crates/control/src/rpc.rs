@@ -214,15 +214,17 @@ impl Request {
     /// The oldest link version that may carry it. A node closes a link on an unknown request.
     fn version_min(&self) -> Version {
         match self {
-            Request::FeatureLevel | Request::RequireFeatureLevel(_) => Version::FEATURE_LEVELS,
-            Request::OlderCopies(_) => Version::FLOW_CONTROL,
-            Request::StopWithData | Request::Stopping | Request::Goodbye | Request::KeyCounts => {
-                Version::V0_2
-            }
-            Request::Bootstrap => Version::BOOTSTRAP,
-            Request::AwaitMap(_) => Version::OPERATIONS,
-            Request::Password { .. } => Version::V0_2,
+            Request::StopWithData
+            | Request::Stopping
+            | Request::Goodbye
+            | Request::KeyCounts
+            | Request::Password { .. } => Version::V0_2,
             Request::Raft(_)
+            | Request::FeatureLevel
+            | Request::RequireFeatureLevel(_)
+            | Request::OlderCopies(_)
+            | Request::Bootstrap
+            | Request::AwaitMap(_)
             | Request::PassOn { .. }
             | Request::Register(_)
             | Request::Lease

@@ -1,6 +1,6 @@
 //! Keeps the map up to date with this node's settings, and compares those of all members.
 
-use cluster::{ClusterMap, FeatureLevel, MapCommand, MemberConfig};
+use cluster::{ClusterMap, MapCommand, MemberConfig};
 use config::{DIRECTIVES, Directives};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,18 +28,16 @@ pub(super) async fn run(core: Arc<Core>, directives: Arc<Directives>) {
         // A new map ends the wait, so that a new member's ports are known before it has partitions.
         let _elapsed = timeout(PERIOD, maps.changed()).await;
         let map = core.raft.map();
-        if map.feature_level() < FeatureLevel::OPERATIONS || !core.is_registered(&map) {
+        if !core.is_registered(&map) {
             continue;
         }
         if generation.replace(directives.generation()) != generation {
             (config.hostname, config.directives) = (directives.announced_hostname(), directives.compared());
         }
-        // An older release would drop the ports from its map.
-        if map.feature_level() >= FeatureLevel::REDIS_8 {
-            config.shard_port = directives.advertised_shard_port();
-            config.tls_port =
-                u16::try_from(directives.tls_port()).ok().filter(|port| *port != 0 && directives.port() != 0);
-        }
+
+        config.shard_port = directives.advertised_shard_port();
+        config.tls_port =
+            u16::try_from(directives.tls_port()).ok().filter(|port| *port != 0 && directives.port() != 0);
         if std::mem::replace(&mut users_version, map.users.version) != users_version {
             let is_ignored = overrides_password(&map, directives.requirepass().expose());
             if !std::mem::replace(&mut was_ignored, is_ignored) && is_ignored {

@@ -32,7 +32,7 @@ pub struct NodeStats {
     pub ops_per_second: f64,
     /// Share of reads in the last second that found their key; of all reads so far if there were none.
     pub hit_ratio: f64,
-    /// Reads per second, the weight of `hit_ratio`. The first release reports neither this nor the next three.
+    /// Reads per second, the weight of `hit_ratio`.
     pub lookups_per_second: Option<f64>,
     /// Reads so far.
     pub lookups: Option<u64>,

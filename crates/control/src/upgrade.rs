@@ -1,7 +1,7 @@
 //! The end of a rolling upgrade: the leader raises the feature level once every member supports the new one.
 //!
-//! 1. The leader asks every member, witnesses included, which level it supports. For a member of the first
-//!    release, the link version answers that. Nothing is written, so any node can still be downgraded.
+//! 1. The leader asks every member, witnesses included, which level it supports. Nothing is written, so
+//!    any node can still be downgraded.
 //! 2. If all support a higher level, the leader has each record that level in its Raft log. An older release
 //!    does not start on such a log, so no member can be downgraded between its answer and the next step.
 //! 3. The leader proposes the level, if the members and their incarnations are still those of step 1.

@@ -159,7 +159,7 @@ pub enum MapCommand {
         /// Becomes the cluster's [`hash_key`](super::ClusterMap::hash_key) if there is none yet.
         hash_key: u64,
     },
-    /// Creates, changes or drops a store. From [`FeatureLevel::STORES`] on.
+    /// Creates, changes or drops a store.
     Stores(StoreCommand),
 }
 

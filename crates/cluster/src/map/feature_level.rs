@@ -3,6 +3,10 @@
 //! During a rolling upgrade two releases share one Raft log and one set of links. A node therefore behaves as
 //! the level in its map says, not as its own release could. The Raft leader raises the level once every
 //! member supports the next one, and no command lowers it.
+//!
+//! Levels below that of the previous release are found only in old directories. Every node that can open a
+//! link to this one supports them all, so their features are on whatever the map says. The exception is reads
+//! at replicas, which are safe only if the other nodes' maps have that level too.
 
 use std::fmt;
 

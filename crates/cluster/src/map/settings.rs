@@ -64,10 +64,10 @@ pub struct MemberConfig {
     /// The name by which cluster clients reach it; empty if they use its address.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hostname: String,
-    /// The port on which it answers as one shard. From feature level 5 on.
+    /// The port on which it answers as one shard.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shard_port: Option<u16>,
-    /// Its port for clients over TLS, if it also has a plain one. From feature level 5 on.
+    /// Its port for clients over TLS, if it also has a plain one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls_port: Option<u16>,
     /// Directives that should be the same on all nodes, where they are not at their defaults.

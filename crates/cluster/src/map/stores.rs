@@ -215,9 +215,7 @@ impl ClusterMap {
 
     /// See [`ClusterMap::begin_anew`].
     pub(super) fn leap_stores(&mut self) {
-        if self.feature_level() >= super::FeatureLevel::STORES {
-            self.store_table.edit().advance(LEAP);
-        }
+        self.store_table.edit().advance(LEAP);
     }
 
     fn begin_store_change(

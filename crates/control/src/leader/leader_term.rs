@@ -9,7 +9,7 @@ use super::returning::{Admission, Returning};
 use super::stopping::{Presence, Stopping};
 use cluster::lease::LeaseGranter;
 use cluster::planner::{PlanLimits, drained, has_new_homes, is_left_to_primary, plan};
-use cluster::{ClusterMap, FeatureLevel, Member, MemberState, PartitionChange, PartitionOp};
+use cluster::{ClusterMap, FeatureLevel, Member, MemberState, PartitionChange};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -161,16 +161,15 @@ impl LeaderTerm {
         self.fail_over(map, me, now, &mut actions);
         if !self.planning && self.planned != Some(map.version) && map.known_desired().is_some() {
             let mut changes = plan(map, PlanLimits::default());
-            changes.retain(|change| !is_left_to_primary(map, change));
+            changes.retain(|change| !is_left_to_primary(change));
             let is_done = changes.is_empty();
-            changes.retain(|change| self.leaves_a_copy(map, change, now));
             let settles = is_done && has_new_homes(map);
-            self.planning = settles || !changes.is_empty();
+            self.planning = settles || !is_done;
             if settles {
                 actions.push(Action::Settle(map.version));
             } else if is_done {
                 self.planned = Some(map.version);
-            } else if !changes.is_empty() {
+            } else {
                 actions.push(Action::Plan(changes));
             }
         }
@@ -366,17 +365,6 @@ impl LeaderTerm {
         let mut silent = self.granter.overdue(map, now, after);
         silent.retain(|node| self.alive_since.get(node).is_some_and(|(_, since)| now.since(*since) >= after));
         silent
-    }
-
-    /// Whether the change leaves a copy on a member that renewed recently. A new leader that has seen no
-    /// renewals yet cannot know which members died with its predecessor.
-    fn leaves_a_copy(&self, map: &ClusterMap, change: &PartitionChange, now: Mono) -> bool {
-        let PartitionOp::DropInSync(dropped) = change.op else { return true };
-        let holders =
-            map.assignment(change.partition).map(|assignment| &assignment.in_sync[..]).unwrap_or_default();
-        holders
-            .iter()
-            .any(|node| *node != dropped && self.granter.has_heard(*node, now, self.renew + PROBE_AFTER))
     }
 
     /// Members whose copies cannot be relied on now: they may be gone.

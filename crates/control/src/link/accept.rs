@@ -76,11 +76,15 @@ impl Links {
         };
         let (offer, proof) =
             read_offer(headers).map_err(|header| malformed(format!("{header} is missing or malformed")))?;
+        let key = std::iter::once(key).chain(&self.second_key).find(|key| is_mac(key.hello(&offer), &proof));
+        // Only a node that knows the secret may cause a line in the log.
+        if key.is_some() && offer.versions.max < self.versions.min {
+            return Err((StatusCode::CONFLICT, self.refuse_unsupported(offer.from, offer.from_incarnation)));
+        }
         let version = self.versions.agree(offer.versions).ok_or_else(|| {
             malformed(format!("versions {} to {} are offered", offer.versions.min, offer.versions.max))
         })?;
-        let mut keys = std::iter::once(key).chain(&self.second_key);
-        let Some(key) = keys.find(|key| is_mac(key.hello(&offer), &proof)) else {
+        let Some(key) = key else {
             return Err((StatusCode::UNAUTHORIZED, "another cluster-secret is used here".to_owned()));
         };
         if self.encryption.is_required && !offer.is_encrypted {
@@ -106,7 +110,7 @@ impl Links {
             return conflict("this node does not link to itself".to_owned());
         }
         if version.feature_level() < map.feature_level() {
-            return conflict(self.refuse_outdated((offer.from, offer.from_incarnation), map.feature_level()));
+            return conflict(self.refuse_outdated(offer.from, offer.from_incarnation, map.feature_level()));
         }
         let known = map.member(offer.from).map(|member| member.incarnation);
         match (offer.kind, known) {
@@ -160,6 +164,7 @@ fn read_offer(headers: &HeaderMap) -> Result<(Offer, [u8; MAC_BYTES]), &'static 
     let number = |name| text(name).and_then(|text| text.parse::<u64>().map_err(|_| name));
     let id = |name| text(name).and_then(|text| hex::parse_number(text).ok_or(name));
     let min = Version::of_protocol(text("upgrade")?).ok_or("upgrade")?;
+    // The oldest builds name one version. Their offer is read so that they can be told how to upgrade.
     let max = match headers.contains_key(header::VERSION_MAX) {
         true => text(header::VERSION_MAX)?.parse().map_err(|_| header::VERSION_MAX)?,
         false => min,

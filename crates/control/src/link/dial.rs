@@ -10,6 +10,8 @@ use super::{
     Versions, header, hex, mac_bytes, nonce,
 };
 
+/// How the builds before 0.1.0 begin their answer to an offer of versions that they do not speak.
+const OLD_BUILD_REFUSAL: &str = "not a request for hypercache-link/6";
 /// Longest head of an answer.
 const HEAD_BYTES_MAX: u64 = 4 * 1024;
 const HEAD_END: &[u8] = b"\r\n\r\n";
@@ -27,6 +29,13 @@ impl Links {
                     Err(LinkError::Refused { status: 426, .. }) if !is_encrypted => is_encrypted = true,
                     Err(LinkError::Refused { status: 401, .. }) if let Some(other) = second.take() => {
                         key = other;
+                    }
+                    Err(LinkError::Refused { status: 400, reason })
+                        if reason.starts_with(OLD_BUILD_REFUSAL) =>
+                    {
+                        return Err(LinkError::Outdated(
+                            self.refuse_unsupported(target.node, target.incarnation),
+                        ));
                     }
                     shaken => return shaken,
                 }
@@ -64,7 +73,7 @@ impl Links {
         let carrier = self.encryption.conclude(&agreement, Side::Dialer, wire).await?;
         let level = *self.feature_level.lock();
         if reply.version.feature_level() < level {
-            return Err(LinkError::Outdated(self.refuse_outdated((target.node, reply.incarnation), level)));
+            return Err(LinkError::Outdated(self.refuse_outdated(target.node, reply.incarnation, level)));
         }
         Ok(Link { carrier, node: target.node, incarnation: reply.incarnation, version: reply.version })
     }
@@ -139,7 +148,7 @@ impl<'a> Answer<'a> {
         }
         let incarnation = self.header(header::FROM_INCARNATION).and_then(|text| text.parse().ok());
         let nonce = self.header(header::NONCE).and_then(hex::decode);
-        let version = self.header(header::VERSION).map_or(Some(offered.min), |text| text.parse().ok());
+        let version = self.header(header::VERSION).and_then(|text| text.parse().ok());
         match (version.filter(|version| offered.contains(*version)), incarnation, nonce) {
             (Some(version), Some(incarnation), Some(nonce)) => Ok(Reply { version, incarnation, nonce }),
             _ => Err(LinkError::Protocol("a header of the answer is missing or malformed")),

@@ -135,7 +135,7 @@ async fn a_request_that_is_newer_than_its_link_is_not_sent() {
     tokio::spawn(node_two(listener));
     let older = Links::new((NodeId(1), 10), ("hush", false), Encryption::new(true)).up_to(Version::OLDEST);
     let peers = Peers::new(Arc::new(older), Clock::system());
-    let error = peers.ask(target, &Request::FeatureLevel, PATIENCE).await.expect_err("too new");
+    let error = peers.ask(target, &Request::KeyCounts, PATIENCE).await.expect_err("too new");
     assert_eq!(error.kind(), io::ErrorKind::Unsupported);
 }
 

@@ -350,11 +350,10 @@ impl Coordinator {
     }
 }
 
-/// The change that drops a replica which the ring does not want, unless the leader proposes it.
+/// The change that drops a replica which the ring does not want.
 fn surplus(map: &ClusterMap, partition: PartitionId, assignment: &Assignment) -> Option<PartitionOp> {
     let node = planner::surplus_replica(assignment, map.known_desired()?.get(usize::from(partition.0))?)?;
-    let change = PartitionChange { partition, expected: assignment.epoch, op: PartitionOp::DropInSync(node) };
-    planner::is_left_to_primary(map, &change).then_some(change.op)
+    Some(PartitionOp::DropInSync(node))
 }
 
 /// An in-sync replica that cannot resume: it has records of the previous primary that this one lacks.

@@ -170,7 +170,7 @@ impl Cluster {
         if self.control.plans && now.since(self.control.planned_at) >= PLAN_PERIOD {
             self.control.planned_at = now;
             let mut changes = planner::plan(&self.control.map, PlanLimits::default());
-            changes.retain(|change| !planner::is_left_to_primary(&self.control.map, change));
+            changes.retain(|change| !planner::is_left_to_primary(change));
             if !changes.is_empty() {
                 self.commit(&MapCommand::Changes(changes));
             }

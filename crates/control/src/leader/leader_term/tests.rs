@@ -220,21 +220,6 @@ fn a_replica_that_may_have_a_read_lease_is_left_to_its_primary() {
 }
 
 #[test]
-fn no_copy_is_given_up_while_the_other_holder_is_silent() {
-    let bootstrap = MapCommand::BootstrapAtLevel6 { cluster_id: 1, partitions: 1, replication_factor: 1 };
-    let (mut leader_term, mut map) = (LeaderTerm { raise_at: None, ..leader_term() }, map_from(&bootstrap));
-    map.apply(&MapCommand::Drain { node: ME, undo: false });
-    map.assignments[0].primary = Some(OTHER);
-    map.assignments[0].in_sync = vec![OTHER, ME];
-    assert_eq!(run(&mut leader_term, &map, (0, 575), false, true), [], "nor before it was heard at all");
-    let seen = run(&mut leader_term, &map, (600, 600), true, true);
-    assert!(
-        matches!(&seen[..], [(600, Action::Plan(changes))] if changes[0].op == PartitionOp::DropInSync(ME)),
-        "{seen:?}"
-    );
-}
-
-#[test]
 fn two_that_share_a_partition_fail_together() {
     // One was killed, and the other is only cut off a little later: neither is given what the other has.
     const CUT_OFF: NodeId = NodeId(3);

@@ -10,7 +10,9 @@ fn raised_map() -> ClusterMap {
 
 #[tokio::test]
 async fn both_ends_use_the_newest_version_that_both_speak() {
-    for (dialer_max, acceptor_max, expected) in [(6, 7, 6), (7, 6, 6), (7, 7, 7), (8, 7, 7), (7, 8, 7)] {
+    for (dialer_max, acceptor_max, expected) in
+        [(13, 14, 13), (14, 13, 13), (14, 14, 14), (15, 14, 14), (14, 15, 14)]
+    {
         for (kind, is_encrypted) in
             [(DATA, false), (DATA, true), (Kind::Control, false), (Kind::Control, true)]
         {
@@ -29,7 +31,7 @@ async fn a_dialer_without_a_common_version_is_told_what_is_spoken() {
     let (http, _results) = serve(acceptor("hush", false)).await;
     let later = Links { versions: Versions { min: Version(90), max: Version(91) }, ..dialer(10, "hush", 7) };
     let refused = later.dial(target(http), DATA).await.expect_err("too new").to_string();
-    assert!(refused.contains("hypercache-link/6 to 14: versions 90 to 91 are offered"), "{refused}");
+    assert!(refused.contains("hypercache-link/13 to 14: versions 90 to 91 are offered"), "{refused}");
 }
 
 #[tokio::test]
@@ -47,6 +49,23 @@ async fn an_older_release_is_refused_in_both_directions_once_the_level_has_risen
     assert_eq!(dialer.dial(target(http), DATA).await.expect("welcome").version, Version::LATEST);
     let (http, _results) = serve(acceptor("hush", false).up_to(Version::OLDEST)).await;
     assert!(matches!(dialer.dial(target(http), DATA).await, Err(LinkError::Outdated(_))));
+}
+
+#[tokio::test]
+async fn only_builds_before_the_previous_release_are_told_how_to_upgrade() {
+    for max in 6..=13 {
+        let versions = Versions { min: Version(6), max: Version(max) };
+        for (dialing, accepting) in [(versions, Versions::OWN), (Versions::OWN, versions)] {
+            let (http, _results) = serve(Links { versions: accepting, ..acceptor("hush", false) }).await;
+            let dialer = Links { versions: dialing, ..dialer(10, "hush", 7) };
+            match dialer.dial(target(http), DATA).await {
+                Ok(link) => assert_eq!((max, link.version), (13, Version::OLDEST)),
+                Err(error) => {
+                    assert!(max < 13 && error.to_string().contains("stop all nodes"), "{max}: {error}")
+                }
+            }
+        }
+    }
 }
 
 #[test]
