@@ -222,7 +222,7 @@ fn agreed(nodes: usize) -> Agreed {
     let members: Vec<RingMember> = (0..nodes).map(in_ring).collect();
     let owners = ring::owners(&members, partitions, COPIES);
     let mut map = ClusterMap::default();
-    map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions, replication_factor: COPIES as u8 });
+    map.apply(&MapCommand::bootstrap(1, partitions, COPIES as u8));
     for index in 0..nodes {
         map.apply(&MapCommand::Register { member: member(index) });
     }

@@ -34,7 +34,7 @@ fn member(node: NodeId) -> Member {
 /// A is primary of the only partition, B in sync.
 fn map() -> ClusterMap {
     let mut map = ClusterMap::default();
-    map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 1, replication_factor: 2 });
+    map.apply(&MapCommand::bootstrap(1, 1, 2));
     map.apply(&MapCommand::Register { member: member(A) });
     map.apply(&MapCommand::Register { member: member(B) });
     let ops = [PartitionOp::Assign { primary: A }, PartitionOp::AddLearner(B), PartitionOp::Promote(B)];

@@ -97,7 +97,7 @@ mod tests {
     #[test]
     fn entries_change_in_order_and_once() {
         let mut map = ClusterMap::default();
-        map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 1, replication_factor: 1 });
+        map.apply(&MapCommand::bootstrap(1, 1, 1));
         let version = map.version;
         let users = |update| MapCommand::SetUsers(update);
         let first = users(update(0, false, &[("a", Some("on")), ("b", None)]));

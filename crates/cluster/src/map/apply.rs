@@ -46,29 +46,8 @@ impl ClusterMap {
 
     fn dispatch(&mut self, command: &MapCommand, effects: &mut Effects) -> Result<(), Refusal> {
         match command {
-            &MapCommand::Bootstrap { cluster_id, partitions, replication_factor: copies } => {
-                self.bootstrap(cluster_id, partitions, copies, FeatureLevel::V0_2, effects)
-            }
-            &MapCommand::BootstrapAtLevel7 { cluster_id, partitions, replication_factor: copies } => {
-                self.bootstrap(cluster_id, partitions, copies, FeatureLevel::REPLICA_READS, effects)
-            }
-            &MapCommand::BootstrapAtLevel6 { cluster_id, partitions, replication_factor } => {
-                self.bootstrap(cluster_id, partitions, replication_factor, FeatureLevel::STORES, effects)
-            }
-            &MapCommand::BootstrapAtLevel5 { cluster_id, partitions, replication_factor } => {
-                self.bootstrap(cluster_id, partitions, replication_factor, FeatureLevel::REDIS_8, effects)
-            }
-            &MapCommand::BootstrapAtLevel4 { cluster_id, partitions, replication_factor } => {
-                self.bootstrap(cluster_id, partitions, replication_factor, FeatureLevel::OPERATIONS, effects)
-            }
-            &MapCommand::BootstrapAtLevel3 { cluster_id, partitions, replication_factor: copies } => {
-                self.bootstrap(cluster_id, partitions, copies, FeatureLevel::FLOW_CONTROL, effects)
-            }
-            &MapCommand::BootstrapAtLevel2 { cluster_id, partitions, replication_factor: copies } => {
-                self.bootstrap(cluster_id, partitions, copies, FeatureLevel::TRANSACTIONS, effects)
-            }
-            &MapCommand::BootstrapBase { cluster_id, partitions, replication_factor } => {
-                self.bootstrap(cluster_id, partitions, replication_factor, FeatureLevel::BASE, effects)
+            &MapCommand::Bootstrap { cluster_id, partitions, replication_factor, level } => {
+                self.bootstrap(cluster_id, partitions, replication_factor, level, effects)
             }
             _ if !self.is_bootstrapped() => Err(Refusal::NotBootstrapped),
             MapCommand::RaiseFeatureLevel { level, members } => {

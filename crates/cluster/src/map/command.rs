@@ -2,6 +2,8 @@
 //!
 //! Encoded with serde: there are at most a handful a second, and they should be readable in a log dump.
 
+mod encoding;
+
 use serde::{Deserialize, Serialize};
 use stdx::{Epoch, MapVersion, NodeId, PartitionId};
 
@@ -12,10 +14,10 @@ use super::{
 
 /// One entry of the Raft log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub enum MapCommand {
-    /// Creates the cluster at [`FeatureLevel::LATEST`]: the first command, refused later. The stored name
-    /// fixes the level, so a new level needs a new name, and a variant that keeps the meaning of this one.
-    #[serde(rename = "BootstrapAtLevel8")]
+    /// Creates the cluster: the first command, refused later.
+    #[serde(skip)]
     Bootstrap {
         /// Random, not zero.
         cluster_id: u64,
@@ -23,70 +25,8 @@ pub enum MapCommand {
         partitions: u16,
         /// Copies of every partition, the primary included; at least 1.
         replication_factor: u8,
-    },
-    /// Creates the cluster at [`FeatureLevel::REPLICA_READS`]. Found in the logs of release 0.1.0.
-    BootstrapAtLevel7 {
-        /// Random, not zero.
-        cluster_id: u64,
-        /// A power of two, at most 16384.
-        partitions: u16,
-        /// Copies of every partition, the primary included; at least 1.
-        replication_factor: u8,
-    },
-    /// Creates the cluster at [`FeatureLevel::STORES`]. Found in older logs.
-    BootstrapAtLevel6 {
-        /// Random, not zero.
-        cluster_id: u64,
-        /// A power of two, at most 16384.
-        partitions: u16,
-        /// Copies of every partition, the primary included; at least 1.
-        replication_factor: u8,
-    },
-    /// Creates the cluster at [`FeatureLevel::REDIS_8`]. Found in older logs.
-    BootstrapAtLevel5 {
-        /// Random, not zero.
-        cluster_id: u64,
-        /// A power of two, at most 16384.
-        partitions: u16,
-        /// Copies of every partition, the primary included; at least 1.
-        replication_factor: u8,
-    },
-    /// Creates the cluster at [`FeatureLevel::OPERATIONS`]. Found in older logs.
-    BootstrapAtLevel4 {
-        /// Random, not zero.
-        cluster_id: u64,
-        /// A power of two, at most 16384.
-        partitions: u16,
-        /// Copies of every partition, the primary included; at least 1.
-        replication_factor: u8,
-    },
-    /// Creates the cluster at [`FeatureLevel::FLOW_CONTROL`]. Found in older logs.
-    BootstrapAtLevel3 {
-        /// Random, not zero.
-        cluster_id: u64,
-        /// A power of two, at most 16384.
-        partitions: u16,
-        /// Copies of every partition, the primary included; at least 1.
-        replication_factor: u8,
-    },
-    /// Creates the cluster at [`FeatureLevel::TRANSACTIONS`]. Found in older logs.
-    BootstrapAtLevel2 {
-        /// Random, not zero.
-        cluster_id: u64,
-        /// A power of two, at most 16384.
-        partitions: u16,
-        /// Copies of every partition, the primary included; at least 1.
-        replication_factor: u8,
-    },
-    /// Creates the cluster at [`FeatureLevel::BASE`]. Found in the first release's logs, and used by tests.
-    #[serde(rename = "Bootstrap")]
-    BootstrapBase {
-        /// Random, not zero.
-        cluster_id: u64,
-        /// A power of two, at most 16384.
-        partitions: u16,
-        /// Copies of every partition, the primary included; at least 1.
-        replication_factor: u8,
+        /// The latest level of the release that creates the cluster.
+        level: FeatureLevel,
     },
     /// A node joins or returns. The state in `member` is ignored: it becomes up.
     ///
@@ -161,6 +101,13 @@ pub enum MapCommand {
     },
     /// Creates, changes or drops a store.
     Stores(StoreCommand),
+}
+
+impl MapCommand {
+    /// The command that creates a cluster at [`FeatureLevel::LATEST`].
+    pub fn bootstrap(cluster_id: u64, partitions: u16, replication_factor: u8) -> MapCommand {
+        MapCommand::Bootstrap { cluster_id, partitions, replication_factor, level: FeatureLevel::LATEST }
+    }
 }
 
 /// A compare-and-set on one partition.

@@ -135,7 +135,7 @@ mod tests {
     fn the_latest_setting_holds_in_any_order_of_arrival() {
         for order in [[1, 2, 3], [3, 2, 1], [2, 3, 3]] {
             let mut map = ClusterMap::default();
-            map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 1, replication_factor: 2 });
+            map.apply(&MapCommand::bootstrap(1, 1, 2));
             for set_at in order {
                 let setting = Setting { set_at, digest: None, value: Some(set_at.to_string()) };
                 map.apply(&MapCommand::SetConfig(ClusterSettings(

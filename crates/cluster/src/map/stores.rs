@@ -324,7 +324,7 @@ mod tests {
 
     fn cluster(members: u64) -> ClusterMap {
         let mut map = ClusterMap::default();
-        map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 4, replication_factor: 1 });
+        map.apply(&MapCommand::bootstrap(1, 4, 1));
         for node in 1..=members {
             map.apply(&MapCommand::Register { member: member(node, 1) });
         }

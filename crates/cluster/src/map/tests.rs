@@ -22,7 +22,7 @@ pub(super) fn member(id: u64, incarnation: u64) -> Member {
 /// A cluster of `members` nodes, numbered from 1, in their first incarnation.
 fn cluster(members: u64, partitions: u16) -> ClusterMap {
     let mut map = ClusterMap::default();
-    map.apply(&MapCommand::Bootstrap { cluster_id: 7, partitions, replication_factor: 2 });
+    map.apply(&MapCommand::bootstrap(7, partitions, 2));
     for id in 1..=members {
         map.apply(&MapCommand::Register { member: member(id, 1) });
     }
@@ -86,10 +86,10 @@ fn a_cluster_is_created_once() {
     let early = map.apply(&MapCommand::Register { member: member(1, 1) });
     assert_eq!((early.refused, early.version), (Some(Refusal::NotBootstrapped), MapVersion(0)));
     for (cluster_id, partitions, copies) in [(0, 4, 2), (1, 0, 2), (1, 3, 2), (1, 32_768, 2), (1, 4, 0)] {
-        let command = MapCommand::Bootstrap { cluster_id, partitions, replication_factor: copies };
+        let command = MapCommand::bootstrap(cluster_id, partitions, copies);
         assert_eq!(map.apply(&command).refused, Some(Refusal::Invalid));
     }
-    let command = MapCommand::Bootstrap { cluster_id: 1, partitions: 4, replication_factor: 2 };
+    let command = MapCommand::bootstrap(1, 4, 2);
     assert_eq!(map.apply(&command).refused, None);
     let again = map.apply(&command);
     assert_eq!((again.refused, again.version), (Some(Refusal::AlreadyBootstrapped), MapVersion(1)));
@@ -334,7 +334,7 @@ fn random_command(map: &ClusterMap, random: &mut Random) -> MapCommand {
     let node = NodeId(1 + random.below(6));
     let known = map.member(node).map_or(1, |member| member.incarnation);
     match random.below(40) {
-        0 => MapCommand::Bootstrap { cluster_id: 9, partitions: 8, replication_factor: 2 },
+        0 => MapCommand::bootstrap(9, 8, 2),
         1..=3 => MapCommand::Register { member: member(node.0, known) },
         4 => MapCommand::Register { member: member(node.0, known + random.below(2)) },
         5 => MapCommand::NodesDown(vec![(node, known)]),

@@ -25,7 +25,7 @@ fn member(id: u64, incarnation: u64) -> Member {
 
 fn cluster(members: std::ops::RangeInclusive<u64>, partitions: u16, copies: u8) -> ClusterMap {
     let mut map = ClusterMap::default();
-    map.apply(&MapCommand::Bootstrap { cluster_id: 7, partitions, replication_factor: copies });
+    map.apply(&MapCommand::bootstrap(7, partitions, copies));
     for id in members {
         map.apply(&MapCommand::Register { member: member(id, 1) });
     }

@@ -117,7 +117,7 @@ mod tests {
     /// `g` and `n` down and the last one has its address or name, `l` leaving; numbered from 1.
     fn check(states: &str, voters: &[u64], caught_up: &[u64], leader: u64, expect: &[u64]) {
         let mut map = ClusterMap::default();
-        map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 1, replication_factor: 1 });
+        map.apply(&MapCommand::bootstrap(1, 1, 1));
         for (id, state) in (1..).zip(states.chars()).filter(|(_, state)| *state != '-') {
             let port = if state == 'g' { states.len() } else { id as usize };
             let address = SocketAddr::from(([127, 0, 0, 1], port as u16));

@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn the_stop_that_ends_the_quorum_waits_for_two_copies_and_stays_in_sync() {
         let mut map = ClusterMap::default();
-        map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 1, replication_factor: 2 });
+        map.apply(&MapCommand::bootstrap(1, 1, 2));
         let voters = [1, 2, 3, 4, 5].map(NodeId);
         let [one, two, three, four, five] = voters;
         for node in voters {
@@ -212,7 +212,7 @@ mod tests {
     #[test]
     fn members_that_end_the_quorum_together_need_no_new_copies() {
         let mut map = ClusterMap::default();
-        map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 2, replication_factor: 2 });
+        map.apply(&MapCommand::bootstrap(1, 2, 2));
         let voters = [1, 2, 3, 4, 5].map(NodeId);
         let [one, two, three, ..] = voters;
         for node in voters {
@@ -232,7 +232,7 @@ mod tests {
     #[test]
     fn two_that_count_on_each_other_do_not_go_together() {
         let mut map = ClusterMap::default();
-        map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 2, replication_factor: 2 });
+        map.apply(&MapCommand::bootstrap(1, 2, 2));
         let [one, two, three, four] = [1, 2, 3, 4].map(NodeId);
         for node in [one, two, three, four] {
             map.apply(&MapCommand::Register { member: member(node) });

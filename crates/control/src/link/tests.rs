@@ -36,7 +36,12 @@ fn offer(is_encrypted: bool) -> Offer {
 /// A map that knows node 1 in incarnation 10.
 fn map() -> ClusterMap {
     let mut map = ClusterMap::default();
-    map.apply(&MapCommand::BootstrapBase { cluster_id: 7, partitions: 1, replication_factor: 1 });
+    map.apply(&MapCommand::Bootstrap {
+        cluster_id: 7,
+        partitions: 1,
+        replication_factor: 1,
+        level: FeatureLevel::BASE,
+    });
     let address = SocketAddr::from(([127, 0, 0, 1], 1));
     let member = Member {
         node: DIALER,

@@ -200,10 +200,7 @@ fn sole_member() -> ClusterMap {
         recovered: Vec::new(),
     };
     let mut map = ClusterMap::default();
-    for command in [
-        MapCommand::Bootstrap { cluster_id: 1, partitions: 16, replication_factor: 1 },
-        MapCommand::Register { member },
-    ] {
+    for command in [MapCommand::bootstrap(1, 16, 1), MapCommand::Register { member }] {
         assert_eq!(map.apply(&command).refused, None);
     }
     while !planner::is_settled(&map) {

@@ -171,7 +171,7 @@ mod tests {
     fn libraries_follow_the_map() {
         let (clock, state, mut map) =
             (Clock::manual(Wall(7)), LibraryState::default(), ClusterMap::default());
-        map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 1, replication_factor: 1 });
+        map.apply(&MapCommand::bootstrap(1, 1, 1));
         let mut agree = |entries: Vec<(&str, Option<String>)>| {
             let own = |(name, code): (&str, Option<String>)| {
                 let text = code.map(|code| {

@@ -186,10 +186,16 @@ impl Cluster {
             nodes,
             setup,
         };
-        let (partitions, copies) = (setup.partitions, setup.copies);
-        cluster.commit(&match setup.is_upgrading {
-            true => MapCommand::BootstrapAtLevel7 { cluster_id: 1, partitions, replication_factor: copies },
-            false => MapCommand::Bootstrap { cluster_id: 1, partitions, replication_factor: copies },
+        let level = if setup.is_upgrading {
+            cluster::FeatureLevel::REPLICA_READS
+        } else {
+            cluster::FeatureLevel::LATEST
+        };
+        cluster.commit(&MapCommand::Bootstrap {
+            cluster_id: 1,
+            partitions: setup.partitions,
+            replication_factor: setup.copies,
+            level,
         });
         for index in 0..setup.nodes {
             cluster.commit(&MapCommand::Register { member: member(index) });

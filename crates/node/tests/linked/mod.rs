@@ -130,7 +130,7 @@ fn config(node: usize) -> NodeConfig {
 /// A map that matches the ring; nothing has been written, so every replica is complete.
 fn settled_map(nodes: usize, copies: u8) -> ClusterMap {
     let mut map = ClusterMap::default();
-    map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 256, replication_factor: copies });
+    map.apply(&MapCommand::bootstrap(1, 256, copies));
     for node in 0..nodes {
         map.apply(&MapCommand::Register { member: member(node) });
     }

@@ -35,7 +35,7 @@ pub(crate) fn config(workers: usize) -> NodeConfig {
 /// The map of its cluster.
 pub(crate) fn map() -> ClusterMap {
     let mut map = ClusterMap::default();
-    map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 256, replication_factor: 1 });
+    map.apply(&MapCommand::bootstrap(1, 256, 1));
     map.apply(&MapCommand::Register { member: member(1, Vec::new()) });
     while !is_settled(&map) {
         map.apply(&MapCommand::Changes(plan(&map, PlanLimits::default())));

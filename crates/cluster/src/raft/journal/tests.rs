@@ -49,8 +49,11 @@ async fn what_is_written_is_there_after_a_restart() {
 async fn a_snapshot_above_the_base_level_keeps_older_releases_out() {
     let (cluster_id, partitions, replication_factor) = (1, 1, 1);
     for (command, is_marked) in [
-        (MapCommand::BootstrapBase { cluster_id, partitions, replication_factor }, false),
-        (MapCommand::Bootstrap { cluster_id, partitions, replication_factor }, true),
+        (
+            MapCommand::Bootstrap { cluster_id, partitions, replication_factor, level: FeatureLevel::BASE },
+            false,
+        ),
+        (MapCommand::bootstrap(cluster_id, partitions, replication_factor), true),
     ] {
         let disk = Arc::new(MemoryDisk::new());
         let mut journal = Journal::open(disk.clone(), 7).expect("an empty disk");

@@ -10,7 +10,12 @@ async fn base_leader(hub: &Arc<Hub>, disk: &Arc<MemoryDisk>) -> RaftHandle {
     let handle = start(hub, 1, disk).await;
     handle.raft().initialize(BTreeMap::from([(1, RaftNode::from(&member(1)))])).await.expect("an empty log");
     let leader = leader_of(&[handle]).await;
-    let create = MapCommand::BootstrapBase { cluster_id: 77, partitions: 8, replication_factor: 2 };
+    let create = MapCommand::Bootstrap {
+        cluster_id: 77,
+        partitions: 8,
+        replication_factor: 2,
+        level: FeatureLevel::BASE,
+    };
     leader.propose(create).await.expect("it leads");
     leader.admit(member(1)).await.expect("it leads");
     leader

@@ -33,7 +33,7 @@ pub(in super::super) fn member(node: NodeId) -> Member {
 
 /// A settled map of two members and one partition, so that planning plays no part.
 fn map() -> ClusterMap {
-    map_from(&MapCommand::Bootstrap { cluster_id: 1, partitions: 1, replication_factor: 1 })
+    map_from(&MapCommand::bootstrap(1, 1, 1))
 }
 
 fn map_from(bootstrap: &MapCommand) -> ClusterMap {

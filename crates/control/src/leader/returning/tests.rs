@@ -19,7 +19,7 @@ struct Outage {
 impl Outage {
     fn new() -> Outage {
         let mut map = ClusterMap::default();
-        map.apply(&MapCommand::Bootstrap { cluster_id: 1, partitions: 1, replication_factor: 2 });
+        map.apply(&MapCommand::bootstrap(1, 1, 2));
         for node in [ONE, TWO] {
             map.apply(&MapCommand::Register { member: member(node) });
         }
