@@ -59,66 +59,63 @@ enum Obstacle {
     TooSlow,
 }
 
-impl Core {
-    /// Waits until this node is to create the cluster (true), or has become part of one (false).
-    pub(super) async fn await_bootstrap(self: &Arc<Self>) -> bool {
-        let mut warn_at = self.clock.mono() + WARN_AFTER;
-        // If Raft has stopped, another task reports that.
-        while matches!(self.raft.is_initialized().await, Ok(false)) {
-            let Err(obstacle) = self.collect_votes().await else { return true };
-            if self.clock.mono() >= warn_at {
-                warn_at = self.clock.mono() + WARN_PERIOD;
-                self.events
-                    .warn(format!("waiting to create or join a cluster (bootstrap-expect): {obstacle}"));
-            }
-            sleep(RETRY_PAUSE).await;
+/// Waits until this node is to create the cluster (true), or has become part of one (false).
+pub(super) async fn await_bootstrap(core: &Arc<Core>) -> bool {
+    let mut warn_at = core.clock.mono() + WARN_AFTER;
+    // If Raft has stopped, another task reports that.
+    while matches!(core.raft.is_initialized().await, Ok(false)) {
+        let Err(obstacle) = collect_votes(core).await else { return true };
+        if core.clock.mono() >= warn_at {
+            warn_at = core.clock.mono() + WARN_PERIOD;
+            core.events.warn(format!("waiting to create or join a cluster (bootstrap-expect): {obstacle}"));
         }
-        false
+        sleep(RETRY_PAUSE).await;
     }
+    false
+}
 
-    async fn collect_votes(self: &Arc<Self>) -> Result<(), Obstacle> {
-        // Witnesses have no port for clients. They vote, but neither count nor stand.
-        let others = self.gossip.there().into_iter().filter(|other| other.node != self.me.node);
-        let mut nodes: Vec<(NodeId, String, SocketAddr, bool)> =
-            others.map(|other| (other.node, other.name, other.http, other.resp.port() != 0)).collect();
-        nodes.push((self.me.node, self.me.name.clone(), self.me.http, true));
-        nodes.sort_unstable();
-        let data_nodes = || nodes.iter().filter(|(.., has_data)| *has_data);
-        if data_nodes().count() < self.settings.bootstrap_expect {
-            return Err(Obstacle::TooFew(data_nodes().count(), self.settings.bootstrap_expect));
-        }
-        // After scaling up, the new nodes alone may be as many as expected; the silent ones have the cluster.
-        if nodes.len() < self.gossip.nodes_named() {
-            return Err(Obstacle::Unanswered(nodes.len(), self.gossip.nodes_named()));
-        }
-        if let Some((_, name, ..)) = data_nodes().next().filter(|(node, ..)| *node != self.me.node) {
-            return Err(Obstacle::NotFirst(name.clone()));
-        }
-        let began = self.clock.mono();
-        for (node, name, http, _) in nodes {
-            let answer = match node == self.me.node {
-                true => Ok(self.vote_on_bootstrap(node).await),
-                false => self.peers.ask(self.target_of(node, http), &Request::Bootstrap, VOTE_TIMEOUT).await,
-            };
-            match answer {
-                Ok(Answer::Here) => {}
-                Ok(Answer::Refused(reason)) => return Err(Obstacle::NoVote(name, reason)),
-                Ok(other) => return Err(Obstacle::NoVote(name, format!("unexpected answer {other:?}"))),
-                Err(error) => return Err(Obstacle::NoVote(name, error.to_string())),
-            }
-        }
-        if self.clock.mono().since(began) < VOTE_LASTS / 2 { Ok(()) } else { Err(Obstacle::TooSlow) }
+async fn collect_votes(core: &Arc<Core>) -> Result<(), Obstacle> {
+    // Witnesses have no port for clients. They vote, but neither count nor stand.
+    let others = core.gossip.there().into_iter().filter(|other| other.node != core.me.node);
+    let mut nodes: Vec<(NodeId, String, SocketAddr, bool)> =
+        others.map(|other| (other.node, other.name, other.http, other.resp.port() != 0)).collect();
+    nodes.push((core.me.node, core.me.name.clone(), core.me.http, true));
+    nodes.sort_unstable();
+    let data_nodes = || nodes.iter().filter(|(.., has_data)| *has_data);
+    if data_nodes().count() < core.settings.bootstrap_expect {
+        return Err(Obstacle::TooFew(data_nodes().count(), core.settings.bootstrap_expect));
     }
+    // After scaling up, the new nodes alone may be as many as expected; the silent ones have the cluster.
+    if nodes.len() < core.gossip.nodes_named() {
+        return Err(Obstacle::Unanswered(nodes.len(), core.gossip.nodes_named()));
+    }
+    if let Some((_, name, ..)) = data_nodes().next().filter(|(node, ..)| *node != core.me.node) {
+        return Err(Obstacle::NotFirst(name.clone()));
+    }
+    let began = core.clock.mono();
+    for (node, name, http, _) in nodes {
+        let answer = match node == core.me.node {
+            true => Ok(vote_on_bootstrap(core, node).await),
+            false => core.peers.ask(core.target_of(node, http), &Request::Bootstrap, VOTE_TIMEOUT).await,
+        };
+        match answer {
+            Ok(Answer::Here) => {}
+            Ok(Answer::Refused(reason)) => return Err(Obstacle::NoVote(name, reason)),
+            Ok(other) => return Err(Obstacle::NoVote(name, format!("unexpected answer {other:?}"))),
+            Err(error) => return Err(Obstacle::NoVote(name, error.to_string())),
+        }
+    }
+    if core.clock.mono().since(began) < VOTE_LASTS / 2 { Ok(()) } else { Err(Obstacle::TooSlow) }
+}
 
-    /// Answers a candidate that wants to create the cluster.
-    pub(super) async fn vote_on_bootstrap(&self, candidate: NodeId) -> Answer {
-        Answer::Refused(match self.raft.is_initialized().await {
-            Ok(false) if self.bootstrap_vote.grant(candidate, self.clock.mono()) => return Answer::Here,
-            Ok(false) => "it has voted for another node".to_owned(),
-            Ok(true) => "it is part of a cluster".to_owned(),
-            Err(error) => error.to_string(),
-        })
-    }
+/// Answers a candidate that wants to create the cluster.
+pub(super) async fn vote_on_bootstrap(core: &Core, candidate: NodeId) -> Answer {
+    Answer::Refused(match core.raft.is_initialized().await {
+        Ok(false) if core.bootstrap_vote.grant(candidate, core.clock.mono()) => return Answer::Here,
+        Ok(false) => "it has voted for another node".to_owned(),
+        Ok(true) => "it is part of a cluster".to_owned(),
+        Err(error) => error.to_string(),
+    })
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use tokio::time::timeout;
 
 use super::core::Core;
 use super::rpc::{Answer, Request};
+use crate::relay;
 
 /// Polling interval while partitions move.
 const BUSY_PERIOD: Duration = Duration::from_millis(5);
@@ -41,7 +42,7 @@ pub(super) async fn run(core: Arc<Core>) {
             continue;
         }
         let request = Request::Propose(MapCommand::Changes(changes));
-        let result = match core.ask_leader(request, PATIENCE).await {
+        let result = match relay::ask_leader(&core, request, PATIENCE).await {
             Ok(Answer::Applied(applied)) => {
                 // The answer may overtake the map; judged by the old one, everything would look undecided.
                 let mut versions = core.in_force.subscribe();

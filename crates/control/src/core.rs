@@ -1,7 +1,7 @@
 //! What the parts of the control plane share: one per running node.
 
 use cluster::raft::RaftHandle;
-use cluster::{ClusterMap, Member};
+use cluster::{ClusterMap, FeatureLevel, Member};
 use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,8 +17,10 @@ use super::bootstrap::BootstrapVote;
 use super::events::EventBus;
 use super::gossip;
 use super::leader::LeaderTerm;
+use super::link::Version;
 use super::link::{Links, Target};
 use super::plane::{DataLinks, Plane};
+use super::rpc::Asker;
 use super::rpc::Peers;
 use super::stats::Board;
 use super::unknown_nodes::Strangers;
@@ -236,6 +238,16 @@ impl Core {
         if !*retired {
             self.plane.extend_lease(until);
         }
+    }
+
+    /// The level that the cluster has agreed on.
+    pub(super) fn feature_level(&self) -> FeatureLevel {
+        self.raft.map().feature_level()
+    }
+
+    /// This node as the asker of its own requests.
+    pub(super) fn myself(&self) -> Asker {
+        Asker { node: self.me.node, incarnation: self.me.incarnation, version: Version::LATEST }
     }
 }
 

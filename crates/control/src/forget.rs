@@ -16,6 +16,7 @@ use super::error::{MembershipError, RoundError, refused};
 use super::last_copy::{NewestCopy, Survey};
 use super::leave::find_member;
 use super::rpc::{Answer, Request};
+use crate::{last_copy, leave};
 
 /// How long a member that does not tell its copies is asked again. One that has failed is failed over by then.
 const SURVEY_PATIENCE: Duration = Duration::from_secs(3);
@@ -104,114 +105,112 @@ impl Stakes {
     }
 }
 
-impl Core {
-    /// Removes a member for good, by name or id. Returns what has become of the data, in words.
-    pub(super) async fn forget(
-        self: &Arc<Self>,
-        node: &str,
-        choice: OlderCopies,
-    ) -> Result<String, MembershipError> {
-        self.needs_quorum().await?;
-        let map = self.raft.map();
-        let id = find_member(&map, node, false)?;
-        let name = self.name_of(&map, id);
-        if map.is_alive(id) && !drained(&map, id) {
-            return refused(format!(
-                "{name} is alive and holds partitions: it can leave, it cannot be forgotten"
-            ));
-        }
-        let mut said = format!("Forgot {node}");
-        if map.assignments.iter().any(|assignment| assignment.in_sync == [id]) {
-            let (map, survey) = self.patient_survey().await;
-            let stakes = self.stakes(&map, id, survey).await;
-            let policy = map.last_copy_policy();
-            match choice {
-                OlderCopies::Ask if policy == LastCopyPolicy::Empty && stakes.has_keys_to_keep() => {
-                    return refused(stakes.offer(&name));
-                }
-                OlderCopies::KeepNewest => self.keep_newest(&map, &stakes).await?,
-                OlderCopies::Ask | OlderCopies::Discard => {}
+/// Removes a member for good, by name or id. Returns what has become of the data, in words.
+pub(super) async fn forget(
+    core: &Arc<Core>,
+    node: &str,
+    choice: OlderCopies,
+) -> Result<String, MembershipError> {
+    leave::needs_quorum(core).await?;
+    let map = core.raft.map();
+    let id = find_member(&map, node, false)?;
+    let name = core.name_of(&map, id);
+    if map.is_alive(id) && !drained(&map, id) {
+        return refused(format!(
+            "{name} is alive and holds partitions: it can leave, it cannot be forgotten"
+        ));
+    }
+    let mut said = format!("Forgot {node}");
+    if map.assignments.iter().any(|assignment| assignment.in_sync == [id]) {
+        let (map, survey) = patient_survey(core).await;
+        let stakes = stakes(core, &map, id, survey).await;
+        let policy = map.last_copy_policy();
+        match choice {
+            OlderCopies::Ask if policy == LastCopyPolicy::Empty && stakes.has_keys_to_keep() => {
+                return refused(stakes.offer(&name));
             }
-            said.push_str(&stakes.consequences(choice, policy));
+            OlderCopies::KeepNewest => keep_newest(core, &map, &stakes).await?,
+            OlderCopies::Ask | OlderCopies::Discard => {}
         }
-        self.change_members(MapCommand::Forget { node: id }).await?;
-        Ok(said)
+        said.push_str(&stakes.consequences(choice, policy));
     }
+    leave::change_members(core, MapCommand::Forget { node: id }).await?;
+    Ok(said)
+}
 
-    /// Asks for older copies until all living members answer, for a while. Returns the map that it went by.
-    async fn patient_survey(self: &Arc<Self>) -> (Arc<ClusterMap>, Survey) {
-        let deadline = self.clock.mono() + SURVEY_PATIENCE;
-        loop {
-            let map = self.raft.map();
-            let survey = self.survey_copies(&map).await;
-            if survey.obstacle.is_none() || self.clock.mono() >= deadline {
-                return (map, survey);
-            }
-            sleep(SURVEY_PAUSE).await;
+/// Asks for older copies until all living members answer, for a while. Returns the map that it went by.
+async fn patient_survey(core: &Arc<Core>) -> (Arc<ClusterMap>, Survey) {
+    let deadline = core.clock.mono() + SURVEY_PATIENCE;
+    loop {
+        let map = core.raft.map();
+        let survey = last_copy::survey_copies(core, &map).await;
+        if survey.obstacle.is_none() || core.clock.mono() >= deadline {
+            return (map, survey);
         }
+        sleep(SURVEY_PAUSE).await;
     }
+}
 
-    async fn stakes(self: &Arc<Self>, map: &ClusterMap, gone: NodeId, survey: Survey) -> Stakes {
-        let is_orphan =
-            |partition: &PartitionId| map.assignment(*partition).is_some_and(|it| it.in_sync == [gone]);
-        let orphans = map.iter().filter(|(partition, _)| is_orphan(partition)).count();
-        let Survey { newest: mut copies, obstacle } = survey;
-        copies.retain(|partition, _| is_orphan(partition));
-        let Some(counts) = self.key_counts(map).await else {
-            return Stakes { orphans, copies, keys_in_copies: None, keys_without_copy: None, obstacle };
-        };
-        let keys_of = |partition: PartitionId| {
-            let holder = copies.get(&partition).map(|copy| copy.node).or(map.primary_of(partition))?;
-            counts.get(&(holder, partition)).copied()
-        };
-        let keys_in_copies = Some(copies.keys().filter_map(|partition| keys_of(*partition)).sum());
-        // Keys are spread over the partitions by their hashes.
-        let known: Vec<u64> = map.iter().filter_map(|(partition, _)| keys_of(partition)).collect();
-        let keys_without_copy =
-            (known.iter().sum::<u64>() * (orphans - copies.len()) as u64).checked_div(known.len() as u64);
-        Stakes { orphans, copies, keys_in_copies, keys_without_copy, obstacle }
+async fn stakes(core: &Arc<Core>, map: &ClusterMap, gone: NodeId, survey: Survey) -> Stakes {
+    let is_orphan =
+        |partition: &PartitionId| map.assignment(*partition).is_some_and(|it| it.in_sync == [gone]);
+    let orphans = map.iter().filter(|(partition, _)| is_orphan(partition)).count();
+    let Survey { newest: mut copies, obstacle } = survey;
+    copies.retain(|partition, _| is_orphan(partition));
+    let Some(counts) = key_counts(core, map).await else {
+        return Stakes { orphans, copies, keys_in_copies: None, keys_without_copy: None, obstacle };
+    };
+    let keys_of = |partition: PartitionId| {
+        let holder = copies.get(&partition).map(|copy| copy.node).or(map.primary_of(partition))?;
+        counts.get(&(holder, partition)).copied()
+    };
+    let keys_in_copies = Some(copies.keys().filter_map(|partition| keys_of(*partition)).sum());
+    // Keys are spread over the partitions by their hashes.
+    let known: Vec<u64> = map.iter().filter_map(|(partition, _)| keys_of(partition)).collect();
+    let keys_without_copy =
+        (known.iter().sum::<u64>() * (orphans - copies.len()) as u64).checked_div(known.len() as u64);
+    Stakes { orphans, copies, keys_in_copies, keys_without_copy, obstacle }
+}
+
+/// The keys in each copy of the living members; `None` unless all of them tell.
+async fn key_counts(core: &Arc<Core>, map: &ClusterMap) -> Option<BTreeMap<(NodeId, PartitionId), u64>> {
+    if map.feature_level() < FeatureLevel::V0_2 {
+        return None;
     }
-
-    /// The keys in each copy of the living members; `None` unless all of them tell.
-    async fn key_counts(self: &Arc<Self>, map: &ClusterMap) -> Option<BTreeMap<(NodeId, PartitionId), u64>> {
-        if map.feature_level() < FeatureLevel::V0_2 {
+    let mut counts = BTreeMap::new();
+    for member in map.members.values().filter(|member| member.is_alive() && !member.is_witness()) {
+        let Ok(Answer::KeyCounts(copies)) = last_copy::ask_member(core, member, &Request::KeyCounts).await
+        else {
             return None;
-        }
-        let mut counts = BTreeMap::new();
-        for member in map.members.values().filter(|member| member.is_alive() && !member.is_witness()) {
-            let Ok(Answer::KeyCounts(copies)) = self.ask_member(member, &Request::KeyCounts).await else {
-                return None;
-            };
-            counts.extend(copies.into_iter().map(|(partition, keys)| ((member.node, partition), keys)));
-        }
-        Some(counts)
+        };
+        counts.extend(copies.into_iter().map(|(partition, keys)| ((member.node, partition), keys)));
     }
+    Some(counts)
+}
 
-    async fn keep_newest(self: &Arc<Self>, map: &ClusterMap, stakes: &Stakes) -> Result<(), MembershipError> {
-        if map.feature_level() < FeatureLevel::V0_2 {
-            return refused(
-                "--keep-newest needs release 0.2.0 on all members. Run CONFIG SET on-last-copy-lost older-copy, \
-                 and forget the node without it",
-            );
-        }
-        if let Some(obstacle) = &stakes.obstacle {
-            return refused(format!(
-                "nothing was changed, because a member that may have the newest copies does not answer \
-                 ({obstacle}). Try again"
-            ));
-        }
-        let changes: Vec<PartitionChange> = map
-            .iter()
-            .filter_map(|(partition, assignment)| {
-                let op = stakes.copies.get(&partition)?.adoption();
-                Some(PartitionChange { partition, expected: assignment.epoch, op })
-            })
-            .collect();
-        if !changes.is_empty() {
-            self.change_members(MapCommand::Changes(changes)).await?;
-            self.events
-                .warn(format!("{} continue from an older copy, as an operator chose", stakes.with_copy()));
-        }
-        Ok(())
+async fn keep_newest(core: &Arc<Core>, map: &ClusterMap, stakes: &Stakes) -> Result<(), MembershipError> {
+    if map.feature_level() < FeatureLevel::V0_2 {
+        return refused(
+            "--keep-newest needs release 0.2.0 on all members. Run CONFIG SET on-last-copy-lost older-copy, \
+             and forget the node without it",
+        );
     }
+    if let Some(obstacle) = &stakes.obstacle {
+        return refused(format!(
+            "nothing was changed, because a member that may have the newest copies does not answer \
+             ({obstacle}). Try again"
+        ));
+    }
+    let changes: Vec<PartitionChange> = map
+        .iter()
+        .filter_map(|(partition, assignment)| {
+            let op = stakes.copies.get(&partition)?.adoption();
+            Some(PartitionChange { partition, expected: assignment.epoch, op })
+        })
+        .collect();
+    if !changes.is_empty() {
+        leave::change_members(core, MapCommand::Changes(changes)).await?;
+        core.events.warn(format!("{} continue from an older copy, as an operator chose", stakes.with_copy()));
+    }
+    Ok(())
 }

@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use super::core::Core;
 use super::error::RoundError;
 use super::rpc::{Answer, OlderCopy, Request};
+use crate::{relay, settings};
 
 /// Interval between checks of the setting and of lost partitions.
 const PERIOD: Duration = Duration::from_millis(100);
@@ -109,9 +110,12 @@ pub(super) async fn run(core: Arc<Core>) {
         }
         let (node, policy) = (core.me.node, core.plane.last_copy_policy());
         if policy != map.last_copy_policy_of(node)
-            && let Err(obstacle) = core
-                .ask_leader(Request::Propose(MapCommand::SetLastCopyPolicy { node, policy }), PATIENCE)
-                .await
+            && let Err(obstacle) = relay::ask_leader(
+                &core,
+                Request::Propose(MapCommand::SetLastCopyPolicy { node, policy }),
+                PATIENCE,
+            )
+            .await
         {
             tracing::debug!(%obstacle, "on-last-copy-lost is not recorded yet");
         }
@@ -124,91 +128,78 @@ pub(super) async fn run(core: Arc<Core>) {
         let now = core.clock.mono();
         let has_waited = now.since(*lost_since.get_or_insert(now)) > ABSENT_MAX;
         if map.known_desired().is_some()
-            && let Err(obstacle) = core.adopt_older_copies(&map, has_waited).await
+            && let Err(obstacle) = adopt_older_copies(&core, &map, has_waited).await
         {
             tracing::debug!(%obstacle, "older copies are not known yet");
         }
     }
 }
 
-impl Core {
-    /// Answers [`Request::OlderCopies`].
-    pub(super) async fn older_copies(&self, version: MapVersion) -> Answer {
-        if !self.await_map(version).await {
-            return Answer::Busy;
-        }
-        let copies = self.off_thread(|plane| plane.older_copies()).await.into_iter();
-        let copies = copies.map(|(partition, born, last)| OlderCopy {
+/// Answers [`Request::OlderCopies`].
+pub(super) async fn older_copies(core: &Core, version: MapVersion) -> Answer {
+    if !settings::await_map(core, version).await {
+        return Answer::Busy;
+    }
+    let copies = core.off_thread(|plane| plane.older_copies()).await.into_iter();
+    let copies =
+        copies.map(|(partition, born, last)| OlderCopy { partition, born, last: (last.epoch, last.counter) });
+    Answer::OlderCopies { incarnation: core.me.incarnation, copies: copies.collect() }
+}
+
+/// Asks a member, which may be this node.
+pub(super) async fn ask_member(core: &Arc<Core>, member: &Member, request: &Request) -> io::Result<Answer> {
+    match member.node == core.me.node {
+        true => Ok(relay::serve(core, core.myself(), request.clone()).await),
+        false => core.peers.ask(core.target_of(member.node, member.http), request, PATIENCE).await,
+    }
+}
+
+/// Asks all living members for their older copies.
+pub(super) async fn survey_copies(core: &Arc<Core>, map: &ClusterMap) -> Survey {
+    let mut survey = Survey::default();
+    let request = Request::OlderCopies(map.version);
+    for member in map.members.values().filter(|member| member.is_alive() && !member.is_witness()) {
+        let (incarnation, copies) = match ask_member(core, member, &request).await {
+            Ok(Answer::OlderCopies { incarnation, copies }) => (incarnation, copies),
+            Ok(_) => {
+                survey.obstacle = Some(RoundError::MapLags(member.name.clone()));
+                continue;
+            }
+            Err(error) => {
+                survey.obstacle = Some(RoundError::Unreachable(member.name.clone(), error));
+                continue;
+            }
+        };
+        survey.add(map, member.node, incarnation, &copies);
+    }
+    survey
+}
+
+/// As the leader: gives each lost partition to the living member with its newest copy. If there is none
+/// it begins empty, once no member is down or the leader `has_waited` for them.
+async fn adopt_older_copies(core: &Arc<Core>, map: &ClusterMap, has_waited: bool) -> Result<(), RoundError> {
+    let Survey { newest, obstacle } = survey_copies(core, map).await;
+    if let Some(obstacle) = obstacle {
+        return Err(obstacle);
+    }
+    let may_begin_empty =
+        has_waited || map.members.values().all(|member| member.is_alive() || member.is_witness());
+    let (desired, mut changes) = (map.desired(), Vec::new());
+    for ((partition, assignment), owners) in
+        map.iter().zip(desired.iter()).filter(|((_, assignment), _)| assignment.is_lost)
+    {
+        let adopt = newest.get(&partition).map(NewestCopy::adoption);
+        let assign =
+            owners.first().filter(|_| may_begin_empty).map(|&primary| PartitionOp::Assign { primary });
+        changes.extend(adopt.or(assign).map(|op| PartitionChange {
             partition,
-            born,
-            last: (last.epoch, last.counter),
-        });
-        Answer::OlderCopies { incarnation: self.me.incarnation, copies: copies.collect() }
+            expected: assignment.epoch,
+            op,
+        }));
     }
-
-    /// Asks a member, which may be this node.
-    pub(super) async fn ask_member(
-        self: &Arc<Self>,
-        member: &Member,
-        request: &Request,
-    ) -> io::Result<Answer> {
-        match member.node == self.me.node {
-            true => Ok(self.serve(self.myself(), request.clone()).await),
-            false => self.peers.ask(self.target_of(member.node, member.http), request, PATIENCE).await,
-        }
+    if changes.is_empty() {
+        return Err(RoundError::MemberDown);
     }
-
-    /// Asks all living members for their older copies.
-    pub(super) async fn survey_copies(self: &Arc<Self>, map: &ClusterMap) -> Survey {
-        let mut survey = Survey::default();
-        let request = Request::OlderCopies(map.version);
-        for member in map.members.values().filter(|member| member.is_alive() && !member.is_witness()) {
-            let (incarnation, copies) = match self.ask_member(member, &request).await {
-                Ok(Answer::OlderCopies { incarnation, copies }) => (incarnation, copies),
-                Ok(_) => {
-                    survey.obstacle = Some(RoundError::MapLags(member.name.clone()));
-                    continue;
-                }
-                Err(error) => {
-                    survey.obstacle = Some(RoundError::Unreachable(member.name.clone(), error));
-                    continue;
-                }
-            };
-            survey.add(map, member.node, incarnation, &copies);
-        }
-        survey
-    }
-
-    /// As the leader: gives each lost partition to the living member with its newest copy. If there is none
-    /// it begins empty, once no member is down or the leader `has_waited` for them.
-    async fn adopt_older_copies(
-        self: &Arc<Self>,
-        map: &ClusterMap,
-        has_waited: bool,
-    ) -> Result<(), RoundError> {
-        let Survey { newest, obstacle } = self.survey_copies(map).await;
-        if let Some(obstacle) = obstacle {
-            return Err(obstacle);
-        }
-        let may_begin_empty =
-            has_waited || map.members.values().all(|member| member.is_alive() || member.is_witness());
-        let (desired, mut changes) = (map.desired(), Vec::new());
-        for ((partition, assignment), owners) in
-            map.iter().zip(desired.iter()).filter(|((_, assignment), _)| assignment.is_lost)
-        {
-            let adopt = newest.get(&partition).map(NewestCopy::adoption);
-            let assign =
-                owners.first().filter(|_| may_begin_empty).map(|&primary| PartitionOp::Assign { primary });
-            changes.extend(adopt.or(assign).map(|op| PartitionChange {
-                partition,
-                expected: assignment.epoch,
-                op,
-            }));
-        }
-        if changes.is_empty() {
-            return Err(RoundError::MemberDown);
-        }
-        self.raft.propose(MapCommand::Changes(changes)).await?;
-        Ok(())
-    }
+    core.raft.propose(MapCommand::Changes(changes)).await?;
+    Ok(())
 }

@@ -3,7 +3,7 @@
 //! Decisions are made in [`LeaderTerm`], one per term; this carries them out. Everything it wants goes
 //! through Raft, so a leader that has been replaced without knowing can change nothing.
 
-mod admission;
+pub(super) mod admission;
 mod last_copies;
 mod leader_term;
 mod returning;
@@ -19,6 +19,7 @@ use tokio::time::{sleep, timeout};
 
 use super::core::Core;
 use super::rpc::{Answer, Asker, Request};
+use crate::{relay, upgrade};
 use leader_term::Action;
 pub(super) use leader_term::LeaderTerm;
 use stopping::{Presence, Stopping};
@@ -64,7 +65,7 @@ fn step(core: &Arc<Core>) {
     let has_stops =
         with_leader_term(core, leadership, |leader_term| leader_term.stopping.has_recent(core.clock.mono()));
     let voters = if are_all_up && !has_stops { Vec::new() } else { core.raft.status().voters };
-    let is_serving = !core.is_retired() && !core.is_stuck();
+    let is_serving = !core.is_retired() && !relay::is_stuck(core);
     let actions = with_leader_term(core, leadership, |leader_term| {
         (leader_term.is_serving, leader_term.voters) = (is_serving, voters);
         (leader_term.forget_after, leader_term.keeps_log) =
@@ -136,7 +137,7 @@ async fn perform(core: &Arc<Core>, term: u64, action: Action) {
         }
         Action::Reconcile(down) => reconcile(core, term, &down).await,
         Action::RaiseFeatureLevel => {
-            if let Err(obstacle) = core.raise_feature_level().await {
+            if let Err(obstacle) = upgrade::raise_feature_level(core).await {
                 tracing::debug!(%obstacle, "feature level not raised");
             }
             report(core, term, |leader_term| leader_term.raise_resolved(core.clock.mono()));
@@ -188,81 +189,78 @@ async fn reconcile(core: &Arc<Core>, term: u64, down: &BTreeMap<NodeId, Duration
     report(core, term, |leader_term| leader_term.reconciled(changed, now));
 }
 
-impl Core {
-    /// Answers a request to stop. Members already allowed to stop do not count as holders of its data.
-    pub(super) fn let_stop(&self, asker: Asker, keeps_data: bool) -> Answer {
-        let answer = self.with_stopping(|stopping, presence, now| {
-            let are_all_stopping = keeps_data && !stopping.leaves_a_quorum(presence, now);
-            let may_go = match keeps_data {
-                true => stopping.may_go_with_data(presence, asker.node, now),
-                false => stopping.may_go(presence.map, asker.node, now),
-            };
-            if may_go && !keeps_data {
+/// Answers a request to stop. Members already allowed to stop do not count as holders of its data.
+pub(super) fn let_stop(core: &Core, asker: Asker, keeps_data: bool) -> Answer {
+    let answer = with_stopping(core, |stopping, presence, now| {
+        let are_all_stopping = keeps_data && !stopping.leaves_a_quorum(presence, now);
+        let may_go = match keeps_data {
+            true => stopping.may_go_with_data(presence, asker.node, now),
+            false => stopping.may_go(presence.map, asker.node, now),
+        };
+        if may_go && !keeps_data {
+            stopping.note_departure(presence.map, asker.node);
+        }
+        match (may_go, are_all_stopping) {
+            (true, true) => Answer::AllAreStopping,
+            (true, false) => Answer::Here,
+            (false, _) => Answer::Refused("it has the last copy of something".to_owned()),
+        }
+    });
+    answer.unwrap_or_else(|| relay::not_leader(core))
+}
+
+/// Answers [`Request::Stopping`].
+pub(super) fn note_stopping(core: &Core, asker: Asker) -> Answer {
+    let noted = with_stopping(core, |stopping, presence, now| stopping.note(presence.map, asker.node, now));
+    noted.map_or_else(|| relay::not_leader(core), |()| Answer::Here)
+}
+
+/// Answers [`Request::Goodbye`]: the member is marked down, unless the quorum ends with it.
+pub(super) async fn take_goodbye(core: &Arc<Core>, asker: Asker) -> Answer {
+    let answer = with_stopping(core, |stopping, presence, now| {
+        match stopping.goes_on_without(presence, asker.node, now) {
+            true if presence.knows_all_stops() => {
                 stopping.note_departure(presence.map, asker.node);
+                None
             }
-            match (may_go, are_all_stopping) {
-                (true, true) => Answer::AllAreStopping,
-                (true, false) => Answer::Here,
-                (false, _) => Answer::Refused("it has the last copy of something".to_owned()),
-            }
-        });
-        answer.unwrap_or_else(|| self.not_leader())
-    }
-
-    /// Answers [`Request::Stopping`].
-    pub(super) fn note_stopping(&self, asker: Asker) -> Answer {
-        let noted =
-            self.with_stopping(|stopping, presence, now| stopping.note(presence.map, asker.node, now));
-        noted.map_or_else(|| self.not_leader(), |()| Answer::Here)
-    }
-
-    /// Answers [`Request::Goodbye`]: the member is marked down, unless the quorum ends with it.
-    pub(super) async fn take_goodbye(self: &Arc<Self>, asker: Asker) -> Answer {
-        let answer = self.with_stopping(|stopping, presence, now| {
-            match stopping.goes_on_without(presence, asker.node, now) {
-                true if presence.knows_all_stops() => {
-                    stopping.note_departure(presence.map, asker.node);
-                    None
-                }
-                true => Some(Answer::Busy),
-                false => Some(Answer::Here),
-            }
-        });
-        let down = MapCommand::NodesDown(vec![(asker.node, asker.incarnation)]);
-        match answer {
-            None => self.not_leader(),
-            Some(None) => self.answer(self.raft.propose(down).await),
-            Some(Some(answer)) => answer,
+            true => Some(Answer::Busy),
+            false => Some(Answer::Here),
         }
+    });
+    let down = MapCommand::NodesDown(vec![(asker.node, asker.incarnation)]);
+    match answer {
+        None => relay::not_leader(core),
+        Some(None) => relay::answer(core, core.raft.propose(down).await),
+        Some(Some(answer)) => answer,
     }
+}
 
-    /// Decides on a member that stops; `None` unless this node leads.
-    fn with_stopping<R>(&self, decide: impl FnOnce(&mut Stopping, &Presence<'_>, Mono) -> R) -> Option<R> {
-        let leadership = self.raft.leadership()?;
-        let (now, map, voters) = (self.clock.mono(), self.raft.map(), self.raft.status().voters);
-        Some(with_leader_term(self, leadership, |leader_term| {
-            let silent = leader_term.overdue(&map, now);
-            let led_for = now.since(leadership.since);
-            let presence = Presence { map: &map, voters: &voters, silent: &silent, led_for };
-            decide(&mut leader_term.stopping, &presence, now)
-        }))
-    }
+/// Decides on a member that stops; `None` unless this node leads.
+fn with_stopping<R>(core: &Core, decide: impl FnOnce(&mut Stopping, &Presence<'_>, Mono) -> R) -> Option<R> {
+    let leadership = core.raft.leadership()?;
+    let (now, map, voters) = (core.clock.mono(), core.raft.map(), core.raft.status().voters);
+    Some(with_leader_term(core, leadership, |leader_term| {
+        let silent = leader_term.overdue(&map, now);
+        let led_for = now.since(leadership.since);
+        let presence = Presence { map: &map, voters: &voters, silent: &silent, led_for };
+        decide(&mut leader_term.stopping, &presence, now)
+    }))
+}
 
-    /// Answers a request for a lease.
-    pub(super) fn grant(&self, asker: Asker) -> Answer {
-        let Some(leadership) = self.raft.leadership() else { return self.not_leader() };
-        let (now, map) = (self.clock.mono(), self.raft.map());
-        let (granted, pardoned) = with_leader_term(self, leadership, |leader_term| {
-            let member = map.member(asker.node).filter(|member| member.incarnation == asker.incarnation);
-            let pardoned = member.is_some_and(|member| leader_term.pardon(member));
-            let granted =
-                leader_term.granter.renew(asker.node, asker.incarnation, now, leadership.quorum_acked, &map);
-            (granted, pardoned)
-        });
-        if pardoned {
-            self.events
-                .info(format!("{} is back in time: failover is cancelled", self.name_of(&map, asker.node)));
-        }
-        Answer::Lease(granted)
+/// Answers a request for a lease.
+pub(super) fn grant(core: &Core, asker: Asker) -> Answer {
+    let Some(leadership) = core.raft.leadership() else { return relay::not_leader(core) };
+    let (now, map) = (core.clock.mono(), core.raft.map());
+    let (granted, pardoned) = with_leader_term(core, leadership, |leader_term| {
+        let member = map.member(asker.node).filter(|member| member.incarnation == asker.incarnation);
+        let pardoned = member.is_some_and(|member| leader_term.pardon(member));
+        let granted =
+            leader_term.granter.renew(asker.node, asker.incarnation, now, leadership.quorum_acked, &map);
+        (granted, pardoned)
+    });
+    if pardoned {
+        core.events
+            .info(format!("{} is back in time: failover is cancelled", core.name_of(&map, asker.node)));
     }
+    Answer::Lease(granted)
 }

@@ -15,6 +15,7 @@ use super::core::Core;
 use super::map_changes;
 use super::plane::TURN_MAX;
 use super::rpc::{Answer, Request};
+use crate::{join, relay};
 
 /// Pause after a renewal that failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
@@ -97,11 +98,11 @@ async fn renew(core: &Arc<Core>, held: &Mutex<Held>) {
             return;
         }
         // A node that answers no requests must not keep others from taking over.
-        let mut is_stuck = core.is_stuck();
+        let mut is_stuck = relay::is_stuck(core);
         if is_stuck && !was_stuck {
             // The whole process may have stalled, with its workers just resuming.
             sleep(RETRY_PAUSE).await;
-            is_stuck = core.is_stuck();
+            is_stuck = relay::is_stuck(core);
         }
         if is_stuck && !was_stuck {
             let busy = TURN_MAX.as_secs();
@@ -115,11 +116,11 @@ async fn renew(core: &Arc<Core>, held: &Mutex<Held>) {
             continue;
         }
         if !core.is_registered(&core.raft.map()) {
-            core.register().await;
+            join::register(core).await;
         }
         let sent = core.clock.mono();
         held.lock().holder.sent(id, sent);
-        let answer = core.ask_leader(Request::Lease, core.settings.lease_renew).await;
+        let answer = relay::ask_leader(core, Request::Lease, core.settings.lease_renew).await;
         let pause = match answer {
             Ok(Answer::Lease(Ok(grant))) => {
                 let mut held = held.lock();
@@ -136,7 +137,7 @@ async fn renew(core: &Arc<Core>, held: &Mutex<Held>) {
             Ok(Answer::Lease(Err(refusal))) => {
                 tracing::debug!(?refusal, "lease refused");
                 if !core.is_retired() {
-                    core.register().await;
+                    join::register(core).await;
                 }
                 RETRY_PAUSE
             }

@@ -229,14 +229,14 @@ impl Control {
         core.tasks.spawn(password::run(Arc::clone(&core)));
         core.tasks.spawn(round_trip::watch(Arc::clone(&core), config.clone()));
         if config.reset_users {
-            core.tasks.spawn(Arc::clone(&core).replace_users(users));
+            core.tasks.spawn(metadata::replace_users(Arc::clone(&core), users));
         }
         Ok(Control { core, _disk: Some(Arc::new(disk)) })
     }
 
     /// The cluster as `/api/cluster/status` shows it.
     pub fn status(&self) -> Status {
-        self.core.status()
+        status::status(&self.core)
     }
 
     /// The feature level that the cluster has agreed on.
@@ -251,13 +251,13 @@ impl Control {
 
     /// The owners of each partition.
     pub fn ring(&self) -> Vec<RingEntry> {
-        self.core.ring()
+        status::ring(&self.core)
     }
 
     /// Whether this node is a serving member under its present incarnation, holds its lease, has got its
     /// copies since it was started, and every partition has a living primary.
     pub fn is_ready(&self) -> bool {
-        self.core.is_ready()
+        status::is_ready(&self.core)
     }
 
     /// Whether this node may serve what it owns.
@@ -270,24 +270,24 @@ impl Control {
     /// Members that answer, as far as this one knows.
     pub fn cluster_size(&self) -> usize {
         let map = self.core.raft.map();
-        map.members.keys().filter(|node| self.core.health(&map, **node) == NodeHealth::Up).count()
+        map.members.keys().filter(|node| status::health(&self.core, &map, **node) == NodeHealth::Up).count()
     }
 
     /// A member's health as this node sees it.
     pub fn health(&self, node: NodeId) -> NodeHealth {
-        self.core.health(&self.core.raft.map(), node)
+        status::health(&self.core, &self.core.raft.map(), node)
     }
 
     /// Leaves the cluster. Returns once that is accepted; then everything is moved away, the leave is
     /// announced, and the `exit` given at the start is notified.
     pub async fn leave(&self) -> Result<(), String> {
-        self.core.leave().await.map_err(|error| error.to_string())
+        leave::leave(&self.core).await.map_err(|error| error.to_string())
     }
 
     /// Moves all partitions away from a member, which stays one and serves clients; or, with `undo`, gives it
     /// its share again. By name or hexadecimal id. Returns once that is accepted.
     pub async fn drain(&self, node: &str, undo: bool) -> Result<(), String> {
-        self.core.drain(node, undo).await.map_err(|error| error.to_string())
+        leave::drain(&self.core, node, undo).await.map_err(|error| error.to_string())
     }
 
     /// Removes a member that is down, or drained, for good; by name or hexadecimal id. Fails if that would
@@ -298,19 +298,19 @@ impl Control {
 
     /// Like [`Control::forget`], with a choice for those copies. Returns the consequences, in words.
     pub async fn forget_with(&self, node: &str, choice: OlderCopies) -> Result<String, String> {
-        self.core.forget(node, choice).await.map_err(|error| error.to_string())
+        forget::forget(&self.core, node, choice).await.map_err(|error| error.to_string())
     }
 
     /// Makes this node the only voter, after a majority of the voters is lost for good; without `is_forced`
     /// it only describes what that would mean.
     pub async fn recover(&self, is_forced: bool) -> Result<String, String> {
-        self.core.recover(is_forced).await.map_err(|error| error.to_string())
+        recover::recover(&self.core, is_forced).await.map_err(|error| error.to_string())
     }
 
     /// Proposes a change of users or libraries; `answer` gets the outcome.
     pub fn propose(&self, command: MapCommand, answer: ProposalAnswer) {
         let core = Arc::clone(&self.core);
-        self.core.tasks.spawn(async move { answer(core.propose_change(command).await) });
+        self.core.tasks.spawn(async move { answer(metadata::propose_change(&core, command).await) });
     }
 
     /// Events from now on.
@@ -378,14 +378,14 @@ impl Control {
 
     /// Before exit: waits, while there is progress, until other nodes have what only this process holds.
     pub async fn hand_on_last_copies(&self) {
-        self.core.hand_on_last_copies().await;
+        stop::hand_on_last_copies(&self.core).await;
     }
 
     /// Before exit: hands each replicated partition over to another primary while this node keeps serving, so
     /// that no client waits or is left in doubt. Gives up after a timeout.
     pub async fn hand_over_all(&self) {
         let core = &self.core;
-        core.announce_stop();
+        stop::announce_stop(&core);
         if core.raft.map().is_sole_member(core.me.node) || !core.plane.may_serve(core.clock.mono()) {
             return;
         }
@@ -410,7 +410,7 @@ impl Control {
 
     /// Stops serving, notifies the others, and ends everything. The node stays a member.
     pub async fn shutdown(&self) {
-        self.core.say_goodbye().await;
+        stop::say_goodbye(&self.core).await;
         self.core.tasks.abort_all();
         self.core.raft.shutdown().await;
     }
@@ -419,7 +419,7 @@ impl Control {
 fn spawn_tasks(core: &Arc<Core>, knows_others: bool, link_requests: UnboundedReceiver<LinkRequest>) {
     let member = Arc::clone(core);
     core.tasks.spawn(async move {
-        if let Err(error) = member.bootstrap_if_due(knows_others).await {
+        if let Err(error) = join::bootstrap_if_due(&member, knows_others).await {
             member.events.error(format!("the cluster could not be created: {error}"));
         }
         lease::run(member).await;
@@ -508,7 +508,7 @@ async fn welcome(core: Arc<Core>, greeting: Greeting) {
             let serving = Arc::clone(&core);
             let served = rpc::serve_link(link, move |asker, request| {
                 let core = Arc::clone(&serving);
-                async move { core.serve(asker, request).await }
+                async move { relay::serve(&core, asker, request).await }
             });
             if let Err(error) = served.await {
                 tracing::debug!(node = %hex::node(from), %error, "control link ended");

@@ -30,26 +30,24 @@ pub(super) async fn run(core: Arc<Core>) {
         let members = map.members.values().filter(|member| member.is_alive()).map(|member| member.node);
         let left: Vec<NodeId> =
             members.filter(|node| *node != core.me.node && !answered.contains(node)).collect();
-        if !left.is_empty() && core.fetch_password(left[round % left.len()]).await {
+        if !left.is_empty() && fetch_password(&core, left[round % left.len()]).await {
             answered.insert(left[round % left.len()]);
         }
     }
 }
 
-impl Core {
-    /// Asks `node` for the password, if this node lacks it; false if there was no answer.
-    pub(super) async fn fetch_password(&self, node: NodeId) -> bool {
-        let Some(digest) = self.plane.unknown_password() else { return true };
-        let Some(http) = self.raft.map().member(node).map(|member| member.http) else { return false };
-        match self.peers.ask(self.target_of(node, http), &Request::Password { digest }, PATIENCE).await {
-            Ok(Answer::Password(password)) => {
-                if let Some(Password(password)) = password {
-                    self.plane.learn_password(&password);
-                }
-                true
+/// Asks `node` for the password, if this node lacks it; false if there was no answer.
+pub(super) async fn fetch_password(core: &Core, node: NodeId) -> bool {
+    let Some(digest) = core.plane.unknown_password() else { return true };
+    let Some(http) = core.raft.map().member(node).map(|member| member.http) else { return false };
+    match core.peers.ask(core.target_of(node, http), &Request::Password { digest }, PATIENCE).await {
+        Ok(Answer::Password(password)) => {
+            if let Some(Password(password)) = password {
+                core.plane.learn_password(&password);
             }
-            _ => false,
+            true
         }
+        _ => false,
     }
 }
 

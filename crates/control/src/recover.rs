@@ -13,88 +13,82 @@ use stdx::{Epoch, NodeId, PartitionId};
 use super::core::Core;
 use super::error::{MembershipError, refused};
 
-impl Core {
-    /// Makes this node the only voter if `is_forced`; returns the consequences, or why it is not possible.
-    pub(super) async fn recover(self: &Arc<Self>, is_forced: bool) -> Result<String, MembershipError> {
-        let (map, raft) = (self.raft.map(), self.raft.status());
-        let Some(own) = map.member(self.me.node) else {
-            return refused("this node is not a member of a cluster that it could recover");
-        };
-        if self.plane.may_serve(self.clock.mono()) {
-            return refused("this node has a quorum: there is nothing to recover from");
-        }
-        let (there, lost): (Vec<NodeId>, Vec<NodeId>) =
-            raft.voters.iter().partition(|node| self.answers(**node));
-        if there.len() > lost.len() {
-            return refused(format!(
-                "{} respond, which is a majority of the voters",
-                self.names(&map, &there)
-            ));
-        }
-        let name = &own.name;
-        if !is_forced {
-            let holdings = self.holdings(&map).await;
-            return Ok(format!(
-                "Nothing was changed. With --force {name} becomes the only voter, without {}, and keeps its replicas of about \
-                 {holdings}. Its log ends at {}: where several nodes are left, choose the one with the highest number",
-                self.names(&map, &lost),
-                raft.last_log,
-            ));
-        }
-        self.events.warn(format!(
-            "an operator has declared a majority of the voters lost ({}): {name} continues as the only voter",
-            self.names(&map, &lost)
+/// Makes this node the only voter if `is_forced`; returns the consequences, or why it is not possible.
+pub(super) async fn recover(core: &Arc<Core>, is_forced: bool) -> Result<String, MembershipError> {
+    let (map, raft) = (core.raft.map(), core.raft.status());
+    let Some(own) = map.member(core.me.node) else {
+        return refused("this node is not a member of a cluster that it could recover");
+    };
+    if core.plane.may_serve(core.clock.mono()) {
+        return refused("this node has a quorum: there is nothing to recover from");
+    }
+    let (there, lost): (Vec<NodeId>, Vec<NodeId>) =
+        raft.voters.iter().partition(|node| answers(core, **node));
+    if there.len() > lost.len() {
+        return refused(format!("{} respond, which is a majority of the voters", names(core, &map, &there)));
+    }
+    let name = &own.name;
+    if !is_forced {
+        let holdings = holdings(core, &map).await;
+        return Ok(format!(
+            "Nothing was changed. With --force {name} becomes the only voter, without {}, and keeps its replicas of about \
+             {holdings}. Its log ends at {}: where several nodes are left, choose the one with the highest number",
+            names(core, &map, &lost),
+            raft.last_log,
         ));
-        self.raft.begin_anew().await?;
-        // After a restart the map lags behind the log until there is a leader; this one does not.
-        let holdings = self.holdings(&self.raft.map()).await;
-        Ok(format!(
-            "{name} is the only voter now and keeps its replicas of {holdings}. Other surviving nodes rejoin \
-             automatically. Then forget the nodes that are permanently lost: partitions that only they held restart empty"
-        ))
     }
+    core.events.warn(format!(
+        "an operator has declared a majority of the voters lost ({}): {name} continues as the only voter",
+        names(core, &map, &lost)
+    ));
+    core.raft.begin_anew().await?;
+    // After a restart the map lags behind the log until there is a leader; this one does not.
+    let holdings = holdings(core, &core.raft.map()).await;
+    Ok(format!(
+        "{name} is the only voter now and keeps its replicas of {holdings}. Other surviving nodes rejoin \
+         automatically. Then forget the nodes that are permanently lost: partitions that only they held restart empty"
+    ))
+}
 
-    fn answers(&self, node: NodeId) -> bool {
-        node == self.me.node || self.gossip.state(node) == Some(Seen::Alive)
-    }
+fn answers(core: &Core, node: NodeId) -> bool {
+    node == core.me.node || core.gossip.state(node) == Some(Seen::Alive)
+}
 
-    fn names(&self, map: &ClusterMap, nodes: &[NodeId]) -> String {
-        nodes.iter().map(|node| self.name_of(map, *node)).collect::<Vec<_>>().join(", ")
-    }
+fn names(core: &Core, map: &ClusterMap, nodes: &[NodeId]) -> String {
+    nodes.iter().map(|node| core.name_of(map, *node)).collect::<Vec<_>>().join(", ")
+}
 
-    /// In words: the partitions and keys that this process can go on with, and what it lacks.
-    async fn holdings(&self, map: &ClusterMap) -> String {
-        let (older, counts) = self.off_thread(|plane| (plane.older_copies(), plane.key_counts())).await;
-        let counts: BTreeMap<PartitionId, u64> = counts.into_iter().collect();
-        let older: BTreeSet<(PartitionId, Epoch)> =
-            older.into_iter().map(|(id, born, _)| (id, born)).collect();
-        let is_same = map.member(self.me.node).is_some_and(|own| own.incarnation == self.me.incarnation);
-        let (mut in_sync, mut behind) = (Vec::new(), Vec::new());
-        for (partition, assignment) in map.iter() {
-            let copy = (partition, assignment.born);
-            let keys = counts.get(&partition).copied().unwrap_or(0);
-            if assignment.in_sync.contains(&self.me.node) && (is_same || self.me.recovered.contains(&copy)) {
-                in_sync.push(keys);
-            } else if older.contains(&copy) {
-                behind.push(keys);
-            }
+/// In words: the partitions and keys that this process can go on with, and what it lacks.
+async fn holdings(core: &Core, map: &ClusterMap) -> String {
+    let (older, counts) = core.off_thread(|plane| (plane.older_copies(), plane.key_counts())).await;
+    let counts: BTreeMap<PartitionId, u64> = counts.into_iter().collect();
+    let older: BTreeSet<(PartitionId, Epoch)> = older.into_iter().map(|(id, born, _)| (id, born)).collect();
+    let is_same = map.member(core.me.node).is_some_and(|own| own.incarnation == core.me.incarnation);
+    let (mut in_sync, mut behind) = (Vec::new(), Vec::new());
+    for (partition, assignment) in map.iter() {
+        let copy = (partition, assignment.born);
+        let keys = counts.get(&partition).copied().unwrap_or(0);
+        if assignment.in_sync.contains(&core.me.node) && (is_same || core.me.recovered.contains(&copy)) {
+            in_sync.push(keys);
+        } else if older.contains(&copy) {
+            behind.push(keys);
         }
-        let (kept_keys, older_keys) = (in_sync.iter().sum::<u64>(), behind.iter().sum::<u64>());
-        let mut said = format!("{} of {} partitions, with {kept_keys} keys", in_sync.len(), map.partitions);
-        if !behind.is_empty() {
-            said.push_str(&format!(
-                ". It has older copies of {} partitions with {older_keys} keys, which `cluster forget --keep-newest` keeps",
-                behind.len()
-            ));
-        }
-        let held = (in_sync.len() + behind.len()) as u64;
-        let lacking = u64::from(map.partitions) - held;
-        if lacking > 0 {
-            said.push_str(&format!(". It has no copy of {lacking} partitions"));
-            if let Some(keys) = ((kept_keys + older_keys) * lacking).checked_div(held) {
-                said.push_str(&format!(" (about {keys} keys, judging by the others)"));
-            }
-        }
-        said
     }
+    let (kept_keys, older_keys) = (in_sync.iter().sum::<u64>(), behind.iter().sum::<u64>());
+    let mut said = format!("{} of {} partitions, with {kept_keys} keys", in_sync.len(), map.partitions);
+    if !behind.is_empty() {
+        said.push_str(&format!(
+            ". It has older copies of {} partitions with {older_keys} keys, which `cluster forget --keep-newest` keeps",
+            behind.len()
+        ));
+    }
+    let held = (in_sync.len() + behind.len()) as u64;
+    let lacking = u64::from(map.partitions) - held;
+    if lacking > 0 {
+        said.push_str(&format!(". It has no copy of {lacking} partitions"));
+        if let Some(keys) = ((kept_keys + older_keys) * lacking).checked_div(held) {
+            said.push_str(&format!(" (about {keys} keys, judging by the others)"));
+        }
+    }
+    said
 }

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 
 use super::core::Core;
 use super::rpc::{Answer, Request};
+use crate::relay;
 
 const PERIOD: Duration = Duration::from_millis(100);
 /// Longest wait for a proposal, and for a member to apply it.
@@ -54,7 +55,7 @@ pub(super) async fn run(core: Arc<Core>, directives: Arc<Directives>) {
         } else {
             continue;
         };
-        if let Err(obstacle) = core.ask_leader(Request::Propose(command), PATIENCE).await {
+        if let Err(obstacle) = relay::ask_leader(&core, Request::Propose(command), PATIENCE).await {
             tracing::debug!(%obstacle, "settings are not recorded yet");
         }
     }
@@ -69,27 +70,25 @@ fn overrides_password(map: &ClusterMap, password: &str) -> bool {
     user.is_ok_and(|user| user.is_open() || !user.admits(password.as_bytes()))
 }
 
-impl Core {
-    /// Waits until this node's data plane has the map `version`; false if that takes too long.
-    pub(super) async fn await_map(&self, version: MapVersion) -> bool {
-        let mut versions = self.in_force.subscribe();
-        matches!(timeout(PATIENCE, versions.wait_for(|in_force| *in_force >= version)).await, Ok(Ok(_)))
-    }
+/// Waits until this node's data plane has the map `version`; false if that takes too long.
+pub(super) async fn await_map(core: &Core, version: MapVersion) -> bool {
+    let mut versions = core.in_force.subscribe();
+    matches!(timeout(PATIENCE, versions.wait_for(|in_force| *in_force >= version)).await, Ok(Ok(_)))
+}
 
-    /// Waits until every live member has the map `version`. One that does not answer loses its lease first.
-    pub(super) async fn await_members(&self, version: MapVersion) {
-        let (map, mut asked) = (self.raft.map(), JoinSet::new());
-        for member in map.members.values().filter(|member| member.is_alive() && member.node != self.me.node) {
-            asked.spawn(self.peers.ask(
-                self.target_of(member.node, member.http),
-                &Request::AwaitMap(version),
-                PATIENCE,
-            ));
-        }
-        let late = asked.join_all().await.iter().filter(|answer| !matches!(answer, Ok(Answer::Here))).count();
-        if !self.await_map(version).await || late > 0 {
-            tracing::debug!(late, "members have not confirmed the new settings");
-        }
+/// Waits until every live member has the map `version`. One that does not answer loses its lease first.
+pub(super) async fn await_members(core: &Core, version: MapVersion) {
+    let (map, mut asked) = (core.raft.map(), JoinSet::new());
+    for member in map.members.values().filter(|member| member.is_alive() && member.node != core.me.node) {
+        asked.spawn(core.peers.ask(
+            core.target_of(member.node, member.http),
+            &Request::AwaitMap(version),
+            PATIENCE,
+        ));
+    }
+    let late = asked.join_all().await.iter().filter(|answer| !matches!(answer, Ok(Answer::Here))).count();
+    if !await_map(core, version).await || late > 0 {
+        tracing::debug!(late, "members have not confirmed the new settings");
     }
 }
 

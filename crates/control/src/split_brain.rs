@@ -49,30 +49,27 @@ impl Claim {
     }
 }
 
-impl Core {
-    /// Before this node creates a cluster: whether a running one takes it for a member that has lost its disk.
-    pub(super) async fn is_claimed_at_start(&self) -> bool {
-        if !self.settings.has_fixed_ports || !self.links.are_enabled() {
-            return false;
-        }
-        sleep(LISTEN).await;
-        if !self.links.is_sought() {
-            return false;
-        }
-        self.events.info("a running cluster expects a member at this address: waiting to learn its name");
-        let deadline = self.clock.mono() + CLAIM_PATIENCE;
-        while self.clock.mono() < deadline {
-            if let Some(cluster) = self.gossip.claimed_by() {
-                let (name, cluster) = (&self.me.name, hex::number(cluster));
-                self.events.warn(format!(
-                    "{name} is a member of cluster {cluster} and has lost its dir: joining it"
-                ));
-                return true;
-            }
-            sleep(CLAIM_POLL).await;
-        }
-        false
+/// Before this node creates a cluster: whether a running one takes it for a member that has lost its disk.
+pub(super) async fn is_claimed_at_start(core: &Core) -> bool {
+    if !core.settings.has_fixed_ports || !core.links.are_enabled() {
+        return false;
     }
+    sleep(LISTEN).await;
+    if !core.links.is_sought() {
+        return false;
+    }
+    core.events.info("a running cluster expects a member at this address: waiting to learn its name");
+    let deadline = core.clock.mono() + CLAIM_PATIENCE;
+    while core.clock.mono() < deadline {
+        if let Some(cluster) = core.gossip.claimed_by() {
+            let (name, cluster) = (&core.me.name, hex::number(cluster));
+            core.events
+                .warn(format!("{name} is a member of cluster {cluster} and has lost its dir: joining it"));
+            return true;
+        }
+        sleep(CLAIM_POLL).await;
+    }
+    false
 }
 
 /// Looks for lost members while this node leads or has no lease, and stops serving if this node is one.

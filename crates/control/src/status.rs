@@ -11,6 +11,7 @@ use stdx::NodeId;
 
 use super::core::Core;
 use super::hex;
+use crate::unknown_nodes;
 
 /// A dead member is failed over within this many leases.
 const FAILOVER_LEASES: u32 = 3;
@@ -94,134 +95,132 @@ pub struct RingEntry {
     pub learners: Vec<String>,
 }
 
-impl Core {
-    pub(super) fn status(&self) -> Status {
-        let map = self.raft.map();
-        let (has_voters, raft) = (self.has_settled_members(&map), self.raft.status());
-        let (misplaced, under_replicated) = (known_misplaced(&map), under_replicated(&map));
-        let members = map.members.values().map(|member| {
-            let counts = map.counts_of(member.node);
-            MemberStatus {
-                name: member.name.clone(),
-                id: hex::node(member.node),
-                state: match (member.state, self.health(&map, member.node)) {
-                    (MemberState::Down, _) => "down",
-                    (MemberState::Leaving, _) => "leaving",
-                    (MemberState::Up, NodeHealth::Up) => "up",
-                    (MemberState::Up, _) => "suspect",
-                },
-                witness: member.is_witness(),
-                resp: Some(member.resp).filter(|_| !member.is_witness()),
-                http: member.http,
-                gossip: member.gossip,
-                incarnation: member.incarnation,
-                primaries: counts.primary,
-                replicas: counts.in_sync - counts.primary,
-                learners: counts.learner,
-                draining: map.draining.contains(&member.node),
-                voter: raft.voters.contains(&member.node),
-            }
-        });
-        Status {
-            cluster_id: hex::number(map.cluster_id),
-            epoch: map.version.0,
-            replication_factor: map.replication_factor,
-            copies: copies_possible(&map),
-            partitions: map.partitions,
-            settled: map.is_bootstrapped() && misplaced == Some(0) && under_replicated == 0 && has_voters,
-            // Until the ring is known, these are the ones that certainly have to move.
-            misplaced: misplaced.unwrap_or(under_replicated),
-            leader: raft.leader.map(|node| self.name_of(&map, node)),
-            node: self.me.name.clone(),
-            id: hex::node(self.me.node),
-            quorum: self.plane.may_serve(self.clock.mono()),
-            failure: self.failure.get().cloned(),
-            members: members.collect(),
-            under_replicated,
+pub(super) fn status(core: &Core) -> Status {
+    let map = core.raft.map();
+    let (has_voters, raft) = (has_settled_members(core, &map), core.raft.status());
+    let (misplaced, under_replicated) = (known_misplaced(&map), under_replicated(&map));
+    let members = map.members.values().map(|member| {
+        let counts = map.counts_of(member.node);
+        MemberStatus {
+            name: member.name.clone(),
+            id: hex::node(member.node),
+            state: match (member.state, health(core, &map, member.node)) {
+                (MemberState::Down, _) => "down",
+                (MemberState::Leaving, _) => "leaving",
+                (MemberState::Up, NodeHealth::Up) => "up",
+                (MemberState::Up, _) => "suspect",
+            },
+            witness: member.is_witness(),
+            resp: Some(member.resp).filter(|_| !member.is_witness()),
+            http: member.http,
+            gossip: member.gossip,
+            incarnation: member.incarnation,
+            primaries: counts.primary,
+            replicas: counts.in_sync - counts.primary,
+            learners: counts.learner,
+            draining: map.draining.contains(&member.node),
+            voter: raft.voters.contains(&member.node),
         }
+    });
+    Status {
+        cluster_id: hex::number(map.cluster_id),
+        epoch: map.version.0,
+        replication_factor: map.replication_factor,
+        copies: copies_possible(&map),
+        partitions: map.partitions,
+        settled: map.is_bootstrapped() && misplaced == Some(0) && under_replicated == 0 && has_voters,
+        // Until the ring is known, these are the ones that certainly have to move.
+        misplaced: misplaced.unwrap_or(under_replicated),
+        leader: raft.leader.map(|node| core.name_of(&map, node)),
+        node: core.me.name.clone(),
+        id: hex::node(core.me.node),
+        quorum: core.plane.may_serve(core.clock.mono()),
+        failure: core.failure.get().cloned(),
+        members: members.collect(),
+        under_replicated,
     }
+}
 
-    pub(super) fn ring(&self) -> Vec<RingEntry> {
-        let map = self.raft.map();
-        let names = |nodes: &[NodeId]| nodes.iter().map(|node| self.name_of(&map, *node)).collect();
-        let entry = |(partition, assignment): (stdx::PartitionId, &Assignment)| RingEntry {
-            partition: partition.0,
-            primary: assignment.primary.map(|node| self.name_of(&map, node)),
-            in_sync: names(&assignment.in_sync),
-            learners: names(&assignment.learners),
-        };
-        map.iter().map(entry).collect()
+pub(super) fn ring(core: &Core) -> Vec<RingEntry> {
+    let map = core.raft.map();
+    let names = |nodes: &[NodeId]| nodes.iter().map(|node| core.name_of(&map, *node)).collect();
+    let entry = |(partition, assignment): (stdx::PartitionId, &Assignment)| RingEntry {
+        partition: partition.0,
+        primary: assignment.primary.map(|node| core.name_of(&map, node)),
+        in_sync: names(&assignment.in_sync),
+        learners: names(&assignment.learners),
+    };
+    map.iter().map(entry).collect()
+}
+
+pub(super) fn is_ready(core: &Core) -> bool {
+    let map = core.raft.map();
+    let own = map.member(core.me.node).filter(|own| own.incarnation == core.me.incarnation);
+    // A leaving node stays ready if there is no other node for clients to use.
+    own.is_some_and(|own| own.state == MemberState::Up || map.may_hold(own.node))
+        && core.plane.may_serve(core.clock.mono())
+        && map.unavailable().next().is_none()
+        && (core.was_complete.load(Ordering::Relaxed) || is_complete(core, &map))
+}
+
+/// Whether all nodes that are there have joined, and those that should vote do. The map alone cannot
+/// tell: that of a new cluster is complete without the nodes that have not registered yet, and a node that
+/// joins replays such maps.
+fn has_settled_members(core: &Core, map: &ClusterMap) -> bool {
+    core.is_registered(map) && !unknown_nodes::expects_members(core, map) && core.raft.has_settled_voters(map)
+}
+
+/// Whether the cluster has recovered from this node's start, so that the next node may be stopped: this
+/// one has its partitions, the votes are where they should be, and no replica is missing for any other
+/// reason than a member that is down. Required only once, so that a later failover makes no node unready.
+fn is_complete(core: &Core, map: &ClusterMap) -> bool {
+    let me = core.me.node;
+    let desired = map.known_desired();
+    let wanted = map.iter().zip(desired.unwrap_or_default()).filter(|(_, owners)| owners.contains(&me));
+    let has_copies = map.is_sole_member(me)
+        || (desired.is_some()
+            && wanted.into_iter().all(|((_, held), _)| held.in_sync.contains(&me))
+            && !has_predecessor(core, map)
+            && (under_replicated(map) == 0 || !map.members.values().all(Member::is_alive)));
+    let is_complete = has_copies && has_settled_members(core, map);
+    core.was_complete.fetch_or(is_complete, Ordering::Relaxed);
+    is_complete
+}
+
+/// Whether an earlier node of this name is still a member. One that outlives a failover is a duplicate.
+fn has_predecessor(core: &Core, map: &ClusterMap) -> bool {
+    let failover = core.settings.lease * FAILOVER_LEASES;
+    let is_new = core.member_since.get().is_none_or(|since| core.clock.mono().since(*since) < failover);
+    let is_namesake = |other: &&Member| other.node != core.me.node && other.name == core.me.name;
+    map.members.values().filter(is_namesake).any(|other| is_new || !other.is_alive())
+}
+
+/// Partitions that only this node has, although another could take them.
+pub(super) fn last_copies(core: &Core) -> usize {
+    let (map, me) = (core.raft.map(), core.me.node);
+    let takes = |node: &NodeId| *node != me && map.may_hold(*node) && !map.draining.contains(node);
+    let can_take = map.members.keys().any(takes);
+    if map.replication_factor < 2 || !can_take || !core.is_registered(&map) {
+        return 0;
     }
+    let is_last = |held: &Assignment| {
+        held.in_sync.contains(&me) && !held.in_sync.iter().any(|node| *node != me && map.is_alive(*node))
+    };
+    map.assignments.iter().filter(|held| is_last(held)).count()
+}
 
-    pub(super) fn is_ready(&self) -> bool {
-        let map = self.raft.map();
-        let own = map.member(self.me.node).filter(|own| own.incarnation == self.me.incarnation);
-        // A leaving node stays ready if there is no other node for clients to use.
-        own.is_some_and(|own| own.state == MemberState::Up || map.may_hold(own.node))
-            && self.plane.may_serve(self.clock.mono())
-            && map.unavailable().next().is_none()
-            && (self.was_complete.load(Ordering::Relaxed) || self.is_complete(&map))
+/// A member's health: down if the map says so, otherwise according to gossip.
+pub(super) fn health(core: &Core, map: &ClusterMap, node: NodeId) -> NodeHealth {
+    let member = map.member(node);
+    if member.is_some_and(|member| !member.is_alive()) {
+        return NodeHealth::Down;
     }
-
-    /// Whether all nodes that are there have joined, and those that should vote do. The map alone cannot
-    /// tell: that of a new cluster is complete without the nodes that have not registered yet, and a node that
-    /// joins replays such maps.
-    fn has_settled_members(&self, map: &ClusterMap) -> bool {
-        self.is_registered(map) && !self.expects_members(map) && self.raft.has_settled_voters(map)
-    }
-
-    /// Whether the cluster has recovered from this node's start, so that the next node may be stopped: this
-    /// one has its partitions, the votes are where they should be, and no replica is missing for any other
-    /// reason than a member that is down. Required only once, so that a later failover makes no node unready.
-    fn is_complete(&self, map: &ClusterMap) -> bool {
-        let me = self.me.node;
-        let desired = map.known_desired();
-        let wanted = map.iter().zip(desired.unwrap_or_default()).filter(|(_, owners)| owners.contains(&me));
-        let has_copies = map.is_sole_member(me)
-            || (desired.is_some()
-                && wanted.into_iter().all(|((_, held), _)| held.in_sync.contains(&me))
-                && !self.has_predecessor(map)
-                && (under_replicated(map) == 0 || !map.members.values().all(Member::is_alive)));
-        let is_complete = has_copies && self.has_settled_members(map);
-        self.was_complete.fetch_or(is_complete, Ordering::Relaxed);
-        is_complete
-    }
-
-    /// Whether an earlier node of this name is still a member. One that outlives a failover is a duplicate.
-    fn has_predecessor(&self, map: &ClusterMap) -> bool {
-        let failover = self.settings.lease * FAILOVER_LEASES;
-        let is_new = self.member_since.get().is_none_or(|since| self.clock.mono().since(*since) < failover);
-        let is_namesake = |other: &&Member| other.node != self.me.node && other.name == self.me.name;
-        map.members.values().filter(is_namesake).any(|other| is_new || !other.is_alive())
-    }
-
-    /// Partitions that only this node has, although another could take them.
-    pub(super) fn last_copies(&self) -> usize {
-        let (map, me) = (self.raft.map(), self.me.node);
-        let takes = |node: &NodeId| *node != me && map.may_hold(*node) && !map.draining.contains(node);
-        let can_take = map.members.keys().any(takes);
-        if map.replication_factor < 2 || !can_take || !self.is_registered(&map) {
-            return 0;
-        }
-        let is_last = |held: &Assignment| {
-            held.in_sync.contains(&me) && !held.in_sync.iter().any(|node| *node != me && map.is_alive(*node))
-        };
-        map.assignments.iter().filter(|held| is_last(held)).count()
-    }
-
-    /// A member's health: down if the map says so, otherwise according to gossip.
-    pub(super) fn health(&self, map: &ClusterMap, node: NodeId) -> NodeHealth {
-        let member = map.member(node);
-        if member.is_some_and(|member| !member.is_alive()) {
-            return NodeHealth::Down;
-        }
-        match (node == self.me.node, self.gossip.state(node), member) {
-            (false, Some(Seen::Suspect | Seen::Down), _) => NodeHealth::Suspect,
-            (_, _, None) => NodeHealth::Joining,
-            // The map may be one that this process found on its disk.
-            (false, None, _) if !self.plane.may_serve(self.clock.mono()) => NodeHealth::Suspect,
-            _ => NodeHealth::Up,
-        }
+    match (node == core.me.node, core.gossip.state(node), member) {
+        (false, Some(Seen::Suspect | Seen::Down), _) => NodeHealth::Suspect,
+        (_, _, None) => NodeHealth::Joining,
+        // The map may be one that this process found on its disk.
+        (false, None, _) if !core.plane.may_serve(core.clock.mono()) => NodeHealth::Suspect,
+        _ => NodeHealth::Up,
     }
 }
 

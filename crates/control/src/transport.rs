@@ -74,13 +74,11 @@ impl RaftTransport for Transport {
     }
 }
 
-impl Core {
-    /// Relays a Raft message to a member, and its answer back.
-    pub(super) async fn pass_on(&self, to: NodeId, message: Vec<u8>) -> Answer {
-        let Some(http) = self.raft.map().member(to).map(|member| member.http) else {
-            return Answer::Refused("no such member".to_owned());
-        };
-        let answer = self.peers.ask(self.target_of(to, http), &Request::Raft(message), PATIENCE).await;
-        answer.unwrap_or_else(|error| Answer::Refused(error.to_string()))
-    }
+/// Relays a Raft message to a member, and its answer back.
+pub(super) async fn pass_on(core: &Core, to: NodeId, message: Vec<u8>) -> Answer {
+    let Some(http) = core.raft.map().member(to).map(|member| member.http) else {
+        return Answer::Refused("no such member".to_owned());
+    };
+    let answer = core.peers.ask(core.target_of(to, http), &Request::Raft(message), PATIENCE).await;
+    answer.unwrap_or_else(|error| Answer::Refused(error.to_string()))
 }

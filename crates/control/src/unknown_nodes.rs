@@ -22,13 +22,11 @@ const NAMESAKE_LOOKS: u64 = 5;
 #[derive(Default)]
 pub(super) struct Strangers(Mutex<BTreeSet<NodeId>>);
 
-impl Core {
-    /// Whether gossip shows a node that is about to become a member.
-    pub(super) fn expects_members(&self, map: &ClusterMap) -> bool {
-        let strangers = self.strangers.0.lock();
-        let is_joining = |node: &NodeId| map.member(*node).is_none() && !strangers.contains(node);
-        self.gossip.reachable().iter().any(|(node, _)| is_joining(node))
-    }
+/// Whether gossip shows a node that is about to become a member.
+pub(super) fn expects_members(core: &Core, map: &ClusterMap) -> bool {
+    let strangers = core.strangers.0.lock();
+    let is_joining = |node: &NodeId| map.member(*node).is_none() && !strangers.contains(node);
+    core.gossip.reachable().iter().any(|(node, _)| is_joining(node))
 }
 
 /// Warns once about every such node.

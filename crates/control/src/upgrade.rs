@@ -16,66 +16,64 @@ use tokio::task::JoinSet;
 use super::core::Core;
 use super::error::RoundError;
 use super::rpc::{Answer, Request};
+use crate::relay;
 
 /// Longest wait for a member's answer, which may include a sync of its disk.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-impl Core {
-    /// Makes one attempt to raise the level, as the leader; the error says what prevents it.
-    pub(super) async fn raise_feature_level(self: &Arc<Self>) -> Result<(), RoundError> {
-        let map = self.raft.map();
-        let mut level = FeatureLevel::LATEST;
-        for (name, answer) in self.ask_members(&map, &Request::FeatureLevel).await? {
-            match answer {
-                Answer::FeatureLevel(supported) if supported > map.feature_level() => {
-                    level = level.min(supported);
-                }
-                other => return Err(RoundError::NoHigherLevel(name, Box::new(other))),
+/// Makes one attempt to raise the level, as the leader; the error says what prevents it.
+pub(super) async fn raise_feature_level(core: &Arc<Core>) -> Result<(), RoundError> {
+    let map = core.raft.map();
+    let mut level = FeatureLevel::LATEST;
+    for (name, answer) in ask_members(core, &map, &Request::FeatureLevel).await? {
+        match answer {
+            Answer::FeatureLevel(supported) if supported > map.feature_level() => {
+                level = level.min(supported);
             }
-        }
-        for (name, answer) in self.ask_members(&map, &Request::RequireFeatureLevel(level)).await? {
-            if answer != Answer::Here {
-                return Err(RoundError::LevelNotRecorded(name, level, Box::new(answer)));
-            }
-        }
-        let raised = self.raft.raise_feature_level(level, map.incarnations()).await;
-        match raised?.refused {
-            None => Ok(()),
-            Some(refusal) => Err(RoundError::MembersChanged(refusal)),
+            other => return Err(RoundError::NoHigherLevel(name, Box::new(other))),
         }
     }
+    for (name, answer) in ask_members(core, &map, &Request::RequireFeatureLevel(level)).await? {
+        if answer != Answer::Here {
+            return Err(RoundError::LevelNotRecorded(name, level, Box::new(answer)));
+        }
+    }
+    let raised = core.raft.raise_feature_level(level, map.incarnations()).await;
+    match raised?.refused {
+        None => Ok(()),
+        Some(refusal) => Err(RoundError::MembersChanged(refusal)),
+    }
+}
 
-    /// Answers step 2.
-    pub(super) async fn require_feature_level(&self, level: FeatureLevel) -> Answer {
-        match self.raft.require_feature_level(level).await {
-            Ok(()) => Answer::Here,
-            Err(error) => {
-                self.events
-                    .error(format!("feature level {level} cannot be recorded in the raft log: {error}"));
-                Answer::Refused(error.to_string())
-            }
+/// Answers step 2.
+pub(super) async fn require_feature_level(core: &Core, level: FeatureLevel) -> Answer {
+    match core.raft.require_feature_level(level).await {
+        Ok(()) => Answer::Here,
+        Err(error) => {
+            core.events.error(format!("feature level {level} cannot be recorded in the raft log: {error}"));
+            Answer::Refused(error.to_string())
         }
     }
+}
 
-    /// The name and answer of every member, this node included; an error if one does not answer.
-    async fn ask_members(
-        self: &Arc<Self>,
-        map: &ClusterMap,
-        request: &Request,
-    ) -> Result<Vec<(String, Answer)>, RoundError> {
-        let mut asked = JoinSet::new();
-        for member in map.members.values().filter(|member| member.node != self.me.node) {
-            let answer = self.peers.ask(self.target_of(member.node, member.http), request, ANSWER_TIMEOUT);
-            let name = member.name.clone();
-            asked.spawn(async move { (name, answer.await) });
-        }
-        let mut answers = Vec::with_capacity(map.members.len());
-        while let Some(joined) = asked.join_next().await {
-            let (name, answer) = joined?;
-            let answer = answer.map_err(|error| RoundError::Unreachable(name.clone(), error))?;
-            answers.push((name, answer));
-        }
-        answers.push((self.me.name.clone(), self.serve(self.myself(), request.clone()).await));
-        Ok(answers)
+/// The name and answer of every member, this node included; an error if one does not answer.
+async fn ask_members(
+    core: &Arc<Core>,
+    map: &ClusterMap,
+    request: &Request,
+) -> Result<Vec<(String, Answer)>, RoundError> {
+    let mut asked = JoinSet::new();
+    for member in map.members.values().filter(|member| member.node != core.me.node) {
+        let answer = core.peers.ask(core.target_of(member.node, member.http), request, ANSWER_TIMEOUT);
+        let name = member.name.clone();
+        asked.spawn(async move { (name, answer.await) });
     }
+    let mut answers = Vec::with_capacity(map.members.len());
+    while let Some(joined) = asked.join_next().await {
+        let (name, answer) = joined?;
+        let answer = answer.map_err(|error| RoundError::Unreachable(name.clone(), error))?;
+        answers.push((name, answer));
+    }
+    answers.push((core.me.name.clone(), relay::serve(core, core.myself(), request.clone()).await));
+    Ok(answers)
 }

@@ -11,67 +11,64 @@ use super::returning::Admission;
 use super::{PROBE_TIMEOUT, report, with_leader_term};
 use crate::core::Core;
 use crate::rpc::{Answer, Request};
+use crate::{last_copy, leader::last_copies};
 
 /// Longest wait for a returning node to tell where its copies end. It asks again well within a second.
 pub(super) const POSITIONS_TIMEOUT: Duration = Duration::from_millis(400);
 
-impl Core {
-    /// The member as it may register now without displacing a better copy; `None` if it has to ask again.
-    pub(crate) async fn admissible(&self, member: Member) -> Option<Member> {
-        // A leader that may not act yet has seen no renewals. A non-leader refuses the request later.
-        let Some(leadership) = self.raft.leadership() else {
-            return (!self.raft.is_leader()).then_some(member);
-        };
-        let (now, map) = (self.clock.mono(), self.raft.map());
-        match with_leader_term(self, leadership, |leader_term| leader_term.admission(&map, &member, now)) {
-            Admission::Granted(recovered) => return Some(Member { recovered, ..member }),
-            Admission::Deferred { needs_positions, absent } => {
-                if needs_positions {
-                    self.ask_for_positions(leadership.term, &member).await;
-                } else {
-                    self.compare_last_copies(leadership.term, &member).await;
-                }
-                self.look_for_loaders(leadership.term, absent).await;
+/// The member as it may register now without displacing a better copy; `None` if it has to ask again.
+pub(crate) async fn admissible(core: &Core, member: Member) -> Option<Member> {
+    // A leader that may not act yet has seen no renewals. A non-leader refuses the request later.
+    let Some(leadership) = core.raft.leadership() else {
+        return (!core.raft.is_leader()).then_some(member);
+    };
+    let (now, map) = (core.clock.mono(), core.raft.map());
+    match with_leader_term(core, leadership, |leader_term| leader_term.admission(&map, &member, now)) {
+        Admission::Granted(recovered) => return Some(Member { recovered, ..member }),
+        Admission::Deferred { needs_positions, absent } => {
+            if needs_positions {
+                ask_for_positions(core, leadership.term, &member).await;
+            } else {
+                last_copies::compare_last_copies(core, leadership.term, &member).await;
             }
-        }
-        None
-    }
-
-    async fn ask_for_positions(&self, term: u64, member: &Member) {
-        // A process has no roles before it is registered, so all that it has loaded counts as older copies.
-        let answer = if member.node == self.me.node {
-            Ok(self.older_copies(MapVersion(0)).await)
-        } else {
-            let target = self.target_of(member.node, member.http);
-            self.peers
-                .ask(target, &Request::OlderCopies(MapVersion(0)), POSITIONS_TIMEOUT + self.round_trip())
-                .await
-        };
-        match answer {
-            Ok(Answer::OlderCopies { incarnation, copies }) if incarnation == member.incarnation => {
-                let ends =
-                    copies.iter().map(|it| (it.partition, Seq { epoch: it.last.0, counter: it.last.1 }));
-                report(self, term, |leader_term| {
-                    leader_term.returning.note_positions(member, ends.collect());
-                });
-            }
-            other => tracing::debug!(name = member.name, ?other, "a returning node has not told its copies"),
+            look_for_loaders(core, leadership.term, absent).await;
         }
     }
+    None
+}
 
-    /// Notes which of the `absent` members are loading their data.
-    async fn look_for_loaders(&self, term: u64, absent: BTreeSet<NodeId>) {
-        let (map, mut asked) = (self.raft.map(), JoinSet::new());
-        for member in absent.iter().filter(|node| **node != self.me.node).filter_map(|node| map.member(*node))
-        {
-            let (node, target) = (member.node, self.target_of(member.node, member.http));
-            let probe = self.peers.ask(target, &Request::Probe, PROBE_TIMEOUT + self.round_trip());
-            asked.spawn(async move { (node, probe.await) });
+async fn ask_for_positions(core: &Core, term: u64, member: &Member) {
+    // A process has no roles before it is registered, so all that it has loaded counts as older copies.
+    let answer = if member.node == core.me.node {
+        Ok(last_copy::older_copies(core, MapVersion(0)).await)
+    } else {
+        let target = core.target_of(member.node, member.http);
+        core.peers
+            .ask(target, &Request::OlderCopies(MapVersion(0)), POSITIONS_TIMEOUT + core.round_trip())
+            .await
+    };
+    match answer {
+        Ok(Answer::OlderCopies { incarnation, copies }) if incarnation == member.incarnation => {
+            let ends = copies.iter().map(|it| (it.partition, Seq { epoch: it.last.0, counter: it.last.1 }));
+            report(core, term, |leader_term| {
+                leader_term.returning.note_positions(member, ends.collect());
+            });
         }
-        for (node, answer) in asked.join_all().await {
-            if answer.is_err_and(|error| error.kind() == io::ErrorKind::ResourceBusy) {
-                report(self, term, |leader_term| leader_term.returning.note_loading(node, self.clock.mono()));
-            }
+        other => tracing::debug!(name = member.name, ?other, "a returning node has not told its copies"),
+    }
+}
+
+/// Notes which of the `absent` members are loading their data.
+async fn look_for_loaders(core: &Core, term: u64, absent: BTreeSet<NodeId>) {
+    let (map, mut asked) = (core.raft.map(), JoinSet::new());
+    for member in absent.iter().filter(|node| **node != core.me.node).filter_map(|node| map.member(*node)) {
+        let (node, target) = (member.node, core.target_of(member.node, member.http));
+        let probe = core.peers.ask(target, &Request::Probe, PROBE_TIMEOUT + core.round_trip());
+        asked.spawn(async move { (node, probe.await) });
+    }
+    for (node, answer) in asked.join_all().await {
+        if answer.is_err_and(|error| error.kind() == io::ErrorKind::ResourceBusy) {
+            report(core, term, |leader_term| leader_term.returning.note_loading(node, core.clock.mono()));
         }
     }
 }

@@ -8,6 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::super::core::Core;
 use super::client::Outgoing;
 use super::{Answer, Asker, Request, malformed, read_frame};
+use crate::relay;
 
 /// The network between control planes. It should keep frames in order per direction, as a link does.
 pub trait Wire: Send + Sync + 'static {
@@ -58,5 +59,5 @@ pub(in super::super) async fn answer(
 ) -> io::Result<Vec<u8>> {
     let frame = read_frame(&mut frame).await?.ok_or_else(|| malformed("an empty request"))?;
     let id = frame.id;
-    core.serve(asker, Request::decode(frame)?).await.encode(id)
+    relay::serve(&core, asker, Request::decode(frame)?).await.encode(id)
 }
