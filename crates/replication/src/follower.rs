@@ -163,6 +163,7 @@ impl Follower {
         for (seq, effects) in records.iter() {
             let expected = self.log.last().counter + 1;
             if seq.counter < expected {
+                // Applied already, and effects are not idempotent.
                 continue;
             }
             if seq.counter > expected {
@@ -170,6 +171,7 @@ impl Follower {
                 return self.complain(copy);
             }
             if !copy.record(seq, effects) {
+                // A part of the record may be applied, so only a sync makes the data usable again.
                 self.stage = Stage::Syncing;
                 return self.complain(copy);
             }
@@ -246,6 +248,7 @@ impl Follower {
     }
 
     fn ack(&self, chunks: u32) -> Message<'static> {
+        debug_assert!(!self.broken, "nothing of a broken stream is acknowledged");
         Message::Ack {
             primary_epoch: self.primary_epoch,
             stream: self.stream,

@@ -59,7 +59,7 @@ impl Log {
 
     /// Appends the next record.
     pub fn push(&mut self, seq: Seq, effects: &[u8]) {
-        debug_assert_eq!(seq.counter, self.last().counter + 1);
+        debug_assert_eq!(seq.counter, self.last().counter + 1, "a log has no gaps");
         if effects.len() > LONG_RECORD_BYTES {
             self.make_room(crate::records::RECORD_HEADER_BYTES + effects.len());
         }
@@ -69,7 +69,7 @@ impl Log {
 
     /// Appends an already encoded record. An empty log takes it without copying.
     pub(crate) fn push_encoded(&mut self, seq: Seq, record: Vec<u8>) {
-        debug_assert_eq!(seq.counter, self.last().counter + 1);
+        debug_assert_eq!(seq.counter, self.last().counter + 1, "a log has no gaps");
         if self.bytes.is_empty() {
             self.bytes = record;
         } else {
@@ -100,6 +100,7 @@ impl Log {
 
     /// Advances to `seq` without keeping its record, which no peer will need.
     pub fn skip_to(&mut self, seq: Seq) {
+        debug_assert!(seq.counter > self.last().counter, "a log only advances");
         if self.entries.is_empty() {
             self.base = seq;
         } else {
@@ -167,6 +168,11 @@ impl Log {
 
     /// Compacts the buffer when that moves fewer bytes than it frees.
     fn tidy(&mut self) {
+        debug_assert!(self.entries.is_empty() == (self.bytes() == 0), "bytes are kept only for records");
+        debug_assert!(
+            self.entries.back().is_none_or(|newest| newest.end == self.gone + self.bytes.len() as u64),
+            "the newest record ends the buffer"
+        );
         if self.head == self.bytes.len() {
             self.gone += self.head as u64;
             self.bytes.clear();

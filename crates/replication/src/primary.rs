@@ -130,7 +130,7 @@ pub struct Primary {
     backlog_bytes: usize,
     /// No record is dropped before it is committed, because replies wait for that.
     keeps_unconfirmed: bool,
-    /// Longer records are sent in parts of this size, if the peers support that.
+    /// Longer records are sent in parts of this size.
     part_bytes: Option<usize>,
     peers: Vec<Peer>,
     /// Streams attached so far, over all peers.
@@ -261,6 +261,8 @@ impl Primary {
     /// Maps may be skipped. A learner may then have been removed and added again, and have dropped its data,
     /// so its earlier acknowledgements are void. An in-sync peer cannot, since only this primary promotes.
     pub fn set_peers(&mut self, epoch: Epoch, in_sync: &[NodeId], learners: &[NodeId], now: Mono) {
+        debug_assert!(epoch >= self.epoch, "maps are applied in order");
+        debug_assert!(!learners.iter().any(|node| in_sync.contains(node)), "a peer has one role");
         let skipped = epoch.0 > self.epoch.0 + 1;
         self.epoch = epoch;
         self.peers.retain(|peer| in_sync.contains(&peer.node) || learners.contains(&peer.node));
@@ -269,6 +271,7 @@ impl Primary {
         {
             match self.peers.iter_mut().find(|peer| peer.node == node) {
                 Some(peer) => {
+                    // A replica that was dropped, or perhaps was, has to report its position anew.
                     if !is_in_sync && (skipped || peer.in_sync || peer.stage == Stage::Diverged) {
                         (peer.stage, peer.awaits_retry, peer.acked) = (Stage::Detached, false, 0);
                     }
@@ -350,8 +353,10 @@ impl Primary {
     /// Appends a record and returns its counter. `effects` is ignored without peers and backlog.
     pub fn append(&mut self, effects: &[u8], now: Mono) -> u64 {
         let last = self.log.last();
+        debug_assert!(last.epoch <= self.primary_epoch, "epochs never fall along a log");
         let seq = Seq { epoch: self.primary_epoch, counter: last.counter + 1 };
         if self.peers.is_empty() && self.backlog_bytes == 0 {
+            // No follower will ask for this record, so only its sequence is kept.
             self.log.skip_to(seq);
             if self.durable.is_none() {
                 self.committed = seq.counter;
@@ -436,8 +441,10 @@ impl Primary {
             peer.acked = last.counter;
             self.advance();
         } else if peer.required {
+            // A sync would first make its data unusable, while the map may still fail over to it.
             peer.stage = Stage::Diverged;
         } else {
+            // The chunks will hold all that is written so far, so it needs only later records.
             peer.stage =
                 Stage::Syncing { begun: false, cursor: Cursor::default(), in_flight: 0, sent_all: false };
             peer.sent = mine.counter;
@@ -492,6 +499,8 @@ impl Primary {
         });
         let floor = required.map(|peer| peer.acked).chain(self.durable).min().unwrap_or(last);
         self.committed = self.committed.max(floor.min(last));
+        // Keep what an attached learner lacks too, or it would have to sync again. During a sync nothing is
+        // resent, so what has been sent can go.
         let wanted = self
             .peers
             .iter()
@@ -500,6 +509,20 @@ impl Primary {
             .min();
         let unwanted = wanted.map_or(self.committed, |counter| counter.min(self.committed));
         self.log.trim_above(unwanted, self.backlog_bytes);
+        self.check_invariants();
+    }
+
+    /// Checks, in builds with debug assertions, what holds whatever the peers send.
+    fn check_invariants(&self) {
+        debug_assert!(self.committed <= self.log.last().counter, "only written records are committed");
+        debug_assert!(
+            self.peers.iter().all(|peer| peer.required || !peer.in_sync),
+            "a commit waits for every in-sync replica"
+        );
+        debug_assert!(
+            self.peers.iter().all(|peer| peer.stream <= self.streams),
+            "a stream number is never used again"
+        );
     }
 }
 

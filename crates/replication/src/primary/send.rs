@@ -27,6 +27,7 @@ impl Primary {
         for peer in &mut self.peers {
             match peer.stage {
                 Stage::Detached if attach || !peer.awaits_retry => {
+                    // A new number tells the answers to this Attach from those still on their way.
                     self.streams += 1;
                     (peer.stage, peer.stream) = (Stage::Attaching, self.streams);
                     send(peer.node, Message::Attach { primary_epoch, stream: peer.stream, epoch });
@@ -37,6 +38,7 @@ impl Primary {
                         && peer.sent == last.counter
                         && peer.awaits_commit(committed) =>
                 {
+                    // No record is due that could carry the committed counter, which lets the peer free its log.
                     let (stream, records) = (peer.stream, Records::default());
                     if send(peer.node, Message::Records { primary_epoch, stream, committed, records }) {
                         peer.kept_bytes = 0;
@@ -86,6 +88,10 @@ fn send_records(
             peer.awaits_retry = true;
             return;
         };
+        debug_assert!(
+            peer.sent < newest && newest <= last,
+            "records are sent in order, at least one at a time"
+        );
         let bytes = records.len_bytes();
         let is_sent = match part_bytes.filter(|part_bytes| bytes > *part_bytes) {
             Some(part_bytes) => {
@@ -114,6 +120,7 @@ fn send_parts(
     part_bytes: usize,
     send: &mut dyn FnMut(NodeId, Message<'_>) -> bool,
 ) -> bool {
+    debug_assert!(peer.part_sent < record.len(), "a partly sent record is finished before the next");
     // Parts carry no committed counter, and the peer keeps all records until it gets one.
     let notice =
         Message::Records { primary_epoch, stream: peer.stream, committed, records: Records::default() };
@@ -169,6 +176,7 @@ fn send_copy(
             },
         };
         *in_flight += 1;
+        debug_assert!(*in_flight <= CHUNKS_IN_PURSUIT_MAX, "a sync stays within its window");
         peer.owed_bytes = peer.owed_bytes.saturating_sub(effects.len());
         *sent_all = done;
         syncs.bytes_sent += effects.len() as u64;
