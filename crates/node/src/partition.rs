@@ -240,12 +240,14 @@ impl State {
 
     /// Notes that the data was restored at startup, as of record `at`.
     pub(crate) fn restored(&mut self, born: Epoch, at: Seq) {
+        debug_assert!(matches!(self.role, Role::None), "data is restored before the partition has a role");
         (self.born, self.unowned) = (born, Some(at));
     }
 
     /// Drops data that is held without a role, if any, and returns it to be freed.
     pub(crate) fn drop_unowned(&mut self) -> Option<Garbage> {
         self.unowned.take()?;
+        debug_assert!(matches!(self.role, Role::None), "a role takes over the data that it finds");
         self.copying = None;
         self.store.clear();
         self.unpersisted.start_over(None, self.born);
@@ -332,6 +334,7 @@ impl State {
         let Role::Primary(primary) = &mut self.role else {
             unreachable!("only a primary runs commands");
         };
+        debug_assert_eq!(primary.primary_epoch(), self.primary_epoch, "a primary ends with its epoch");
         let counter = primary.append(for_replicas.unwrap_or(record.bytes()), now);
         if let Some(kept) = &self.kept {
             let Kept { journal, partition, .. } = kept;
@@ -343,6 +346,10 @@ impl State {
             let effects = self.unpersisted.for_journal(&self.store, record.bytes());
             let position = journal.record(*partition, primary.last(), &effects);
             if confirms {
+                debug_assert!(
+                    self.awaited.back().is_none_or(|newest| *newest < (position, counter)),
+                    "the journal has records in log order"
+                );
                 self.awaited.push_back((position, counter));
             }
         }
@@ -353,6 +360,7 @@ impl State {
             invalidations.note(record.bytes(), &self.store);
         }
         record.clear();
+        // A failover could still lose this write, so reads of its keys have to wait for its commit.
         if primary.committed() < counter {
             self.uncommitted.extend(self.touched.iter().map(|it| (counter, it.place.0, it.place.1)));
         }
@@ -372,6 +380,7 @@ impl State {
     /// Handles a primary's message about this partition and returns the answer, if any.
     pub(crate) fn follow(&mut self, message: Message<'_>, now: Wall) -> Option<Message<'static>> {
         let (theirs, stream) = message.sent_by_primary()?;
+        // A map that has yet to arrive may drop this data, and so void the position reported now.
         if matches!(message, Message::Attach { epoch, .. } if epoch > self.epoch)
             && !planted("attach-by-an-old-map")
         {

@@ -134,6 +134,10 @@ impl Executor<'_> {
             // This node has no map yet.
             return Err(Stop::Wait(None));
         }
+        debug_assert!(
+            step.routes.is_sorted_by(|a, b| a.partition < b.partition),
+            "routes are searched by bisection"
+        );
         self.client_tag = step.client_tag;
         self.resume_time(step)?;
         let mut argv = ArgvIter { bytes: body };
@@ -150,6 +154,7 @@ impl Executor<'_> {
             let ran = self.operation(step, operation, &arguments);
             (self.reply_to, self.counts_lookups) = (reply_to, true);
             if let Err(stop) = ran {
+                // An operation that waits runs again from its start.
                 step.out.truncate(start);
                 return Err(stop);
             }
@@ -401,6 +406,7 @@ impl Executor<'_> {
             let Wanted { lock: (partition, hash), key } = *wanted;
             let at =
                 routes.binary_search_by_key(&partition, |route| route.partition).map_err(|_| UNAVAILABLE)?;
+            // Removing an expired key is a write, so even a read needs the exclusive lock for it.
             let due = key.filter(|key| states[at].1.store.due_since(self.db, key, hash, time).is_some());
             if due.is_some() && step.is_unlocked() {
                 return Err(Stop::Refused(Refused::NeedsLocks));
@@ -422,12 +428,17 @@ impl Executor<'_> {
             return Ok(());
         }
         let (id, wall) = (step.header.id, self.wall);
+        debug_assert!(
+            locks.iter().all(|wanted| holds(&states, id, wanted.lock, mode)),
+            "an operation runs only under all its locks"
+        );
         enter_branches(id, time, &mut states)?;
         (self.wall, step.time.frozen) = (time, Some(time));
         for (at, key) in expired {
             let (partition, state) = &mut states[at];
             self.expire_key(*partition, state, key);
         }
+        // Even without replicas: a branch that is hidden is applied again from its effects.
         let encodes = std::mem::replace(&mut self.encodes, true);
         body(self, &mut states, &mut step.out);
         (self.wall, self.encodes) = (wall, encodes);
@@ -517,6 +528,13 @@ impl Executor<'_> {
         }
         if self.shared.may_serve(self.now) { Ok(()) } else { Err(Stop::Wait(None)) }
     }
+}
+
+/// Whether a transaction has a lock in at least this mode.
+fn holds(states: &[LockedState<'_>], id: TransactionId, lock: Lock, mode: Mode) -> bool {
+    let (partition, hash) = lock;
+    let at = states.binary_search_by_key(&partition, |(partition, _)| *partition);
+    at.is_ok_and(|at| states[at].1.branches.locks.mode_held(id, hash) >= Some(mode))
 }
 
 /// Enters a transaction's branch in all these partitions, or in none.

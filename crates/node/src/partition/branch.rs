@@ -164,6 +164,7 @@ impl State {
         wall: Wall,
     ) {
         if !self.branches.has(id) {
+            debug_assert!(!self.branches.is_fenced(id), "a fenced transaction opens no branch");
             self.branches.open.push(Branch::new(id, now, wall));
             self.refresh_access_state();
         }
@@ -174,6 +175,10 @@ impl State {
 
     /// Attributes changes to this transaction until [`State::leave_branch`], and freezes its `time`.
     pub(crate) fn enter_branch(&mut self, id: TransactionId, time: Wall) -> Result<(), PartitionStopped> {
+        debug_assert!(
+            self.record.is_empty() && self.touched.is_empty(),
+            "earlier changes are logged, or the branch would take them for its own"
+        );
         let Some(branch) = self.branches.get_mut(id) else { return Err(self.stop(Violation::MissingBranch)) };
         (branch.wall, branch.has_time) = (time, true);
         let is_applied = branch.undo.is_some();
@@ -282,6 +287,7 @@ impl State {
         };
         match branch.undo.take() {
             Some(undo) => self.store.discard_undo(undo),
+            // Its changes were hidden for a sync, or prepared under another primary.
             None if apply_all(&mut self.store, &branch.effects, branch.wall) => {}
             None => return Err(self.stop(Violation::CorruptEffects)),
         }
@@ -291,6 +297,7 @@ impl State {
         self.record.extend(&branch.effects);
         self.touched.append(&mut branch.touched);
         if let Some(participants) = participants {
+            // A participant that missed the commit will ask, and would take a missing record for an abort.
             let mut record = Vec::new();
             if !planted("forget-the-outcome-at-once") {
                 TransactionRecord { participants, prepared: None }.encode(&mut record);
@@ -367,6 +374,7 @@ impl State {
 
     /// This node has become the primary: takes over the transactions that have records.
     pub(crate) fn recover_branches(&mut self, now: Mono, wall: Wall) {
+        debug_assert!(self.branches.open.is_empty(), "branches end with the role that opened them");
         self.inherit_history(wall);
         if let Err(violation) = self.open_recorded_branches(now, wall) {
             self.stop(violation);
@@ -402,6 +410,7 @@ impl State {
                 touched: touched.map_err(|_| Violation::CorruptEffects)?,
                 ..Branch::new(id, now, wall)
             });
+            // The record does not name the keys that were only read, so all keys are locked.
             if !planted("recover-without-locks") {
                 self.branches.locks.grant((ALL_KEYS, Mode::Exclusive), (0, id));
                 self.branches.locks.prepared(id, true);

@@ -54,6 +54,7 @@ impl State {
         if counter <= primary.committed() {
             return false;
         }
+        debug_assert!(counter <= primary.last().counter, "a reply waits only for a record that is written");
         let waiter = Waiter { counter, reply_to, wrote };
         if self.waiters.back().is_none_or(|newest| newest.counter <= counter) {
             self.waiters.push_back(waiter);

@@ -129,6 +129,7 @@ impl LockTable {
             self.mark((key, mode), age, (worker, now), false);
             return Err(Denial::Wait(blocker));
         }
+        // The key is free, but older waiters go first. Not before an owner: they may be waiting for it.
         let is_here = self.owners.iter().any(|owner| owner.age.1 == age.1);
         if !self.marks.is_empty() && !is_here && !is_long {
             self.marks.retain(|mark| now.since(mark.renewed_at) < MARK_LIFE);
@@ -188,6 +189,10 @@ impl LockTable {
                 }
             }
         }
+        debug_assert!(
+            self.owners.is_empty() == self.holders.is_empty(),
+            "every lock has an owner, and every owner a lock"
+        );
         if self.holders.is_empty() {
             self.holders.shrink_to(ENTRIES_KEPT_MAX);
         }

@@ -65,6 +65,7 @@ impl<'a> StateLock<'a> {
 impl PartitionLocks {
     /// `len` empty partitions (a power of two, or none), grouped for `workers` workers.
     pub(crate) fn new(len: u16, hash_seed: u64, workers: usize) -> PartitionLocks {
+        assert!(len == 0 || len.is_power_of_two(), "the map refuses any other number of partitions");
         let group_len = if workers == 1 { usize::from(len).max(1) } else { 1 };
         let mut states = (0..len).map(|number| {
             let mut state = State::new(hash_seed);
@@ -132,6 +133,10 @@ impl PartitionLocks {
                 has_skipped: false,
             });
         }
+        debug_assert!(
+            routes.is_sorted_by_key(|route| route.partition),
+            "unsorted routes could lock a group twice"
+        );
         let mut wanted: SmallVec<[usize; 2]> =
             routes.iter().map(|route| self.place(route.partition).0).collect();
         wanted.dedup();

@@ -64,6 +64,10 @@ impl State {
             && primary.peers().iter().all(is_sound)
             && primary.peers().iter().any(|peer| peer.node == node);
         is_granted.then(|| {
+            debug_assert!(
+                primary.peers().iter().all(|peer| peer.required),
+                "commits wait for every replica that may read"
+            );
             (self.readers.until, self.readers.is_inherited) = (self.readers.until.max(now + HONOURED), false);
             Grant { ask, last, committed: primary.committed(), horizon }
         })

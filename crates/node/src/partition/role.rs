@@ -19,11 +19,17 @@ impl State {
         (keep, is_alone): (bool, bool),
         (now, wall): (Mono, Wall),
     ) -> RoleChange {
+        debug_assert!(assignment.epoch >= self.epoch, "assignments are applied in order");
+        debug_assert!(
+            assignment.reign >= self.primary_epoch,
+            "a deposed primary never returns in its old epoch"
+        );
         let mut change = RoleChange::default();
         let role = assignment.role_of(me);
         let new_primary_epoch = assignment.reign != self.primary_epoch;
         let had_data = self.is_whole().is_some();
         let begins = assignment.born != self.born;
+        // The partition has restarted empty elsewhere: older data would bring back keys that clients saw gone.
         let void = begins && (self.primary_epoch != Epoch(0) || self.unowned.is_some());
         self.epoch = assignment.epoch;
         self.primary_epoch = assignment.reign;
@@ -40,6 +46,7 @@ impl State {
             change.garbage = self.drop_unowned();
             return change;
         }
+        // The journal must not restore data that has just been dropped.
         if let Some(Kept { journal, partition, .. }) = &self.kept {
             match self.role {
                 Role::None if had_data && self.unowned.is_none() => journal.dropped(*partition),
@@ -65,6 +72,7 @@ impl State {
             }
             self.settle(&mut change.released);
         }
+        // A hand-over is proposed for one epoch, so any new epoch has decided it.
         self.set_handing_over(false);
         change
     }
@@ -96,6 +104,7 @@ impl State {
             Role::Follower { follower, .. } => follower.into_parts(),
             Role::Stopped(stopped) => (stopped.log, FollowerStage::Syncing),
         };
+        // The next primary may or may not have these writes, so their clients are told neither.
         change.unconfirmed.extend(self.waiters.drain(..).map(|waiter| (waiter.reply_to, waiter.wrote)));
         *self.running_invalidations = Default::default();
         self.wake_all_blocked(&mut change.woken);
@@ -122,6 +131,7 @@ impl State {
                     && kept.journal.confirms()
                     && !planted("acknowledge-before-the-disk")
                 {
+                    // Inherited records may not be on this disk yet, so they wait for it like new ones.
                     primary.require_disk();
                     kept.awaits();
                     self.awaited.push_back((kept.journal.position(), primary.last().counter));

@@ -142,6 +142,12 @@ impl Coordinator {
                 self.undo(partition, &pending, now);
             }
         }
+        debug_assert!(
+            changes.iter().all(|it| map
+                .assignment(it.partition)
+                .is_some_and(|held| held.epoch == it.expected && held.primary == Some(self.shared.me()))),
+            "a node proposes changes only as the primary of the current epoch"
+        );
         self.outstanding = !changes.is_empty();
         changes
     }

@@ -86,6 +86,10 @@ impl Shared {
 
     /// The caller holds the lock of `review`.
     fn extend_readers(&self, now: Mono) {
+        debug_assert!(
+            self.read_leases.review.is_locked(),
+            "the lead and the end of the leases change together"
+        );
         if !self.has_readers(now) {
             let lead_ms = (self.clock.wall().0 + STEP_MAX_MS).wrapping_sub(now.as_millis());
             self.read_leases.lead_ms.store(lead_ms, Ordering::Release);

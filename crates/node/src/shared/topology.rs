@@ -70,6 +70,7 @@ impl Shared {
             self.take_roles(&before, &map, is_sole, &mut mail);
             self.drop_unwanted(&map);
         });
+        // Only now, so that a request that is routed by this map finds the roles that it names.
         *self.topology.routing.write() = Arc::new(Routing::new(Arc::clone(&map), self.me()));
         // Before workers see the new version: it may leave a partition short of replicas.
         self.reload_limits();
@@ -104,6 +105,11 @@ impl Shared {
     fn take_roles(&self, before: &ClusterMap, map: &ClusterMap, is_alone: bool, mail: &mut Deliveries) {
         let (cells, now, replicas_min) =
             (self.cells(), self.clock.mono(), self.platform.limits().replicas_min);
+        debug_assert_eq!(
+            usize::from(cells.len()),
+            map.assignments.len(),
+            "every partition has an assignment"
+        );
         let mut keeps = self.topology.keeps.lock();
         keeps.resize(map.assignments.len(), true);
         for (cell, assignment) in cells.iter().zip(&map.assignments) {

@@ -1,4 +1,4 @@
-//! Shared transaction state: whether the cluster supports them, and which partitions have some.
+//! Shared transaction state: whether writes need a prepare, and which partitions have some.
 
 use crate::shared::Shared;
 use crossbeam_utils::CachePadded;

@@ -65,6 +65,7 @@ impl Rounds {
 
     /// Adds a partition, in which the transaction must then lock something; returns its participant's index.
     pub(crate) fn include(&mut self, routing: &Routing, partition: PartitionId) -> usize {
+        // Its locks are at the primary that was asked first, whatever a newer map says.
         if let Some(at) = self.participants.iter().position(|it| it.place_of(partition).is_ok()) {
             return at;
         }
@@ -78,6 +79,10 @@ impl Rounds {
         let participant = &mut self.participants[at];
         let (Ok(place) | Err(place)) = participant.place_of(partition);
         participant.routes.insert(place, routing.route(partition));
+        debug_assert!(
+            self.partitions().filter(|other| *other == partition).count() == 1,
+            "a partition has one participant"
+        );
         at
     }
 
@@ -126,6 +131,7 @@ impl Rounds {
 
     /// The step of one participant.
     pub(crate) fn step(&mut self, participant: usize, header: Header) -> Argv {
+        // Prepare records name all partitions, so that any participant can find the outcome on its own.
         let is_last = matches!(header.kind, Kind::Step(End::Prepare | End::Decide));
         let partitions = if is_last { encode_partitions(self.partitions()) } else { SmallVec::new() };
         let participant = &mut self.participants[participant];
@@ -166,6 +172,10 @@ impl Rounds {
 
     /// The results from this slot on have all been taken.
     pub(crate) fn free_from(&mut self, slot: Slot) {
+        debug_assert!(
+            self.participants.iter().flat_map(|it| it.slots.iter().flatten()).all(|awaited| *awaited < slot),
+            "no slot is freed while its result is awaited"
+        );
         self.results.truncate(slot);
     }
 }

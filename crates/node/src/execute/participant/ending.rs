@@ -27,6 +27,7 @@ impl Executor<'_> {
         if let Some(read) = step.header.read_time {
             states.iter_mut().for_each(|(_, state)| state.note_branch_time(id, read.last_us));
         }
+        // The only participant may skip the prepare, unless a failure could split its writes.
         let is_committed = end == End::Decide && !self.needs_prepare(id, &mut states);
         let mut unchanged_for = Duration::MAX;
         let executed = match end {
@@ -105,6 +106,10 @@ impl Executor<'_> {
     ) -> Executed {
         let (id, mut executed) = (step.header.id, Executed::default());
         for (partition, state) in states {
+            debug_assert!(
+                participants.contains(partition),
+                "recovery must find every partition that prepares"
+            );
             if state.prepare(id, participants, self.now).is_err() {
                 break;
             }
@@ -276,6 +281,10 @@ impl Executor<'_> {
     }
 
     fn unlock(&mut self, id: TransactionId, partition: PartitionId, state: &mut State) {
+        debug_assert!(
+            !state.branches.has(id) || planted("release-before-commit"),
+            "keys stay locked until their branch has ended"
+        );
         state.branches.locks.release(id, |worker| self.unlocked.push((worker, partition)));
         if !state.blocked.is_empty() {
             state.wake_blocked_on_unlocked(self.wall, self.woken);
