@@ -66,7 +66,8 @@ pub fn desired_owners(map: &ClusterMap) -> Owners {
     }
     let copies = usize::from(question.copies);
     let owners = ring::owners_after(&question.homes, &question.members, question.partitions, copies);
-    let (owners, mut answered) = (Arc::new(owners), answered());
+    let owners = Arc::new(owners);
+    let mut answered = answered();
     answered.push_front((question, Arc::clone(&owners)));
     answered.truncate(ANSWERED_MAX);
     owners

@@ -336,7 +336,8 @@ impl Runner {
     fn publish(&self) {
         let members =
             self.gossip.members().map(|(identity, state)| (identity.node, (identity.clone(), state)));
-        let (members, mut seen) = (members.collect(), self.view.0.write());
+        let members = members.collect();
+        let mut seen = self.view.0.write();
         (seen.members, seen.stats) = (members, self.gossip.stats());
         seen.nodes_named = self.seeds.nodes_named();
     }
@@ -348,7 +349,8 @@ impl Runner {
         if snapshot == self.saved || knows_nobody {
             return;
         }
-        let (dir, bytes) = (self.dir.clone(), snapshot.clone());
+        let dir = self.dir.clone();
+        let bytes = snapshot.clone();
         let written = tokio::task::spawn_blocking(move || Disk::save_gossip_snapshot(&dir, &bytes)).await;
         match written.map_err(io::Error::other).and_then(|written| written) {
             Ok(()) => self.saved = snapshot,

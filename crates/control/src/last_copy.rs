@@ -75,7 +75,9 @@ pub(super) fn begin_empty(partitions: usize) -> String {
 
 /// Reports what has become of partitions without an in-sync copy since the map `before`.
 pub(super) fn tell(core: &Core, before: &ClusterMap, map: &ClusterMap) {
-    let (mut lost, mut adopted, mut emptied) = (0, 0, 0);
+    let mut lost = 0;
+    let mut adopted = 0;
+    let mut emptied = 0;
     for (old, new) in before.assignments.iter().zip(&map.assignments) {
         lost += usize::from(new.is_lost && !old.is_lost);
         adopted += usize::from(old.is_lost && !new.is_lost && new.born == old.born);
@@ -108,7 +110,8 @@ pub(super) async fn run(core: Arc<Core>) {
         if !core.is_registered(&map) {
             continue;
         }
-        let (node, policy) = (core.me.node, core.plane.last_copy_policy());
+        let node = core.me.node;
+        let policy = core.plane.last_copy_policy();
         if policy != map.last_copy_policy_of(node)
             && let Err(obstacle) = relay::ask_leader(
                 &core,
@@ -184,7 +187,8 @@ async fn adopt_older_copies(core: &Arc<Core>, map: &ClusterMap, has_waited: bool
     }
     let may_begin_empty =
         has_waited || map.members.values().all(|member| member.is_alive() || member.is_witness());
-    let (desired, mut changes) = (map.desired(), Vec::new());
+    let desired = map.desired();
+    let mut changes = Vec::new();
     for ((partition, assignment), owners) in
         map.iter().zip(desired.iter()).filter(|((_, assignment), _)| assignment.is_lost)
     {

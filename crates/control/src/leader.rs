@@ -38,7 +38,8 @@ const REPEAT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Acts as leader whenever this node leads.
 pub(super) async fn run(core: Arc<Core>) {
-    let (maps, mut placed) = (core.raft.watch(), core.placed.subscribe());
+    let maps = core.raft.watch();
+    let mut placed = core.placed.subscribe();
     loop {
         let is_alone = core.raft.map().is_sole_member(core.me.node);
         let period = if is_alone { ALONE_PERIOD } else { STEP_PERIOD };
@@ -84,7 +85,8 @@ fn step(core: &Arc<Core>) {
                     .warn(format!("{name} acknowledges no writes and cannot be replaced: failing it over"));
             }
             other => {
-                let (acting, term) = (Arc::clone(core), leadership.term);
+                let acting = Arc::clone(core);
+                let term = leadership.term;
                 core.tasks.spawn(async move { perform(&acting, term, other).await });
             }
         }
@@ -96,10 +98,16 @@ fn with_leader_term<R>(core: &Core, leadership: Leadership, act: impl FnOnce(&mu
     let mut held = core.leader_term.lock();
     let is_current = held.as_ref().is_some_and(|leader_term| leader_term.term == leadership.term);
     if !is_current {
-        let (lease, margin) =
-            ((core.settings.lease, core.settings.lease_renew), core.settings.failover_margin);
+        let settings = &core.settings;
         let Leadership { term, since, .. } = leadership;
-        *held = Some(LeaderTerm::new(term, core.me.incarnation, since, lease, margin));
+        *held = Some(LeaderTerm::new(
+            term,
+            core.me.incarnation,
+            since,
+            settings.lease,
+            settings.lease_renew,
+            settings.failover_margin,
+        ));
     }
     act(held.as_mut().expect("set above"))
 }
@@ -238,7 +246,9 @@ pub(super) async fn take_goodbye(core: &Arc<Core>, asker: Asker) -> Answer {
 /// Decides on a member that stops; `None` unless this node leads.
 fn with_stopping<R>(core: &Core, decide: impl FnOnce(&mut Stopping, &Presence<'_>, Mono) -> R) -> Option<R> {
     let leadership = core.raft.leadership()?;
-    let (now, map, voters) = (core.clock.mono(), core.raft.map(), core.raft.status().voters);
+    let now = core.clock.mono();
+    let map = core.raft.map();
+    let voters = core.raft.status().voters;
     Some(with_leader_term(core, leadership, |leader_term| {
         let silent = leader_term.overdue(&map, now);
         let led_for = now.since(leadership.since);
@@ -250,7 +260,8 @@ fn with_stopping<R>(core: &Core, decide: impl FnOnce(&mut Stopping, &Presence<'_
 /// Answers a request for a lease.
 pub(super) fn grant(core: &Core, asker: Asker) -> Answer {
     let Some(leadership) = core.raft.leadership() else { return relay::not_leader(core) };
-    let (now, map) = (core.clock.mono(), core.raft.map());
+    let now = core.clock.mono();
+    let map = core.raft.map();
     let (granted, pardoned) = with_leader_term(core, leadership, |leader_term| {
         let member = map.member(asker.node).filter(|member| member.incarnation == asker.incarnation);
         let pardoned = member.is_some_and(|member| leader_term.pardon(member));

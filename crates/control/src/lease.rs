@@ -37,7 +37,8 @@ pub(super) async fn run(core: Arc<Core>) {
 }
 
 async fn follow_map(core: &Arc<Core>, held: &Mutex<Held>) {
-    let (mut maps, mut placed) = (core.raft.watch(), core.placed.subscribe());
+    let mut maps = core.raft.watch();
+    let mut placed = core.placed.subscribe();
     let mut follower = map_changes::Follower::default();
     let mut is_admitted = false;
     loop {

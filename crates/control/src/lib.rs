@@ -176,7 +176,7 @@ impl Control {
             exit,
         } = start;
         let clock = plane.clock();
-        let me = member(config, (disk.node_id, disk.incarnation), addresses, recovered);
+        let me = member(config, disk.node_id, disk.incarnation, addresses, recovered);
         let events = Arc::new(EventBus::new(Arc::clone(&plane), clock.clone()));
         let snapshot = disk.gossip_snapshot();
         let knows_others = snapshot.is_some();
@@ -443,7 +443,8 @@ fn spawn_tasks(core: &Arc<Core>, knows_others: bool, link_requests: UnboundedRec
 /// This node as it registers.
 fn member(
     config: &Config,
-    (node, incarnation): (NodeId, u64),
+    node: NodeId,
+    incarnation: u64,
     addresses: Addresses,
     recovered: Vec<(PartitionId, Epoch)>,
 ) -> Member {
@@ -462,9 +463,14 @@ fn member(
 }
 
 fn links(config: &Config, me: &Member, open_allowed: bool) -> Links {
-    let secret = (config.cluster_secret.expose(), open_allowed);
-    Links::new((me.node, me.incarnation), secret, Encryption::new(config.tls_cluster))
-        .with_second_secret(config.directives.cluster_secret_also().expose())
+    Links::new(
+        me.node,
+        me.incarnation,
+        config.cluster_secret.expose(),
+        open_allowed,
+        Encryption::new(config.tls_cluster),
+    )
+    .with_second_secret(config.directives.cluster_secret_also().expose())
 }
 
 fn gossip_config(config: &Config, me: &Member) -> GossipConfig {
@@ -494,7 +500,8 @@ fn raft_config(config: &Config, node: NodeId, clock: &Clock) -> RaftConfig {
 
 /// Finishes the handshake of a link that was asked for, and puts it to its use.
 async fn welcome(core: Arc<Core>, greeting: Greeting) {
-    let (from, kind) = (greeting.from(), greeting.kind());
+    let from = greeting.from();
+    let kind = greeting.kind();
     let link = match greeting.finish().await {
         Ok(link) => link,
         Err(error) => {
@@ -538,7 +545,8 @@ async fn dial_data_links(core: Arc<Core>, mut requests: UnboundedReceiver<LinkRe
                 continue;
             }
         }
-        let (core_of_dial, dialing) = (Arc::clone(&core), Arc::clone(&dialing));
+        let core_of_dial = Arc::clone(&core);
+        let dialing = Arc::clone(&dialing);
         core.tasks.spawn(async move {
             let core = core_of_dial;
             let target = Target { node, incarnation, http };

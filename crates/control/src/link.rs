@@ -271,7 +271,8 @@ impl Agreement {
         binding: &Binding,
     ) -> Result<(), LinkError> {
         let mac = |role| self.key.over(role, &self.offer, Some((&self.reply, binding)));
-        let (acceptor, dialer) = (mac(b"acceptor"), mac(b"dialer  "));
+        let acceptor = mac(b"acceptor");
+        let dialer = mac(b"dialer  ");
         match side {
             Side::Acceptor => {
                 send(stream, acceptor).await?;
@@ -330,8 +331,10 @@ pub(super) struct Links {
 impl Links {
     /// Links for this process. Without a secret they work only if `open_allowed`.
     pub(super) fn new(
-        (me, incarnation): (NodeId, u64),
-        (secret, open_allowed): (&str, bool),
+        me: NodeId,
+        incarnation: u64,
+        secret: &str,
+        open_allowed: bool,
         encryption: Encryption,
     ) -> Links {
         Links {

@@ -15,7 +15,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Asks one member after another, each until it has answered. After a restart of all nodes none may know.
 pub(super) async fn run(core: Arc<Core>) {
-    let (mut wanted, mut answered) = (None, BTreeSet::new());
+    let mut wanted = None;
+    let mut answered = BTreeSet::new();
     for round in 0usize.. {
         sleep(PERIOD).await;
         let unknown = core.plane.unknown_password();

@@ -15,7 +15,8 @@ use super::error::{MembershipError, refused};
 
 /// Makes this node the only voter if `is_forced`; returns the consequences, or why it is not possible.
 pub(super) async fn recover(core: &Arc<Core>, is_forced: bool) -> Result<String, MembershipError> {
-    let (map, raft) = (core.raft.map(), core.raft.status());
+    let map = core.raft.map();
+    let raft = core.raft.status();
     let Some(own) = map.member(core.me.node) else {
         return refused("this node is not a member of a cluster that it could recover");
     };
@@ -64,7 +65,8 @@ async fn holdings(core: &Core, map: &ClusterMap) -> String {
     let counts: BTreeMap<PartitionId, u64> = counts.into_iter().collect();
     let older: BTreeSet<(PartitionId, Epoch)> = older.into_iter().map(|(id, born, _)| (id, born)).collect();
     let is_same = map.member(core.me.node).is_some_and(|own| own.incarnation == core.me.incarnation);
-    let (mut in_sync, mut behind) = (Vec::new(), Vec::new());
+    let mut in_sync = Vec::new();
+    let mut behind = Vec::new();
     for (partition, assignment) in map.iter() {
         let copy = (partition, assignment.born);
         let keys = counts.get(&partition).copied().unwrap_or(0);
@@ -74,7 +76,8 @@ async fn holdings(core: &Core, map: &ClusterMap) -> String {
             behind.push(keys);
         }
     }
-    let (kept_keys, older_keys) = (in_sync.iter().sum::<u64>(), behind.iter().sum::<u64>());
+    let kept_keys = in_sync.iter().sum::<u64>();
+    let older_keys = behind.iter().sum::<u64>();
     let mut said = format!("{} of {} partitions, with {kept_keys} keys", in_sync.len(), map.partitions);
     if !behind.is_empty() {
         said.push_str(&format!(

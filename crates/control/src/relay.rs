@@ -136,7 +136,8 @@ pub(super) async fn ask_leader(
 ) -> Result<Answer, LeaderError> {
     let deadline = core.clock.mono() + patience;
     let mut named: Option<Whereabouts> = None;
-    let (mut obstacle, mut redirects) = (LeaderError::Unknown, 0);
+    let mut obstacle = LeaderError::Unknown;
+    let mut redirects = 0;
     let mut round = 0;
     loop {
         let left = deadline.since(core.clock.mono());

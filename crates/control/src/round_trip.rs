@@ -29,7 +29,9 @@ pub(super) async fn watch(core: Arc<Core>, config: Config) {
     let mut warnings = RateLimit::default();
     loop {
         sleep(PERIOD).await;
-        let (peers, sent, mut probes) = (peers(&core), core.clock.mono(), JoinSet::new());
+        let peers = peers(&core);
+        let sent = core.clock.mono();
+        let mut probes = JoinSet::new();
         samples.retain(|node, _| peers.iter().any(|(peer, _)| peer == node));
         for (node, http) in peers {
             let answer = core.peers.ask(core.target_of(node, http), &Request::Probe, PROBE_TIMEOUT);
@@ -51,7 +53,8 @@ pub(super) async fn watch(core: Arc<Core>, config: Config) {
         *core.round_trip.lock() = time;
         core.off_thread(move |plane| plane.set_round_trip(time)).await;
         if let Some(advice) = advice(&config, time).filter(|_| warnings.allows(core.clock.mono())) {
-            let (name, ms) = (core.name_of(&core.raft.map(), node), time.as_millis());
+            let name = core.name_of(&core.raft.map(), node);
+            let ms = time.as_millis();
             core.events.warn(format!(
                 "the round trip to {name} takes {ms} ms, too long for the timings: on all nodes set {advice}"
             ));

@@ -22,8 +22,10 @@ pub type DifferingSettings = BTreeMap<String, BTreeMap<String, String>>;
 
 /// Runs for as long as the node does.
 pub(super) async fn run(core: Arc<Core>, directives: Arc<Directives>) {
-    let (mut config, mut generation) = (MemberConfig::default(), None);
-    let (mut users_version, mut was_ignored) = (0, false);
+    let mut config = MemberConfig::default();
+    let mut generation = None;
+    let mut users_version = 0;
+    let mut was_ignored = false;
     let mut maps = core.in_force.subscribe();
     loop {
         // A new map ends the wait, so that a new member's ports are known before it has partitions.
@@ -47,7 +49,8 @@ pub(super) async fn run(core: Arc<Core>, directives: Arc<Directives>) {
                 );
             }
         }
-        let (node, pending) = (core.me.node, core.plane.pending_settings(&map));
+        let node = core.me.node;
+        let pending = core.plane.pending_settings(&map);
         let command = if !pending.is_empty() {
             MapCommand::SetConfig(pending)
         } else if map.config_of(node) != Some(&config) {
@@ -78,7 +81,8 @@ pub(super) async fn await_map(core: &Core, version: MapVersion) -> bool {
 
 /// Waits until every live member has the map `version`. One that does not answer loses its lease first.
 pub(super) async fn await_members(core: &Core, version: MapVersion) {
-    let (map, mut asked) = (core.raft.map(), JoinSet::new());
+    let map = core.raft.map();
+    let mut asked = JoinSet::new();
     for member in map.members.values().filter(|member| member.is_alive() && member.node != core.me.node) {
         asked.spawn(core.peers.ask(
             core.target_of(member.node, member.http),

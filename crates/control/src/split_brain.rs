@@ -62,7 +62,8 @@ pub(super) async fn is_claimed_at_start(core: &Core) -> bool {
     let deadline = core.clock.mono() + CLAIM_PATIENCE;
     while core.clock.mono() < deadline {
         if let Some(cluster) = core.gossip.claimed_by() {
-            let (name, cluster) = (&core.me.name, hex::number(cluster));
+            let name = &core.me.name;
+            let cluster = hex::number(cluster);
             core.events
                 .warn(format!("{name} is a member of cluster {cluster} and has lost its dir: joining it"));
             return true;

@@ -98,10 +98,12 @@ impl Board {
 pub(super) async fn run(core: Arc<Core>) {
     let mut ticks = interval(PERIOD);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut before, mut at) = (core.off_thread(|plane| plane.sample()).await, core.clock.mono());
+    let mut before = core.off_thread(|plane| plane.sample()).await;
+    let mut at = core.clock.mono();
     loop {
         ticks.tick().await;
-        let (now, sample) = (core.clock.mono(), core.off_thread(|plane| plane.sample()).await);
+        let now = core.clock.mono();
+        let sample = core.off_thread(|plane| plane.sample()).await;
         let elapsed = now.since(at);
         if elapsed >= PERIOD / 2 {
             core.board.0.lock().own = difference(&before, &sample, elapsed);

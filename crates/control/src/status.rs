@@ -97,8 +97,10 @@ pub struct RingEntry {
 
 pub(super) fn status(core: &Core) -> Status {
     let map = core.raft.map();
-    let (has_voters, raft) = (has_settled_members(core, &map), core.raft.status());
-    let (misplaced, under_replicated) = (known_misplaced(&map), under_replicated(&map));
+    let has_voters = has_settled_members(core, &map);
+    let raft = core.raft.status();
+    let misplaced = known_misplaced(&map);
+    let under_replicated = under_replicated(&map);
     let members = map.members.values().map(|member| {
         let counts = map.counts_of(member.node);
         MemberStatus {
@@ -197,7 +199,8 @@ fn has_predecessor(core: &Core, map: &ClusterMap) -> bool {
 
 /// Partitions that only this node has, although another could take them.
 pub(super) fn last_copies(core: &Core) -> usize {
-    let (map, me) = (core.raft.map(), core.me.node);
+    let map = core.raft.map();
+    let me = core.me.node;
     let takes = |node: &NodeId| *node != me && map.may_hold(*node) && !map.draining.contains(node);
     let can_take = map.members.keys().any(takes);
     if map.replication_factor < 2 || !can_take || !core.is_registered(&map) {

@@ -28,7 +28,8 @@ const LAST_NEWS_TIME: Duration = Duration::from_millis(100);
 
 /// Waits, while there is progress, until other nodes have what only this process holds.
 pub(super) async fn hand_on_last_copies(core: &Arc<Core>) {
-    let (mut is_told, mut fewest) = (false, usize::MAX);
+    let mut is_told = false;
+    let mut fewest = usize::MAX;
     let mut deadline = core.clock.mono() + LAST_COPIES_TIMEOUT;
     if timeout(LAST_COPIES_TIMEOUT, recall_drained(core)).await.is_err() {
         tracing::warn!("timed out asking drained nodes to take over partitions");
@@ -100,7 +101,8 @@ async fn may_stop(core: &Arc<Core>) -> bool {
 
 /// Whether a majority of the voters is still running.
 async fn can_elect(core: &Core) -> bool {
-    let (map, voters) = (core.raft.map(), core.raft.status().voters);
+    let map = core.raft.map();
+    let voters = core.raft.status().voters;
     let mut probes = JoinSet::new();
     for member in voters.iter().filter(|node| **node != core.me.node).filter_map(|node| map.member(*node)) {
         let target = core.target_of(member.node, member.http);
@@ -142,7 +144,8 @@ async fn report_last_copies(core: &Core) {
         true => "cannot be served until this node is back",
         false => "are lost on exit",
     };
-    let (partitions, keys) = (last.len(), last.iter().sum::<u64>());
+    let partitions = last.len();
+    let keys = last.iter().sum::<u64>();
     core.events.error(format!("{partitions} partitions {what}: no other node has their {keys} keys yet"));
 }
 

@@ -35,7 +35,8 @@ pub(super) async fn watch(core: Arc<Core>) {
     let mut namesake_looks = 0;
     loop {
         sleep(LOOK_PERIOD).await;
-        let (map, now) = (core.raft.map(), core.clock.mono());
+        let map = core.raft.map();
+        let now = core.clock.mono();
         // A node's predecessor counts as alive until it is failed over.
         let name = &core.me.name;
         let namesakes = map.members.values().filter(|other| other.is_alive() && other.name == *name).count();

@@ -34,7 +34,7 @@ impl std::error::Error for CodecError {}
 const OFTEN_BYTES: usize = 1 + 8 + 8 + 8 + 4;
 
 /// Assembles those fields so that they can be appended with one copy.
-fn often(tag: u8, primary_epoch: Epoch, (stream, counter): (u64, u64), last: u32) -> [u8; OFTEN_BYTES] {
+fn often(tag: u8, primary_epoch: Epoch, stream: u64, counter: u64, last: u32) -> [u8; OFTEN_BYTES] {
     let mut fields = [0; OFTEN_BYTES];
     fields[0] = tag;
     fields[1..9].copy_from_slice(&primary_epoch.0.to_le_bytes());
@@ -51,11 +51,11 @@ pub fn encode(out: &mut Vec<u8>, message: &Message<'_>) {
             let records = records.as_bytes();
             let len = u32::try_from(records.len()).expect("a message holds far less than 4 GiB");
             out.reserve(OFTEN_BYTES + records.len());
-            out.extend_from_slice(&often(RECORDS, *primary_epoch, (*stream, *committed), len));
+            out.extend_from_slice(&often(RECORDS, *primary_epoch, *stream, *committed, len));
             out.extend_from_slice(records);
         }
         Message::Ack { primary_epoch, stream, counter, chunks } => {
-            out.extend_from_slice(&often(ACK, *primary_epoch, (*stream, *counter), *chunks));
+            out.extend_from_slice(&often(ACK, *primary_epoch, *stream, *counter, *chunks));
         }
         Message::RecordPart { primary_epoch, stream, left, bytes } => {
             head(out, RECORD_PART, *primary_epoch);
@@ -154,8 +154,10 @@ pub fn decode(bytes: &[u8]) -> Result<Message<'_>, CodecError> {
             }
         }
         POSITION => {
-            let (last, bits) = (reader.seq()?, reader.u8()?);
-            let (usable, stopping) = (bits & 1 != 0, bits & 2 != 0);
+            let last = reader.seq()?;
+            let bits = reader.u8()?;
+            let usable = bits & 1 != 0;
+            let stopping = bits & 2 != 0;
             Message::Position { primary_epoch, stream, last, usable, order: reader.u64()?, stopping }
         }
         DIFFERING => {

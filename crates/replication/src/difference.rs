@@ -93,7 +93,8 @@ impl Difference {
         if self.reached == END {
             return Next::End;
         }
-        let (mut spans, from) = (Vec::new(), self.reached);
+        let mut spans = Vec::new();
+        let from = self.reached;
         for (span, bytes) in source.digests(from, salt) {
             spans.push(span);
             self.asked.push((span.to, bytes));
@@ -114,7 +115,8 @@ impl Difference {
         if reached <= self.reached || reached > end || at > reached {
             return None;
         }
-        let (mut from, mut spared) = (self.reached, 0);
+        let mut from = self.reached;
+        let mut spared = 0;
         for (to, bytes) in self.asked.drain(..) {
             let touched = spans.iter().any(|span| span.from < to && from < span.to);
             spared += if to <= reached && !touched { bytes } else { 0 };

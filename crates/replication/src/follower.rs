@@ -137,7 +137,9 @@ impl Follower {
     }
 
     fn position(&self, copy: &dyn Applier) -> Message<'static> {
-        let (last, usable, order) = (self.log.last(), self.stage == Stage::Usable, copy.order());
+        let last = self.log.last();
+        let usable = self.stage == Stage::Usable;
+        let order = copy.order();
         Message::Position {
             primary_epoch: self.primary_epoch,
             stream: self.stream,

@@ -54,7 +54,8 @@ impl Gossip {
         let patience = Duration::from_millis(self.timing.suspect_ms) * (LOCAL_HEALTH_MAX + 1);
         let members = self.engine.iter_membership_state();
         for member in members.filter(|member| member.state() == foca::State::Suspect) {
-            let (member_id, incarnation) = (member.id().clone(), member.incarnation());
+            let member_id = member.id().clone();
+            let incarnation = member.incarnation();
             let end = foca::Timer::ChangeSuspectToDown { member_id, incarnation, token };
             if !self.timers.has(&end) {
                 self.timers.add(now + patience, Due::Engine(end));

@@ -126,6 +126,7 @@ struct Node {
 /// One random history in steps of 10 ms: leader 0 is cut off from the quorum at a random moment and keeps
 /// granting in good faith, leader 1 takes over, fails A over to B, and A may register again later. Returns
 /// whether B came to serve, or the moment at which both served.
+// long function: the phases of one simulated tick, which all change the same state
 fn history(seed: u64, waits: bool) -> Result<bool, u64> {
     let mut random = Random::seeded(seed);
     let deposed = 500 + random.below(1_500);

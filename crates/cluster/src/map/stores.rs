@@ -297,7 +297,8 @@ impl ClusterMap {
             return Err(StoreError::Unavailable);
         }
         let members = self.members.values().filter(|it| it.is_alive() && !it.is_witness());
-        let (members, since) = (members.map(|it| it.node).collect(), self.store_table.edit().version());
+        let members = members.map(|it| it.node).collect();
+        let since = self.store_table.edit().version();
         self.store_table.closed =
             Some(ClosedDatabase { db, since, next, members, partitions, ticket, search });
         Ok(())

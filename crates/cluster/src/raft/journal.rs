@@ -119,7 +119,8 @@ impl Mirror {
             mirror.apply(record);
             mirror.compacted += bytes.len();
             if mirror.required > FeatureLevel::LATEST {
-                let (required, latest) = (mirror.required, FeatureLevel::LATEST);
+                let required = mirror.required;
+                let latest = FeatureLevel::LATEST;
                 let reason = format!(
                     "feature level {required} is required, and this release supports up to {latest}: start a newer release"
                 );
@@ -397,7 +398,8 @@ impl RaftLogReader<TypeConfig> for Arc<Journal> {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
-        let (mirror, mut bytes) = (self.lock(), 0);
+        let mirror = self.lock();
+        let mut bytes = 0;
         let mut entries: Vec<Entry<TypeConfig>> = Vec::new();
         // A replication task about to be stopped may still ask for purged entries. openraft would send later
         // ones instead and leave a gap in the follower's log. An empty answer becomes a heartbeat.

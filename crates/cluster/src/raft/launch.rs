@@ -41,8 +41,11 @@ pub(super) fn launcher<T: RaftTransport>(
 ) -> Result<Launch, StartError> {
     let library = Arc::new(library_config(&config)?);
     Ok(Arc::new(move || {
-        let (config, library, disk) = (Arc::clone(&config), Arc::clone(&library), Arc::clone(&disk));
-        let (publish, leadership) = (publish.clone(), leadership.clone());
+        let config = Arc::clone(&config);
+        let library = Arc::clone(&library);
+        let disk = Arc::clone(&disk);
+        let publish = publish.clone();
+        let leadership = leadership.clone();
         let candidacy = Arc::<Candidacy>::default();
         let network = Network(Arc::clone(&transport), Arc::clone(&candidacy));
         let to_voters = Network(Arc::clone(&transport), Arc::clone(&candidacy));

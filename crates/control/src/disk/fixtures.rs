@@ -15,8 +15,8 @@ const PASSWORD_DIGEST: &str = "f16d05ec6b29248d2c61adb1e9263f78e4f7bace1b955014a
 /// The map in a copy of the fixture: opening a log may write to it.
 fn map_of(fixture: &str) -> ClusterMap {
     let dir = tempfile::tempdir().expect("a directory");
-    let (fixtures, copy) =
-        (Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures"), dir.path().join(RAFT_LOG));
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
+    let copy = dir.path().join(RAFT_LOG);
     std::fs::copy(fixtures.join("raft-log").join(fixture), &copy).expect("the fixture exists");
     cluster::raft::last_map(&RaftLog::new(copy)).expect("it opens")
 }

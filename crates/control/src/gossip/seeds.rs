@@ -120,7 +120,8 @@ impl SeedResolver {
             }
             if !seed.resolving && now >= seed.resolve_at {
                 seed.resolving = true;
-                let (found, at) = (self.found.clone(), seed.at.clone());
+                let found = self.found.clone();
+                let at = seed.at.clone();
                 tokio::spawn(async move {
                     let addresses = lookup_host((at.host.as_str(), at.port)).await;
                     let addresses = addresses.map(|found| found.take(ADDRESSES_MAX).collect());

@@ -22,7 +22,8 @@ pub(crate) async fn admissible(core: &Core, member: Member) -> Option<Member> {
     let Some(leadership) = core.raft.leadership() else {
         return (!core.raft.is_leader()).then_some(member);
     };
-    let (now, map) = (core.clock.mono(), core.raft.map());
+    let now = core.clock.mono();
+    let map = core.raft.map();
     match with_leader_term(core, leadership, |leader_term| leader_term.admission(&map, &member, now)) {
         Admission::Granted(recovered) => return Some(Member { recovered, ..member }),
         Admission::Deferred { needs_positions, absent } => {
@@ -60,9 +61,11 @@ async fn ask_for_positions(core: &Core, term: u64, member: &Member) {
 
 /// Notes which of the `absent` members are loading their data.
 async fn look_for_loaders(core: &Core, term: u64, absent: BTreeSet<NodeId>) {
-    let (map, mut asked) = (core.raft.map(), JoinSet::new());
+    let map = core.raft.map();
+    let mut asked = JoinSet::new();
     for member in absent.iter().filter(|node| **node != core.me.node).filter_map(|node| map.member(*node)) {
-        let (node, target) = (member.node, core.target_of(member.node, member.http));
+        let node = member.node;
+        let target = core.target_of(member.node, member.http);
         let probe = core.peers.ask(target, &Request::Probe, PROBE_TIMEOUT + core.round_trip());
         asked.spawn(async move { (node, probe.await) });
     }

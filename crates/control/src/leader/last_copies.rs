@@ -65,19 +65,22 @@ pub(super) async fn compare_last_copies(core: &Core, term: u64, member: &Member)
 
 /// The older copies of all members but one, registered or not, and whether all of them have answered.
 async fn survey_others(core: &Core, term: u64, map: &ClusterMap, except: NodeId) -> (Survey, bool) {
-    let (mut asked, mut answers) = (JoinSet::new(), Vec::new());
+    let mut asked = JoinSet::new();
+    let mut answers = Vec::new();
     for member in map.members.values().filter(|member| member.node != except && !member.is_witness()) {
         let node = member.node;
         if node == core.me.node {
             answers.push((node, Ok(last_copy::older_copies(core, MapVersion(0)).await)));
             continue;
         }
-        let (target, timeout) = (core.target_of(node, member.http), POSITIONS_TIMEOUT + core.round_trip());
+        let target = core.target_of(node, member.http);
+        let timeout = POSITIONS_TIMEOUT + core.round_trip();
         let answer = core.peers.ask(target, &Request::OlderCopies(MapVersion(0)), timeout);
         asked.spawn(async move { (node, answer.await) });
     }
     answers.extend(asked.join_all().await);
-    let (mut survey, mut is_complete) = (Survey::default(), true);
+    let mut survey = Survey::default();
+    let mut is_complete = true;
     for (node, answer) in answers {
         if let Ok(Answer::OlderCopies { incarnation, copies }) = &answer {
             survey.add(map, node, *incarnation, copies);

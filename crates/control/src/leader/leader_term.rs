@@ -117,7 +117,8 @@ impl LeaderTerm {
         term: u64,
         incarnation: u64,
         since: Mono,
-        (lease, renew): (Duration, Duration),
+        lease: Duration,
+        renew: Duration,
         margin: Duration,
     ) -> LeaderTerm {
         LeaderTerm {

@@ -159,7 +159,8 @@ impl Returning {
             waits: false,
             granted_at: None,
         });
-        let (mut offered, mut absent) = (asker.copies.clone(), BTreeSet::new());
+        let mut offered = asker.copies.clone();
+        let mut absent = BTreeSet::new();
         let mut waits = !asker.last_copies.is_empty() && now.since(asker.since) < asker.patience();
         for (partition, assignment) in map.iter() {
             let copy = (partition, assignment.born);

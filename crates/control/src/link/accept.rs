@@ -63,7 +63,8 @@ impl Links {
             headers.insert(name, value.parse().expect("digits are plain text"));
         }
         let upgrade = hyper::upgrade::on(request);
-        let (agreement, encryption) = (Agreement { key, offer, reply }, Arc::clone(&self.encryption));
+        let agreement = Agreement { key, offer, reply };
+        let encryption = Arc::clone(&self.encryption);
         Greeted::Welcome(response, Box::new(Greeting { agreement, encryption, upgrade, _permit: permit }))
     }
 

@@ -21,7 +21,8 @@ impl Links {
     pub(in super::super) async fn dial(&self, target: Target, kind: Kind) -> Result<Link, LinkError> {
         let _permit = self.dialing.acquire().await.map_err(|_| LinkError::Timeout)?;
         let mut is_encrypted = self.encryption.is_required;
-        let (mut key, mut second) = (self.key.as_ref().ok_or(LinkError::NoSecret)?, self.second_key.as_ref());
+        let mut key = self.key.as_ref().ok_or(LinkError::NoSecret)?;
+        let mut second = self.second_key.as_ref();
         let shaken = async {
             loop {
                 match self.shake(target, kind, key.clone(), is_encrypted).await {

@@ -122,8 +122,8 @@ impl Encryption {
             .with_no_client_auth()
             .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(new_key(&provider))));
         server.send_tls13_tickets = 0;
-        let (connector, acceptor) =
-            (TlsConnector::from(Arc::new(client)), TlsAcceptor::from(Arc::new(server)));
+        let connector = TlsConnector::from(Arc::new(client));
+        let acceptor = TlsAcceptor::from(Arc::new(server));
         Encryption { is_required, connector, acceptor }
     }
 

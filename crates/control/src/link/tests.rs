@@ -95,18 +95,25 @@ async fn serve_by(
     (address, results)
 }
 
-fn links(node: NodeId, incarnation: u64, secret: (&str, bool), cluster: u64, is_encrypted: bool) -> Links {
-    let links = Links::new((node, incarnation), secret, Encryption::new(is_encrypted));
+fn links(
+    node: NodeId,
+    incarnation: u64,
+    secret: &str,
+    open_allowed: bool,
+    cluster: u64,
+    is_encrypted: bool,
+) -> Links {
+    let links = Links::new(node, incarnation, secret, open_allowed, Encryption::new(is_encrypted));
     links.set_cluster(cluster);
     links
 }
 
 fn dialer(incarnation: u64, secret: &str, cluster: u64) -> Links {
-    links(DIALER, incarnation, (secret, false), cluster, false)
+    links(DIALER, incarnation, secret, false, cluster, false)
 }
 
 fn acceptor(secret: &str, open_allowed: bool) -> Links {
-    links(ACCEPTOR, 20, (secret, open_allowed), 7, false)
+    links(ACCEPTOR, 20, secret, open_allowed, 7, false)
 }
 
 fn target(http: SocketAddr) -> Target {
@@ -160,7 +167,7 @@ async fn strangers_are_refused_with_a_reason() {
 #[tokio::test]
 async fn without_a_secret_links_are_open_only_where_that_is_allowed() {
     let (http, _results) = serve(acceptor("", false)).await;
-    let open = || links(DIALER, 10, ("", true), 7, false);
+    let open = || links(DIALER, 10, "", true, 7, false);
     let refused = open().dial(target(http), DATA).await.expect_err("closed").to_string();
     assert!(refused.contains("403") && refused.contains("cluster-secret"), "{refused}");
     assert!(matches!(dialer(10, "", 7).dial(target(http), DATA).await, Err(LinkError::NoSecret)));

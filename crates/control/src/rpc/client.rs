@@ -93,7 +93,8 @@ impl Peers {
         patience: Duration,
     ) -> impl Future<Output = io::Result<Answer>> + Send + 'static + use<> {
         let id = self.0.next_id.fetch_add(1, Ordering::Relaxed);
-        let (frame, version_min) = (request.encode(id), request.version_min());
+        let frame = request.encode(id);
+        let version_min = request.version_min();
         let outbox = self.outbox(target);
         async move {
             let (answer, answered) = oneshot::channel();

@@ -63,7 +63,7 @@ async fn answer(asker: Asker, request: Request, close: tokio::sync::mpsc::Unboun
 
 fn links(node: NodeId, incarnation: u64) -> Arc<Links> {
     let encryption = Encryption::new(true);
-    Arc::new(Links::new((node, incarnation), ("hush", false), encryption))
+    Arc::new(Links::new(node, incarnation, "hush", false, encryption))
 }
 
 fn node_one() -> Peers {
@@ -133,7 +133,7 @@ async fn a_peer_that_is_not_there_fails_at_once_and_is_found_when_it_comes() {
 async fn a_request_that_is_newer_than_its_link_is_not_sent() {
     let (target, listener) = listening().await;
     tokio::spawn(node_two(listener));
-    let older = Links::new((NodeId(1), 10), ("hush", false), Encryption::new(true)).up_to(Version::OLDEST);
+    let older = Links::new(NodeId(1), 10, "hush", false, Encryption::new(true)).up_to(Version::OLDEST);
     let peers = Peers::new(Arc::new(older), Clock::system());
     let error = peers.ask(target, &Request::KeyCounts, PATIENCE).await.expect_err("too new");
     assert_eq!(error.kind(), io::ErrorKind::Unsupported);

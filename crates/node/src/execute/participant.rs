@@ -48,6 +48,19 @@ struct Wanted<'a> {
     key: Option<&'a [u8]>,
 }
 
+/// A command some of whose keys were fetched from other nodes.
+#[derive(Clone, Copy)]
+struct CallWithCopies<'a> {
+    command: &'a Command,
+    run: &'a Run,
+    args: Args<'a>,
+    version: protocol::Version,
+    /// Those keys, as effects.
+    copies: &'a [u8],
+    /// Their partitions.
+    foreign: &'a [PartitionId],
+}
+
 /// A step and its progress.
 pub(crate) struct Step {
     pub(crate) header: Header,
@@ -142,7 +155,8 @@ impl Executor<'_> {
         self.resume_time(step)?;
         let mut argv = ArgvIter { bytes: body };
         let participants = argv.next().ok_or(UNAVAILABLE)?;
-        let (operations, reply_to) = (argv.bytes, self.reply_to);
+        let operations = argv.bytes;
+        let reply_to = self.reply_to;
         while let Some(rest) = operations.get(step.done_bytes..).filter(|rest| !rest.is_empty()) {
             let mut argv = ArgvIter { bytes: rest };
             let (operation, arguments) = Operation::decode(&mut argv).ok_or(UNAVAILABLE)?;
@@ -213,8 +227,21 @@ impl Executor<'_> {
         if command.run.is_everywhere() {
             return self.run_everywhere(step, operation, command, args);
         }
+        self.run_on_keys(step, operation, command, args, copies)
+    }
+
+    /// Runs a command under the locks of its keys. `copies` has those of its keys that other nodes hold.
+    fn run_on_keys(
+        &mut self,
+        step: &mut Step,
+        operation: Operation,
+        command: &'static Command,
+        args: Args<'_>,
+        copies: Option<&[u8]>,
+    ) -> Result<(), Stop> {
         let run = run_of(operation.action, command).ok_or(UNAVAILABLE)?;
-        let (mut locks, mut foreign) = (SmallVec::<[Wanted<'_>; 4]>::new(), Vec::new());
+        let mut locks = SmallVec::<[Wanted<'_>; 4]>::new();
+        let mut foreign = Vec::new();
         for key in command.key_positions(args).filter_map(|at| args.get(at)) {
             let lock = self.lock_of(key);
             if step.route(lock.0).is_some() {
@@ -241,8 +268,15 @@ impl Executor<'_> {
                 return;
             }
             if let Some(copies) = copies {
-                let call = (command, &run, args, operation.version);
-                is_sound = executor.run_with_copies(call, (copies, &foreign), states, out).is_some();
+                let call = CallWithCopies {
+                    command,
+                    run: &run,
+                    args,
+                    version: operation.version,
+                    copies,
+                    foreign: &foreign,
+                };
+                is_sound = executor.run_with_copies(call, states, out).is_some();
                 return;
             }
             let reply = &mut Reply::new(out, operation.version);
@@ -296,13 +330,18 @@ impl Executor<'_> {
 
     fn run_with_copies(
         &mut self,
-        (command, run, args, version): (&Command, &Run, Args<'_>, protocol::Version),
-        (copies, foreign): (&[u8], &[PartitionId]),
+        call: CallWithCopies<'_>,
         states: &mut [LockedState<'_>],
         out: &mut Vec<u8>,
     ) -> Option<()> {
-        let place = (self.cells.len(), self.shared.hash_seed(), self.wall);
-        let mut scratches = Scratch::filled(foreign.iter().copied(), copies, place)?;
+        let CallWithCopies { command, run, args, version, copies, foreign } = call;
+        let mut scratches = Scratch::filled(
+            foreign.iter().copied(),
+            copies,
+            self.cells.len(),
+            self.shared.hash_seed(),
+            self.wall,
+        )?;
         scratches.iter_mut().for_each(|scratch| scratch.set_default_ttls(&self.routing.map));
         // Own keys that have expired were removed under their locks, so an earlier time does not show them.
         let now = scratches.iter().fold(self.wall, |now, scratch| scratch.time_before_expiry(now));
@@ -354,7 +393,9 @@ impl Executor<'_> {
         let mut gather = Gather::new(Random::system());
         for lock in locks {
             let ran = self.with_locks(step, &[lock], operation.mode, |executor, states, _| {
-                let (db, wall, count) = (executor.db, executor.wall, executor.cells.len());
+                let db = executor.db;
+                let wall = executor.wall;
+                let count = executor.cells.len();
                 for (id, state) in states {
                     local(
                         &mut WriteCtx::new(db, wall, count, &mut [access(*id, state, true)]),
@@ -374,7 +415,8 @@ impl Executor<'_> {
     fn checkpoint(&mut self, step: &mut Step, operation: Operation, backup: &[u8]) -> Result<(), Stop> {
         let locks = step.all_keys();
         self.with_locks(step, &locks, Mode::Shared, |_, _, _| {})?;
-        let (id, partitions) = (step.header.id, locks.iter().map(|it| it.lock.0).collect());
+        let id = step.header.id;
+        let partitions = locks.iter().map(|it| it.lock.0).collect();
         let keys = self.shared.begin_checkpoints((backup, id), partitions, (self.now, self.wall));
         Begun { node: self.shared.me(), id, keys }.encode(&mut Reply::new(&mut step.out, operation.version));
         Ok(())
@@ -427,7 +469,8 @@ impl Executor<'_> {
             self.shared.note_events(self.events);
             return Ok(());
         }
-        let (id, wall) = (step.header.id, self.wall);
+        let id = step.header.id;
+        let wall = self.wall;
         debug_assert!(
             locks.iter().all(|wanted| holds(&states, id, wanted.lock, mode)),
             "an operation runs only under all its locks"
@@ -491,7 +534,7 @@ impl Executor<'_> {
             return Err(late(lock, Lateness::Changed));
         }
         let requester = Requester { age: (age_us, id), holds_locks, is_long: step.header.is_long() };
-        match state.branches.locks.acquire((lock.1, mode), requester, (worker, self.now)) {
+        match state.branches.locks.acquire(lock.1, mode, requester, worker, self.now) {
             Ok(()) => {
                 step.header.holds_locks = true;
                 state.open_branch(id, step.link, self.now, time);

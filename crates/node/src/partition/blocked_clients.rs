@@ -244,17 +244,19 @@ impl State {
     pub(crate) fn is_owed_to_blocked(
         &mut self,
         place: Place,
-        request: (TransactionId, u16),
+        transaction: TransactionId,
+        member: u16,
         intent: &Intent,
         now: Wall,
     ) -> bool {
         let Some(queue) = self.blocked.queues.get_mut(&place) else { return false };
         match queue.writer {
-            Some((id, first)) if id == request.0 => {
-                first < request.1 && queue.would_hold(intent, View { store: &self.store, now })
+            Some((id, first)) if id == transaction => {
+                first < member && queue.would_hold(intent, View { store: &self.store, now })
             }
             _ => {
-                queue.writer = (intent.mode == Mode::Exclusive).then_some(request).or(queue.writer);
+                queue.writer =
+                    (intent.mode == Mode::Exclusive).then_some((transaction, member)).or(queue.writer);
                 false
             }
         }

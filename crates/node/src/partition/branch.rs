@@ -215,7 +215,8 @@ impl State {
     pub(super) fn strip_branches(&mut self, void: DatabaseSet, now: Mono) -> Result<(), PartitionStopped> {
         while let Some(at) = self.branches.open.iter().position(|it| it.writes_to(|db| void.contains(db))) {
             self.hide_branches();
-            let (branch, mut kept) = (&mut self.branches.open[at], RecordBuilder::new());
+            let branch = &mut self.branches.open[at];
+            let mut kept = RecordBuilder::new();
             let Ok(effects) = effect::decode(&branch.effects).collect::<Result<Vec<_>, _>>() else {
                 return Err(self.stop(Violation::CorruptEffects));
             };
@@ -412,7 +413,7 @@ impl State {
             });
             // The record does not name the keys that were only read, so all keys are locked.
             if !planted("recover-without-locks") {
-                self.branches.locks.grant((ALL_KEYS, Mode::Exclusive), (0, id));
+                self.branches.locks.grant(ALL_KEYS, Mode::Exclusive, (0, id));
                 self.branches.locks.prepared(id, true);
             }
         }

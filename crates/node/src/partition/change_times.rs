@@ -30,7 +30,8 @@ impl ChangeTimes {
         if self.unstamped == 0 {
             return;
         }
-        let (now, times) = (now(), self.times.get_or_insert_with(|| Box::new([Mono(0); BUCKETS])));
+        let now = now();
+        let times = self.times.get_or_insert_with(|| Box::new([Mono(0); BUCKETS]));
         while self.unstamped != 0 {
             let time = &mut times[self.unstamped.trailing_zeros() as usize % BUCKETS];
             *time = now.max(*time);

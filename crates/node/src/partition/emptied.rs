@@ -11,8 +11,9 @@ use stdx::{DatabaseSet, Mono, Wall};
 
 impl State {
     /// At a primary: deletes the keys that `stores` makes void. Returns whether it has logged a record.
-    pub(crate) fn empty_databases(&mut self, stores: &Stores, (now, wall): (Mono, Wall)) -> bool {
-        let (done, due) = (self.store.stores_version(), stores.last_emptied_at());
+    pub(crate) fn empty_databases(&mut self, stores: &Stores, now: Mono, wall: Wall) -> bool {
+        let done = self.store.stores_version();
+        let due = stores.last_emptied_at();
         if done >= due || self.primary().is_none() {
             return false;
         }

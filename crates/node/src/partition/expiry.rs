@@ -64,7 +64,7 @@ impl State {
             self.branches.history.note_expired(hash, at, wall);
         }
         match stale_until {
-            Some(until) => self.mark_stale((db, key, hash), until, wall),
+            Some(until) => self.mark_stale(db, key, hash, until, wall),
             None => self.apply_to_hidden(&Effect::Remove { db, key, cause }, hash, wall),
         }
         let is_expired = cause == Cause::Expired || stale_until.is_some();
@@ -76,7 +76,7 @@ impl State {
     }
 
     /// Makes an expired key due again at the end of its stale window. Tracking clients hear of it now.
-    fn mark_stale(&mut self, (db, key, hash): (u8, &[u8], u64), until: Wall, wall: Wall) {
+    fn mark_stale(&mut self, db: u8, key: &[u8], hash: u64, until: Wall, wall: Wall) {
         let entry = self.store.peek_stale(db, key, hash, wall);
         let former = entry.and_then(|entry| self.store.attributes(db, entry)).unwrap_or_default();
         let attributes = Attributes { stale_ms: until.0, ..former.borrowed() };

@@ -109,7 +109,8 @@ impl State {
 
     /// Whether a key may have been removed that was still alive at `time`.
     pub(crate) fn has_removed_since(&self, key: LockedKey<'_>, time: Wall, now: Wall) -> bool {
-        let (history, is_since) = (&self.branches.history, |at: Wall| time < at && at <= now);
+        let history = &self.branches.history;
+        let is_since = |at: Wall| time < at && at <= now;
         let is_missing =
             || key.name.is_none_or(|name| self.store.peek(key.db, name, key.hash, time).is_none());
         let is_it = |(hash, at): &(u64, Wall)| (*hash == key.hash || key.hash == ALL_KEYS) && is_since(*at);

@@ -72,7 +72,8 @@ impl Kept {
         partitions: u16,
     ) -> Kept {
         let backlog_bytes = BACKLOG_BYTES_ALL / usize::from(partitions).max(1);
-        let (journal, awaiting) = (Arc::clone(journal), Arc::clone(awaiting));
+        let journal = Arc::clone(journal);
+        let awaiting = Arc::clone(awaiting);
         Kept { journal, partition, backlog_bytes, awaiting }
     }
 

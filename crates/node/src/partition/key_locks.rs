@@ -109,16 +109,18 @@ impl LockTable {
     /// Whether a command outside of transactions may use a key now. If not, `worker` is woken to retry.
     pub(crate) fn check(&mut self, key: u64, mode: Mode, worker: u16, now: Mono) -> Result<(), Blocker> {
         let Some(blocker) = blocker_among(self.conflicts(key, mode, None)) else { return Ok(()) };
-        self.mark((key, mode), Age::default(), (worker, now), false);
+        self.mark(key, mode, Age::default(), worker, now, false);
         Err(blocker)
     }
 
     /// Locks a key for a transaction whose step `worker` runs.
     pub(crate) fn acquire(
         &mut self,
-        (key, mode): (u64, Mode),
+        key: u64,
+        mode: Mode,
         requester: Requester,
-        (worker, now): (u16, Mono),
+        worker: u16,
+        now: Mono,
     ) -> Result<(), Denial> {
         let Requester { age, holds_locks, is_long } = requester;
         if let Some(blocker) = blocker_among(self.conflicts(key, mode, Some(age.1))) {
@@ -126,7 +128,7 @@ impl LockTable {
             if holds_locks && !self.conflicts(key, mode, Some(age.1)).all(may_wait_for) {
                 return Err(Denial::Restart);
             }
-            self.mark((key, mode), age, (worker, now), false);
+            self.mark(key, mode, age, worker, now, false);
             return Err(Denial::Wait(blocker));
         }
         // The key is free, but older waiters go first. Not before an owner: they may be waiting for it.
@@ -140,16 +142,16 @@ impl LockTable {
                 if holds_locks && !are_woken {
                     return Err(Denial::Restart);
                 }
-                self.mark((key, mode), age, (worker, now), are_woken);
+                self.mark(key, mode, age, worker, now, are_woken);
                 return Err(Denial::Wait(Blocker::Ending));
             }
         }
-        self.grant((key, mode), age);
+        self.grant(key, mode, age);
         Ok(())
     }
 
     /// Locks a key whatever others hold: for transactions that were prepared under another primary.
-    pub(crate) fn grant(&mut self, (key, mode): (u64, Mode), age: Age) {
+    pub(crate) fn grant(&mut self, key: u64, mode: Mode, age: Age) {
         let at = self.owners.iter().position(|owner| owner.age.1 == age.1).unwrap_or_else(|| {
             self.owners.push(Owner {
                 age,
@@ -160,7 +162,8 @@ impl LockTable {
             });
             self.owners.len() - 1
         });
-        let (owner, holders) = (&mut self.owners[at], self.holders.entry(key).or_default());
+        let owner = &mut self.owners[at];
+        let holders = self.holders.entry(key).or_default();
         owner.mode = owner.mode.max(mode);
         match holders.iter_mut().find(|(id, _)| *id == age.1) {
             Some((_, held)) => *held = mode.max(*held),
@@ -230,7 +233,7 @@ impl LockTable {
         })
     }
 
-    fn mark(&mut self, (key, mode): (u64, Mode), age: Age, (worker, now): (u16, Mono), follows: bool) {
+    fn mark(&mut self, key: u64, mode: Mode, age: Age, worker: u16, now: Mono, follows: bool) {
         let is_same =
             |mark: &&mut Mark| (mark.key, mark.mode, mark.worker, mark.age.0) == (key, mode, worker, age.0);
         match self.marks.iter_mut().find(is_same) {
@@ -259,10 +262,6 @@ pub(crate) fn locked_out(blocker: Blocker) -> &'static [u8] {
 mod tests {
     use super::*;
 
-    const HERE: (u16, Mono) = (0, Mono(0));
-    const WRITE: (u64, Mode) = (1, Mode::Exclusive);
-    const READ: (u64, Mode) = (1, Mode::Shared);
-
     fn born(at: u64, holds_locks: bool) -> Requester {
         Requester { age: (at, TransactionId { coordinator: 1, sequence: at }), holds_locks, is_long: false }
     }
@@ -270,33 +269,45 @@ mod tests {
     #[test]
     fn the_older_waits_and_the_younger_restarts() {
         let mut table = LockTable::default();
-        assert_eq!(table.acquire(WRITE, born(5, true), HERE), Ok(()));
-        assert_eq!(table.acquire(READ, born(6, true), HERE), Err(Denial::Restart));
-        assert_eq!(table.acquire(READ, born(6, false), HERE), Err(Denial::Wait(Blocker::Running)));
-        assert_eq!(table.acquire(READ, born(4, true), HERE), Err(Denial::Wait(Blocker::Running)));
+        assert_eq!(table.acquire(1, Mode::Exclusive, born(5, true), 0, Mono(0)), Ok(()));
+        assert_eq!(table.acquire(1, Mode::Shared, born(6, true), 0, Mono(0)), Err(Denial::Restart));
+        assert_eq!(
+            table.acquire(1, Mode::Shared, born(6, false), 0, Mono(0)),
+            Err(Denial::Wait(Blocker::Running))
+        );
+        assert_eq!(
+            table.acquire(1, Mode::Shared, born(4, true), 0, Mono(0)),
+            Err(Denial::Wait(Blocker::Running))
+        );
         table.prepared(born(5, true).age.1, true);
-        assert_eq!(table.acquire(READ, born(7, true), HERE), Err(Denial::Wait(Blocker::Ending)));
+        assert_eq!(
+            table.acquire(1, Mode::Shared, born(7, true), 0, Mono(0)),
+            Err(Denial::Wait(Blocker::Ending))
+        );
     }
 
     #[test]
     fn readers_share_and_the_whole_partition_conflicts_with_any_key() {
         let mut table = LockTable::default();
-        assert_eq!(table.acquire(READ, born(1, true), HERE), Ok(()));
-        assert_eq!(table.acquire((ALL_KEYS, Mode::Shared), born(2, true), HERE), Ok(()));
+        assert_eq!(table.acquire(1, Mode::Shared, born(1, true), 0, Mono(0)), Ok(()));
+        assert_eq!(table.acquire(ALL_KEYS, Mode::Shared, born(2, true), 0, Mono(0)), Ok(()));
         assert_eq!(table.check(9, Mode::Shared, 0, Mono(0)), Ok(()));
         assert_eq!(table.check(9, Mode::Exclusive, 0, Mono(0)), Err(Blocker::Running));
-        assert_eq!(table.acquire((ALL_KEYS, Mode::Exclusive), born(2, true), HERE), Err(Denial::Restart));
+        assert_eq!(table.acquire(ALL_KEYS, Mode::Exclusive, born(2, true), 0, Mono(0)), Err(Denial::Restart));
     }
 
     #[test]
     fn a_waiting_command_goes_before_the_next_transaction() {
         let (mut table, mut woken) = (LockTable::default(), Vec::new());
-        assert_eq!(table.acquire(WRITE, born(1, true), HERE), Ok(()));
+        assert_eq!(table.acquire(1, Mode::Exclusive, born(1, true), 0, Mono(0)), Ok(()));
         assert_eq!(table.check(1, Mode::Shared, 3, Mono(0)), Err(Blocker::Running));
         table.release(born(1, true).age.1, |worker| woken.push(worker));
-        assert_eq!(table.acquire(WRITE, born(2, true), HERE), Err(Denial::Wait(Blocker::Ending)));
+        assert_eq!(
+            table.acquire(1, Mode::Exclusive, born(2, true), 0, Mono(0)),
+            Err(Denial::Wait(Blocker::Ending))
+        );
         table.unmark(3, |worker| woken.push(worker));
         assert_eq!(woken, [3, 0]);
-        assert_eq!(table.acquire(WRITE, born(2, true), HERE), Ok(()));
+        assert_eq!(table.acquire(1, Mode::Exclusive, born(2, true), 0, Mono(0)), Ok(()));
     }
 }

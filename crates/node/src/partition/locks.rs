@@ -233,7 +233,8 @@ impl Locked<'_> {
         let mut states = SmallVec::with_capacity(routes.len());
         let mut routes = routes.iter().peekable();
         for (group, guard) in &mut self.groups {
-            let (mut rest, mut passed) = (&mut guard[..], 0);
+            let mut rest = &mut guard[..];
+            let mut passed = 0;
             while let Some(route) = routes.next_if(|route| self.cells.place(route.partition).0 == *group) {
                 let index = self.cells.place(route.partition).1;
                 // Each route once and in order, so every state lies behind the ones before it.

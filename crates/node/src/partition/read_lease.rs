@@ -69,7 +69,7 @@ impl State {
     /// Whether this replica would answer a read of the key as its primary does. `now` must have been read
     /// after the request arrived.
     #[inline]
-    pub(crate) fn is_readable(&mut self, (db, key, at): (u8, &[u8], Locator), now: Mono, wall: Wall) -> bool {
+    pub(crate) fn is_readable(&mut self, db: u8, key: &[u8], at: Locator, now: Mono, wall: Wall) -> bool {
         let (Role::Follower { follower, .. }, lease) = (&self.role, &mut self.read_lease) else {
             return false;
         };
@@ -90,7 +90,9 @@ impl State {
 /// The buckets of the keys that unconfirmed records and prepared transactions change; `None` for all keys.
 #[inline(never)]
 fn unconfirmed_keys(follower: &Follower, store: &Partition) -> Option<u64> {
-    let (mut buckets, mut effects_left, mut bytes_left) = (0, SEARCHED_EFFECTS_MAX, SEARCHED_BYTES_MAX);
+    let mut buckets = 0;
+    let mut effects_left = SEARCHED_EFFECTS_MAX;
+    let mut bytes_left = SEARCHED_BYTES_MAX;
     let mut add = |effects: &[u8]| {
         bytes_left = bytes_left.checked_sub(effects.len())?;
         effects_left = effects_left.checked_sub(usize::from(effects.is_empty()))?;

@@ -48,8 +48,10 @@ impl State {
     /// Grants `node` a lease, if all followers keep up, are in sync, and would wait for replicas as primaries.
     pub(crate) fn grant_read_lease(
         &mut self,
-        (node, ask): (NodeId, Ask),
-        (now, horizon): (Mono, Wall),
+        node: NodeId,
+        ask: Ask,
+        now: Mono,
+        horizon: Wall,
         waits_for_in_sync: impl Fn(NodeId) -> bool,
     ) -> Option<Grant> {
         let Role::Primary(primary) = &self.role else { return None };

@@ -78,7 +78,8 @@ impl Applier for Copy<'_> {
 
     fn compare(&mut self, from: u64, spans: &[SpanDigest], salt: u64) -> (u64, Vec<Span>) {
         let (mut differing, mut equal): (Vec<Span>, _) = (Vec::new(), RecordBuilder::new());
-        let (mut at, mut keys_left) = (from, ANSWER_KEYS_MAX);
+        let mut at = from;
+        let mut keys_left = ANSWER_KEYS_MAX;
         for SpanDigest { to, digest } in spans {
             let here = self.store.hash_range(at, *to, (keys_left, usize::MAX), salt);
             let is_cut = here.to < *to;
@@ -169,7 +170,9 @@ impl ChunkSource for Chunks<'_> {
     }
 
     fn digests(&mut self, from: u64, salt: u64) -> Vec<(SpanDigest, u64)> {
-        let (mut spans, mut at, mut bytes) = (Vec::new(), from, 0);
+        let mut spans = Vec::new();
+        let mut at = from;
+        let mut bytes = 0;
         while at < PLACE_END && spans.len() < QUESTION_SPANS_MAX && bytes < QUESTION_BYTES_MAX {
             let hash_range = self.store.hash_range(at, PLACE_END, (SPAN_KEYS, SPAN_BYTES), salt);
             spans

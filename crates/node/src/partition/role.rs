@@ -16,8 +16,10 @@ impl State {
         &mut self,
         me: NodeId,
         assignment: &Assignment,
-        (keep, is_alone): (bool, bool),
-        (now, wall): (Mono, Wall),
+        keep: bool,
+        is_alone: bool,
+        now: Mono,
+        wall: Wall,
     ) -> RoleChange {
         debug_assert!(assignment.epoch >= self.epoch, "assignments are applied in order");
         debug_assert!(

@@ -132,7 +132,8 @@ impl State {
         }
         // A snapshot starts this partition again, unless it has all of it.
         self.copying.take_if(|copying| copying.tail.is_none());
-        let (before, mut flushes) = (self.unpersisted.omitted, RecordBuilder::new());
+        let before = self.unpersisted.omitted;
+        let mut flushes = RecordBuilder::new();
         for db in self.store.used_databases().filter(|db| databases.contains(*db) && !before.contains(*db)) {
             flushes.push(&Effect::Flush { db });
             if is_restored {

@@ -257,7 +257,8 @@ impl State {
         }
         assert!(self.record.is_empty(), "replicas would not get the pending effects");
         for some in changes.chunks(RECORD_CHANGES_MAX) {
-            let (mut encoded, mut record) = (Vec::new(), RecordBuilder::new());
+            let mut encoded = Vec::new();
+            let mut record = RecordBuilder::new();
             some.iter().for_each(|change| change.encode(&mut encoded));
             record.push(&Effect::Transaction { id: RECORD_ID, record: &encoded });
             self.log_with(Some(record.bytes()), now);

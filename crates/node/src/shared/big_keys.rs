@@ -75,7 +75,8 @@ impl BigKeys {
 impl Shared {
     /// Scans the next few keys and returns how long to pause. Call it for as long as the node runs.
     pub fn look_for_big_keys(&self) -> Duration {
-        let (cells, now) = (self.cells(), self.clock.wall());
+        let cells = self.cells();
+        let now = self.clock.wall();
         let mut walk = self.telemetry.big_keys.lock();
         let BigKeys { next: (partition, db, cursor), finding, .. } = &mut *walk;
         let mut seen = 0;

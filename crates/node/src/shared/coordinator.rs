@@ -215,7 +215,8 @@ impl Coordinator {
                 _ => op.zip(Some(0)),
             };
             if let Some((op, barrier)) = change {
-                let (expected, replaces) = (assignment.epoch, assignment.slow.is_some());
+                let expected = assignment.epoch;
+                let replaces = assignment.slow.is_some();
                 self.pending.insert(
                     cell.id,
                     Pending { expected, op, barrier, replaces, proposed: false, since: now },
@@ -228,7 +229,8 @@ impl Coordinator {
     fn abandon_stopped(&mut self, map: &ClusterMap, id: PartitionId, assignment: &Assignment, now: Mono) {
         let can_take_over = |node: &NodeId| assignment.in_sync.contains(node) && map.may_hold(*node);
         if let Some(to) = self.shared.report_stopped(id).filter(can_take_over) {
-            let (expected, op) = (assignment.epoch, PartitionOp::HandOver { to });
+            let expected = assignment.epoch;
+            let op = PartitionOp::HandOver { to };
             self.pending.insert(
                 id,
                 Pending { expected, op, barrier: 0, replaces: false, proposed: false, since: now },
@@ -279,7 +281,8 @@ impl Coordinator {
         if !is_stopping && (busy || now < self.hand_over_from) {
             return;
         }
-        let (cells, me) = (self.shared.cells(), self.shared.me());
+        let cells = self.shared.cells();
+        let me = self.shared.me();
         let (wanted, taken_max) = match is_stopping {
             true => (planner::hand_overs_at_stop(map, me), usize::MAX),
             false if map.known_desired().is_none() => return,

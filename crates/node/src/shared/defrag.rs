@@ -72,8 +72,8 @@ impl Defrag {
         }
         self.stubborn_heap_bytes = self.stubborn_heap_bytes.min(seen.heap_bytes);
         self.stubborn_other_bytes = self.stubborn_other_bytes.min(seen.other_bytes);
-        let (heap, other) =
-            (seen.heap_bytes - self.stubborn_heap_bytes, seen.other_bytes - self.stubborn_other_bytes);
+        let heap = seen.heap_bytes - self.stubborn_heap_bytes;
+        let other = seen.other_bytes - self.stubborn_other_bytes;
         if self.pass.is_none() && heap + other >= self.threshold_bytes {
             (self.stubborn_heap_bytes, self.stubborn_other_bytes) = (seen.heap_bytes, seen.other_bytes);
             let is_worthwhile = seen.heap_bytes >= self.threshold_bytes / FRUITFUL_SHARE;

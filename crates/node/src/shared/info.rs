@@ -80,7 +80,8 @@ impl Shared {
     }
 
     fn fill_stats(&self, info: &mut InfoData) {
-        let (stats, total) = (&mut info.stats, |counter| self.stats.total(counter));
+        let stats = &mut info.stats;
+        let total = |counter| self.stats.total(counter);
         stats.connections_received = total(Counter::Connections);
         stats.rejected_connections = total(Counter::RejectedConnections);
         stats.commands_processed = total(Counter::Commands);
@@ -139,7 +140,8 @@ impl Shared {
     }
 
     fn fill_hypercache(&self, info: &mut InfoData, routing: &Routing, now: Mono) {
-        let (own, map) = (&mut info.hypercache, &routing.map);
+        let own = &mut info.hypercache;
+        let map = &routing.map;
         let counts = map.counts_of(self.me());
         own.node_id = self.me().0;
         own.node_name.clone_from(&self.config.name);

@@ -114,7 +114,8 @@ pub(crate) fn restore(
     policy: Restore,
     clock: &Clock,
 ) -> Result<Vec<Arc<Library>>, ScriptError> {
-    let (mut engine, mut restored) = (Engine::new(Settings::default()), Libraries::new());
+    let mut engine = Engine::new(Settings::default());
+    let mut restored = Libraries::new();
     for code in codes {
         restored.load(&mut engine, code, false, &mut Loading { clock, began: clock.mono() })?;
     }

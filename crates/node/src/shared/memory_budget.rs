@@ -37,8 +37,11 @@ impl Shared {
 
     /// This node's usage if its own keys took just their reserve. `None` while a script holds partitions.
     pub(crate) fn memory_at_reserve(&self, limits: &Limits) -> Option<u64> {
-        let (routing, cells) = (self.routing(), self.cells());
-        let (mut all_bytes, mut own_bytes, mut own) = (0, 0, 0);
+        let routing = self.routing();
+        let cells = self.cells();
+        let mut all_bytes = 0;
+        let mut own_bytes = 0;
+        let mut own = 0;
         for id in &routing.held {
             let state = cells.get(*id)?.state.try_lock_for(LOCK_TIMEOUT)?;
             let bytes = state.evictable_bytes(limits.eviction);

@@ -67,8 +67,8 @@ impl Shared {
         if periods > 0 {
             let totals =
                 [Counter::ReplicaReadWaits, Counter::ReplicaReadsReported].map(|it| self.stats.total(it));
-            let (waits, reads) =
-                (totals[0].saturating_sub(review.waits), totals[1].saturating_sub(review.reads));
+            let waits = totals[0].saturating_sub(review.waits);
+            let reads = totals[1].saturating_sub(review.reads);
             if u128::from(waits / WAITS_MAX) >= periods && waits > reads / READS_PER_WAIT_MIN {
                 review.paused_until = now + PAUSE;
             }
@@ -111,7 +111,8 @@ impl Shared {
             && self.config.wait_for_in_sync
             && !planted("forget-inherited-read-leases")
         {
-            let (_review, now) = (self.read_leases.review.lock(), self.clock.mono());
+            let _review = self.read_leases.review.lock();
+            let now = self.clock.mono();
             self.extend_readers(now);
             state.readers = Readers::inherited(now);
         }

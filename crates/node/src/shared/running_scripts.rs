@@ -31,7 +31,8 @@ impl RunningScripts {
     pub(crate) fn show(
         &self,
         shown: &mut Option<u64>,
-        (name, is_function): (&[u8], bool),
+        name: &[u8],
+        is_function: bool,
         argv: &[&[u8]],
         since: Mono,
     ) -> bool {
@@ -90,13 +91,13 @@ mod tests {
     /// Registers a new script.
     fn show(scripts: &RunningScripts, name: &[u8], is_function: bool) -> Option<u64> {
         let mut shown = None;
-        assert!(!scripts.show(&mut shown, (name, is_function), &[b"FCALL"], Mono(5)));
+        assert!(!scripts.show(&mut shown, name, is_function, &[b"FCALL"], Mono(5)));
         shown
     }
 
     /// Whether it was killed.
     fn is_killed(scripts: &RunningScripts, mut shown: Option<u64>) -> bool {
-        scripts.show(&mut shown, (b"", false), &[], Mono(5))
+        scripts.show(&mut shown, b"", false, &[], Mono(5))
     }
 
     #[test]

@@ -53,7 +53,8 @@ impl ScriptCache {
         if let Some(script) = look(&self.of(worker)) {
             return Some(script.clone());
         }
-        let (all, mut own) = (self.all.lock(), self.copies.get(worker)?.lock());
+        let all = self.all.lock();
+        let mut own = self.copies.get(worker)?.lock();
         let script = look(&all)?.unshared();
         if own.bytes > COPIED_BYTES_MAX {
             *own = Scripts::default();
@@ -71,7 +72,8 @@ impl ScriptCache {
 
     /// Caches a script that every node has.
     pub(crate) fn load(&self, body: &[u8]) -> Result<Script, ScriptError> {
-        let (script, mut all) = (Script::new(body)?, self.with_room());
+        let script = Script::new(body)?;
+        let mut all = self.with_room();
         all.insert(&script);
         all.loaded.insert(*script.sha());
         Ok(script)

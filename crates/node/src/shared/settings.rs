@@ -22,7 +22,8 @@ const SCOPE: &str = "config-scope";
 impl Shared {
     /// Every directive with the value that is in force.
     pub(crate) fn config_get(&self) -> Vec<(String, String)> {
-        let (mut all, map) = (self.platform.config(), self.map());
+        let mut all = self.platform.config();
+        let map = self.map();
         for (name, value) in all.iter_mut().filter(|_| map.is_bootstrapped()) {
             match name.as_str() {
                 REPLICATION_FACTOR => *value = map.replication_factor.to_string(),

@@ -45,7 +45,8 @@ impl Shared {
             return Err(NoCopy::NotNow);
         }
         state.copying = Some(Copying { omitted: state.unpersisted.databases, ..Copying::default() });
-        let (born, is_partial) = (state.born(), state.unpersisted.is_snapshot_partial());
+        let born = state.born();
+        let is_partial = state.unpersisted.is_snapshot_partial();
         drop(state);
         Ok(LiveCopy { cells, partition, born, is_partial, cursor: Some(Cursor::default()), written_bytes: 0 })
     }
@@ -73,7 +74,8 @@ impl Shared {
     /// All chunks of a partition's snapshot at once.
     /// Fails when this node does not have the partition's complete data, or loses it meanwhile.
     pub fn copy_partition(&self, partition: PartitionId) -> Result<Vec<Vec<u8>>, NoCopy> {
-        let (mut copy, mut pieces) = (self.begin_copy(partition)?, Vec::new());
+        let mut copy = self.begin_copy(partition)?;
+        let mut pieces = Vec::new();
         while !copy.is_complete() {
             pieces.extend(copy.take(|| {})?);
         }
@@ -120,7 +122,9 @@ impl LiveCopy {
         at_end: impl FnOnce(Seq) -> Option<Tail>,
     ) -> Result<Vec<Vec<u8>>, NoCopy> {
         let cell = self.cells.get(self.partition).ok_or(NoCopy::NotHeld)?;
-        let (mut pieces, mut taken_bytes, mut owed_bytes) = (Vec::new(), 0, None);
+        let mut pieces = Vec::new();
+        let mut taken_bytes = 0;
+        let mut owed_bytes = None;
         while let Some(cursor) = self.cursor.filter(|_| owed_bytes.is_none_or(|owed| taken_bytes < owed)) {
             let mut state = cell.state.lock();
             let is_same_life = state.born() == self.born;

@@ -205,7 +205,8 @@ impl Shared {
 
     /// Takes the limits of a map, around `apply`, which gives the partitions their rules and roles.
     pub(super) fn with_store_limits(&self, map: &ClusterMap, apply: impl FnOnce()) {
-        let (limits, stores) = (&self.store_limits, map.stores());
+        let limits = &self.store_limits;
+        let stores = map.stores();
         let is_alive = |node: &NodeId| map.member(*node).is_some_and(|member| member.is_alive());
         let primaries: BTreeSet<_> =
             map.assignments.iter().filter_map(|it| it.primary.filter(is_alive)).collect();

@@ -25,7 +25,8 @@ pub(crate) struct AppliedRules {
 impl Shared {
     /// Applies the rules of a new map, before its roles.
     pub(super) fn apply_store_rules(&self, map: &ClusterMap) {
-        let (cells, stores) = (self.cells(), map.stores());
+        let cells = self.cells();
+        let stores = map.stores();
         if cells.len() == 0 {
             return;
         }
@@ -41,7 +42,8 @@ impl Shared {
             }
         }
         self.set_store_policies(stores);
-        let (mut backfills, mut is_on_disk) = (Vec::new(), false);
+        let mut backfills = Vec::new();
+        let mut is_on_disk = false;
         for cell in cells.iter() {
             let mut state = cell.state.lock();
             state.store.set_default_ttls(stores, marks_ttls);
@@ -62,7 +64,8 @@ impl Shared {
 
     /// Logs a few existing keys of a store that has got `PERSIST yes`; false if there is nothing to do now.
     pub fn backfill(&self) -> bool {
-        let (cells, mut has_worked) = (self.cells(), false);
+        let cells = self.cells();
+        let mut has_worked = false;
         self.store_rules.backfills.lock().retain(|id| {
             has_worked
                 || cells.get(*id).is_some_and(|cell| {

@@ -42,7 +42,8 @@ impl Shared {
 
     /// Applies the stores of a map that no worker routes by yet.
     pub(super) fn follow_stores(&self, map: &ClusterMap) {
-        let (before, stores) = (self.stores(), map.stores());
+        let before = self.stores();
+        let stores = map.stores();
         if before.version() == stores.version() {
             return;
         }
@@ -59,10 +60,11 @@ impl Shared {
 
     /// Deletes void keys where this node stays primary. A new primary does so as it takes over.
     fn empty_databases(&self, map: &ClusterMap) {
-        let (cells, now) = (self.cells(), (self.clock.mono(), self.clock.wall()));
+        let cells = self.cells();
+        let (now, wall) = (self.clock.mono(), self.clock.wall());
         for (cell, assignment) in cells.iter().zip(&map.assignments) {
             let mut state = cell.state.lock();
-            if state.primary_epoch != assignment.reign || !state.empty_databases(map.stores(), now) {
+            if state.primary_epoch != assignment.reign || !state.empty_databases(map.stores(), now, wall) {
                 continue;
             }
             let to_replicate =
@@ -82,7 +84,8 @@ impl Shared {
         if self.store_progress.obeyed() < since {
             return None;
         }
-        let (cells, mut empty) = (self.cells(), Vec::new());
+        let cells = self.cells();
+        let mut empty = Vec::new();
         for &id in &closed.partitions {
             let Some(primary_epoch) = routing.own_primary_epoch(id) else { continue };
             let state = cells.get(id)?.state.lock();

@@ -103,8 +103,9 @@ impl Shared {
 
     /// Gives every partition its role by `map`, which follows on `before`.
     fn take_roles(&self, before: &ClusterMap, map: &ClusterMap, is_alone: bool, mail: &mut Deliveries) {
-        let (cells, now, replicas_min) =
-            (self.cells(), self.clock.mono(), self.platform.limits().replicas_min);
+        let cells = self.cells();
+        let now = self.clock.mono();
+        let replicas_min = self.platform.limits().replicas_min;
         debug_assert_eq!(
             usize::from(cells.len()),
             map.assignments.len(),
@@ -129,10 +130,10 @@ impl Shared {
             let given_up: Vec<_> = if is_short { state.give_up_replies().collect() } else { Vec::new() };
             let is_discarded =
                 state.born() != assignment.born && state.is_whole().is_some() && !state.store.is_empty();
-            let mut change = state.assign(self.me(), assignment, (keep, is_alone), (now, self.clock.wall()));
+            let mut change = state.assign(self.me(), assignment, keep, is_alone, now, self.clock.wall());
             change.unconfirmed.extend(given_up);
             self.inherit_readers(&mut state, before.assignment(cell.id), assignment);
-            let has_emptied = state.empty_databases(map.stores(), (now, self.clock.wall()));
+            let has_emptied = state.empty_databases(map.stores(), now, self.clock.wall());
             let void = has_emptied.then(|| state.store.take_garbage());
             self.count(self.config.workers, Counter::OlderCopiesDiscarded, u64::from(is_discarded));
             if let Some(primary) = state.primary().filter(|_| self.config.wait_for_in_sync) {
@@ -173,7 +174,8 @@ impl Shared {
 
     /// Complete data that this node has without being in sync: partition, epoch of birth, and last record.
     pub fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
-        let (cells, map) = (self.cells(), self.map());
+        let cells = self.cells();
+        let map = self.map();
         let copy = |cell: crate::partition::locks::Cell<'_>| {
             let state = cell.state.lock();
             let is_behind = matches!(state.role, crate::partition::Role::None)

@@ -42,7 +42,8 @@ impl Shared {
 
     /// The replicas of this node's partitions, for INFO.
     pub(crate) fn replication(&self, figures: &Totals) -> ReplicationInfo {
-        let (routing, offset) = (self.routing(), figures.offset);
+        let routing = self.routing();
+        let offset = figures.offset;
         let replica = |(node, (lag, detached)): (&NodeId, &(u64, usize))| {
             let member = routing.map.member(*node)?;
             Some(ReplicaInfo {

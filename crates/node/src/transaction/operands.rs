@@ -30,7 +30,9 @@ impl Scratch {
     pub(crate) fn filled(
         ids: impl Iterator<Item = PartitionId>,
         copies: &[u8],
-        (partitions, hash_seed, now): (u16, u64, Wall),
+        partitions: u16,
+        hash_seed: u64,
+        now: Wall,
     ) -> Option<Vec<Scratch>> {
         let empty = |id| Scratch {
             id,
@@ -51,7 +53,7 @@ impl Scratch {
 
     /// One that has all copies.
     pub(crate) fn single(copies: &[u8], hash_seed: u64, now: Wall) -> Option<Scratch> {
-        Scratch::filled([PartitionId(0)].into_iter(), copies, (1, hash_seed, now))?.pop()
+        Scratch::filled([PartitionId(0)].into_iter(), copies, 1, hash_seed, now)?.pop()
     }
 
     /// Gives it the TTLs of the stores, as a primary has them.
@@ -95,7 +97,8 @@ impl Scratch {
         &mut self,
         command: &Command,
         args: Args<'_>,
-        (db, now): (u8, Wall),
+        db: u8,
+        now: Wall,
         reply: &mut Reply<'_>,
     ) {
         let run = match command.run {

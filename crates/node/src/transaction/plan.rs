@@ -108,13 +108,15 @@ impl Planner<'_> {
             return self.error(&text);
         }
         let derives_keys = command.derives_keys() && sort::derives_keys(args);
-        let (rounds, routing) = (&*self.rounds, self.routing);
+        let rounds = &*self.rounds;
+        let routing = self.routing;
         let partitions = partitions_of(routing, self.operation.db, command, args);
         let mut primaries = partitions.iter().map(|partition| rounds.primary(routing, *partition));
         let has_one_primary = primaries.next().is_some_and(|first| primaries.all(|other| other == first));
         match command.run {
             _ if has_one_primary && !derives_keys => {
-                let (participant, action) = (self.include(&partitions)[0], self.action_or(Action::Run));
+                let participant = self.include(&partitions)[0];
+                let action = self.action_or(Action::Run);
                 Next::Done(Answer::Result(self.run(participant, action, args.as_slice())))
             }
             Run::Fanout { group, merge, .. } if !partitions.is_empty() => {
@@ -194,7 +196,9 @@ impl Planner<'_> {
 
     /// Each primary runs the command on its keys, which come with `group` arguments each.
     fn fan_out(&mut self, participants: &[usize], group: usize, merge: Merge) -> Next {
-        let (args, mut slots, mut places) = (self.args, SmallVec::new(), Vec::new());
+        let args = self.args;
+        let mut slots = SmallVec::new();
+        let mut places = Vec::new();
         for participant in 0..self.rounds.participants.len() {
             let own = || (0..participants.len()).filter(|place| participants[*place] == participant);
             let mut argv: SmallVec<[&[u8]; 16]> = SmallVec::from_elem(args.name(), 1);

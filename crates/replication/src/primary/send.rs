@@ -21,9 +21,12 @@ impl Primary {
         attach: bool,
         send: &mut dyn FnMut(NodeId, Message<'_>) -> bool,
     ) {
-        let (primary_epoch, epoch, committed, last) =
-            (self.primary_epoch, self.epoch, self.committed, self.log.last());
-        let (syncs, part_bytes) = (&mut self.syncs, self.part_bytes);
+        let primary_epoch = self.primary_epoch;
+        let epoch = self.epoch;
+        let committed = self.committed;
+        let last = self.log.last();
+        let syncs = &mut self.syncs;
+        let part_bytes = self.part_bytes;
         for peer in &mut self.peers {
             match peer.stage {
                 Stage::Detached if attach || !peer.awaits_retry => {
@@ -39,16 +42,17 @@ impl Primary {
                         && peer.awaits_commit(committed) =>
                 {
                     // No record is due that could carry the committed counter, which lets the peer free its log.
-                    let (stream, records) = (peer.stream, Records::default());
+                    let stream = peer.stream;
+                    let records = Records::default();
                     if send(peer.node, Message::Records { primary_epoch, stream, committed, records }) {
                         peer.kept_bytes = 0;
                     }
                 }
                 Stage::Streaming => {
-                    send_records(&self.log, peer, (primary_epoch, committed), part_bytes, send);
+                    send_records(&self.log, peer, primary_epoch, committed, part_bytes, send);
                 }
                 Stage::Syncing { begun: true, .. } => {
-                    send_records(&self.log, peer, (primary_epoch, committed), part_bytes, send);
+                    send_records(&self.log, peer, primary_epoch, committed, part_bytes, send);
                     // A chunk reflects all records written so far, so it must not overtake any.
                     if peer.sent == last.counter {
                         send_copy(peer, primary_epoch, source, syncs, send);
@@ -57,7 +61,8 @@ impl Primary {
                 Stage::Syncing { begun: false, .. } => {
                     peer.sent = last.counter;
                     // Any data in the same key order can be compared: only equal spans are kept.
-                    let (stream, keep) = (peer.stream, peer.order != 0 && peer.order == source.order());
+                    let stream = peer.stream;
+                    let keep = peer.order != 0 && peer.order == source.order();
                     if !send(peer.node, Message::SyncBegin { primary_epoch, stream, at: last, keep }) {
                         continue;
                     }
@@ -75,7 +80,8 @@ impl Primary {
 fn send_records(
     log: &Log,
     peer: &mut Peer,
-    (primary_epoch, committed): (Epoch, u64),
+    primary_epoch: Epoch,
+    committed: u64,
     part_bytes: Option<usize>,
     send: &mut dyn FnMut(NodeId, Message<'_>) -> bool,
 ) {
@@ -95,7 +101,7 @@ fn send_records(
         let bytes = records.len_bytes();
         let is_sent = match part_bytes.filter(|part_bytes| bytes > *part_bytes) {
             Some(part_bytes) => {
-                send_parts(records.as_bytes(), peer, (primary_epoch, committed), part_bytes, send)
+                send_parts(records.as_bytes(), peer, primary_epoch, committed, part_bytes, send)
             }
             None => {
                 send(peer.node, Message::Records { primary_epoch, stream: peer.stream, committed, records })
@@ -116,7 +122,8 @@ fn send_records(
 fn send_parts(
     record: &[u8],
     peer: &mut Peer,
-    (primary_epoch, committed): (Epoch, u64),
+    primary_epoch: Epoch,
+    committed: u64,
     part_bytes: usize,
     send: &mut dyn FnMut(NodeId, Message<'_>) -> bool,
 ) -> bool {

@@ -78,7 +78,7 @@ fn run(
 }
 
 fn leader_term() -> LeaderTerm {
-    LeaderTerm::new(3, 1, START, (LEASE, RENEW), MARGIN)
+    LeaderTerm::new(3, 1, START, LEASE, RENEW, MARGIN)
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn nothing_is_given_to_a_leader_that_was_restarted() {
     let mut map = map();
     map.assignments[0].primary = Some(OTHER);
     map.assignments[0].in_sync = vec![OTHER, ME];
-    let mut leader_term = LeaderTerm::new(3, 2, START, (LEASE, RENEW), MARGIN);
+    let mut leader_term = LeaderTerm::new(3, 2, START, LEASE, RENEW, MARGIN);
     let failures = |seen: Vec<(u64, Action)>| -> Vec<Action> {
         seen.into_iter()
             .map(|(_, action)| action)

@@ -49,10 +49,10 @@ async fn one_end_that_wants_encryption_is_enough() {
     for (dialer_wants, acceptor_wants) in [(false, false), (false, true), (true, false), (true, true)] {
         for kind in [DATA, Kind::Control] {
             let case = format!("{dialer_wants} {acceptor_wants} {kind}");
-            let acceptor = links(ACCEPTOR, 20, ("hush", false), 7, acceptor_wants);
+            let acceptor = links(ACCEPTOR, 20, "hush", false, 7, acceptor_wants);
             let (http, mut results) = serve(acceptor).await;
             let (tapped, seen) = tap(http).await;
-            let dialer = links(DIALER, 10, ("hush", false), 7, dialer_wants);
+            let dialer = links(DIALER, 10, "hush", false, 7, dialer_wants);
             let near = dialer.dial(target(tapped), kind).await.expect(&case);
             let far = results.recv().await.expect("served").expect(&case);
             assert_eq!((near.node, far.node, far.incarnation), (ACCEPTOR, DIALER, 10));
@@ -72,8 +72,8 @@ async fn one_end_that_wants_encryption_is_enough() {
 /// What io threads do with a data link.
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_takes_over_goes_on_where_the_handshake_ended() {
-    let (http, mut results) = serve(links(ACCEPTOR, 20, ("hush", false), 7, true)).await;
-    let dialer = links(DIALER, 10, ("hush", false), 7, true);
+    let (http, mut results) = serve(links(ACCEPTOR, 20, "hush", false, 7, true)).await;
+    let dialer = links(DIALER, 10, "hush", false, 7, true);
     let mut near = dialer.dial(target(http), DATA).await.expect("welcome").carrier;
     // It may arrive together with the end of the handshake, or behind it.
     let Carrier::Encrypted(stream) = &mut near else { panic!("{near:?}") };
@@ -105,9 +105,9 @@ async fn whoever_takes_over_goes_on_where_the_handshake_ended() {
 
 #[tokio::test]
 async fn when_one_end_is_gone_the_other_ends_at_once() {
-    let (http, mut results) = serve(links(ACCEPTOR, 20, ("hush", false), 7, true)).await;
+    let (http, mut results) = serve(links(ACCEPTOR, 20, "hush", false, 7, true)).await;
     for drops_dialer in [true, false] {
-        let dialer = links(DIALER, 10, ("hush", false), 7, true);
+        let dialer = links(DIALER, 10, "hush", false, 7, true);
         let near = dialer.dial(target(http), Kind::Control).await.expect("welcome").carrier.into_stream();
         let far = results.recv().await.expect("served").expect("welcome").carrier.into_stream();
         let (gone, mut left) = if drops_dialer { (near, far) } else { (far, near) };
@@ -120,10 +120,10 @@ async fn when_one_end_is_gone_the_other_ends_at_once() {
 /// A man in the middle with a TLS session to each end, relaying everything.
 #[tokio::test]
 async fn nobody_can_sit_between_two_sessions() {
-    let (http, mut results) = serve(links(ACCEPTOR, 20, ("hush", false), 7, true)).await;
+    let (http, mut results) = serve(links(ACCEPTOR, 20, "hush", false, 7, true)).await;
     let middle = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let through = middle.local_addr().expect("bound");
-    let dialer = links(DIALER, 10, ("hush", false), 7, true);
+    let dialer = links(DIALER, 10, "hush", false, 7, true);
     let dialing = tokio::spawn(async move { dialer.dial(target(through), DATA).await });
     let (mut near, _) = middle.accept().await.expect("dialed");
     let mut far = TcpStream::connect(http).await.expect("listening");

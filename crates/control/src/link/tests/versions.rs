@@ -16,7 +16,7 @@ async fn both_ends_use_the_newest_version_that_both_speak() {
         for (kind, is_encrypted) in
             [(DATA, false), (DATA, true), (Kind::Control, false), (Kind::Control, true)]
         {
-            let acceptor = links(ACCEPTOR, 20, ("hush", false), 7, is_encrypted).up_to(Version(acceptor_max));
+            let acceptor = links(ACCEPTOR, 20, "hush", false, 7, is_encrypted).up_to(Version(acceptor_max));
             let (http, mut results) = serve(acceptor).await;
             let dialer = dialer(10, "hush", 7).up_to(Version(dialer_max));
             let near = dialer.dial(target(http), kind).await.expect("welcome");

@@ -62,9 +62,11 @@ impl Executor<'_> {
 
     /// Whether a failure could leave the transaction partly applied if each partition logged it now.
     fn needs_prepare(&self, id: TransactionId, states: &mut [LockedState<'_>]) -> bool {
-        let (mut written, mut is_kept) = (0, false);
+        let mut written = 0;
+        let mut is_kept = false;
         // Its locks in other partitions must outlast the way of its record to replicas that answer reads.
-        let (is_spread, mut has_readers) = (states.len() > 1, false);
+        let is_spread = states.len() > 1;
+        let mut has_readers = false;
         for (_, state) in states {
             if state.branches.get_mut(id).is_some_and(|branch| branch.effects_len() > 0) {
                 written += 1;
@@ -104,7 +106,8 @@ impl Executor<'_> {
         participants: &[PartitionId],
         states: &mut [LockedState<'_>],
     ) -> Executed {
-        let (id, mut executed) = (step.header.id, Executed::default());
+        let id = step.header.id;
+        let mut executed = Executed::default();
         for (partition, state) in states {
             debug_assert!(
                 participants.contains(partition),
@@ -147,7 +150,8 @@ impl Executor<'_> {
 
     /// Commits the prepared branches. Returns how many commits to wait for; `None` if not primary of all.
     pub(crate) fn commit(&mut self, id: TransactionId, routes: &[Route], is_awaited: bool) -> Option<u32> {
-        let (mut gates, mut is_whole) = (0, true);
+        let mut gates = 0;
+        let mut is_whole = true;
         // With `acks primary`, WAIT counts the replicas that do not lag.
         self.defers_replication = self.shared.config.wait_for_in_sync && !is_awaited;
         for route in routes {
@@ -212,7 +216,8 @@ impl Executor<'_> {
         if !self.shared.may_serve(self.now) || states.iter().any(is_drained) {
             return None;
         }
-        let (mut votes, mut total) = (Votes::default(), Executed::default());
+        let mut votes = Votes::default();
+        let mut total = Executed::default();
         let cast: Vec<_> = states.iter_mut().map(|(_, state)| state.vote(id, self.now).ok()).collect();
         for ((partition, state), vote) in states.iter_mut().zip(&cast) {
             let Some(vote) = *vote else { continue };

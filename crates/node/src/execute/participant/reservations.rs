@@ -54,7 +54,8 @@ impl Executor<'_> {
         lock: Lock,
         mode: Mode,
     ) -> Result<(), Stop> {
-        let (header, place) = (step.header, (self.db, lock.1));
+        let header = step.header;
+        let place = (self.db, lock.1);
         // After a restart, nothing would wait for a token that is due but not reserved yet.
         let intent = self.intent(mode, step.properties.without(Properties::GRANTS_TOKEN));
         let is_reserved = match step.action {
@@ -80,7 +81,7 @@ impl Executor<'_> {
         let may_cut = step.link.is_none() || self.routing.map.feature_level() >= FeatureLevel::V0_2;
         if may_cut
             && step.action != Action::Lock
-            && state.is_owed_to_blocked(place, (header.id, step.member), &intent, self.wall)
+            && state.is_owed_to_blocked(place, header.id, step.member, &intent, self.wall)
         {
             return Err(Stop::Refused(Refused::BehindBlocked(step.member)));
         }

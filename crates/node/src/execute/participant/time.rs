@@ -72,7 +72,8 @@ impl Executor<'_> {
         {
             return false;
         }
-        let (held, clock) = (state.branches.locks.mode_held(header.id, key.hash), &self.shared.clock);
+        let held = state.branches.locks.mode_held(header.id, key.hash);
+        let clock = &self.shared.clock;
         // Nothing is removed or written under a lock, but others may list the keys under a shared one.
         let has_expired = has_expiries && {
             let now = clock.wall();

@@ -177,7 +177,7 @@ impl Suspended {
 
     /// Exposes it to SCRIPT KILL, which works even after writes (they are undone). True if killed.
     pub(crate) fn show(&mut self, scripts: &RunningScripts, argv: &[&[u8]]) -> bool {
-        scripts.show(&mut self.shown, (&self.name.0, self.name.1), argv, self.began_at)
+        scripts.show(&mut self.shown, &self.name.0, self.name.1, argv, self.began_at)
     }
 
     /// Makes it return, and releases its stack and interpreter.

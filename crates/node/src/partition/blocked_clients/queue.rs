@@ -266,7 +266,8 @@ impl Queue {
         let mut seen = HashSet::new();
         // By group and idle time, the claimable entries for which no client has been woken.
         let mut claimable = HashMap::new();
-        let (mut due, mut exclusive) = (Vec::new(), self.exclusive);
+        let mut due = Vec::new();
+        let mut exclusive = self.exclusive;
         for (at, client) in self.clients.iter().enumerate().filter(|(_, it)| it.reservation.is_none()) {
             let is_wanted = client.kind.is_none() || client.kind == kind;
             let consumes =

@@ -19,7 +19,8 @@ impl WorkerMemory {
     }
 
     pub(crate) fn note_interpreters<'a>(&self, engines: impl Iterator<Item = &'a Engine>) {
-        let (mut all, mut of_functions) = (0, 0);
+        let mut all = 0;
+        let mut of_functions = 0;
         for engine in engines {
             all += engine.used_memory();
             of_functions += engine.used_memory_of_functions();

@@ -93,7 +93,7 @@ impl Copies {
         if self.operands.iter().any(is_missing) {
             for operand in self.operands.iter_mut().filter(|operand| is_missing(operand)) {
                 operand.value =
-                    fetch(planner, operand.participant, (operand.db, &operand.key), u64::MAX, false);
+                    fetch(planner, operand.participant, operand.db, &operand.key, u64::MAX, false);
             }
         } else {
             let copies = self.copies();
@@ -106,12 +106,13 @@ impl Copies {
     fn add(&mut self, planner: &mut Planner<'_>, operand: cross_shard::Operand<'_>, bytes_max: u64) {
         let cross_shard::Operand { db, key, is_overwritten, is_source } = operand;
         let participant = planner.participant_of(key);
-        let value = fetch(planner, participant, (db, key), bytes_max, is_source);
+        let value = fetch(planner, participant, db, key, bytes_max, is_source);
         self.operands.push(Operand { db, key: key.to_vec(), participant, is_overwritten, value });
     }
 
     fn add_derived(&mut self, planner: &mut Planner<'_>) -> Result<(), &'static str> {
-        let (db, source) = (planner.operation.db, planner.args.at(1));
+        let db = planner.operation.db;
+        let source = planner.args.at(1);
         let scratch = Scratch::single(&self.copies(), planner.hash_seed, planner.wall).ok_or(CORRUPT)?;
         let now = scratch.time_before_expiry(planner.wall);
         let entry = scratch.store.peek(db, source, scratch.store.hash(source), now);
@@ -167,8 +168,8 @@ impl Copies {
         if let Some(counted) = self.counted.take() {
             count_derived_reads(planner, &scratch, counted);
         }
-        let at = (planner.operation.db, now);
-        let reply = planner.reply(|reply| scratch.run(planner.command, planner.args, at, reply));
+        let reply = planner
+            .reply(|reply| scratch.run(planner.command, planner.args, planner.operation.db, now, reply));
         let reply = match planner.command.run {
             Run::Blocking(blocking) if reply.is_empty() => planner.nothing(blocking),
             _ => reply,
@@ -197,7 +198,8 @@ impl Operand {
 fn fetch(
     planner: &mut Planner<'_>,
     participant: usize,
-    (db, key): (u8, &[u8]),
+    db: u8,
+    key: &[u8],
     bytes_max: u64,
     is_counted: bool,
 ) -> Value {
@@ -207,7 +209,8 @@ fn fetch(
 
 /// Has the primaries count the hits and misses of SORT's BY and GET, but for one read of each `counted` key.
 fn count_derived_reads(planner: &mut Planner<'_>, scratch: &Scratch, mut counted: BTreeSet<Vec<u8>>) {
-    let (store, now) = (&scratch.store, scratch.time_before_expiry(planner.wall));
+    let store = &scratch.store;
+    let now = scratch.time_before_expiry(planner.wall);
     let operation = Operation { action: Action::Run, is_uncounted: false, ..planner.operation };
     let reads = sort::derived_reads(planner.args, |key| store.peek(operation.db, key, store.hash(key), now));
     let mut by_participant: BTreeMap<usize, Vec<&[u8]>> = BTreeMap::new();

@@ -65,7 +65,8 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
     for at in positions.iter().copied() {
         let id = at + positions.len();
         if blocking.key_lookup.zip(args.get(id)).is_some_and(|(it, id)| (it.is_needed)(id, true)) {
-            let (participant, one) = (planner.participant_of(args.at(at)), on_some(args, &[at]));
+            let participant = planner.participant_of(args.at(at));
+            let one = on_some(args, &[at]);
             let one: Vec<&[u8]> = one.iter().map(Vec::as_slice).collect();
             lookups.push((id, planner.read(participant, Action::KeyLookup, &one)));
         }

@@ -44,7 +44,7 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
     let source =
         transfer.index.is_none().then(|| planner.read(from, Action::Run, &[transfer.len, args.at(1)]));
     if let (Some(index), Scope::Keys, Run::Write(_)) = (transfer.index, planner.scope, planner.command.run) {
-        look_ahead(planner, from, (transfer.look, index));
+        look_ahead(planner, from, transfer.look, index);
     }
     Some(Next::Wait(Plan::Move(Box::new(Move {
         transfer,
@@ -55,7 +55,7 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
 }
 
 /// Consumers of a queue send the same command: one round reads the elements for all consecutive ones.
-fn look_ahead(planner: &mut Planner<'_>, from: usize, (look, index): (&[u8], &[u8])) {
+fn look_ahead(planner: &mut Planner<'_>, from: usize, look: &[u8], index: &[u8]) {
     for batch in 1..=planner.repeats {
         let index = if index == b"0" { batch.to_string() } else { format!("-{}", batch + 1) };
         let slot = planner.read(from, Action::Run, &[look, planner.args.at(1), index.as_bytes()]);
@@ -74,7 +74,8 @@ fn push_and_pop(planner: &mut Planner<'_>, transfer: &Transfer, element: &[u8]) 
 }
 
 fn look_at_destination(planner: &mut Planner<'_>, transfer: &Transfer) -> Slot {
-    let (args, to) = (planner.args, planner.participant_of(planner.args.at(2)));
+    let args = planner.args;
+    let to = planner.participant_of(planner.args.at(2));
     planner.read(to, Action::Run, &[transfer.len, args.at(2)])
 }
 

@@ -113,7 +113,7 @@ impl Env {
             return None;
         }
         let waits = |node| self.shared.waits_for_in_sync(map, node);
-        state.grant_read_lease((node, ask), (now, self.shared.expect_readers(now)?), waits)
+        state.grant_read_lease(node, ask, now, self.shared.expect_readers(now)?, waits)
     }
 
     /// Counts the reads that a replica has answered as accesses to the keys here.

@@ -36,7 +36,7 @@ impl<'w> ReplicaReader<'w> {
         let Env { shared, routing, wall, .. } = self.env;
         let now = *self.now.get_or_insert_with(|| shared.clock.mono());
         let is_admitted = key.len() <= KEY_BYTES_MAX
-            && state.is_readable((db, key, location.locator), now, *wall)
+            && state.is_readable(db, key, location.locator, now, *wall)
             && (routing.layout().is_original()
                 || state.store.stores_version() >= routing.map.stores().emptied_at(db));
         if state.read_lease.asks(is_admitted, now)
