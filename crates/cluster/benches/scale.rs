@@ -140,7 +140,7 @@ impl World {
                 match datagram {
                     Some((from, bytes)) => {
                         let received = self.nodes[index].receive(address(from), &bytes, now, wall, &mut out);
-                        received.expect("nobody sends what cannot be read");
+                        received.expect("every datagram is readable");
                     }
                     None => self.nodes[index].tick(now, wall, &mut out),
                 }
@@ -241,7 +241,7 @@ fn agreed(nodes: usize) -> Agreed {
     let apply = clock.mono().since(begun);
     let lost = map.unavailable().count();
     let orphaned = owners.iter().filter(|owners| owners.iter().all(|node| node.0 > living as u64)).count();
-    assert_eq!(lost, orphaned, "whoever has a copy left has a primary");
+    assert_eq!(lost, orphaned, "a partition with a copy left has a primary");
     let begun = clock.mono();
     let wanted = ring::owners_after(&owners, &members[..living], partitions, COPIES);
     let ring = clock.mono().since(begun);

@@ -131,6 +131,12 @@ pub struct SlowReplica {
 }
 
 impl Assignment {
+    /// The epoch in which the present primary took over.
+    #[inline]
+    pub fn primary_epoch(&self) -> Epoch {
+        self.reign
+    }
+
     fn unowned() -> Assignment {
         Assignment {
             epoch: Epoch(1),
@@ -383,7 +389,7 @@ impl ClusterMap {
     fn check_assignment(&self, assignment: &Assignment) -> Result<(), String> {
         let Assignment { epoch, born, reign, primary, in_sync, learners, slow, is_lost } = assignment;
         if epoch.0 == 0 || born.0 == 0 || born > epoch || reign > epoch || born > reign {
-            return Err(format!("epoch {epoch}, born {born}, reign {reign}"));
+            return Err(format!("epoch {epoch}, born {born}, primary epoch {reign}"));
         }
         let mut holders: Vec<NodeId> = in_sync.iter().chain(learners).copied().collect();
         if let Some(node) = holders.iter().find(|node| !self.members.contains_key(node)) {

@@ -345,8 +345,8 @@ impl Runner {
     /// Writes the addresses of live members. A node that has lost sight of all keeps those it knew.
     async fn save_snapshot(&mut self) {
         let snapshot = self.gossip.snapshot();
-        let knows_nobody = Gossip::parse_snapshot(&snapshot).is_ok_and(|known| known.is_empty());
-        if snapshot == self.saved || knows_nobody {
+        let knows_no_peer = Gossip::parse_snapshot(&snapshot).is_ok_and(|known| known.is_empty());
+        if snapshot == self.saved || knows_no_peer {
             return;
         }
         let dir = self.dir.clone();

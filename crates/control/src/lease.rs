@@ -83,13 +83,13 @@ fn extend(core: &Core, held: &Held) {
 
 /// Whether a node may serve by the old map all that it may by the new one.
 fn differ_only_in_replicas(old: &ClusterMap, new: &ClusterMap) -> bool {
-    let reign = |assignment: &cluster::map::Assignment| (assignment.primary, assignment.reign);
+    let primary = |assignment: &cluster::map::Assignment| (assignment.primary, assignment.primary_epoch());
     old.version < new.version
         && (&old.members, &old.users, &old.libraries) == (&new.members, &new.users, &new.libraries)
         && old.settings() == new.settings()
         && old.stores().version() == new.stores().version()
         && old.feature_level() == new.feature_level()
-        && old.assignments.iter().map(reign).eq(new.assignments.iter().map(reign))
+        && old.assignments.iter().map(primary).eq(new.assignments.iter().map(primary))
 }
 
 async fn renew(core: &Arc<Core>, held: &Mutex<Held>) {

@@ -325,7 +325,7 @@ fn a_cluster_forms_and_shows_itself() {
     assert_eq!(nodes[2].control.ring().len(), 64);
     assert_eq!(nodes[2].control.cluster_size(), 3);
     let keys = nodes[2].plane.me.0 % 1_000;
-    wait_for("everybody's numbers", 5_000, || {
+    wait_for("the metrics of all nodes", 5_000, || {
         let stats = nodes[0].control.node_stats();
         stats.len() == 3 && stats["n3"].keys == keys
     });
@@ -366,7 +366,7 @@ fn kill_and_restart(pick: impl Fn((usize, usize)) -> usize, limit_ms: u64) {
         nodes.iter().all(|node| node.state_of(&name) == Some("down"))
     });
     eprintln!("{name} failed over in {took} ms");
-    assert!(!dead.may_serve(dead.clock.mono()), "nobody takes over while the dead may still serve");
+    assert!(!dead.may_serve(dead.clock.mono()), "no failover while the lease holds");
     assert!(nodes[0].control.ring().iter().all(|entry| entry.primary.as_ref() != Some(&name)));
     wait_for("both copies on the survivors", 5_000, || {
         let status = nodes[0].control.status();
@@ -407,7 +407,7 @@ fn the_whole_cluster_comes_back_from_its_disks() {
 }
 
 #[test]
-fn whoever_holds_partitions_for_long_costs_no_lease() {
+fn a_long_held_partition_lock_costs_no_lease() {
     let (_homes, nodes) = cluster_of_three();
     // A map arriving now could not be applied, and a lease granted under it would rightly not count.
     wait_for("the last map is in force everywhere", 10_000, || {
@@ -472,7 +472,7 @@ fn a_clean_stop_needs_no_wait_and_a_stopped_node_can_be_forgotten() {
     eprintln!("stopped node down {took} ms after its shutdown");
     nodes[0].block_on(nodes[0].control.forget(&stopped.name)).expect("it is down");
     wait_for("forgotten", 2_000, || nodes.iter().all(|node| node.state_of(&stopped.name).is_none()));
-    assert!(nodes[0].block_on(nodes[0].control.forget("nobody")).is_err());
+    assert!(nodes[0].block_on(nodes[0].control.forget("unknown")).is_err());
 }
 
 #[test]

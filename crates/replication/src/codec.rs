@@ -31,11 +31,11 @@ impl fmt::Display for CodecError {
 impl std::error::Error for CodecError {}
 
 /// Size of the fixed fields of Records and Ack, the two messages sent for every write.
-const OFTEN_BYTES: usize = 1 + 8 + 8 + 8 + 4;
+const HEADER_BYTES: usize = 1 + 8 + 8 + 8 + 4;
 
 /// Assembles those fields so that they can be appended with one copy.
-fn often(tag: u8, primary_epoch: Epoch, stream: u64, counter: u64, last: u32) -> [u8; OFTEN_BYTES] {
-    let mut fields = [0; OFTEN_BYTES];
+fn header(tag: u8, primary_epoch: Epoch, stream: u64, counter: u64, last: u32) -> [u8; HEADER_BYTES] {
+    let mut fields = [0; HEADER_BYTES];
     fields[0] = tag;
     fields[1..9].copy_from_slice(&primary_epoch.0.to_le_bytes());
     fields[9..17].copy_from_slice(&stream.to_le_bytes());
@@ -50,12 +50,12 @@ pub fn encode(out: &mut Vec<u8>, message: &Message<'_>) {
         Message::Records { primary_epoch, stream, committed, records } => {
             let records = records.as_bytes();
             let len = u32::try_from(records.len()).expect("a message holds far less than 4 GiB");
-            out.reserve(OFTEN_BYTES + records.len());
-            out.extend_from_slice(&often(RECORDS, *primary_epoch, *stream, *committed, len));
+            out.reserve(HEADER_BYTES + records.len());
+            out.extend_from_slice(&header(RECORDS, *primary_epoch, *stream, *committed, len));
             out.extend_from_slice(records);
         }
         Message::Ack { primary_epoch, stream, counter, chunks } => {
-            out.extend_from_slice(&often(ACK, *primary_epoch, *stream, *counter, *chunks));
+            out.extend_from_slice(&header(ACK, *primary_epoch, *stream, *counter, *chunks));
         }
         Message::RecordPart { primary_epoch, stream, left, bytes } => {
             head(out, RECORD_PART, *primary_epoch);

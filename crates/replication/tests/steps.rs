@@ -135,7 +135,7 @@ fn stage(primary: &Primary, node: NodeId) -> Stage {
 }
 
 #[test]
-fn rule_2_another_reign_is_refused() {
+fn rule_2_another_primary_epoch_is_refused() {
     let (mut follower, mut copy) =
         (Follower::new(PRIMARY_EPOCH, Log::default(), FollowerStage::Usable), Tally::default());
     let older = Message::Records {
@@ -155,7 +155,7 @@ fn rule_2_another_reign_is_refused() {
     let mut primary = streaming(&[PEER], &[]);
     append(&mut primary, 1);
     primary.step(PEER, Message::Ack { primary_epoch: Epoch(4), stream: 1, counter: 1, chunks: 0 }, NOW);
-    assert_eq!(primary.committed(), 0, "an acknowledgement of another reign counts for nothing");
+    assert_eq!(primary.committed(), 0, "an acknowledgement of another primary epoch counts for nothing");
     primary.step(PEER, Message::Fenced { primary_epoch: Epoch(6) }, NOW);
     assert!(primary.is_fenced());
 }

@@ -63,7 +63,10 @@ impl Witness {
         }
         let before = std::mem::replace(&mut self.newest, Arc::clone(map));
         for ((partition, old), new) in before.iter().zip(&map.assignments) {
-            if new.epoch < old.epoch || new.reign < old.reign || (new.epoch == old.epoch && new != old) {
+            if new.epoch < old.epoch
+                || new.primary_epoch() < old.primary_epoch()
+                || (new.epoch == old.epoch && new != old)
+            {
                 self.report(format!("partition {partition}: {new:?} followed {old:?}"));
             }
             if old.primary.is_some() && new.born != old.born {

@@ -66,7 +66,7 @@ mod tests {
     const PERIOD: Duration = Duration::from_millis(200);
 
     #[test]
-    fn a_failed_probe_counts_against_us_only_if_nobody_was_heard() {
+    fn a_failed_probe_counts_against_us_only_if_no_peer_was_heard() {
         let mut health = Health::default();
         let now = Mono(10_000_000_000);
         health.heard_from(NodeId(2), now);

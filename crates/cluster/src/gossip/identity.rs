@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn later_selves_win() {
+    fn later_incarnations_win() {
         let first = identity("127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3");
         let renewed = first.renew().expect("a live identity renews");
         let farewell = renewed.farewell();

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn knocks_until_answered_and_again_after_losing_everybody() {
+    fn seeds_are_contacted_until_one_answers_and_again_after_losing_all_peers() {
         let mut seeds = Seeds::default();
         assert!(seeds.add(address(1)) && seeds.add(address(2)) && seeds.add(address(1)));
         seeds.answered(address(1));
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn knocks_slow_down_and_are_bounded() {
+    fn attempts_to_join_back_off_and_are_bounded() {
         let mut seeds = Seeds::default();
         let period = Duration::from_millis(500);
         let waits: Vec<Duration> = (0..KNOCKS_SHORT).map(|_| seeds.next_round(period)).collect();

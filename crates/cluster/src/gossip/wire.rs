@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_announcement_may_be_addressed_to_whoever_listens() {
+    fn only_an_announcement_may_name_no_recipient() {
         let unknown = Identity::unknown("127.0.0.1:1".parse().expect("an address"));
         for (message, accepted) in [(Message::Announce, true), (Message::Gossip, false)] {
             let header = Header { src: identity(1), src_incarnation: 0, dst: unknown.clone(), message };

@@ -29,14 +29,14 @@ impl ClusterMap {
         let refused = self.dispatch(command, &mut effects).err();
         if effects.changed {
             self.version = MapVersion(self.version.0 + 1);
-            self.begin_reigns(&before);
+            self.raise_primary_epochs(&before);
             self.open_confirmed_database();
         }
         Applied { version: self.version, refused, outcomes: effects.outcomes, data_lost: effects.data_lost }
     }
 
     /// A partition whose primary changed, or that began anew, gets a new primary epoch.
-    fn begin_reigns(&mut self, before: &[(Option<NodeId>, Epoch)]) {
+    fn raise_primary_epochs(&mut self, before: &[(Option<NodeId>, Epoch)]) {
         for (assignment, (primary, born)) in self.assignments.iter_mut().zip(before) {
             if assignment.primary != *primary || assignment.born != *born {
                 assignment.reign = assignment.epoch;

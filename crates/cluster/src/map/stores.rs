@@ -199,7 +199,7 @@ impl ClusterMap {
         Ok(true)
     }
 
-    /// Takes the second step once it waits for nobody. A member that is down serves nothing by its old map.
+    /// Takes the second step once all have confirmed. A member that is down serves nothing by its old map.
     pub(super) fn open_confirmed_database(&mut self) {
         let members = &self.members;
         let is_awaited = |node| members.get(&node).is_some_and(super::Member::is_alive);

@@ -143,7 +143,7 @@ fn a_witness_never_holds_anything() {
     for node in [1, 2] {
         map.apply(&MapCommand::NodesDown(vec![(NodeId(node), 1)]));
         map.apply(&MapCommand::Forget { node: NodeId(node) });
-        map.check().expect("not even when nobody else is left");
+        map.check().expect("not even when no other member is left");
     }
     assert_eq!(map.assignments[0].primary, None);
 }

@@ -176,7 +176,7 @@ fn a_drained_member_holds_nothing_until_that_is_undone() {
 }
 
 #[test]
-fn those_who_leave_keep_copies_until_somebody_stays() {
+fn leaving_members_keep_copies_until_another_can_take_them() {
     let mut map = cluster(1..=3, 64, 2);
     settle(&mut map, PlanLimits::default());
     map.apply(&MapCommand::Leave { node: NodeId(1) });

@@ -103,7 +103,7 @@ async fn until<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut() -> 
 /// The one node of `group` that leads and has been confirmed.
 async fn leader_of(group: &[RaftHandle]) -> RaftHandle {
     let mut found = None;
-    until("somebody leads", || {
+    until("a leader is elected", || {
         found = group.iter().find(|handle| handle.leadership().is_some()).cloned();
         std::future::ready(found.is_some())
     })

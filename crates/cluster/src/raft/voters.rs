@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn the_vote_is_not_left_to_those_who_are_not_there() {
+    fn votes_are_not_left_to_absent_members() {
         check("sulu", &[1, 3, 4], &[1, 2, 3, 4], 4, &[1, 2, 4]);
         check("sluul", &[1, 4, 5], &[1, 4, 5], 5, &[4]);
         check("sll", &[1, 2, 3], &[2, 3], 3, &[1, 2, 3]);

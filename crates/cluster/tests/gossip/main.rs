@@ -108,14 +108,14 @@ fn a_paused_node_comes_back_by_itself() {
         let own = network.events(count);
         assert_eq!(own.first().map(String::as_str), Some("self down"), "{own:?}");
         if count > 2 {
-            assert!(!own.iter().any(|event| event.starts_with("down")), "it judges nobody: {own:?}");
+            assert!(!own.iter().any(|event| event.starts_with("down")), "it declares no peer down: {own:?}");
         }
         assert_eq!(network.node(count).gossip.stats().stalls, 1);
     }
 }
 
 #[test]
-fn a_short_pause_harms_nobody() {
+fn a_short_pause_fails_no_node() {
     let mut network = Network::converged(7, 5);
     network.clear_events();
     for _ in 0..5 {
@@ -156,7 +156,7 @@ fn the_same_seed_gives_the_same_history() {
 }
 
 #[test]
-fn ten_percent_loss_kills_nobody() {
+fn ten_percent_loss_fails_no_node() {
     for seed in 1..=5 {
         let mut network = Network::converged(seed, 5);
         network.clear_events();
@@ -189,7 +189,7 @@ fn another_secret_or_none_never_joins() {
 }
 
 #[test]
-fn a_restart_replaces_its_former_self_at_once() {
+fn a_restart_replaces_its_former_incarnation_at_once() {
     for seed in 1..=10 {
         let mut network = Network::converged(seed, 5);
         network.clear_events();
@@ -250,7 +250,7 @@ fn partitions_heal() {
 }
 
 #[test]
-fn after_any_partitions_nobody_stays_suspected() {
+fn after_any_partitions_no_node_stays_suspected() {
     for seed in 80..120 {
         let mut network = Network::converged(seed, 3);
         let mut random = Random::seeded(seed);
@@ -272,7 +272,7 @@ fn after_any_partitions_nobody_stays_suspected() {
 }
 
 #[test]
-fn a_seed_that_starts_later_or_loses_the_first_knock_is_joined() {
+fn a_seed_that_starts_later_or_loses_the_first_request_is_joined() {
     let mut network = Network::new(1);
     network.start(2, 1, None);
     network.join(2, 1);
@@ -347,7 +347,7 @@ fn user_events_are_bounded() {
 }
 
 #[test]
-fn local_health_suffers_when_nobody_is_heard_and_recovers() {
+fn local_health_suffers_when_no_peer_is_heard_and_recovers() {
     let mut network = Network::converged(1, 5);
     assert_eq!(network.node(1).gossip.local_health(), 0);
     network.groups.insert(1, 1);

@@ -130,12 +130,12 @@ impl SeedResolver {
                 });
             }
             if let Some(since) = seed.silent_since.filter(|_| now >= seed.warn_at) {
-                let nobody = if only_own {
+                let default_reason = if only_own {
                     "that is this node itself"
                 } else {
                     "no response: no node runs there, or it has a different cluster-secret, or its clock is half a minute off"
                 };
-                let reason = seed.error.clone().unwrap_or_else(|| nobody.to_owned());
+                let reason = seed.error.clone().unwrap_or_else(|| default_reason.to_owned());
                 let silent = seconds(now, since);
                 warnings.push(format!("seed {} cannot be reached for {silent} s: {reason}", seed.at));
                 seed.warn_at = now + seed.warn_pause;

@@ -157,7 +157,7 @@ impl LeaderTerm {
         self.stepped_at = now;
         self.note_members(map, now);
         let mut actions = Vec::new();
-        self.judge(map, me, now, &mut actions);
+        self.detect_failures(map, me, now, &mut actions);
         self.condemn_given_up(map, now, &mut actions);
         self.fail_over(map, me, now, &mut actions);
         if !self.planning && self.planned != Some(map.version) && map.known_desired().is_some() {
@@ -310,7 +310,7 @@ impl LeaderTerm {
     }
 
     /// Probes silent members and condemns those that do not answer.
-    fn judge(&mut self, map: &ClusterMap, me: NodeId, now: Mono, actions: &mut Vec<Action>) {
+    fn detect_failures(&mut self, map: &ClusterMap, me: NodeId, now: Mono, actions: &mut Vec<Action>) {
         let mut silent = self.silent(map, now, self.renew + PROBE_AFTER);
         let is_exempt = self.is_serving || map.is_sole_member(me);
         silent.retain(|node| (*node != me || !is_exempt) && !self.granter.is_condemned(*node));

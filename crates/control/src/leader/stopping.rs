@@ -242,7 +242,7 @@ mod tests {
         assert!(stopping.may_go(&map, one, now) && stopping.may_go(&map, one, now));
         assert!(!stopping.may_go(&map, two, now), "it has the last copy that stays");
         assert!(stopping.may_go(&map, three, now) && stopping.may_go(&map, four, now));
-        assert!(stopping.may_go(&map, two, now), "there is nobody who could take it");
+        assert!(stopping.may_go(&map, two, now), "no member could take it");
         let later = now + GOES_WITHIN;
         assert!(stopping.may_go(&map, two, later), "the first is still there");
         assert!(!stopping.may_go(&map, one, later));

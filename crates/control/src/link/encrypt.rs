@@ -140,7 +140,7 @@ impl Encryption {
         }
         let (binding, mut session) = match side {
             Side::Acceptor => {
-                let session = self.connector.connect(nobody(), wire).await?;
+                let session = self.connector.connect(placeholder_name(), wire).await?;
                 (binding(session.get_ref().1)?, TlsStream::from(session))
             }
             Side::Dialer => {
@@ -159,7 +159,11 @@ impl Encryption {
         near: TcpStream,
         far: TcpStream,
     ) -> (TlsStream<TcpStream>, TlsStream<TcpStream>) {
-        let near = self.connector.connect(nobody(), near).await.expect("the dialer takes anybody");
+        let near = self
+            .connector
+            .connect(placeholder_name(), near)
+            .await
+            .expect("the dialer accepts any certificate");
         let far = self.acceptor.accept(far).await.expect("so does the acceptor");
         (near.into(), far.into())
     }
@@ -177,7 +181,7 @@ fn new_key(provider: &CryptoProvider) -> Arc<CertifiedKey> {
 }
 
 /// TLS requires a server name; it is never checked.
-fn nobody() -> ServerName<'static> {
+fn placeholder_name() -> ServerName<'static> {
     ServerName::from(IpAddr::from(Ipv4Addr::LOCALHOST))
 }
 

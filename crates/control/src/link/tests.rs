@@ -178,7 +178,7 @@ async fn without_a_secret_links_are_open_only_where_that_is_allowed() {
 
 /// A node in the middle that has recorded a good handshake cannot use any of it again.
 #[tokio::test]
-async fn a_recorded_handshake_is_worth_nothing() {
+async fn a_replayed_handshake_is_refused() {
     let (http, mut results) = serve(acceptor("hush", false)).await;
     let recorder = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let through = recorder.local_addr().expect("bound");

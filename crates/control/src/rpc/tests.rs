@@ -115,7 +115,7 @@ async fn a_peer_that_is_not_there_fails_at_once_and_is_found_when_it_comes() {
     let peers = node_one();
     let asked = Clock::system().mono();
     for _ in 0..3 {
-        peers.ask(target, &Request::Probe, PATIENCE).await.expect_err("nobody is there");
+        peers.ask(target, &Request::Probe, PATIENCE).await.expect_err("nothing listens");
     }
     assert!(Clock::system().mono().since(asked) < PATIENCE);
     let listener = TcpListener::bind(target.http).await.expect("still free");

@@ -15,10 +15,11 @@ impl State {
         wall: Wall,
     ) {
         // The clocks tell processes apart whose cluster has begun anew, with the same epochs.
-        let parts = [assignment.reign.0, now.0, wall.0];
+        let parts = [assignment.primary_epoch().0, now.0, wall.0];
         let nonce = parts.into_iter().fold(self.store.draw(), |nonce, part| mix64(nonce ^ part));
         self.store.cache_leases.restart(self.store.hash(&nonce.to_le_bytes()));
-        let has_taken_over = matches!(self.role, Role::Primary(_)) && assignment.reign > assignment.born;
+        let has_taken_over =
+            matches!(self.role, Role::Primary(_)) && assignment.primary_epoch() > assignment.born;
         // After a restart, this copy is also compared with those that are out of sync.
         let has_rivals = assignment.in_sync.len() > 1 || self.kept.is_some() && !is_alone;
         let inherited = (has_taken_over && has_rivals).then(|| self.last().counter);

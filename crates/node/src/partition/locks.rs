@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_whoever_waits() {
+    fn a_waiting_thread_holds_no_other_partition() {
         let cells = PartitionLocks::new(8, 7, 2);
         std::thread::scope(|scope| {
             for thread in 0..4 {

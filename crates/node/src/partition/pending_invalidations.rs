@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_once_for_each_record_and_whose_it_was() {
+    fn a_key_is_noted_once_per_record_with_its_writer() {
         let (link, other) = (SlabId { index: 3, generation: 9 }, SlabId { index: 4, generation: 9 });
         let mut invalidations = invalidations();
         invalidations.made_by(ReplyTo { worker: 0, owner: Owner::Link(link), slot: 77 });
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_read_hears_only_that_something_changed() {
+    fn unread_invalidations_collapse_into_a_flush() {
         let mut changes = Vec::new();
         invalidations().take(&mut changes);
         let mut out = vec![0; UNSENT_BYTES_MAX + 1];

@@ -23,18 +23,18 @@ impl State {
     ) -> RoleChange {
         debug_assert!(assignment.epoch >= self.epoch, "assignments are applied in order");
         debug_assert!(
-            assignment.reign >= self.primary_epoch,
+            assignment.primary_epoch() >= self.primary_epoch,
             "a deposed primary never returns in its old epoch"
         );
         let mut change = RoleChange::default();
         let role = assignment.role_of(me);
-        let new_primary_epoch = assignment.reign != self.primary_epoch;
+        let new_primary_epoch = assignment.primary_epoch() != self.primary_epoch;
         let had_data = self.is_whole().is_some();
         let begins = assignment.born != self.born;
         // The partition has restarted empty elsewhere: older data would bring back keys that clients saw gone.
         let void = begins && (self.primary_epoch != Epoch(0) || self.unowned.is_some());
         self.epoch = assignment.epoch;
-        self.primary_epoch = assignment.reign;
+        self.primary_epoch = assignment.primary_epoch();
         self.born = assignment.born;
         self.read_lease = ReadLease::default();
         if new_primary_epoch || role != self.map_role() {
@@ -90,7 +90,7 @@ impl State {
 
     fn leave_role(&mut self, next: MapRole, void: bool, to: &Assignment, change: &mut RoleChange) {
         if let (Role::Follower { follower, primary }, MapRole::InSync | MapRole::Learner) = (&self.role, next)
-            && follower.primary_epoch() == to.reign
+            && follower.primary_epoch() == to.primary_epoch()
             && Some(*primary) == to.primary
         {
             return;
@@ -128,7 +128,7 @@ impl State {
         self.role = match next {
             MapRole::None => Role::None,
             MapRole::Primary => {
-                let mut primary = Primary::new(to.reign, log);
+                let mut primary = Primary::new(to.primary_epoch(), log);
                 if let Some(kept) = &self.kept
                     && kept.journal.confirms()
                     && !planted("acknowledge-before-the-disk")
@@ -142,7 +142,7 @@ impl State {
                 Role::Primary(primary)
             }
             MapRole::InSync | MapRole::Learner => Role::Follower {
-                follower: Follower::new(to.reign, log, stage),
+                follower: Follower::new(to.primary_epoch(), log, stage),
                 primary: to.primary.expect("a partition with followers has a primary"),
             },
         };

@@ -104,9 +104,10 @@ impl Shared {
         before: Option<&Assignment>,
         assignment: &Assignment,
     ) {
-        let predecessor = before.filter(|it| it.epoch.0 + 1 == assignment.reign.0).and_then(|it| it.primary);
+        let predecessor =
+            before.filter(|it| it.epoch.0 + 1 == assignment.primary_epoch().0).and_then(|it| it.primary);
         if assignment.primary == Some(self.me())
-            && before.is_none_or(|it| it.reign != assignment.reign)
+            && before.is_none_or(|it| it.primary_epoch() != assignment.primary_epoch())
             && assignment.replicas().any(|node| Some(node) != predecessor)
             && self.config.wait_for_in_sync
             && !planted("forget-inherited-read-leases")

@@ -53,7 +53,7 @@ impl Routing {
     pub(crate) fn new(map: Arc<ClusterMap>, me: NodeId) -> Routing {
         let alive =
             |node: &NodeId| map.members.get(node).is_some_and(|member| member.state != MemberState::Down);
-        let own = |a: &Assignment| (a.primary.filter(alive) == Some(me)).then_some(a.reign);
+        let own = |a: &Assignment| (a.primary.filter(alive) == Some(me)).then_some(a.primary_epoch());
         // A map from an old directory is below this level until every member is back. Meanwhile a node of 0.1.0
         // would drop a replica without waiting for its read lease.
         let reads = map.feature_level() >= cluster::FeatureLevel::REPLICA_READS;
@@ -69,7 +69,7 @@ impl Routing {
             own: map.assignments.iter().map(own).collect(),
             followed: map.assignments.iter().map(followed).collect(),
             primaries: map.assignments.iter().map(|a| a.primary.filter(alive)).collect(),
-            primary_epochs: map.assignments.iter().map(|a| a.reign).collect(),
+            primary_epochs: map.assignments.iter().map(|a| a.primary_epoch()).collect(),
             layout: Layout::new(map.partitions, map.stores(), map.closed_database().map(|it| it.db)),
             map,
             me,

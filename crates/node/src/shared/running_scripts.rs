@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn who_may_be_killed_by_what() {
+    fn each_kill_command_stops_only_its_kind_of_script() {
         let scripts = RunningScripts::default();
         assert_eq!(scripts.kill(false), Err(Refusal::NotBusy));
         let function = show(&scripts, b"f", true);

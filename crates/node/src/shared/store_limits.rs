@@ -210,7 +210,8 @@ impl Shared {
         let is_alive = |node: &NodeId| map.member(*node).is_some_and(|member| member.is_alive());
         let primaries: BTreeSet<_> =
             map.assignments.iter().filter_map(|it| it.primary.filter(is_alive)).collect();
-        let words = map.assignments.iter().map(|it| it.reign.0).chain(primaries.iter().map(|node| node.0));
+        let words =
+            map.assignments.iter().map(|it| it.primary_epoch().0).chain(primaries.iter().map(|node| node.0));
         let view = Some(words.fold(mix64(stores.version()), |view, word| mix64(view ^ word)) | 1);
         let mut quotas = limits.quotas.lock();
         if quotas.view == view {

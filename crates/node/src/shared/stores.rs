@@ -64,7 +64,9 @@ impl Shared {
         let (now, wall) = (self.clock.mono(), self.clock.wall());
         for (cell, assignment) in cells.iter().zip(&map.assignments) {
             let mut state = cell.state.lock();
-            if state.primary_epoch != assignment.reign || !state.empty_databases(map.stores(), now, wall) {
+            if state.primary_epoch != assignment.primary_epoch()
+                || !state.empty_databases(map.stores(), now, wall)
+            {
                 continue;
             }
             let to_replicate =

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_agreed_lies_over_the_own_users() {
+    fn the_clusters_users_override_configured_ones() {
         let mut first = Users::default();
         first.put(User::new(b"own", false));
         let state = UserState::new(first);

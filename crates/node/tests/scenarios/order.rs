@@ -205,7 +205,7 @@ fn a_request_routed_under_an_older_primary_epoch_is_refused() {
     }
     cluster.net.stall(1, 0, false);
     cluster.run(Duration::from_millis(100));
-    assert_eq!(cluster.reply(client), None, "executed under a reign it was not routed by");
+    assert_eq!(cluster.reply(client), None, "executed under a primary epoch it was not routed by");
     cluster.nodes[1].isolated = false;
     assert_eq!(text(&cluster.wait(client)), "(1)");
 }

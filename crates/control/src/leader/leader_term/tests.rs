@@ -289,7 +289,7 @@ fn a_drained_member_is_forgotten_and_the_leader_is_not() {
 }
 
 #[test]
-fn a_leader_that_serves_no_more_is_failed_over_together_with_whom_it_shares_with() {
+fn a_leader_that_serves_no_more_is_failed_over_together_with_its_replicas() {
     let mut map = map();
     map.assignments[0].primary = Some(OTHER);
     map.assignments[0].in_sync = vec![OTHER, ME];

@@ -71,7 +71,7 @@ async fn one_end_that_wants_encryption_is_enough() {
 
 /// What io threads do with a data link.
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_takes_over_goes_on_where_the_handshake_ended() {
+async fn an_adopted_link_continues_where_the_handshake_ended() {
     let (http, mut results) = serve(links(ACCEPTOR, 20, "hush", false, 7, true)).await;
     let dialer = links(DIALER, 10, "hush", false, 7, true);
     let mut near = dialer.dial(target(http), DATA).await.expect("welcome").carrier;
@@ -119,7 +119,7 @@ async fn when_one_end_is_gone_the_other_ends_at_once() {
 
 /// A man in the middle with a TLS session to each end, relaying everything.
 #[tokio::test]
-async fn nobody_can_sit_between_two_sessions() {
+async fn a_man_in_the_middle_is_refused() {
     let (http, mut results) = serve(links(ACCEPTOR, 20, "hush", false, 7, true)).await;
     let middle = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let through = middle.local_addr().expect("bound");

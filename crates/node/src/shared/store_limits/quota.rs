@@ -112,7 +112,7 @@ impl Quota {
         Usage { used: own.used - owed.min(own.used), evictable: (own.evictable - owed).max(owed.min(1)) }
     }
 
-    /// The usage to report. Whoever hears of less than before may take the difference.
+    /// The usage to report. A node that hears of less than before may take the difference.
     pub(super) fn report(&mut self, own: Usage) -> Usage {
         let usage = self.settled(own);
         self.acknowledged = self.acknowledged.min(usage.used);
