@@ -61,7 +61,7 @@ use crate::base::lease::Lease;
 use crate::base::platform::Platform;
 use crate::base::stats::AllStats;
 use crate::base::subscriptions::Registry;
-use crate::base::{Argv, Counter, Delivery, Limits, ReplyTo};
+use crate::base::{Counter, Delivery, Limits, ReplyTo};
 use crate::partition::Role;
 use crate::shared::clients::ClientRegistry;
 use crate::shared::durability::Durability;
@@ -69,6 +69,7 @@ use crate::shared::lease::Serving;
 use crate::shared::notifications::KeyspaceEvents;
 use crate::shared::telemetry::Telemetry;
 use crate::shared::topology::Topology;
+use crate::wire::message::Correlation;
 use commands::acl::Users;
 use commands::dialect::Dialect;
 use crossbeam_utils::CachePadded;
@@ -341,8 +342,12 @@ impl Shared {
     /// Has the primary of a key log the correlation id of a request that this node forwards to it.
     pub fn log_at_primary(&self, key: &[u8], command: &str, correlation_id: &str) {
         if let Place { partition, primary: Some(primary), local: false, .. } = self.place_of(key) {
-            let argv = Argv::copy_of(&[correlation_id, command, &self.config.name].map(str::as_bytes));
-            self.post(self.owner_of(partition), Mail::Correlation(primary, Box::new(argv)));
+            let correlation = Correlation {
+                id: correlation_id.to_owned(),
+                command: command.to_owned(),
+                from: self.config.name.clone(),
+            };
+            self.post(self.owner_of(partition), Mail::Correlation(primary, Box::new(correlation)));
         }
     }
 

@@ -1,14 +1,20 @@
 //! The frames that nodes send each other over links.
 
 pub(crate) mod backup;
+mod caller;
 pub(crate) mod calls;
 pub(crate) mod changes;
 pub(crate) mod frame;
 pub(crate) mod memory_budget;
+pub(crate) mod message;
+pub(crate) mod multi;
 pub(crate) mod query;
 pub(crate) mod replica_reads;
+mod request;
 
 pub(crate) use self::frame::{
-    FRAME_BYTES_MAX, Frame, Malformed, Notice, RESPONSE_HEADER_BYTES, Request, RequestRef, Route, Scope,
-    SingleKeyRequest, Status, WITHDRAWN,
+    FRAME_BYTES_MAX, Frame, Malformed, RESPONSE_HEADER_BYTES, Route, SingleKeyRequest, Status, WITHDRAWN,
 };
+pub(crate) use self::message::encode::Envelope;
+pub(crate) use self::message::{Message, Notice, Received};
+pub(crate) use self::request::{Request, RequestRef, Scope};

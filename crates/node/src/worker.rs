@@ -63,7 +63,7 @@ use crate::execute::NodeHost;
 use crate::partition::Blocker;
 use crate::shared::memory::LONG_TRANSACTION;
 use crate::shared::{Mail, Shared};
-use crate::wire::{Request, Route};
+use crate::wire::{Message, Route};
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -81,18 +81,18 @@ const IDLE_PERIOD: Duration = Duration::from_secs(1);
 /// How often to check for timeouts.
 const TIMEOUT_PERIOD: Duration = Duration::from_millis(50);
 
-/// A command that could not run yet and will be retried.
+/// A message that could not be served yet and will be retried.
 pub(crate) struct Deferred {
-    request: Request,
+    message: Message,
     reply_to: ReplyTo,
     deadline: Mono,
     /// The lock that blocked its last attempt, if any.
     blocker: Option<Blocker>,
 }
 
-/// A command sent to another node.
+/// A message sent to another node.
 pub(crate) struct Forward {
-    request: Request,
+    message: Message,
     routes: SmallVec<[Route; 1]>,
     reply_to: ReplyTo,
     link: SlabId,
@@ -369,9 +369,7 @@ impl Worker {
                     self.resume_calls();
                 }
                 Mail::Monitor(key, line) => self.clients.show_line(&self.env, &mut self.queues, key, &line),
-                Mail::Events(notice, argv) => {
-                    self.local().take_notice(notice, commands::Args::new(&argv.iter().collect::<Vec<_>>()));
-                }
+                Mail::Events(notice) => self.local().take_notice(&notice),
                 Mail::Publish(outgoing) => {
                     self.queues.outgoing.extend(outgoing);
                     self.clients.show_messages(&self.env, &mut self.queues);
@@ -392,7 +390,9 @@ impl Worker {
                 Mail::Call(call) => self.run_call(call),
                 Mail::Pipe(channel) => self.serve_pipe(&channel),
                 Mail::Agreed(answered) => self.answered(*answered),
-                Mail::Correlation(primary, argv) => self.sender().tell_correlation(primary, *argv),
+                Mail::Correlation(primary, correlation) => {
+                    self.sender().tell_correlation(primary, *correlation)
+                }
                 Mail::Forget(node) => self.peers.drop_links_to(&mut self.queues, node),
                 Mail::Answer { link, partition, answer } => {
                     self.peers.answer_primary(&mut self.queues, link, partition, &answer);
@@ -432,7 +432,7 @@ impl Worker {
         self.env.refresh_pressure();
         let mut bytes = self.clients.survey(&self.env, &mut self.queues);
         bytes += self.peers.survey(&self.env, &mut self.queues);
-        bytes += self.deferred.iter().map(|deferred| deferred.request.argv.len_bytes()).sum::<usize>();
+        bytes += self.deferred.iter().map(|deferred| deferred.message.payload_bytes().len()).sum::<usize>();
         let runners = self.scripts.engine().as_deref().into_iter().chain(self.transactions.idle_runners());
         self.env
             .shared

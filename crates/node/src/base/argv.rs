@@ -3,13 +3,20 @@
 use smallvec::SmallVec;
 
 /// Inline capacity: a SET of a short value, or anything smaller, needs no allocation.
-const WORDS_INLINE_BYTES: usize = 120;
+const INLINE_BYTES: usize = 120;
 
 /// Owned arguments of a command in one buffer: `length u32, bytes` each.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub struct Argv {
     pub(crate) count: u32,
-    pub(crate) bytes: SmallVec<[u8; WORDS_INLINE_BYTES]>,
+    pub(crate) bytes: SmallVec<[u8; INLINE_BYTES]>,
+}
+
+impl Clone for Argv {
+    fn clone(&self) -> Argv {
+        // `SmallVec::clone` would copy byte by byte.
+        Argv { count: self.count, bytes: SmallVec::from_slice(&self.bytes) }
+    }
 }
 
 impl Argv {
@@ -25,7 +32,7 @@ impl Argv {
 
     /// Appends one argument.
     pub fn push(&mut self, arg: &[u8]) {
-        let len = u32::try_from(arg.len()).expect("a word is shorter than 4 GiB");
+        let len = u32::try_from(arg.len()).expect("an argument is shorter than 4 GiB");
         self.bytes.extend_from_slice(&len.to_le_bytes());
         self.bytes.extend_from_slice(arg);
         self.count += 1;

@@ -1,6 +1,5 @@
 //! Sets of pub/sub channels whose messages may be lost.
 
-use crate::base::Argv;
 use std::collections::{BTreeMap, BTreeSet};
 use stdx::NodeId;
 
@@ -8,7 +7,7 @@ use stdx::NodeId;
 const NAMES_BYTES_MAX: usize = 64 * 1024;
 
 /// Some channels, or all.
-#[derive(Default, PartialEq, Eq, Debug)]
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct Channels {
     names: BTreeSet<Vec<u8>>,
     names_bytes: usize,
@@ -41,7 +40,7 @@ impl Channels {
 
 /// The channels of messages that are lost if a worker's node fails now, by the node whose subscribers lose
 /// them; `None` for every node.
-#[derive(Default, PartialEq, Eq, Debug)]
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct AtRisk(pub(crate) BTreeMap<Option<NodeId>, Channels>);
 
 impl AtRisk {
@@ -50,21 +49,9 @@ impl AtRisk {
         self.0.entry(node).or_default().add(channel)
     }
 
-    /// Two arguments for each channel: the node's id or nothing, and a colon and the name or nothing.
-    pub(crate) fn encode(&self, argv: &mut Argv) {
-        for (node, channels) in &self.0 {
-            for channel in channels.iter() {
-                argv.push(node.map(|node| node.0.to_le_bytes()).as_ref().map_or(&[], |id| id));
-                argv.push(&channel.map(|name| [b":", name].concat()).unwrap_or_default());
-            }
-        }
-    }
-
-    /// The inverse of [`AtRisk::encode`].
-    pub(crate) fn add_encoded(&mut self, arguments: &[&[u8]]) {
-        for [node, channel] in arguments.as_chunks().0 {
-            self.add(node.first_chunk().map(|id| NodeId(u64::from_le_bytes(*id))), channel.get(1..));
-        }
+    /// What [`AtRisk::add`] takes to make this.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Option<NodeId>, Option<&[u8]>)> {
+        self.0.iter().flat_map(|(node, channels)| channels.iter().map(|channel| (*node, channel)))
     }
 }
 
@@ -73,14 +60,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn channels_are_read_as_they_were_written() {
-        let (mut written, mut read, mut argv) = (AtRisk::default(), AtRisk::default(), Argv::default());
-        written.add(None, Some(b""));
-        written.add(None, Some(b"news"));
-        written.add(Some(NodeId(7)), Some(&[b'x'; NAMES_BYTES_MAX]));
-        assert_eq!(written.0[&Some(NodeId(7))].iter().collect::<Vec<_>>(), [None]);
-        written.encode(&mut argv);
-        read.add_encoded(&argv.iter().collect::<Vec<_>>());
-        assert_eq!(read, written);
+    fn too_many_names_become_all_channels() {
+        let mut at_risk = AtRisk::default();
+        at_risk.add(None, Some(b"news"));
+        at_risk.add(Some(NodeId(7)), Some(&[b'x'; NAMES_BYTES_MAX]));
+        assert_eq!(at_risk.iter().collect::<Vec<_>>(), [(None, Some(&b"news"[..])), (Some(NodeId(7)), None)]);
     }
 }

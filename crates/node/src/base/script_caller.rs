@@ -1,14 +1,22 @@
 //! The user that a script runs as, if that user has limited permissions.
 //!
-//! A script's commands are checked where it runs, which may not be the node that knows the user. So three
-//! extra arguments are forwarded with it: the user's name, its permissions, and the client for the ACL log.
+//! A script's commands are checked where it runs, which may not be the node that knows the user. So a
+//! description of the user goes with it.
 
 use commands::acl::{User, described};
 use std::sync::Arc;
 use stdx::stores::Stores;
 
-/// Number of extra arguments appended to a script that runs as a restricted user.
-pub(crate) const CALLER_ARGS: usize = 3;
+/// A [`Caller`] as any node can read it.
+#[derive(PartialEq, Debug)]
+pub(crate) struct CallerDescription {
+    /// The user's name.
+    pub(crate) user: Vec<u8>,
+    /// Its ACL rules, without passwords.
+    pub(crate) permissions: Vec<u8>,
+    /// The client, for the ACL log.
+    pub(crate) client: String,
+}
 
 /// A user with limited permissions, and its connection.
 #[derive(Clone, Debug)]
@@ -34,27 +42,19 @@ impl Callers {
         self.written.as_ref().map_or(&[], |(_, text)| text)
     }
 
-    /// Decodes the caller from a script's extra arguments.
-    pub(crate) fn read(&mut self, argv: &[&[u8]], stores: &Arc<Stores>) -> Caller {
-        let [name, permissions, client] = argv else {
-            return Caller { user: Arc::new(User::new(b"", false)), client: String::new() };
-        };
-        let is_known = |(text, user): &(Vec<u8>, Arc<User>)| text == permissions && user.name() == *name;
+    /// The caller that is described.
+    pub(crate) fn read(&mut self, description: &CallerDescription, stores: &Arc<Stores>) -> Caller {
+        let CallerDescription { user: name, permissions, client } = description;
+        let is_known = |(text, user): &(Vec<u8>, Arc<User>)| text == permissions && user.name() == name;
         self.read.take_if(|read| !is_known(read));
         let (_, user) = self.read.get_or_insert_with(|| {
             // Rules from a newer version: grant nothing rather than too much.
             let user = described(name, permissions, false).unwrap_or_else(|_| User::new(name, false));
-            (permissions.to_vec(), Arc::new(user))
+            (permissions.clone(), Arc::new(user))
         });
         User::resolve_stores(user, stores);
-        Caller { user: Arc::clone(user), client: String::from_utf8_lossy(client).into_owned() }
+        Caller { user: Arc::clone(user), client: client.clone() }
     }
-}
-
-/// Splits a script's own arguments from the appended ones.
-pub(crate) fn split<'w, 'a>(argv: &'w [&'a [u8]], has_caller: bool) -> (&'w [&'a [u8]], &'w [&'a [u8]]) {
-    let behind = if has_caller { CALLER_ARGS.min(argv.len()) } else { 0 };
-    argv.split_at(argv.len() - behind)
 }
 
 #[cfg(test)]
@@ -70,11 +70,16 @@ mod tests {
         let (mut callers, user) = (Callers::default(), Arc::new(user));
         let permissions = callers.describe(&user).to_vec();
         assert!(!permissions.contains(&b'#'), "{}", permissions.escape_ascii());
-        let read = callers.read(&[b"u", &permissions, b"id=1"], &Arc::default());
+        let of = |permissions: &[u8], client: &str| CallerDescription {
+            user: b"u".to_vec(),
+            permissions: permissions.to_vec(),
+            client: client.to_owned(),
+        };
+        let read = callers.read(&of(&permissions, "id=1"), &Arc::default());
         assert_eq!((read.user.name(), read.client.as_str()), (&b"u"[..], "id=1"));
         assert_eq!(read.user.permissions(), permissions);
-        assert!(Arc::ptr_eq(&callers.read(&[b"u", &permissions, b"id=2"], &Arc::default()).user, &read.user));
-        let unknown = callers.read(&[b"u", b"on +@of-a-later-version", b""], &Arc::default());
+        assert!(Arc::ptr_eq(&callers.read(&of(&permissions, "id=2"), &Arc::default()).user, &read.user));
+        let unknown = callers.read(&of(b"on +@of-a-later-version", ""), &Arc::default());
         assert!(!unknown.user.is_enabled() && !unknown.user.is_unrestricted());
     }
 }

@@ -5,7 +5,7 @@ use crate::base::transaction_id::Mode;
 use crate::execute::{Executor, access};
 use crate::partition::blocked_clients::{Client, ClientKey, Intent};
 use crate::partition::{Blocker, LockedState, Refusal, State};
-use crate::wire::{Route, Scope};
+use crate::wire::Route;
 use commands::table::Blocking;
 use commands::{Access, Args, Command, Properties, ReadCtx};
 use std::sync::atomic::Ordering;
@@ -118,10 +118,17 @@ impl Executor<'_> {
     ) -> Result<(), Refusal> {
         let mut locked = self.lock(routes)?;
         let mut states = locked.states(routes);
-        self.scope = Scope::Cancel;
-        self.each_key(command, args, &mut states, |executor, state, place, _| {
-            state.cancel_await(place, reply_to, executor.wall, executor.woken);
-        });
+        for key in command.awaited().key_positions(args).filter_map(|index| args.get(index)) {
+            // An await is cancelled where it was registered, even if the store has been placed anew since.
+            let id = match routes {
+                [only] => only.partition,
+                _ => PartitionId::of_key(key, self.cells.len()),
+            };
+            if let Some((_, state)) = states.iter_mut().find(|(held, _)| *held == id) {
+                let place = (self.db, state.store.hash(key));
+                state.cancel_await(place, reply_to, self.wall, self.woken);
+            }
+        }
         Ok(())
     }
 
@@ -132,14 +139,8 @@ impl Executor<'_> {
         states: &mut [LockedState<'_>],
         mut visit: impl FnMut(&mut Self, &mut State, (u8, u64), &[u8]),
     ) {
-        let is_cancel = self.scope == Scope::Cancel;
         for key in command.awaited().key_positions(args).filter_map(|index| args.get(index)) {
-            // An await is cancelled where it was registered, even if the store has been placed anew since.
-            let id = match states {
-                [(only, _)] if is_cancel => *only,
-                _ if is_cancel => PartitionId::of_key(key, self.cells.len()),
-                _ => self.layout.partition_of(self.db, key),
-            };
+            let id = self.layout.partition_of(self.db, key);
             if let Some((_, state)) = states.iter_mut().find(|(held, _)| *held == id) {
                 let hash = state.store.hash(key);
                 let place = (self.db, hash);

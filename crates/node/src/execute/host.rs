@@ -1,14 +1,14 @@
 //! The node as commands see it: implements [`Host`] over the shared state and the platform.
 
 use crate::base::platform::Ended;
-use crate::base::{Argv, Delivery, Outgoing, ReplyTo, SlabId, Subscriber, denied};
+use crate::base::{Delivery, Outgoing, ReplyTo, SlabId, Subscriber, denied};
 use crate::partition::locks::LockedStates;
 use crate::partition::{Role, State};
 use crate::shared::clients::pause::PauseScope;
 use crate::shared::remote_subscriptions::RemoteSubscriptions;
 use crate::shared::totals::Totals;
 use crate::shared::{ClientRecord, Mail, Shared, libraries};
-use crate::wire::query::{Query, change_code};
+use crate::wire::query::{CommandQuery, SubscriptionChange};
 use cluster::Role as MapRole;
 use commands::acl::{AclLog, Refused, Users};
 use commands::dialect::Dialect;
@@ -49,10 +49,10 @@ pub(crate) struct NodeHost<'a> {
     /// The libraries as earlier commands of a MULTI will leave them; overrides the cluster's.
     pub(crate) libraries: Option<Arc<scripting::Libraries>>,
     /// What the command asks the other nodes in its first run, and their answers in its second.
-    pub(crate) query: Option<Query>,
+    pub(crate) query: Option<CommandQuery>,
     pub(crate) answers: Option<Answers>,
     /// Where subscriptions that begin or end are noted for the other nodes.
-    pub(crate) subscription_changes: Option<&'a mut Argv>,
+    pub(crate) subscription_changes: Option<&'a mut Vec<SubscriptionChange>>,
     /// The command runs on this node only, but counts the subscribers of all.
     pub(crate) counts_all_subscribers: bool,
 }
@@ -153,8 +153,7 @@ impl NodeHost<'_> {
 
     fn note_subscription(&mut self, kind: ChannelKind, has_begun: bool, name: &[u8]) {
         if let Some(changes) = &mut self.subscription_changes {
-            changes.push(&change_code(kind, has_begun));
-            changes.push(name);
+            changes.push(SubscriptionChange { kind, has_begun, name: name.to_vec() });
         }
     }
 

@@ -116,10 +116,9 @@ impl Shared {
     }
 
     /// Carries out a request about a checkpoint, and returns its reply.
-    pub(crate) fn serve_backup<'a>(&self, argv: impl Iterator<Item = &'a [u8]>, now: Mono) -> Vec<u8> {
+    pub(crate) fn serve_backup(&self, order: Order, checkpoint: TransactionId, now: Mono) -> Vec<u8> {
         let (cells, mut shares) = (self.cells(), self.backups.shares.lock());
-        let find = |(order, id)| Some((order, shares.iter().position(|share| share.id == id)?));
-        let Some((order, at)) = Order::decode(argv).and_then(find) else {
+        let Some(at) = shares.iter().position(|share| share.id == checkpoint) else {
             return Chunk::encode(Err(UNKNOWN));
         };
         shares[at].heard_at = now;

@@ -15,7 +15,7 @@ use stdx::PartitionId;
 pub(super) type KeyCounts = BTreeMap<PartitionId, Vec<(u8, u64)>>;
 
 impl Shared {
-    /// The answer to [`crate::wire::query::Topic::KeyCounts`].
+    /// The answer to [`crate::wire::query::Query::KeyCounts`].
     pub(crate) fn count_keys(&self) -> Value {
         let mut copies = Vec::new();
         for cell in self.cells().iter() {

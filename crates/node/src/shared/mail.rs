@@ -20,7 +20,7 @@ pub(crate) enum Mail {
     /// Messages for subscribers on this worker.
     Publish(Vec<crate::base::subscriptions::Outgoing>),
     /// For the worker that publishes keyspace events: those of another node, or a mark among them.
-    Events(crate::wire::Notice, crate::base::Argv),
+    Events(Box<crate::wire::Notice>),
     /// Changes of keys, for this worker's clients or for the other end of one of its links.
     Changes(Option<SlabId>, std::sync::Arc<[crate::base::invalidation::Change]>),
     /// An invalidation for the connection that a tracking client redirects to.
@@ -52,7 +52,7 @@ pub(crate) enum Mail {
     /// The caller of a pipe has sent, read or dropped it.
     Pipe(std::sync::Arc<crate::shared::pipe::Channel>),
     /// Send a correlation id to this primary.
-    Correlation(NodeId, Box<crate::base::Argv>),
+    Correlation(NodeId, Box<crate::wire::message::Correlation>),
     /// The member is gone from the map or is another incarnation now: drop links to it.
     Forget(NodeId),
     /// A deferred answer to a primary may be sent.

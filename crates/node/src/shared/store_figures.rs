@@ -27,7 +27,7 @@ impl Shared {
         self.store_figures.lock().remove(&db);
     }
 
-    /// The answer to [`crate::wire::query::Topic::StoreFigures`].
+    /// The answer to [`crate::wire::query::Query::StoreFigures`].
     pub(crate) fn count_store(&self, db: u8) -> Vec<u8> {
         let mut words = self.stats.of_database(db).to_vec();
         for cell in self.cells().iter() {

@@ -1,4 +1,4 @@
-//! Messages between coordinators and participants: the arguments and reply of a `Scope::Transact` request.
+//! Messages between coordinators and participants: the arguments and reply of a `Message::Transaction`.
 //!
 //! ```text
 //! argument 0   kind u8 | id 16 | age u64 | flags u8 | patience in ms u32 | elapsed ms u32   (little-endian)

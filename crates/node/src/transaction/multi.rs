@@ -1,10 +1,10 @@
 //! How a transaction and the tokens of WATCH travel between nodes.
 
-use crate::base::script_caller;
 use crate::base::transaction_id::Mode;
 use crate::partition::WatchToken;
 use crate::wire::frame::Argv;
-use commands::{Args, Command, FindError, Flags, Run};
+use crate::wire::multi::WireCommand;
+use commands::{Args, Command, Flags, Run};
 use stdx::{Epoch, Seq};
 
 /// A watched key.
@@ -19,27 +19,11 @@ pub(crate) struct Watched {
 /// The digest 0 means that the key is missing. Only release 0.1.0 sends others.
 const TOKEN_BYTES: usize = 25;
 
-/// A MULTI on the wire, as arguments: the number of watches; each watch's token and key; then for each
-/// command a header (database, whether it is a script with a caller, argument count) and its arguments.
+/// A MULTI on the wire, as arguments: the number of watches; each watch's token and key; then each
+/// [`WireCommand`].
 pub(crate) struct WirePlan<'a> {
     pub(crate) watches: Vec<(u8, &'a [u8], WatchToken)>,
     pub(crate) commands: Vec<WireCommand<'a>>,
-}
-
-pub(crate) struct WireCommand<'a> {
-    pub(crate) db: u8,
-    pub(crate) has_caller: bool,
-    pub(crate) argv: &'a [&'a [u8]],
-    /// The command that its own arguments name.
-    pub(crate) command: Result<&'static Command, FindError>,
-}
-
-impl<'a> WireCommand<'a> {
-    /// Looks up the command of these arguments, of which there is at least one.
-    pub(crate) fn new(db: u8, has_caller: bool, argv: &'a [&'a [u8]]) -> WireCommand<'a> {
-        let command = commands::find(Args::new(script_caller::split(argv, has_caller).0));
-        WireCommand { db, has_caller, argv, command }
-    }
 }
 
 pub(crate) fn encode_watches(watches: &[Watched]) -> Argv {
@@ -51,12 +35,6 @@ pub(crate) fn encode_watches(watches: &[Watched]) -> Argv {
         argv.push(&watched.key);
     }
     argv
-}
-
-pub(crate) fn command_header(db: u8, has_caller: bool, argv: usize) -> [u8; 10] {
-    let mut header = [db, u8::from(has_caller), 0, 0, 0, 0, 0, 0, 0, 0];
-    header[2..].copy_from_slice(&(argv as u64).to_le_bytes());
-    header
 }
 
 impl WirePlan<'_> {
@@ -109,16 +87,8 @@ pub(crate) fn decode_transaction(args: Args<'_>) -> Option<WirePlan<'_>> {
         rest = tail;
     }
     let mut commands = Vec::new();
-    while let Some((header, tail)) = rest.split_first() {
-        let ([db, has_caller], argv) = header.split_first_chunk()?;
-        let has_caller = *has_caller != 0;
-        let argv = usize::try_from(u64::from_le_bytes(argv.try_into().ok()?)).ok()?;
-        let (argv, tail) = tail.split_at_checked(argv)?;
-        if script_caller::split(argv, has_caller).0.is_empty() {
-            return None;
-        }
-        commands.push(WireCommand::new(*db, has_caller, argv));
-        rest = tail;
+    while !rest.is_empty() {
+        commands.push(WireCommand::decode(&mut rest)?);
     }
     Some(WirePlan { watches, commands })
 }

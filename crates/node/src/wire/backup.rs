@@ -1,8 +1,8 @@
 //! Messages of a backup, between the node that sends it to a client and those that hold its checkpoints.
 //!
-//! A request has two arguments: its kind, and the checkpoint's id. A reply ends with its status byte.
+//! A request is a [`crate::wire::Message::Backup`]. A reply ends with its status byte.
 
-use crate::base::{Argv, TransactionId};
+use crate::base::TransactionId;
 use protocol::{Reply, Value};
 use stdx::NodeId;
 use store::Reached;
@@ -19,17 +19,6 @@ pub(crate) enum Order {
     /// Keep it: the client is still there.
     Keep,
     Abandon,
-}
-
-impl Order {
-    pub(crate) fn encode(self, id: TransactionId) -> Argv {
-        Argv::copy_of(&[&[self as u8], &id.to_bytes()])
-    }
-
-    pub(crate) fn decode<'a>(mut argv: impl Iterator<Item = &'a [u8]>) -> Option<(Order, TransactionId)> {
-        let order = *[Order::Read, Order::Keep, Order::Abandon].get(usize::from(*argv.next()?.first()?))?;
-        Some((order, TransactionId::from_bytes(argv.next()?.try_into().ok()?)))
-    }
 }
 
 /// The next RDB records of a node.

@@ -15,19 +15,18 @@
 //! has received on it. The receiver remembers the partitions and the number of such a refusal, and refuses
 //! whatever touches them until the era shows that the sender has seen it.
 //!
-//! Once all nodes support transactions, the upper bits of the era identify the request's client. A request
+//! The upper bits of the era identify the request's client. A request
 //! that waits or is refused then affects only the later requests of the same client.
 //!
-//! With flow control, long frames are sent in pieces, so that others can pass (`worker::peer::outbox`).
+//! Long frames are sent in pieces, so that others can pass (`worker::peer::outbox`).
 
 mod decode;
-mod scope;
 
 pub(crate) use self::decode::{decode, decode_single_key};
-pub(crate) use self::scope::{Notice, Scope};
 use crate::base::ArgvIter;
 pub(crate) use crate::base::argv::Argv;
-use crate::wire::{changes, memory_budget, replica_reads};
+use crate::wire::message::code::KEYS;
+use crate::wire::{Received, Request, RequestRef, Scope, changes, memory_budget, replica_reads};
 use protocol::Version;
 use smallvec::SmallVec;
 use stdx::{Epoch, PartitionId};
@@ -36,13 +35,13 @@ use stdx::{Epoch, PartitionId};
 /// highest values are invalid: they show that the peer speaks another protocol.
 pub(crate) const FRAME_BYTES_MAX: usize = 15 << 28;
 
-const REQUEST: u8 = 1;
+pub(super) const REQUEST: u8 = 1;
 const RESPONSE: u8 = 2;
 const REPLICATION: u8 = 3;
 const PIECE: u8 = 9;
 
-/// The scope of commands on keys, in a request frame.
-const KEYS: u8 = 0;
+/// Where a request frame has the code of its message.
+pub(super) const CODE_AT: usize = 4 + 1 + 8 + 8;
 /// Bytes before the arguments in a request frame with one route.
 const SINGLE_KEY_HEADER_BYTES: usize = 4 + 1 + 8 + 8 + 3 + 4 + 10 + 4;
 /// What is answered in place of a reply that is longer than a frame.
@@ -102,85 +101,6 @@ impl Status {
     }
 }
 
-/// A command with everything needed to run it later or elsewhere.
-#[derive(Clone, Debug)]
-pub(crate) struct Request {
-    /// How to run it.
-    pub scope: Scope,
-    /// Database.
-    pub db: u8,
-    /// Protocol version of the reply.
-    pub version: Version,
-    /// Whether reads touch access clocks.
-    pub touch: bool,
-    /// Partitions, when scope is `Partitions` (keys are routed from the arguments).
-    pub partitions: Vec<PartitionId>,
-    /// The arguments.
-    pub argv: Argv,
-}
-
-/// A request borrowed from its frame.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct RequestRef<'a> {
-    /// As in [`Request`].
-    pub scope: Scope,
-    /// As in [`Request`].
-    pub db: u8,
-    /// As in [`Request`].
-    pub version: Version,
-    /// As in [`Request`].
-    pub touch: bool,
-    count: u32,
-    argv: &'a [u8],
-}
-
-impl<'a> RequestRef<'a> {
-    /// The arguments.
-    pub(crate) fn argv(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-        ArgvIter { bytes: self.argv }
-    }
-
-    /// The encoded arguments.
-    pub(crate) fn encoded_args(&self) -> &'a [u8] {
-        self.argv
-    }
-
-    /// A copy that outlives the frame, which named these routes.
-    pub(crate) fn to_request(self, routes: &[Route]) -> Request {
-        let partitions = match self.scope {
-            Scope::Partitions | Scope::FirstPass => routes.iter().map(|route| route.partition).collect(),
-            _ => Vec::new(),
-        };
-        Request {
-            scope: self.scope,
-            db: self.db,
-            version: self.version,
-            touch: self.touch,
-            partitions,
-            argv: Argv { count: self.count, bytes: SmallVec::from_slice(self.argv) },
-        }
-    }
-}
-
-impl Request {
-    /// A request of this node itself, to which no client's settings apply.
-    pub(crate) fn internal(scope: Scope, argv: Argv) -> Request {
-        Request { scope, db: 0, version: Version::Resp2, touch: false, partitions: Vec::new(), argv }
-    }
-
-    /// Borrows it as a [`RequestRef`].
-    pub(crate) fn as_ref(&self) -> RequestRef<'_> {
-        RequestRef {
-            scope: self.scope,
-            db: self.db,
-            version: self.version,
-            touch: self.touch,
-            count: self.argv.count,
-            argv: &self.argv.bytes,
-        }
-    }
-}
-
 /// The common case, borrowed from its frame: a request with one route and a key as its second argument.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SingleKeyRequest<'a> {
@@ -223,7 +143,7 @@ impl<'a> SingleKeyRequest<'a> {
     /// Converts to a general request.
     pub(crate) fn request(&self) -> RequestRef<'a> {
         let SingleKeyRequest { db, version, touch, count, argv, .. } = *self;
-        RequestRef { scope: Scope::Keys, db, version, touch, count, argv }
+        RequestRef { scope: Scope::Keys, db, version, touch, caller: None, count, argv }
     }
 }
 
@@ -238,8 +158,8 @@ pub(crate) enum Frame<'a> {
         era: u64,
         /// Partitions and primary epochs.
         routes: SmallVec<[Route; 1]>,
-        /// The command.
-        request: RequestRef<'a>,
+        /// What is asked.
+        message: Received<'a>,
     },
     /// The answer to a request.
     Response {
@@ -276,58 +196,6 @@ pub(crate) enum Frame<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Malformed;
 
-/// Appends a request frame.
-pub(crate) fn encode_request(out: &mut Vec<u8>, id: u64, era: u64, routes: &[Route], request: &Request) {
-    encode_request_head(out, id, era, routes, request);
-    out.extend_from_slice(&request.argv.bytes);
-}
-
-/// Appends a request frame up to, but excluding, its arguments.
-pub(crate) fn encode_request_head(out: &mut Vec<u8>, id: u64, era: u64, routes: &[Route], request: &Request) {
-    let start = begin(out, REQUEST);
-    out.extend_from_slice(&id.to_le_bytes());
-    out.extend_from_slice(&era.to_le_bytes());
-    let scope = match request.scope {
-        Scope::Keys => KEYS,
-        Scope::Partitions => 1,
-        Scope::Node => 2,
-        Scope::Transaction => 3,
-        Scope::Watch => 4,
-        Scope::Attempt => 5,
-        Scope::Await => 6,
-        Scope::Cancel => 7,
-        Scope::Notice(Notice::Event) => 10,
-        Scope::Notice(Notice::Wanted) => 11,
-        Scope::KeyLookup => 12,
-        Scope::Follow => 13,
-        Scope::Limited => 14,
-        Scope::Notice(Notice::ShardMessage) => 15,
-        Scope::Notice(Notice::Refused) => 16,
-        Scope::Copy => 19,
-        Scope::Relay => 21,
-        Scope::Reattempt => 24,
-        Scope::LastAttempt => 26,
-        Scope::Transact => 25,
-        Scope::Notice(Notice::Missed) => 27,
-        Scope::Backup => 30,
-        Scope::Correlation => 31,
-        Scope::Query => 32,
-        Scope::FirstPass => 33,
-        Scope::Notice(Notice::Rename) => 34,
-    };
-    out.push(scope);
-    out.push(request.db);
-    out.push(bits_of(request.version, request.touch));
-    put_u32(out, routes.len());
-    for route in routes {
-        out.extend_from_slice(&route.partition.0.to_le_bytes());
-        out.extend_from_slice(&route.primary_epoch.0.to_le_bytes());
-    }
-
-    out.extend_from_slice(&request.argv.count.to_le_bytes());
-    end_before(out, start, request.argv.len_bytes());
-}
-
 /// The id in the start of a frame, if that is a request.
 pub(crate) fn request_id(head: &[u8]) -> Option<u64> {
     let [_, _, _, _, REQUEST, rest @ ..] = head else { return None };
@@ -351,9 +219,9 @@ pub(crate) fn encode_single_key(
     (db, version, touch): (u8, Version, bool),
     argv: &[&[u8]],
 ) -> Request {
-    let words_len: usize = argv.iter().map(|arg| arg.len() + 4).sum();
-    let count = u32::try_from(argv.len()).expect("words are few");
-    let len = u32::try_from(SINGLE_KEY_HEADER_BYTES - 4 + words_len).expect("a frame is shorter than 4 GiB");
+    let argv_bytes: usize = argv.iter().map(|arg| arg.len() + 4).sum();
+    let count = u32::try_from(argv.len()).expect("arguments are few");
+    let len = u32::try_from(SINGLE_KEY_HEADER_BYTES - 4 + argv_bytes).expect("a frame is shorter than 4 GiB");
     let mut header = [0; SINGLE_KEY_HEADER_BYTES];
     header[0..4].copy_from_slice(&len.to_le_bytes());
     header[4] = REQUEST;
@@ -364,19 +232,19 @@ pub(crate) fn encode_single_key(
     header[28..30].copy_from_slice(&route.partition.0.to_le_bytes());
     header[30..38].copy_from_slice(&route.primary_epoch.0.to_le_bytes());
     header[38..42].copy_from_slice(&count.to_le_bytes());
-    out.reserve(header.len() + words_len);
+    out.reserve(header.len() + argv_bytes);
     out.extend_from_slice(&header);
     let start = out.len();
     for arg in argv {
-        let len = u32::try_from(arg.len()).expect("a word is shorter than 4 GiB");
+        let len = u32::try_from(arg.len()).expect("an argument is shorter than 4 GiB");
         out.extend_from_slice(&len.to_le_bytes());
         out.extend_from_slice(arg);
     }
     let argv = Argv { count, bytes: SmallVec::from_slice(&out[start..]) };
-    Request { scope: Scope::Keys, db, version, touch, partitions: Vec::new(), argv }
+    Request { scope: Scope::Keys, db, version, touch, partitions: Vec::new(), argv, caller: None }
 }
 
-fn bits_of(version: Version, touch: bool) -> u8 {
+pub(super) fn bits_of(version: Version, touch: bool) -> u8 {
     u8::from(version == Version::Resp3) | (u8::from(touch) << 1)
 }
 
@@ -424,13 +292,9 @@ pub(crate) fn end(out: &mut [u8], start: usize) {
 }
 
 /// Ends a frame of which `more` bytes follow.
-fn end_before(out: &mut [u8], start: usize, more: usize) {
+pub(super) fn end_before(out: &mut [u8], start: usize, more: usize) {
     let len = u32::try_from(out.len() + more - start - 4).expect("a frame is shorter than 4 GiB");
     out[start..start + 4].copy_from_slice(&len.to_le_bytes());
-}
-
-fn put_u32(out: &mut Vec<u8>, value: usize) {
-    out.extend_from_slice(&u32::try_from(value).expect("counts fit 32 bits").to_le_bytes());
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@
 //! fetches chunks from every node, one at a time from each, as fast as the client reads them.
 
 use crate::base::{Delivery, Owner, ReplyTo, SlabId};
+use crate::wire::Message;
 use crate::wire::backup::{Begun, Chunk, Order};
-use crate::wire::{Request, Scope};
 use crate::worker::client::connection::Connection;
 use crate::worker::multi_node::scatter_gather::Kind;
 use crate::worker::{Env, Flush, Hints, Invocation, Outcome, Routes, Worker};
@@ -158,12 +158,12 @@ impl Worker {
     }
 
     fn order_checkpoint(&mut self, Begun { node, id, .. }: Begun, order: Order, reply_to: ReplyTo) {
-        let (argv, deadline) = (order.encode(id), self.env.deadline());
+        let deadline = self.env.deadline();
         let reply = if node == self.env.routing.me {
-            self.env.shared.serve_backup(argv.iter(), self.env.now)
+            self.env.shared.serve_backup(order, id, self.env.now)
         } else if let Some(hop) = self.sender().next_hop(node, reply_to) {
-            let request = Request::internal(Scope::Backup, argv);
-            self.sender().forward(hop, Routes::new(), request, reply_to, deadline);
+            let message = Message::Backup { order, checkpoint: id };
+            self.sender().forward(hop, Routes::new(), message, reply_to, deadline);
             return;
         } else {
             Vec::new()

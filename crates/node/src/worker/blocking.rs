@@ -25,7 +25,7 @@ use crate::partition::blocked_clients::Client;
 use crate::shared::Destination;
 use crate::transaction::plan::parts_by_primary;
 use crate::wire::frame::Argv;
-use crate::wire::{Request, Scope};
+use crate::wire::{Message, Request, Scope};
 use crate::worker::{Clients, Env, Invocation, Meta, Outcome, Queues, Routes, Worker, meta_of};
 use commands::table::{Blocking, Wait};
 use commands::{Args, Command};
@@ -217,7 +217,7 @@ impl Worker {
         let list: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
         let meta = meta_of(request, deadline);
         let mut out = Vec::new();
-        let Some(command) = super::peer::rows::find(request.scope, Args::new(&list)) else {
+        let Some(command) = request.scope.command(Args::new(&list)) else {
             Reply::new(&mut out, request.version)
                 .error("ERR the command cannot be run on a part of its keys");
             return self.queues.deliveries.push_back((reply_to, Delivery::Bytes(out)));
@@ -249,14 +249,10 @@ impl Worker {
         blocked.state = State::Awaiting;
         let reply_to = self.env.reply_to(Owner::Blocked(key), round);
         for argv in parts {
-            let mut request = Request { scope: Scope::Await, argv, ..request.clone() };
+            let request = Request { scope: Scope::Keys, argv, ..request.clone() };
             let list: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
             let meta = meta_of(&request, self.env.now);
-            let partitions = self.env.partitions_of(
-                &command.awaited(),
-                Args::new(&list),
-                &Meta { scope: Scope::Keys, ..meta },
-            );
+            let partitions = self.env.partitions_of(&command.awaited(), Args::new(&list), &meta);
             let Some(partitions) = partitions else { return self.blocking.wake_later(reply_to) };
             let routes: Routes = partitions.iter().map(|id| self.env.routing.route(*id)).collect();
             let sent = match self.env.routing.destination(&partitions) {
@@ -277,12 +273,9 @@ impl Worker {
                         return self.blocking.wake_later(reply_to);
                     };
                     drop(list);
-                    request.argv.push(&since.to_le_bytes());
+                    let message = Message::Await { request: Box::new(request.clone()), blocked_at: since };
                     let deadline = self.env.now + AWAIT_MAX;
-                    Some((
-                        link,
-                        self.sender().forward(link, routes.clone(), request.clone(), reply_to, deadline),
-                    ))
+                    Some((link, self.sender().forward(link, routes.clone(), message, reply_to, deadline)))
                 }
                 Destination::Nowhere | Destination::Split => return self.blocking.wake_later(reply_to),
             };
@@ -337,7 +330,7 @@ impl Worker {
         let Request { db, version, touch, .. } = blocked.request;
         let (scope, argv) = (Scope::KeyLookup, argv.clone());
         let partitions = blocked.request.partitions.clone();
-        let request = Request { scope, db, version, touch, partitions, argv };
+        let request = Request { scope, db, version, touch, partitions, argv, caller: None };
         let round = blocked.round;
         self.send_part(key, round, &request, deadline);
     }

@@ -107,12 +107,12 @@ impl Worker {
             return self.env.answer(connection, Err(texts::EXEC_ABORTED), mode);
         }
         self.show_queue(conn_id, connection, &transaction.queue);
-        let has_callers = self.scripts.complete_scripts(&self.env, connection, &mut transaction.queue);
+        let caller = self.scripts.complete_scripts(&self.env, connection, &mut transaction.queue);
         if self.env.routing.partitions() == 0 {
             return self.env.answer(connection, Err("CLUSTERDOWN The cluster has not been formed yet"), mode);
         }
         let layout = self.env.routing.layout();
-        let mut keyed = Keyed::new(&watches, layout, has_callers);
+        let mut keyed = Keyed::new(&watches, layout, caller);
         let refusal =
             |db, command: &Command, args: Args<'_>| self.env.refusal_in_exec(connection, db, command, args);
         let entries =
@@ -175,12 +175,13 @@ impl Worker {
         let partitions: &[PartitionId] = &keyed.partitions;
         let reply_to = self.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
         let meta = Meta {
-            scope: Scope::Transaction,
+            scope: Scope::Multi,
             db: connection.session.db,
             version: connection.session.version,
             touch: !connection.session.no_touch,
             partitions,
             locations: &[],
+            caller: None,
             deadline: self.env.deadline(),
         };
         let (mut out, mark, direct) = Self::room_for_reply(connection);
@@ -225,12 +226,13 @@ impl Worker {
             return;
         }
         let request = Request {
-            scope: Scope::Transaction,
+            scope: Scope::Multi,
             db: connection.session.db,
             version,
             touch: !connection.session.no_touch,
             partitions,
             argv,
+            caller: None,
         };
         if coordinates {
             let (part, argv) =

@@ -8,6 +8,7 @@ pub(crate) mod forwarder;
 mod forwards;
 mod inbox;
 pub(crate) mod links;
+mod messages;
 mod messages_at_risk;
 pub(crate) mod missed_messages;
 pub(crate) mod outbox;
@@ -15,7 +16,6 @@ pub(crate) mod read_leases;
 mod record_sender;
 pub(crate) mod relay;
 pub(crate) mod requests;
-pub(crate) mod rows;
 mod subscriptions;
 mod unconfirmed;
 mod waiting_clients;
@@ -40,7 +40,7 @@ pub(crate) struct PeerLinks {
     hop_changes: u64,
     forwards: Slab<Forward>,
     batching: Batching,
-    /// Per connection, the number of in-flight parts of split commands and long-running scripts.
+    /// Per connection, the number of in-flight parts of split commands.
     parts_sent: HashMap<SlabId, u32>,
     /// Channels whose messages may not have reached other nodes.
     missed: BTreeMap<NodeId, Missed>,
@@ -69,7 +69,7 @@ impl PeerLinks {
         &self.outbound
     }
 
-    /// Whether parts of a connection's split commands, or its long-running scripts, are in flight.
+    /// Whether parts of a connection's split commands are in flight.
     pub(super) fn has_parts_of(&self, conn_id: SlabId) -> bool {
         self.parts_sent.contains_key(&conn_id)
     }
@@ -77,7 +77,7 @@ impl PeerLinks {
     /// Handles stalled links; returns the transit memory of all links and forwarded requests.
     pub(super) fn survey(&mut self, env: &Env, queues: &mut Queues) -> usize {
         let forwards = self.forwards.keys().into_iter().filter_map(|key| self.forwards.get(key));
-        let mut bytes = forwards.map(|forward| forward.request.argv.len_bytes()).sum();
+        let mut bytes = forwards.map(|forward| forward.message.payload_bytes().len()).sum();
         let mut allocated_bytes = 0;
         self.batching.age();
         for key in self.links.keys() {

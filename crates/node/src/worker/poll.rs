@@ -10,8 +10,8 @@ mod serve;
 use self::pause::PauseRounds;
 use super::multi_node::scatter_gather::Kind;
 use crate::base::{Argv, Delivery, Invalidation, Owner, ReplyTo, Slab, SlabId};
-use crate::wire::query::{Query, Topic};
-use crate::wire::{Request, Scope};
+use crate::wire::query::{CommandQuery, Query};
+use crate::wire::{Message, Request};
 use crate::worker::{Env, Routes, Worker};
 use commands::Command;
 use protocol::{Value, Version};
@@ -32,7 +32,7 @@ pub(crate) struct Polls {
 
 /// One poll.
 pub(crate) struct Poll {
-    query: Argv,
+    query: Query,
     targets: Vec<Target>,
     deadline: Mono,
     then: Then,
@@ -86,7 +86,7 @@ impl Poll {
     fn new(
         env: &Env,
         nodes: impl IntoIterator<Item = NodeId>,
-        query: Argv,
+        query: Query,
         deadline: Mono,
         then: Then,
     ) -> Poll {
@@ -95,9 +95,9 @@ impl Poll {
     }
 
     /// Puts a command's question to all other nodes.
-    pub(crate) fn of_question(env: &Env, query: Query, then: Then) -> Poll {
+    pub(crate) fn of_question(env: &Env, query: CommandQuery, then: Then) -> Poll {
         let deadline = if query.is_change { env.deadline() } else { env.now + PATIENCE };
-        Poll::new(env, partners(env), query.argv, deadline, then)
+        Poll::new(env, partners(env), query.query, deadline, then)
     }
 
     /// Waits until these nodes have the changes of subscriptions sent so far.
@@ -107,7 +107,7 @@ impl Poll {
 
     /// Waits until these nodes have what this worker has sent them: an empty change of subscriptions follows.
     pub(crate) fn of_receipt(env: &Env, nodes: impl IntoIterator<Item = NodeId>, then: Then) -> Poll {
-        Poll::new(env, nodes, Topic::Subscriptions.query(&[]), env.now + PATIENCE, then)
+        Poll::new(env, nodes, Query::Subscriptions(Vec::new()), env.now + PATIENCE, then)
     }
 
     /// Like [`Poll::of_receipt`], for as long as a failover may take.
@@ -122,20 +122,25 @@ impl Poll {
         (node, target): (NodeId, u64),
         keys: &Invalidation,
     ) -> Poll {
-        let mut query = Topic::Invalidate.query(&[&target.to_le_bytes()]);
-        keys.as_deref().unwrap_or_default().iter().for_each(|key| query.push(key));
+        let query = Query::Invalidate { client: target, keys: keys.clone() };
         Poll::new(env, [node], query, env.deadline(), Then::Invalidated { client, target })
     }
 
     /// Asks all nodes, this one too, for as long as a WAIT lasts.
-    pub(crate) fn of_wait(env: &Env, topic: Topic, reply_to: ReplyTo) -> Poll {
+    pub(crate) fn of_wait(env: &Env, query: Query, reply_to: ReplyTo) -> Poll {
         let nodes = partners(env).chain([env.routing.me]);
-        Poll::new(env, nodes, topic.query(&[]), Mono(u64::MAX), Then::Wait(reply_to))
+        Poll::new(env, nodes, query, Mono(u64::MAX), Then::Wait(reply_to))
     }
 
     /// Exchanges the usage of stores with all other nodes.
     pub(crate) fn of_usage(env: &Env, report: &[u8]) -> Poll {
-        Poll::new(env, partners(env), Topic::StoreUsage.query(&[report]), env.now + PATIENCE, Then::Usage)
+        Poll::new(
+            env,
+            partners(env),
+            Query::StoreUsage { report: report.to_vec() },
+            env.now + PATIENCE,
+            Then::Usage,
+        )
     }
 
     fn is_complete(&self) -> bool {
@@ -168,7 +173,7 @@ impl Worker {
         if is_abandoned || self.env.now >= poll.deadline {
             return self.finish_poll(key);
         }
-        let (mut targets, query) = (std::mem::take(&mut poll.targets), std::mem::take(&mut poll.query));
+        let (mut targets, query) = (std::mem::take(&mut poll.targets), poll.query.clone());
         for target in targets.iter_mut().filter(|it| matches!(it.state, State::Unsent | State::Sent)) {
             if target.incarnation.is_none() || live_incarnation(&self.env, target.node) != target.incarnation
             {
@@ -182,21 +187,21 @@ impl Worker {
         let poll = self.polls.open.get_mut(key).expect("sending ends no poll");
         // A node that returns is about to get its links and its lease.
         let is_futile = is_futile && !matches!(poll.then, Then::Pause { .. });
-        (poll.targets, poll.query) = (targets, query);
+        poll.targets = targets;
         if is_futile || poll.is_complete() {
             self.finish_poll(key);
         }
     }
 
     /// False if there is no way to the node now.
-    fn send_query(&mut self, poll: SlabId, node: NodeId, query: &Argv) -> bool {
+    fn send_query(&mut self, poll: SlabId, node: NodeId, query: &Query) -> bool {
         let (nobody, deadline) = (self.env.discarded_reply(), self.env.deadline());
         let op = self.multi_node_ops.begin(nobody, Version::Resp2, Kind::Poll(poll, node), 1);
         let reply_to = self.env.reply_to(Owner::MultiNodeOp(op), 0);
         if node == self.env.routing.me {
-            self.serve_query(query.iter(), reply_to);
+            self.serve_query(query, reply_to);
         } else if let Some(hop) = self.sender().next_hop(node, reply_to) {
-            let request = Request::internal(Scope::Query, query.clone());
+            let request = Message::Query(query.clone());
             self.sender().forward(hop, Routes::new(), request, reply_to, deadline);
         } else {
             self.multi_node_ops.cancel(op);

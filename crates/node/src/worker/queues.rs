@@ -1,9 +1,10 @@
 //! The queues of a worker's turn.
 
-use crate::base::{Argv, Delivery, Outgoing, Owner, ReplyTo, SlabId};
+use crate::base::{Delivery, Outgoing, Owner, ReplyTo, SlabId};
 use crate::partition::Blocker;
 use crate::shared::Mail;
 use crate::wire::calls::Calls;
+use crate::wire::query::SubscriptionChange;
 use crate::worker::notify::monitor_lines::MonitorLines;
 use crate::worker::peer::read_leases::ForPrimaries;
 use crate::worker::poll::Poll;
@@ -46,8 +47,8 @@ pub(crate) struct Queues {
     pub(super) for_primaries: ForPrimaries,
     /// Polls to be started.
     pub(super) polls: Vec<Poll>,
-    /// Subscriptions that have begun or ended, as the arguments of a query.
-    pub(super) subscription_changes: Argv,
+    /// Subscriptions that have begun or ended.
+    pub(super) subscription_changes: Vec<SubscriptionChange>,
 }
 
 impl Queues {

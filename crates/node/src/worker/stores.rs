@@ -123,7 +123,7 @@ impl Worker {
     /// A drop is obeyed only when no request for the store is left, which a later store could receive.
     fn note_obeyed_stores(&self) {
         let has_requests = self.env.routing.dropped().is_some_and(|db| {
-            let mut requests = self.deferred.iter().map(|it| &it.request).chain(self.peers.forwarded());
+            let mut requests = self.deferred.iter().map(|it| &it.message).chain(self.peers.forwarded());
             requests.any(|request| gate::uses(request, db)) || self.transactions.use_database(db)
         });
         if !has_requests {

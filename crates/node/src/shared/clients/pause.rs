@@ -74,7 +74,7 @@ impl Pauses {
         self.returned.is_some() || (self.is_reported && self.of_cluster.is_some())
     }
 
-    /// The answer to [`crate::wire::query::Topic::Pause`]: the age of the last UNPAUSE or -1 and, during a
+    /// The answer to [`crate::wire::query::Query::Pause`]: the age of the last UNPAUSE or -1 and, during a
     /// pause, the age of the last PAUSE, the time left, and 1 for ALL. Times are in microseconds.
     pub(crate) fn report(&self, now: Mono) -> Value {
         let age = |at: Micros| (micros(now) - at).max(0);

@@ -40,7 +40,7 @@ impl Shared {
         Confirmed { is_on_disk: self.is_durable(position), replicas: if confirms { replicas() } else { 0 } }
     }
 
-    /// The answer to [`crate::wire::query::Topic::Confirmed`].
+    /// The answer to [`crate::wire::query::Query::Confirmed`].
     pub(crate) fn confirmed_so_far(&self) -> Confirmed {
         // A log that is synced before each reply has all writes that a client knows of.
         let is_on_disk = self.log_position().is_some_and(|end| !self.syncs_later() || self.is_durable(end));

@@ -3,8 +3,8 @@
 use super::{KEYS, PIECE, REPLICATION, REQUEST, RESPONSE, SINGLE_KEY_HEADER_BYTES};
 use crate::base::ArgvIter;
 use crate::wire::{
-    FRAME_BYTES_MAX, Frame, Malformed, Notice, RequestRef, Route, Scope, SingleKeyRequest, Status, changes,
-    memory_budget, replica_reads,
+    FRAME_BYTES_MAX, Frame, Malformed, RequestRef, Route, Scope, SingleKeyRequest, Status, changes,
+    memory_budget, message, replica_reads,
 };
 use protocol::Version;
 use smallvec::SmallVec;
@@ -90,35 +90,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, Malform
 fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
     let id = reader.u64()?;
     let era = reader.u64()?;
-    let scope = match reader.u8()? {
-        KEYS => Scope::Keys,
-        1 => Scope::Partitions,
-        2 => Scope::Node,
-        3 => Scope::Transaction,
-        4 => Scope::Watch,
-        5 => Scope::Attempt,
-        6 => Scope::Await,
-        7 => Scope::Cancel,
-        10 => Scope::Notice(Notice::Event),
-        11 => Scope::Notice(Notice::Wanted),
-        12 => Scope::KeyLookup,
-        13 => Scope::Follow,
-        14 => Scope::Limited,
-        15 => Scope::Notice(Notice::ShardMessage),
-        16 => Scope::Notice(Notice::Refused),
-        19 => Scope::Copy,
-        21 => Scope::Relay,
-        24 => Scope::Reattempt,
-        26 => Scope::LastAttempt,
-        25 => Scope::Transact,
-        27 => Scope::Notice(Notice::Missed),
-        30 => Scope::Backup,
-        31 => Scope::Correlation,
-        32 => Scope::Query,
-        33 => Scope::FirstPass,
-        34 => Scope::Notice(Notice::Rename),
-        _ => return Err(Malformed),
-    };
+    let code = reader.u8()?;
     let db = reader.u8()?;
     let bits = reader.u8()?;
     let (version, touch) = versions_of(bits);
@@ -142,8 +114,8 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
     if left != count || seen != argv.len() || count == 0 {
         return Err(Malformed);
     }
-    let request = RequestRef { scope, db, version, touch, count, argv };
-    Ok(Frame::Request { id, era, routes, request })
+    let whole = RequestRef { scope: Scope::Keys, db, version, touch, caller: None, count, argv };
+    Ok(Frame::Request { id, era, routes, message: message::decode::decode(code, whole).ok_or(Malformed)? })
 }
 
 struct Reader<'a> {

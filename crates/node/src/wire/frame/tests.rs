@@ -1,6 +1,7 @@
 //! Frames survive encoding and decoding, and malformed bytes are refused.
 
 use super::*;
+use crate::wire::{Envelope, Message};
 
 #[test]
 fn request_survives_the_wire_and_truncation_is_incomplete_or_malformed() {
@@ -10,12 +11,15 @@ fn request_survives_the_wire_and_truncation_is_incomplete_or_malformed() {
         version: Version::Resp3,
         touch: true,
         partitions: Vec::new(),
+        caller: None,
         argv: Argv::copy_of(&[b"SET", b"", b"\0\r\n"]),
     };
     let routes = [Route { partition: PartitionId(7), primary_epoch: Epoch(9) }];
     let mut bytes = Vec::new();
-    encode_request(&mut bytes, 42, 5, &routes, &request);
-    let Ok(Some((Frame::Request { id, era: 5, routes: decoded, request: got }, len))) = decode(&bytes) else {
+    Message::from(request).encode(&Envelope { id: 42, era: 5, routes: &routes, relay_to: None }, &mut bytes);
+    let Ok(Some((Frame::Request { id, era: 5, routes: decoded, message: Received::Command(got) }, len))) =
+        decode(&bytes)
+    else {
         panic!("a whole frame decodes")
     };
     assert_eq!((id, len, &decoded[..]), (42, bytes.len(), &routes[..]));
@@ -35,33 +39,26 @@ fn request_survives_the_wire_and_truncation_is_incomplete_or_malformed() {
 }
 
 #[test]
-fn a_brief_request_is_what_decode_says_it_is() {
+fn single_key_codec_agrees_with_the_general_one() {
     let argv: [&[u8]; 3] = [b"SET", b"key", b"\0\r\n"];
     let route = Route { partition: PartitionId(7), primary_epoch: Epoch(9) };
     let mut bytes = Vec::new();
     let request = encode_single_key(&mut bytes, (42, 5), route, (3, Version::Resp3, true), &argv);
     let mut same = Vec::new();
-    encode_request(&mut same, 42, 5, &[route], &request);
+    Message::from(request).encode(&Envelope { id: 42, era: 5, routes: &[route], relay_to: None }, &mut same);
     assert_eq!(bytes, same, "one format");
     let check = |bytes: &[u8]| {
-        let Some((is_single_key_fast, len)) = decode_single_key(bytes) else { return false };
-        let Ok(Some((Frame::Request { id, era, routes, request }, whole))) = decode(bytes) else {
-            panic!("a brief request is a request")
+        let Some((single, len)) = decode_single_key(bytes) else { return false };
+        let Ok(Some((Frame::Request { id, era, routes, message: Received::Command(request) }, whole))) =
+            decode(bytes)
+        else {
+            panic!("a single-key request is a request")
         };
-        assert_eq!(
-            (is_single_key_fast.id, is_single_key_fast.era, &[is_single_key_fast.route][..], len),
-            (id, era, &routes[..], whole)
-        );
-        assert_eq!(
-            (is_single_key_fast.db, is_single_key_fast.version, is_single_key_fast.touch),
-            (request.db, request.version, request.touch)
-        );
-        assert_eq!((request.scope, is_single_key_fast.count), (Scope::Keys, request.count));
+        assert_eq!((single.id, single.era, &[single.route][..], len), (id, era, &routes[..], whole));
+        assert_eq!((single.db, single.version, single.touch), (request.db, request.version, request.touch));
+        assert_eq!((request.scope, single.count), (Scope::Keys, request.count));
         let argv: Vec<&[u8]> = request.argv().collect();
-        assert_eq!(
-            (is_single_key_fast.name, is_single_key_fast.key, is_single_key_fast.third()),
-            (argv[0], argv[1], argv.get(2).copied())
-        );
+        assert_eq!((single.name, single.key, single.third()), (argv[0], argv[1], argv.get(2).copied()));
         true
     };
     assert!(check(&bytes));
@@ -75,7 +72,7 @@ fn a_brief_request_is_what_decode_says_it_is() {
             check(&bad);
         }
     }
-    let mut one_word = Vec::new();
-    encode_single_key(&mut one_word, (42, 5), route, (3, Version::Resp3, true), &argv[..1]);
-    assert!(!check(&one_word) && matches!(decode(&one_word), Ok(Some(_))));
+    let mut name_only = Vec::new();
+    encode_single_key(&mut name_only, (42, 5), route, (3, Version::Resp3, true), &argv[..1]);
+    assert!(!check(&name_only) && matches!(decode(&name_only), Ok(Some(_))));
 }

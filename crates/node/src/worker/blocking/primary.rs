@@ -3,41 +3,52 @@
 use crate::base::{ReplyTo, SlabId, wakes};
 use crate::partition::Refusal;
 use crate::partition::blocked_clients::Client;
-use crate::wire::Route;
-use crate::worker::{Invocation, LocalRunner, Outcome};
-use commands::Args;
+use crate::wire::{Request, Route};
+use crate::worker::{LocalRunner, Outcome, meta_of};
 use commands::table::Blocking;
+use commands::{Args, Command, Run};
+use smallvec::SmallVec;
 use std::sync::atomic::Ordering;
 
 impl LocalRunner<'_> {
     /// Registers a blocked client whose await came over a link; replies as soon as there may be data.
     pub(crate) fn run_await(
         &mut self,
-        call: &Invocation<'_>,
-        blocking: &'static Blocking,
+        request: &Request,
+        blocked_at: u64,
         client_tag: u32,
         routes: &[Route],
+        reply_to: ReplyTo,
     ) -> Result<Outcome, Refusal> {
-        let Invocation { command, args, meta, reply_to } = *call;
-        let Some((since, own)) = split_last(args) else { return Ok(Outcome::Ready) };
-        let client = Client::new(blocking, Args::new(own), since, reply_to, client_tag);
-        let is_ready = self.executor(meta, reply_to, |executor| {
-            executor.await_data(command, blocking, Args::new(own), routes, &client)
+        let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+        let args = Args::new(&argv);
+        let (command, blocking) = row_of(args);
+        let meta = meta_of(request, self.env.now);
+        if routes.is_empty() || !self.env.agrees_with_routes(&command.awaited(), args, &meta, routes) {
+            return Err(Refusal::Stale);
+        }
+        let client = Client::new(blocking, args, blocked_at, reply_to, client_tag);
+        let is_ready = self.executor(&meta, reply_to, |executor| {
+            executor.await_data(command, blocking, args, routes, &client)
         })?;
         Ok(if is_ready { Outcome::Ready } else { Outcome::Elsewhere })
     }
 
-    /// Cancels an await, given its request id.
-    pub(crate) fn run_cancel(&mut self, call: &Invocation<'_>, routes: &[Route]) -> Result<Outcome, Refusal> {
-        let Invocation { command, args, meta, reply_to } = *call;
-        let Some((id, argv)) = split_last(args) else { return Ok(Outcome::Ready) };
-        // The command's own arguments are followed by the time the client blocked.
-        let own = &argv[..argv.len().saturating_sub(1).max(1)];
-        let awaits = ReplyTo { slot: id, ..reply_to };
-        self.executor(meta, reply_to, |executor| {
-            executor.cancel_await(command, Args::new(own), routes, awaits)
-        })?;
-        Ok(Outcome::Ready)
+    /// Cancels the await whose reply would go to `reply_to`.
+    pub(crate) fn cancel_await(
+        &mut self,
+        request: &Request,
+        routes: &[Route],
+        reply_to: ReplyTo,
+    ) -> Result<(), Refusal> {
+        if routes.is_empty() {
+            return Ok(());
+        }
+        let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+        let args = Args::new(&argv);
+        let (command, _) = row_of(args);
+        let meta = meta_of(request, self.env.now);
+        self.executor(&meta, reply_to, |executor| executor.cancel_await(command, args, routes, reply_to))
     }
 
     /// Removes the clients that blocked over a link that is gone.
@@ -73,9 +84,10 @@ impl LocalRunner<'_> {
     }
 }
 
-/// The number in the last argument, and the arguments before it.
-pub(crate) fn split_last<'a>(args: Args<'a>) -> Option<(u64, &'a [&'a [u8]])> {
-    let (last, own) = args.as_slice().split_last()?;
-    let number = u64::from_le_bytes(<[u8; 8]>::try_from(*last).ok()?);
-    (!own.is_empty()).then_some((number, own))
+/// The row of an awaited command.
+fn row_of(args: Args<'_>) -> (&'static Command, &'static Blocking) {
+    match commands::find(args) {
+        Ok(command @ Command { run: Run::Blocking(blocking), .. }) => (command, blocking),
+        _ => unreachable!("an await of another command is refused at decoding"),
+    }
 }

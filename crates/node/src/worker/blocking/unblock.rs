@@ -3,12 +3,10 @@
 use super::{Await, Blocked, By, End, State, UNBLOCKED};
 use crate::base::{Delivery, Owner, ReplyTo, SlabId, wakes};
 use crate::partition::Refusal;
-use crate::wire::{Request, Scope};
-use crate::worker::{BlockedCommands, Clients, Env, Forward, Queues, Routes, Sender, Worker, meta_of};
-use commands::Args;
+use crate::wire::{Message, Scope};
+use crate::worker::{BlockedCommands, Clients, Env, Forward, Queues, Routes, Sender, Worker};
 use commands::host::Unblock;
 use protocol::Reply;
-use smallvec::SmallVec;
 use std::cmp::Reverse;
 use stdx::DatabaseSet;
 
@@ -45,23 +43,21 @@ impl Worker {
     /// Removes the client from all its wait queues. `has_attempted`: an attempt has run since it was queued.
     pub(super) fn cancel_awaits(&mut self, key: SlabId, has_attempted: bool) {
         let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
-        let (command, awaits) = (blocked.command, std::mem::take(&mut blocked.awaits));
+        let blocked_at = blocked.since;
+        let awaits = std::mem::take(&mut blocked.awaits);
         // An attempt dequeues its client wherever it looks, but it may stop at the first of several primaries.
         let is_dequeued = has_attempted && awaits.len() == 1;
         for Await { request, routes, reply_to, sent } in awaits {
             if let Some((link, id)) = sent {
                 let is_unanswered = self.peers.take_forward(id).is_some();
                 if (is_unanswered || !is_dequeued) && self.peers.link(link).is_some() {
-                    self.sender().cancel_request(link, id, request, routes, reply_to);
+                    let original = Message::Await { request: Box::new(request), blocked_at };
+                    self.sender().cancel_request(link, id, original, routes, reply_to);
                 }
                 continue;
             }
-            let list: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
-            let meta = meta_of(&request, self.env.now);
             // If this is refused, the end of the primary epoch has already dequeued the client.
-            let _: Result<(), Refusal> = self.local().executor(&meta, reply_to, |executor| {
-                executor.cancel_await(command, Args::new(&list), &routes, reply_to)
-            });
+            let _: Result<(), Refusal> = self.local().cancel_await(&request, &routes, reply_to);
         }
     }
 
@@ -141,7 +137,7 @@ impl Sender<'_> {
         self.cancel_request(
             forward.link,
             id,
-            forward.request.clone(),
+            forward.message.clone(),
             forward.routes.clone(),
             forward.reply_to,
         );
@@ -151,18 +147,17 @@ impl Sender<'_> {
         &mut self,
         link: SlabId,
         id: SlabId,
-        request: Request,
+        original: Message,
         routes: Routes,
         reply_to: ReplyTo,
     ) {
-        let mut request = Request { scope: Scope::Cancel, ..request };
-        request.argv.push(&id.to_bits().to_le_bytes());
+        let cancel = Message::Cancel { id: id.to_bits(), original: Box::new(original) };
         // The cancel is ordered with the client's other requests; its reply is discarded.
         let discarded_reply = match reply_to.owner {
             Owner::Blocked(_) => ReplyTo { slot: 0, ..reply_to },
             _ => self.env.discarded_reply(),
         };
-        self.forward(link, routes, request, discarded_reply, self.env.deadline());
+        self.forward(link, routes, cancel, discarded_reply, self.env.deadline());
     }
 }
 

@@ -7,7 +7,7 @@ pub(crate) use self::limits::limit_output;
 use super::connection::Connection;
 use crate::base::{Counter, Delivery, Outgoing, SlabId, Subscriber, unconfirmed};
 use crate::shared::ClientRecord;
-use crate::wire::query::change_code;
+use crate::wire::query::SubscriptionChange;
 use crate::worker::{Clients, Env, Flush, Forward, Outcome, PendingReply, Queues, Worker};
 use commands::events::database_of_channel;
 use commands::pubsub;
@@ -162,8 +162,11 @@ impl Worker {
         for kind in [ChannelKind::Channel, ChannelKind::Pattern, ChannelKind::Shard] {
             for name in connection.session.subscriptions.names(kind) {
                 self.env.shared.registry.unsubscribe(kind, name, who);
-                self.queues.subscription_changes.push(&change_code(kind, false));
-                self.queues.subscription_changes.push(name);
+                self.queues.subscription_changes.push(SubscriptionChange {
+                    kind,
+                    has_begun: false,
+                    name: name.to_vec(),
+                });
             }
         }
         self.env.end_monitoring(conn_id);

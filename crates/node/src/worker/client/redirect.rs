@@ -6,7 +6,6 @@
 use super::connection::Connection;
 use crate::base::{Owner, ReplyTo, SlabId};
 use crate::shared::Destination;
-use crate::wire::Scope;
 use crate::worker::{Env, Invocation, LocalRunner, Worker, only_reads};
 use commands::generic::cluster_scan::cursor_slot;
 use commands::{Command, Flags};
@@ -27,7 +26,7 @@ impl LocalRunner<'_> {
         out: &mut Vec<u8>,
     ) -> bool {
         let Invocation { command, args, meta, .. } = *call;
-        if !self.env.knows_cluster(conn_id, connection) || meta.scope != Scope::Keys {
+        if !self.env.knows_cluster(conn_id, connection) || meta.caller.is_some() {
             return false;
         }
         let count = self.env.routing.partitions();

@@ -352,17 +352,10 @@ impl Worker {
         // What a script calls is checked where it runs.
         let is_script = matches!(command.run, Run::Script(_));
         let caller = if is_script { self.scripts.caller_of(&self.env, connection) } else { None };
-        let argv: Vec<&[u8]>;
-        let (scope, args) = match &caller {
-            None => (Scope::Keys, args),
-            Some(caller) => {
-                argv = args.as_slice().iter().copied().chain(caller.iter()).collect();
-                (Scope::Limited, Args::new(&argv))
-            }
-        };
         let session = &connection.session;
         let meta = Meta {
-            scope,
+            scope: Scope::Keys,
+            caller: caller.as_ref(),
             db: session.db,
             version: session.version,
             touch: !session.no_touch,

@@ -2,11 +2,11 @@
 
 use super::connection::Connection;
 use crate::admit::acl;
-use crate::base::{Owner, ReplyTo, SlabId, denied, script_caller};
+use crate::base::{Owner, ReplyTo, SlabId, denied};
 use crate::transaction::decode_transaction;
 use crate::wire::Scope;
 use crate::worker::{BlockedCommands, Clients, Env, Queues};
-use commands::acl::{Denial, LogContext, Reason, Refused, outlives_subscriptions};
+use commands::acl::{Denial, LogContext, Refused, outlives_subscriptions};
 use commands::session::Selection;
 use commands::{Args, Command};
 use std::sync::Arc;
@@ -16,17 +16,6 @@ impl Env {
     #[cold]
     pub(crate) fn note_denial(&self, connection: &Connection, denial: &Denial, context: LogContext) {
         self.refused(acl::log_entry(&connection.session, denial, context, self.now));
-    }
-
-    /// Logs an ACL denial from another node that runs a script for a client of this one.
-    pub(crate) fn take_refused(&self, args: Args<'_>) {
-        if let [reason, object, user, client] = args.as_slice()
-            && let Some(reason) = Reason::by_name(reason)
-        {
-            let (object, user) = (object.to_vec(), user.to_vec());
-            let client = String::from_utf8_lossy(client).into_owned();
-            self.refused(Refused { reason, object, user, context: LogContext::Lua, client });
-        }
     }
 
     pub(crate) fn refused(&self, refused: Refused) {
@@ -86,13 +75,18 @@ impl Clients {
         command: &Command,
         args: Args<'_>,
     ) -> Option<String> {
-        if scope != Scope::Transaction {
+        if scope != Scope::Multi {
             return self.refusal_of_waiting(env, reply_to, db, command, args);
         }
         let queued = decode_transaction(args)?.commands;
         queued.iter().find_map(|queued| {
-            let (argv, _) = script_caller::split(queued.argv, queued.has_caller);
-            self.refusal_of_waiting(env, reply_to, queued.db, queued.command.as_ref().ok()?, Args::new(argv))
+            self.refusal_of_waiting(
+                env,
+                reply_to,
+                queued.db,
+                queued.command.as_ref().ok()?,
+                Args::new(queued.argv),
+            )
         })
     }
 }

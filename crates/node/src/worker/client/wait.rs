@@ -7,7 +7,7 @@
 use super::connection::Connection;
 use crate::base::wait::{Confirmed, Wanted};
 use crate::base::{Argv, Delivery, Owner, ReplyTo, SlabId};
-use crate::wire::query::{Query, Topic};
+use crate::wire::query::{CommandQuery, Query};
 use crate::worker::poll::{Poll, Then};
 use crate::worker::{Clients, Env, Queues};
 use cluster::FeatureLevel;
@@ -34,10 +34,26 @@ pub(crate) struct Wait {
 enum Progress {
     /// They are not asked: this node's own state decides.
     Local,
-    Asking(Topic),
+    Asking(Stage),
     Confirmed,
     /// A node has failed or has no log, so the writes will never be confirmed.
     Failed,
+}
+
+/// How far the nodes' writes must have come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Replicated,
+    Durable,
+}
+
+impl Stage {
+    fn query(self) -> Query {
+        match self {
+            Stage::Replicated => Query::Replicated,
+            Stage::Durable => Query::Durable,
+        }
+    }
 }
 
 impl Wait {
@@ -64,7 +80,7 @@ impl Env {
         args: Args<'_>,
         answers: Option<Answers>,
         reply: &mut Reply<'_>,
-    ) -> Option<Query> {
+    ) -> Option<CommandQuery> {
         let wanted = match self.shared.parse_wait(op, args) {
             Ok((wanted, _)) => wanted,
             Err(error) => {
@@ -74,7 +90,7 @@ impl Env {
         };
         let confirmed = match answers {
             None if self.asks_for_counts(wanted) => {
-                return Some(Query { argv: Topic::Confirmed.query(&[]), is_change: false });
+                return Some(CommandQuery { query: Query::Confirmed, is_change: false });
             }
             Some(Answers { replies, silent }) if silent.is_empty() => {
                 let others = replies.iter().map(|(_, value)| Confirmed::decode(value).unwrap_or_default());
@@ -91,14 +107,14 @@ impl Env {
     }
 
     /// What the nodes must confirm first, if anything.
-    fn first_to_confirm(&self, wanted: Wanted) -> Option<Topic> {
+    fn first_to_confirm(&self, wanted: Wanted) -> Option<Stage> {
         match wanted {
             _ if !self.shared.depends_on_other_nodes(wanted) => None,
             // Without a log there is nothing to confirm, and with one that is synced at once only replicas.
             Wanted::Logs { position: u64::MAX, .. } => None,
             Wanted::Logs { replicas: 0, .. } if !self.shared.syncs_later() => None,
-            _ if self.shared.config.wait_for_in_sync => Some(Topic::Durable),
-            _ => Some(Topic::Replicated),
+            _ if self.shared.config.wait_for_in_sync => Some(Stage::Durable),
+            _ => Some(Stage::Replicated),
         }
     }
 
@@ -157,9 +173,9 @@ impl Clients {
         let Some(wait) = self.waits.iter_mut().find(|wait| wait.is_for(reply_to)) else { return };
         wait.progress = match (wait.progress, wait.wanted) {
             _ if !is_confirmed => Progress::Failed,
-            (Progress::Asking(Topic::Replicated), Wanted::Logs { .. }) => {
-                queues.polls.push(Poll::of_wait(env, Topic::Durable, reply_to));
-                Progress::Asking(Topic::Durable)
+            (Progress::Asking(Stage::Replicated), Wanted::Logs { .. }) => {
+                queues.polls.push(Poll::of_wait(env, Query::Durable, reply_to));
+                Progress::Asking(Stage::Durable)
             }
             _ => Progress::Confirmed,
         };
@@ -219,9 +235,9 @@ impl Clients {
             return Some(false);
         }
         let deadline = (timeout > 0).then(|| env.now + Duration::from_millis(timeout));
-        let topic = env.first_to_confirm(wanted);
-        queues.polls.extend(topic.map(|topic| Poll::of_wait(env, topic, reply_to)));
-        let progress = topic.map_or(Progress::Local, Progress::Asking);
+        let stage = env.first_to_confirm(wanted);
+        queues.polls.extend(stage.map(|stage| Poll::of_wait(env, stage.query(), reply_to)));
+        let progress = stage.map_or(Progress::Local, Progress::Asking);
         self.waits.push(Wait { connection: key, slot, version, wanted, deadline, progress });
         self.note_blocked(env, reply_to, true);
         self.check_waits(env, queues);

@@ -2,7 +2,7 @@
 
 use super::ExecPlan;
 use crate::base::{Argv, Delivery, Owner, ReplyTo, SlabId};
-use crate::wire::query::Query;
+use crate::wire::query::CommandQuery;
 use crate::wire::{Request, Scope};
 use crate::worker::multi_node::scatter_gather::Kind;
 use crate::worker::poll::{Poll, Then};
@@ -65,8 +65,15 @@ impl Worker {
             // An earlier HELLO may have changed it.
             let version = self.clients.get(connection).map_or(version, |it| it.session.version);
             let op = self.multi_node_ops.begin(reply_to, version, Kind::Exec(plan), 1);
-            let request =
-                Request { scope: Scope::Keys, db, version, touch: true, partitions: Vec::new(), argv };
+            let request = Request {
+                scope: Scope::Keys,
+                db,
+                version,
+                touch: true,
+                partitions: Vec::new(),
+                argv,
+                caller: None,
+            };
             let deferred = self.start_part(op, 0, command, request, self.env.deadline());
             if deferred && let Some(connection) = self.clients.get_mut(connection) {
                 connection.set_deferred(reply_to.slot, true);
@@ -112,7 +119,7 @@ impl Worker {
         command: &'static Command,
         argv: &Argv,
         answers: Option<Answers>,
-    ) -> (Vec<u8>, Option<Query>) {
+    ) -> (Vec<u8>, Option<CommandQuery>) {
         let Some(mut connection) = self.clients.take(conn_id) else {
             return (Vec::new(), None);
         };

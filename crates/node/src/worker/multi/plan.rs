@@ -9,9 +9,11 @@
 //! | a change of a store, and STORE commands behind it | the same: it would wait for its own transaction |
 //! | any other (HELLO, CLIENT, CONFIG, INFO) | there too, while the transaction pauses with its keys locked |
 
+use crate::base::script_caller::CallerDescription;
 use crate::base::{Argv, SlabId};
 use crate::transaction::Watched;
-use crate::transaction::multi::{command_header, encode_watches, is_publish, split_array};
+use crate::transaction::multi::{encode_watches, is_publish, split_array};
+use crate::wire::multi::WireCommand;
 use crate::worker::Queued;
 use commands::session::Session;
 use commands::table::Group;
@@ -19,6 +21,7 @@ use commands::{Args, Command, Flags, Properties, Run};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
+use std::sync::Arc;
 use stdx::{Layout, PartitionId};
 
 /// For the keyed commands of a MULTI that started again, and then found a watched key changed.
@@ -34,8 +37,8 @@ pub(super) struct Keyed {
     pub(super) pauses: Vec<usize>,
     pub(super) has_scripts: bool,
     pub(super) has_messages: bool,
-    /// Its scripts carry a caller.
-    has_callers: bool,
+    /// The user of its scripts, if that user is restricted.
+    caller: Option<Arc<CallerDescription>>,
 }
 
 /// What is done for a queued command.
@@ -77,7 +80,7 @@ pub(crate) struct ExecPlan {
 
 impl Keyed {
     #[inline]
-    pub(super) fn new(watches: &[Watched], layout: &Layout, has_callers: bool) -> Keyed {
+    pub(super) fn new(watches: &[Watched], layout: &Layout, caller: Option<Arc<CallerDescription>>) -> Keyed {
         Keyed {
             argv: encode_watches(watches),
             partitions: watches.iter().map(|watched| layout.partition_of(watched.db, &watched.key)).collect(),
@@ -85,7 +88,7 @@ impl Keyed {
             pauses: Vec::new(),
             has_scripts: false,
             has_messages: false,
-            has_callers,
+            caller,
         }
     }
 
@@ -98,8 +101,7 @@ impl Keyed {
         }
         let is_script = matches!(command.run, Run::Script(_));
         self.has_scripts |= is_script;
-        self.argv.push(&command_header(db, self.has_callers && is_script, args.len()));
-        args.as_slice().iter().for_each(|arg| self.argv.push(arg));
+        WireCommand::encode(db, args, self.caller.as_deref().filter(|_| is_script), &mut self.argv);
         self.commands += 1;
     }
 }

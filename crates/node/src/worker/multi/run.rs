@@ -1,13 +1,14 @@
 //! A transaction at the primary of its keys: all queued commands under the same locks.
 
-use crate::base::script_caller::{self, Caller};
+use crate::base::script_caller::Caller;
 use crate::base::transaction_id::Mode;
 use crate::base::{OUT_OF_MEMORY, Owner};
 use crate::execute::{Executed, Executor, LockSet, NodeHost, ScriptCall};
 use crate::partition::Refusal;
 use crate::transaction::decode_transaction;
-use crate::transaction::multi::{WireCommand, WirePlan, is_publish};
+use crate::transaction::multi::{WirePlan, is_publish};
 use crate::wire::Route;
+use crate::wire::multi::WireCommand;
 use crate::worker::{Invocation, LocalRunner};
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Run};
@@ -53,9 +54,8 @@ impl LocalRunner<'_> {
             return Ok(Executed::default());
         }
         // All scripts of a transaction run for the same user.
-        let behind = plan.commands.iter().find(|command| command.has_caller);
-        let caller = behind
-            .map(|command| self.scripts.read_caller(self.env, script_caller::split(command.argv, true).1));
+        let caller = plan.commands.iter().find_map(|command| command.caller.as_ref());
+        let caller = caller.map(|caller| self.scripts.read_caller(self.env, caller));
         let has_scripts = plan.has_scripts();
         let is_full = has_scripts && self.cron.is_out_of_memory(self.env, self.queues);
         let is_atomic = routes.len() == 1 || !plan.writes() || !self.env.shared.needs_prepare();
@@ -135,7 +135,7 @@ fn run_queued<'a>(
 ) -> Option<Vec<(u8, Option<Vec<u8>>)>> {
     let db = queued.db;
     executor.db = db;
-    let (argv, _) = script_caller::split(queued.argv, queued.has_caller);
+    let argv = queued.argv;
     let args = Args::new(argv);
     let command = match &queued.command {
         Ok(command) => *command,
@@ -146,7 +146,7 @@ fn run_queued<'a>(
     };
     let before = reply.len();
     if matches!(command.run, Run::Script(_)) {
-        let caller = caller.filter(|_| queued.has_caller);
+        let caller = caller.filter(|_| queued.caller.is_some());
         let call = ScriptCall { command, argv, locations: &[], caller, is_full };
         let ran = executor.run_script(&call, reached, reply);
         if ran.is_given_up {

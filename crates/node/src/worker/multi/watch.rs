@@ -7,8 +7,8 @@ use crate::execute::Executed;
 use crate::partition::serving::check_available;
 use crate::partition::{Refusal, State, WatchToken};
 use crate::transaction::encode_token;
-use crate::wire::query::Topic;
-use crate::wire::{Route, Scope};
+use crate::wire::query::{Query, WatchRenewal};
+use crate::wire::{Message, Route};
 use crate::worker::{Env, Invocation, LocalRunner, Queues, Worker};
 use cluster::FeatureLevel;
 use protocol::{Reply, Version};
@@ -16,27 +16,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use stdx::crc16::slot_of;
 use stdx::{NodeId, PartitionId};
 
-/// A watch that is renewed, as it is sent: partition, database, and hash of the key.
-type Renewal = [u8; 11];
 /// Most watches in one query.
 const QUERY_RENEWALS_MAX: usize = 4_096;
 
 impl Worker {
     /// Once a second: renews the watches of this worker's clients, and sweeps those of its partitions.
     pub(crate) fn maintain_watches(&mut self) {
-        let mut by_primary: BTreeMap<NodeId, BTreeSet<Renewal>> = BTreeMap::new();
+        let mut by_primary: BTreeMap<NodeId, BTreeSet<WatchRenewal>> = BTreeMap::new();
         for watched in self.clients.watched_keys() {
             let partition = self.env.routing.layout().partition_of(watched.db, &watched.key);
             let Some(primary) = self.env.routing.primary(partition) else { continue };
-            let mut renewal = [watched.db; size_of::<Renewal>()];
-            renewal[..2].copy_from_slice(&partition.0.to_le_bytes());
-            renewal[3..].copy_from_slice(&self.env.shared.hash(&watched.key).to_le_bytes());
+            let renewal =
+                WatchRenewal { partition, db: watched.db, key_hash: self.env.shared.hash(&watched.key) };
             by_primary.entry(primary).or_default().insert(renewal);
         }
         for (primary, renewals) in by_primary {
-            let renewals: Vec<Renewal> = renewals.into_iter().collect();
+            let renewals: Vec<WatchRenewal> = renewals.into_iter().collect();
             for some in renewals.chunks(QUERY_RENEWALS_MAX) {
-                self.send_renewals(primary, some.as_flattened());
+                self.send_renewals(primary, some);
             }
         }
         for cell in self.env.cells.iter().skip(self.env.index).step_by(self.env.shared.config.workers) {
@@ -48,25 +45,24 @@ impl Worker {
     }
 
     /// A renewal that is lost is made up for by the next.
-    fn send_renewals(&mut self, primary: NodeId, renewals: &[u8]) {
+    fn send_renewals(&mut self, primary: NodeId, renewals: &[WatchRenewal]) {
         let discarded = self.env.discarded_reply();
         if primary == self.env.routing.me {
             self.env.renew_watches(renewals);
         } else if self.env.routing.map.feature_level() >= FeatureLevel::V0_2
             && let Some(hop) = self.sender().next_hop(primary, discarded)
         {
-            self.sender().tell(hop, Scope::Query, Topic::Watches.query(&[renewals]));
+            self.sender().tell(hop, Message::Query(Query::Watches(renewals.to_vec())));
         }
     }
 }
 
 impl Env {
     /// At the primary: keeps the watches that a worker renews.
-    pub(crate) fn renew_watches(&self, renewals: &[u8]) {
-        let renewals: &[Renewal] = renewals.as_chunks().0;
-        for &[low, high, db, hash @ ..] in renewals {
-            if let Some(cell) = self.cells.get(PartitionId(u16::from_le_bytes([low, high]))) {
-                cell.state.lock().watches.renew((db, u64::from_le_bytes(hash)));
+    pub(crate) fn renew_watches(&self, renewals: &[WatchRenewal]) {
+        for &WatchRenewal { partition, db, key_hash } in renewals {
+            if let Some(cell) = self.cells.get(partition) {
+                cell.state.lock().watches.renew((db, key_hash));
             }
         }
     }

@@ -10,7 +10,6 @@ use crate::base::proposal::command_of;
 use crate::shared::{Answered, Mail};
 use crate::worker::{Env, Invocation, Outcome, Worker};
 use cluster::FeatureLevel;
-use commands::Args;
 use commands::acl::has_inner_parenthesis;
 use commands::agree::Subject;
 use commands::table::PlanFn;
@@ -73,12 +72,11 @@ impl Worker {
 }
 
 impl Env {
-    /// Answers a [`Scope::Follow`] request, if this node has applied the version that it names.
-    pub(crate) fn answer_follow(&self, args: Args<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
-        let wanted = protocol::parse_i64(args.name()).and_then(|version| u64::try_from(version).ok());
-        let is_named = |subject: &Subject| args.get(1) == Some(name_of(*subject).as_bytes());
-        let subject = [Subject::Users, Subject::Libraries, Subject::Stores].into_iter().find(is_named);
-        wanted.zip(subject).filter(|(version, subject)| self.version_of(*subject) >= *version)?;
+    /// Answers a [`crate::wire::Message::Follow`], if this node has applied the version.
+    pub(crate) fn answer_follow(&self, subject: Subject, version: u64, out: &mut Vec<u8>) -> Option<Outcome> {
+        if self.version_of(subject) < version {
+            return None;
+        }
         Reply::new(out, Version::Resp2).ok();
         Some(Outcome::Ready)
     }
@@ -89,13 +87,5 @@ impl Env {
             Subject::Libraries => self.shared.libraries.version(),
             Subject::Stores => self.shared.store_progress.obeyed(),
         }
-    }
-}
-
-pub(super) fn name_of(subject: Subject) -> &'static str {
-    match subject {
-        Subject::Users => "users",
-        Subject::Libraries => "libraries",
-        Subject::Stores => "stores",
     }
 }

@@ -8,11 +8,10 @@ use crate::shared::{Answered, Destination};
 use crate::transaction::Watched;
 use crate::transaction::message::Response;
 use crate::transaction::multi::is_publish;
-use crate::wire::frame::Argv;
-use crate::wire::{Request, Scope};
+use crate::wire::message::subject_name;
+use crate::wire::{Message, Request, Scope};
 use crate::worker::multi::ExecPlan;
 use crate::worker::multi_node::invalidate::Invalidating;
-use crate::worker::multi_node::metadata::name_of;
 use crate::worker::notify::tracking;
 use crate::worker::transaction::Recovery;
 use crate::worker::{Clients, Env, Invocation, Meta, MultiNodeOps, Outcome, Routes, Sender, Worker, refuse};
@@ -140,7 +139,7 @@ impl Worker {
         let others: Vec<NodeId> = partners.map(|member| member.node).collect();
         let meta = Meta { scope: Scope::Node, ..*meta };
         if self.env.routing.has_absent {
-            self.peers.note_missed_by_absent(&self.env, Scope::Node, args.as_slice());
+            self.peers.note_missed_by_absent(&self.env, &meta.request(args).into());
             self.sender().announce_new_channels();
         }
         if others.is_empty() {
@@ -336,7 +335,7 @@ impl Worker {
             }
             ProposalOutcome::Failed(reason) => {
                 let mut bytes = Vec::new();
-                let text = format!("ERR the {} could not be changed: {reason}", name_of(agreed.0));
+                let text = format!("ERR the {} could not be changed: {reason}", subject_name(agreed.0));
                 Reply::new(&mut bytes, request.version).error(&text);
                 self.queues.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
             }
@@ -354,20 +353,18 @@ impl Worker {
         let others: Vec<NodeId> = partners.map(|member| member.node).collect();
         let kind = Kind::Followers { reply };
         let op = self.multi_node_ops.begin(reply_to, Version::Resp2, kind, others.len() + 1);
-        let argv = [version.to_string().into_bytes(), name_of(subject).into()];
-        let argv = argv.each_ref().map(Vec::as_slice);
-        let (request, deadline) =
-            (Request::internal(Scope::Follow, Argv::copy_of(&argv)), self.env.deadline());
+        let message = Message::Follow { subject, version };
+        let deadline = self.env.deadline();
         let (own, mut out) = (self.env.reply_to(Owner::MultiNodeOp(op), 0), Vec::new());
-        match self.env.answer_follow(Args::new(&argv), &mut out) {
+        match self.env.answer_follow(subject, version, &mut out) {
             Some(_) => self.queues.deliveries.push_back((own, Delivery::Bytes(out))),
-            None => self.deferred.defer(&self.env, &mut self.queues, request.clone(), own, deadline),
+            None => self.deferred.defer(&self.env, &mut self.queues, message.clone(), own, deadline),
         }
         for (part, node) in (1..).zip(others) {
             let reply_to = self.env.reply_to(Owner::MultiNodeOp(op), part);
             match self.peers.link_to(node) {
                 Some(link) => {
-                    self.sender().forward(link, Routes::new(), request.clone(), reply_to, deadline);
+                    self.sender().forward(link, Routes::new(), message.clone(), reply_to, deadline);
                 }
                 None => self.queues.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new()))),
             }
@@ -386,10 +383,10 @@ impl Sender<'_> {
     ) {
         match self.next_hop(node, reply_to).filter(|_| self.env.routing.map.is_alive(node)) {
             Some(hop) => {
-                self.forward(hop, Routes::new(), meta.request(args), reply_to, meta.deadline);
+                self.forward(hop, Routes::new(), meta.request(args).into(), reply_to, meta.deadline);
             }
             None => {
-                self.peers.note_missed_args(self.env, node, Scope::Node, args.as_slice());
+                self.peers.note_missed(self.env, node, &meta.request(args).into());
                 self.queues.deliveries.push_back((reply_to, Delivery::Bytes(TRY_AGAIN.to_vec())));
             }
         }
@@ -484,6 +481,7 @@ pub(crate) fn meta_of(request: &Request, deadline: Mono) -> Meta<'_> {
         touch: request.touch,
         partitions: &request.partitions,
         locations: &[],
+        caller: request.caller.as_ref(),
         deadline,
     }
 }

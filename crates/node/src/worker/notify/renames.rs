@@ -5,6 +5,7 @@
 //! the renames, so they form no cycle. No command or lock waits for them.
 
 use crate::base::Outgoing;
+use crate::wire::message::RenameMark;
 use commands::events::database_of_channel;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -16,18 +17,9 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 /// A database and a key.
 type Key = (u8, Vec<u8>);
 
-/// One of the two events of the rename that has this id.
-#[derive(Clone, Copy)]
-pub(super) enum Mark {
-    /// `rename_from` has been sent.
-    From(u64),
-    /// `rename_to` comes next.
-    To(u64),
-}
-
 enum Entry {
     Messages(Vec<Outgoing>),
-    Mark(Mark),
+    Mark(RenameMark),
 }
 
 /// The half of a rename that has come first.
@@ -47,19 +39,6 @@ pub(super) struct Renames {
     deadlines: VecDeque<(Mono, u64)>,
 }
 
-impl Mark {
-    pub(super) fn encode(self) -> Vec<u8> {
-        let (Mark::From(id) | Mark::To(id)) = self;
-        [&[u8::from(matches!(self, Mark::To(_)))], &id.to_le_bytes()[..]].concat()
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> Option<Mark> {
-        let (is_to, id) = bytes.split_first()?;
-        let id = u64::from_le_bytes(id.try_into().ok()?);
-        Some(if *is_to == 1 { Mark::To(id) } else { Mark::From(id) })
-    }
-}
-
 impl Renames {
     /// Passes the `copies` of a message on to `out`, unless it is an event of a key that is held back.
     pub(super) fn show(
@@ -77,7 +56,7 @@ impl Renames {
     }
 
     /// Takes a mark in its place among the events of `key`.
-    pub(super) fn mark(&mut self, key: Key, mark: Mark, now: Mono, out: &mut Vec<Outgoing>) {
+    pub(super) fn mark(&mut self, key: Key, mark: RenameMark, now: Mono, out: &mut Vec<Outgoing>) {
         let is_waiting = self.held.contains_key(&key);
         self.held.entry(key.clone()).or_default().push_back(Entry::Mark(mark));
         if !is_waiting {
@@ -103,12 +82,12 @@ impl Renames {
         while let Some(key) = released.last().cloned() {
             match self.held.get_mut(&key).and_then(VecDeque::pop_front) {
                 Some(Entry::Messages(copies)) => out.extend(copies),
-                Some(Entry::Mark(Mark::From(id))) => {
+                Some(Entry::Mark(RenameMark::From(id))) => {
                     if let Some(Half::Awaited(other)) = self.pair(id, Half::Shown, now) {
                         released.push(other);
                     }
                 }
-                Some(Entry::Mark(Mark::To(id))) => {
+                Some(Entry::Mark(RenameMark::To(id))) => {
                     if self.pair(id, Half::Awaited(key), now).is_none() {
                         released.pop();
                     }

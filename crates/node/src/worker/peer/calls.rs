@@ -4,8 +4,8 @@
 
 use crate::base::{Owner, ReplyTo, SlabId};
 use crate::wire::calls::{Calls, Tally};
-use crate::wire::query::Topic;
-use crate::wire::{Scope, Status};
+use crate::wire::query::Query;
+use crate::wire::{Message, Status};
 use crate::worker::{Env, PeerLinks, Queues, Sender};
 use cluster::FeatureLevel;
 
@@ -16,7 +16,7 @@ impl Sender<'_> {
         if let Some(link) = self.peers.link_mut(link_id)
             && std::mem::replace(&mut link.is_monitored, is_monitored) != is_monitored
         {
-            self.tell(link_id, Scope::Query, Topic::Monitored.query(&[&[u8::from(is_monitored)]]));
+            self.tell(link_id, Message::Query(Query::Monitored(is_monitored)));
         }
     }
 }

@@ -1,19 +1,16 @@
 //! `CLIENT KILL` stops the client's script on whichever node it runs, and the commands pipelined after it.
 
 use crate::base::{Delivery, IN_DOUBT, Owner, SlabId, TRY_AGAIN};
-use crate::wire::{RequestRef, Scope, Status};
-use crate::worker::peer::rows::find;
+use crate::wire::{Message, Scope, Status};
 use crate::worker::{DeferredCommands, Env, Forward, PeerLinks, Queues, Sender};
-use commands::{Args, Run};
-use smallvec::SmallVec;
+use commands::Run;
 
 impl Sender<'_> {
     /// Cancels a killed client's in-flight requests if they may include a script.
     pub(crate) fn cancel_scripts_of(&mut self, connection: SlabId) {
         let is_theirs = |forward: &&Forward| {
-            let is_request =
-                !forward.request.scope.is_never_resent() && forward.request.scope != Scope::Transact;
-            is_request && self.multi_node_ops.root(forward.reply_to).owner == Owner::Connection(connection)
+            forward.message.as_command().is_some()
+                && self.multi_node_ops.root(forward.reply_to).owner == Owner::Connection(connection)
         };
         let mut theirs: Vec<(u64, SlabId, bool)> = Vec::new();
         for key in self.peers.forwards.keys() {
@@ -36,19 +33,15 @@ impl Sender<'_> {
 }
 
 impl PeerLinks {
-    /// Handles a peer's [`Scope::Cancel`]; false if the request is neither deferred nor in a transaction.
+    /// Handles a peer's [`Message::Cancel`]; false if the request is neither deferred nor in a transaction.
     pub(crate) fn take_cancel(
         &mut self,
         env: &Env,
         queues: &mut Queues,
         deferred: &mut DeferredCommands,
         link_id: SlabId,
-        request: RequestRef<'_>,
+        id: u64,
     ) -> bool {
-        let Some(id) = request.argv().last().and_then(|arg| arg.try_into().ok()).map(u64::from_le_bytes)
-        else {
-            return false;
-        };
         let reply_to = env.reply_to(Owner::Link(link_id), id);
         let Some(link) = self.links.get_mut(link_id) else { return false };
         if link.waiting.cancel(id) {
@@ -59,7 +52,7 @@ impl PeerLinks {
             return false;
         }
         let is_it = |deferred: &crate::worker::Deferred| {
-            deferred.reply_to == reply_to && deferred.request.scope != Scope::Await
+            deferred.reply_to == reply_to && !matches!(deferred.message, Message::Await { .. })
         };
         if deferred.remove(is_it).is_none() {
             return false;
@@ -75,7 +68,7 @@ impl PeerLinks {
 }
 
 fn may_run_script(forward: &Forward) -> bool {
-    let argv: SmallVec<[&[u8]; 16]> = forward.request.argv.iter().collect();
-    let command = find(forward.request.scope, Args::new(&argv));
-    forward.request.scope == Scope::Transaction || command.is_some_and(|it| matches!(it.run, Run::Script(_)))
+    forward.message.as_command().is_some_and(|request| {
+        request.scope == Scope::Multi || request.command().is_some_and(|it| matches!(it.run, Run::Script(_)))
+    })
 }

@@ -2,28 +2,22 @@
 //!
 //! It travels in a message of its own, and only at log level `debug`, so forwarded commands carry nothing.
 
-use crate::base::Argv;
-use crate::wire::Scope;
+use crate::wire::Message;
+use crate::wire::message::Correlation;
 use crate::worker::Sender;
-use commands::Args;
 use stdx::NodeId;
 
 impl Sender<'_> {
     /// Sends the id, the command's name and this node's name, unless the primary cannot be reached.
-    pub(crate) fn tell_correlation(&mut self, primary: NodeId, argv: Argv) {
+    pub(crate) fn tell_correlation(&mut self, primary: NodeId, correlation: Correlation) {
         if let Some(hop) = self.next_hop(primary, self.env.discarded_reply()) {
-            self.tell(hop, Scope::Correlation, argv);
+            self.tell(hop, Message::Correlation(correlation));
         }
     }
 }
 
 /// Logs such a message.
-pub(super) fn log(args: Args<'_>) {
-    let text = |at| args.get(at).and_then(|bytes| std::str::from_utf8(bytes).ok()).unwrap_or_default();
-    tracing::debug!(
-        correlation_id = text(0),
-        command = text(1),
-        from = text(2),
-        "HTTP request from another node"
-    );
+pub(super) fn log(correlation: &Correlation) {
+    let Correlation { id, command, from } = correlation;
+    tracing::debug!(correlation_id = id, command, from, "HTTP request from another node");
 }

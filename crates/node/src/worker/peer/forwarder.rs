@@ -75,7 +75,7 @@ impl Forwarder<'_> {
         let batch = Some(self.batching.add_request(link_key, link, reply_to.owner));
         let routes = smallvec![route];
         self.forwards.insert(Forward {
-            request,
+            message: request.into(),
             routes,
             reply_to,
             link: link_key,

@@ -1,12 +1,10 @@
 //! Forwarded commands, tracked until their responses arrive, their links break or they time out.
 
-use super::rows::find;
 use crate::base::{Counter, Delivery, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId, TRY_AGAIN};
-use crate::wire::{Request, Scope, Status, frame};
+use crate::wire::{Message, Scope, Status, frame};
 use crate::worker::notify::tracking;
 use crate::worker::{Deferred, Env, Forward, NextHop, PeerLinks, Queues, Routes, Sender, Worker, may_write};
-use commands::{Args, Flags};
-use smallvec::SmallVec;
+use commands::Flags;
 use std::collections::HashMap;
 use std::time::Duration;
 use stdx::{Mono, NodeId, planted};
@@ -20,7 +18,8 @@ const OF_LINK: u32 = 3 << 22;
 impl Forward {
     /// Whether it has timed out. It may be queued behind a long frame, which last moved at `progress_at`.
     fn is_over(&self, now: Mono, progress_at: Mono, timeout: Duration) -> bool {
-        let copying = Duration::from_secs(self.request.argv.len_bytes() as u64 / COPIED_BYTES_PER_SECOND);
+        let copying =
+            Duration::from_secs(self.message.payload_bytes().len() as u64 / COPIED_BYTES_PER_SECOND);
         self.deadline + copying <= now && (progress_at.0 == 0 || progress_at + timeout + copying <= now)
     }
 }
@@ -44,13 +43,13 @@ impl Worker {
                 if let Some(node) = forward.relay {
                     self.peers.change_relay(&self.env, node);
                 }
-                if forward.request.scope.is_notice()
+                if forward.message.is_notice()
                     && let Some(link) = self.peers.links.get(forward.link)
                 {
                     self.peers.note_missed(
                         &self.env,
                         forward.relay.unwrap_or(link.peer.node),
-                        &forward.request,
+                        &forward.message,
                     );
                 }
                 self.reroute(forward);
@@ -70,8 +69,8 @@ impl Worker {
 
     /// Defers a forwarded command that was not executed, to route it again.
     pub(crate) fn reroute(&mut self, forward: Forward) {
-        let Forward { request, routes, reply_to, deadline, .. } = forward;
-        if request.scope.is_never_resent() {
+        let Forward { message, routes, reply_to, deadline, .. } = forward;
+        if !is_for_client(&message) {
             return self.queues.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new())));
         }
         if let Owner::Link(link) = reply_to.owner {
@@ -84,12 +83,12 @@ impl Worker {
                 Status::Stale,
             );
         }
-        if request.scope == Scope::Transact {
-            // Its coordinator starts again.
+        let Message::Command(request) = &message else {
+            // The transaction's coordinator starts again.
             return self.queues.deliveries.push_back((reply_to, Delivery::Bytes(TRY_AGAIN.to_vec())));
-        }
-        if self.env.needs_quorum(&request) {
-            self.peers.note_missed_part(&self.env, &self.multi_node_ops, reply_to, &request);
+        };
+        if self.env.needs_quorum(request) {
+            self.peers.note_missed_part(&self.env, &self.multi_node_ops, reply_to, &message);
             return self.queues.deliveries.push_back((reply_to, Delivery::Bytes(NO_QUORUM.to_vec())));
         }
         let (root, mut is_reordered) = (self.multi_node_ops.root(reply_to), false);
@@ -100,7 +99,7 @@ impl Worker {
             is_reordered = true;
         }
         self.env.stat(Counter::HeldBack, 1);
-        self.deferred.take_back(Deferred { request, reply_to, deadline, blocker: None }, is_reordered);
+        self.deferred.take_back(Deferred { message, reply_to, deadline, blocker: None }, is_reordered);
     }
 
     /// Handles a broken link: it is unknown which of its in-flight commands were executed.
@@ -115,7 +114,7 @@ impl Worker {
             _ => None,
         };
         let mut last_writes: HashMap<SlabId, u64> = HashMap::new();
-        for forward in lost.iter().filter(|forward| writes(&forward.request)) {
+        for forward in lost.iter().filter(|forward| writes(&forward.message)) {
             if let Some((connection, slot)) = place(self, forward) {
                 let last = last_writes.entry(connection).or_default();
                 *last = slot.max(*last);
@@ -125,7 +124,7 @@ impl Worker {
             let is_overtaken = place(self, &forward).is_some_and(|(connection, slot)| {
                 last_writes.get(&connection).is_some_and(|last| slot < *last)
             });
-            self.peers.note_missed(&self.env, forward.relay.unwrap_or(peer), &forward.request);
+            self.peers.note_missed(&self.env, forward.relay.unwrap_or(peer), &forward.message);
             self.lost(forward, is_overtaken);
         }
     }
@@ -133,15 +132,17 @@ impl Worker {
     /// Handles a forwarded command whose outcome is unknown after a broken link or a timeout. `is_overtaken`:
     /// a later write of its client may have been executed.
     fn lost(&mut self, forward: Forward, is_overtaken: bool) {
-        let Forward { request, reply_to, deadline, .. } = &forward;
-        if request.scope.is_never_resent() {
+        let Forward { message, reply_to, deadline, .. } = &forward;
+        if !is_for_client(message) {
             return self.reroute(forward);
         }
-        let reply = if request.scope == Scope::Transact {
+        let reply = if matches!(message, Message::Transaction(_)) {
             IN_DOUBT
-        } else if request.scope == Scope::Node || planted("deny-what-is-in-doubt") {
+        } else if message.as_command().is_some_and(|request| request.scope == Scope::Node)
+            || planted("deny-what-is-in-doubt")
+        {
             TRY_AGAIN
-        } else if writes(request) && !planted("retry-what-is-in-doubt") {
+        } else if writes(message) && !planted("retry-what-is-in-doubt") {
             self.env.stat(Counter::InDoubt, 1);
             IN_DOUBT
         } else if is_overtaken || self.env.now >= *deadline || matches!(reply_to.owner, Owner::Link(_)) {
@@ -174,11 +175,11 @@ impl Worker {
             // Frames queued behind it may be able to go now.
             self.peers.refill_link(&self.env, &mut self.queues, forward.link);
             self.peers.queue_link_flush(&mut self.queues, forward.link);
-            if forward.request.scope == Scope::Await {
+            if matches!(forward.message, Message::Await { .. }) {
                 self.sender().cancel_forward(key, &forward);
             }
             if let Some(node) = forward.relay.or(link.map(|(peer, _)| peer)) {
-                self.peers.note_missed(&self.env, node, &forward.request);
+                self.peers.note_missed(&self.env, node, &forward.message);
             }
             self.lost(forward, false);
         }
@@ -191,7 +192,7 @@ impl Sender<'_> {
         &mut self,
         hop: impl Into<NextHop>,
         routes: Routes,
-        request: Request,
+        message: Message,
         reply_to: ReplyTo,
         deadline: Mono,
     ) -> SlabId {
@@ -199,13 +200,13 @@ impl Sender<'_> {
             NextHop::Link(link) => (link, None),
             NextHop::Relay(link, node) => (link, Some(node)),
         };
-        if request.scope != Scope::Query {
+        if !matches!(message, Message::Query(_)) {
             self.tell_monitored(link);
             self.env.stat(Counter::Forwarded, 1);
         }
         let root = self.multi_node_ops.root(reply_to);
         let part_of = match (reply_to.owner, root.owner) {
-            _ if request.scope == Scope::Transact => None,
+            _ if matches!(message, Message::Transaction(_)) => None,
             (Owner::MultiNodeOp(_), Owner::Connection(connection)) => Some(connection),
             _ => None,
         };
@@ -213,7 +214,7 @@ impl Sender<'_> {
             *self.peers.parts_sent.entry(connection).or_insert(0) += 1;
         }
         let key = self.peers.forwards.insert(Forward {
-            request,
+            message,
             routes,
             reply_to,
             link,
@@ -237,19 +238,21 @@ impl PeerLinks {
         &mut self,
         env: &Env,
         link: SlabId,
-        (routes, request): (Routes, Request),
-        (client, reply_to): (Owner, ReplyTo),
+        routes: Routes,
+        message: Message,
+        client: Owner,
+        reply_to: ReplyTo,
     ) {
         let batch = self.links.get_mut(link).map(|it| self.batching.add_request(link, it, client));
-        let (deadline, part_of, relay) = (env.deadline(), None, None);
+        let deadline = env.deadline();
         let key = self.forwards.insert(Forward {
-            request,
+            message,
             routes,
             reply_to,
             link,
             deadline,
-            part_of,
-            relay,
+            part_of: None,
+            relay: None,
             batch,
         });
         env.stat(Counter::Forwarded, 1);
@@ -269,8 +272,8 @@ impl PeerLinks {
     }
 
     /// The requests in flight.
-    pub(crate) fn forwarded(&self) -> impl Iterator<Item = &Request> {
-        self.forwards.keys().into_iter().filter_map(|key| Some(&self.forwards.get(key)?.request))
+    pub(crate) fn forwarded(&self) -> impl Iterator<Item = &Message> {
+        self.forwards.keys().into_iter().filter_map(|key| Some(&self.forwards.get(key)?.message))
     }
 
     /// Removes a forwarded command from those in flight.
@@ -302,11 +305,22 @@ pub(crate) fn tag_of(client: Owner) -> u64 {
     })
 }
 
-/// Whether a request may write; an unknown command counts as a write.
-fn writes(request: &Request) -> bool {
-    let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
-    let command = find(request.scope, Args::new(&argv));
-    let is_command = !matches!(request.scope, Scope::Notice(_) | Scope::Follow);
-    command.map_or(is_command, |command| command.flags.has(Flags::WRITE) || may_write(command))
-        || request.scope == Scope::Transaction
+/// Whether a client's result depends on it. Any other message is not resent, and gets an empty reply when it
+/// is lost: its sender notices that, or does not wait.
+fn is_for_client(message: &Message) -> bool {
+    matches!(message, Message::Command(_) | Message::Transaction(_))
+}
+
+/// Whether a message may write; an unknown command counts as a write.
+fn writes(message: &Message) -> bool {
+    match message {
+        Message::Command(request) => {
+            request.scope == Scope::Multi
+                || request
+                    .command()
+                    .is_none_or(|command| command.flags.has(Flags::WRITE) || may_write(command))
+        }
+        Message::Transaction(_) => true,
+        _ => false,
+    }
 }

@@ -320,9 +320,9 @@ impl Worker {
         released: &mut Vec<ReplyTo>,
     ) {
         match frame {
-            Frame::Request { id, era, routes, request } => {
+            Frame::Request { id, era, routes, message } => {
                 self.handle_run(link_id, peer, run, released);
-                self.serve_request(link_id, id, DeferredRoutes::new(era, routes), request);
+                self.serve_request(link_id, id, DeferredRoutes::new(era, routes), message);
             }
             Frame::Response { id, status, reply } => {
                 if !run.is_empty() {

@@ -11,8 +11,8 @@
 use crate::base::channels::{AtRisk, Channels};
 use crate::base::{Argv, Delivery, Published, ReplyTo, SlabId};
 use crate::shared::Routing;
-use crate::wire::query::Topic;
-use crate::wire::{Notice, Scope};
+use crate::wire::query::Query;
+use crate::wire::{Message, Notice};
 use crate::worker::poll::{Poll, Then};
 use crate::worker::{Env, PeerLinks, Sender, Worker};
 use cluster::FeatureLevel;
@@ -77,10 +77,10 @@ impl Sender<'_> {
             return;
         }
         let is_whole = is_whole || announcements.links.as_ref() != Some(&links);
-        let mut query = Topic::AtRisk.query(&[&self.env.worker().to_le_bytes(), &[u8::from(is_whole)]]);
-        if is_whole { &announcements.all } else { &unsent }.encode(&mut query);
+        let channels = if is_whole { announcements.all.clone() } else { unsent };
+        let query = Query::AtRisk { worker: self.env.worker(), is_whole, channels };
         announcements.links = Some(links.clone());
-        links.into_iter().for_each(|link| self.tell(link, Scope::Query, query.clone()));
+        links.into_iter().for_each(|link| self.tell(link, Message::Query(query.clone())));
     }
 
     fn sorted_links(&self) -> Vec<SlabId> {
@@ -134,10 +134,10 @@ impl Worker {
             let channels = messages.iter().step_by(2).filter(|name| database_of_channel(name).is_none());
             channels.for_each(|name| _ = pending.add(Some(name)));
         };
-        for request in self.peers.forwarded() {
-            match request.scope {
-                Scope::Notice(Notice::Event | Notice::ShardMessage) => add(&request.argv),
-                Scope::Notice(Notice::Missed) => is_reporting = true,
+        for message in self.peers.forwarded() {
+            match message {
+                Message::Notice(Notice::Published { messages, .. }) => add(messages),
+                Message::Notice(Notice::Missed { .. }) => is_reporting = true,
                 _ => {}
             }
         }

@@ -7,10 +7,9 @@
 use crate::base::channels::Channels;
 use crate::base::{ReplyTo, Subscriber};
 use crate::shared::Mail;
-use crate::wire::frame::Argv;
-use crate::wire::{Notice, Request, Scope};
+use crate::transaction::multi::is_publish;
+use crate::wire::{Message, Notice, Scope};
 use crate::worker::{Env, MultiNodeOps, PeerLinks, Sender};
-use commands::Args;
 use commands::session::ChannelKind;
 use stdx::{NodeId, planted};
 
@@ -33,9 +32,8 @@ impl Sender<'_> {
                 self.peers.missed.insert(node, missed);
                 continue;
             };
-            let mut argv = Argv::copy_of(&[&missed.incarnation.to_le_bytes()]);
-            missed.channels.iter().flatten().for_each(|channel| argv.push(channel));
-            self.tell(hop, Scope::Notice(Notice::Missed), argv);
+            let Missed { incarnation, channels } = missed;
+            self.tell(hop, Message::Notice(Notice::Missed { incarnation, channels }));
         }
         self.announce_on_new_links();
     }
@@ -43,13 +41,11 @@ impl Sender<'_> {
 
 impl Env {
     /// Disconnects the subscribers that, according to another node, may have missed messages.
-    pub(crate) fn take_missed(&self, args: Args<'_>) {
-        let own = self.routing.map.member(self.routing.me).map(|member| member.incarnation.to_le_bytes());
-        if own.is_none_or(|own| own != args.name()) || planted("keep-who-has-missed-messages") {
-            return;
+    pub(crate) fn take_missed(&self, incarnation: u64, channels: &Channels) {
+        let own = self.routing.map.member(self.routing.me).map(|member| member.incarnation);
+        if own == Some(incarnation) && !planted("keep-who-has-missed-messages") {
+            self.disconnect_subscribers_of(channels.iter());
         }
-        let all = (args.len() == 1).then_some(None);
-        self.disconnect_subscribers_of(args.tail(1).iter().copied().map(Some).chain(all));
     }
 
     /// Disconnects the subscribers of these channels, where `None` stands for all.
@@ -81,22 +77,21 @@ impl Env {
 
 impl PeerLinks {
     /// Records the channels of a request that may not reach `node`, if it carries messages.
-    pub(crate) fn note_missed(&mut self, env: &Env, node: NodeId, request: &Request) {
-        self.note_missed_args(env, node, request.scope, &request.argv.iter().collect::<Vec<_>>());
-    }
-
-    /// Like `note_missed`, given the request's scope and arguments.
-    pub(crate) fn note_missed_args(&mut self, env: &Env, node: NodeId, scope: Scope, argv: &[&[u8]]) {
-        let is_publish =
-            |name: &[u8]| name.eq_ignore_ascii_case(b"publish") || name.eq_ignore_ascii_case(b"spublish");
-        let (channels, step) = match (scope, argv) {
-            (Scope::Node, [name, rest @ ..]) if is_publish(name) => (rest, 2),
-            (Scope::Notice(Notice::Event | Notice::ShardMessage), _) => (argv, 2),
-            (Scope::Notice(Notice::Missed), [_, rest @ ..]) => (rest, 1),
-            _ => return,
-        };
-        let all = channels.is_empty().then_some(None);
-        self.note_missed_channels(env, node, channels.iter().copied().step_by(step).map(Some).chain(all));
+    pub(crate) fn note_missed(&mut self, env: &Env, node: NodeId, message: &Message) {
+        match message {
+            Message::Command(request)
+                if request.scope == Scope::Node && request.command().is_some_and(is_publish) =>
+            {
+                self.note_missed_channels(env, node, std::iter::once(request.argv.iter().nth(1)));
+            }
+            Message::Notice(Notice::Published { messages, .. }) => {
+                self.note_missed_channels(env, node, messages.iter().step_by(2).map(Some));
+            }
+            Message::Notice(Notice::Missed { channels, .. }) => {
+                self.note_missed_channels(env, node, channels.iter());
+            }
+            _ => {}
+        }
     }
 
     /// Records that `node` may have missed messages on these channels, where `None` stands for all.
@@ -121,13 +116,13 @@ impl PeerLinks {
     }
 
     /// Records missed messages for all members that are down.
-    pub(crate) fn note_missed_by_absent(&mut self, env: &Env, scope: Scope, argv: &[&[u8]]) {
+    pub(crate) fn note_missed_by_absent(&mut self, env: &Env, message: &Message) {
         let members = env.routing.map.members.values();
         let absent: Vec<NodeId> = members
             .filter(|it| !it.is_alive() && !it.is_witness() && it.node != env.routing.me)
             .map(|it| it.node)
             .collect();
-        absent.into_iter().for_each(|node| self.note_missed_args(env, node, scope, argv));
+        absent.into_iter().for_each(|node| self.note_missed(env, node, message));
     }
 
     /// Records missed messages for an abandoned part of a command over all nodes.
@@ -136,10 +131,10 @@ impl PeerLinks {
         env: &Env,
         multi_node_ops: &MultiNodeOps,
         reply_to: ReplyTo,
-        request: &Request,
+        message: &Message,
     ) {
         if let Some(node) = multi_node_ops.node_of_part(reply_to) {
-            self.note_missed(env, node, request);
+            self.note_missed(env, node, message);
         }
     }
 }

@@ -10,9 +10,9 @@
 //!   resends them once the client has read its replies.
 
 use super::links::Link;
-use crate::base::{Slab, SlabId};
+use crate::base::{Argv, Slab, SlabId};
 use crate::shared::LARGE_BYTES;
-use crate::wire::{FRAME_BYTES_MAX, RESPONSE_HEADER_BYTES, Scope, Status, WITHDRAWN, frame};
+use crate::wire::{self, Envelope, FRAME_BYTES_MAX, RESPONSE_HEADER_BYTES, Status, WITHDRAWN, frame};
 use crate::worker::{Env, Flush, Forward, PeerLinks, Queues};
 use replication::{CHUNK_BYTES, CHUNKS_IN_FLIGHT_MAX, Message};
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -54,7 +54,9 @@ pub(crate) struct Outbox {
 struct Queued {
     head: Vec<u8>,
     body: Body,
-    /// Bytes of the body sent; `None` until the head is sent.
+    /// What follows the body.
+    tail: Vec<u8>,
+    /// Bytes of the body and tail sent; `None` until the head is sent.
     sent: Option<usize>,
     /// The body waits until the receiver has reserved memory.
     awaits_room: bool,
@@ -62,7 +64,7 @@ struct Queued {
 
 enum Body {
     Reply(Vec<u8>),
-    /// The arguments of a forwarded request, and the tag of its client.
+    /// The payload of a forwarded message, and the tag of its client.
     Request(SlabId, u64),
 }
 
@@ -148,10 +150,10 @@ impl Link {
     /// Copies as many pieces to the output as fit.
     fn feed(&mut self, forwards: &Slab<Forward>, piece_bytes: usize, now: Mono) {
         let Link { output, outbox, .. } = self;
-        while let Some(Queued { head, body, sent, awaits_room }) = outbox.frames.front_mut() {
+        while let Some(Queued { head, body, tail, sent, awaits_room }) = outbox.frames.front_mut() {
             let body = match body {
                 Body::Reply(reply) => Some(&reply[..]),
-                Body::Request(key, _) => forwards.get(*key).map(|forward| &forward.request.argv.bytes[..]),
+                Body::Request(key, _) => forwards.get(*key).map(|forward| forward.message.payload_bytes()),
             };
             let Some(body) = body else {
                 frame::encode_piece(output, WITHDRAWN, &[]);
@@ -164,13 +166,15 @@ impl Link {
                 Some(_) if output.len() + outbox.leaving >= PIECES_UNSENT_MAX * piece_bytes => return,
                 Some(sent) => {
                     outbox.progress_at = now;
-                    let end = body.len().min(sent + piece_bytes);
-                    (&body[sent..end], end)
+                    let rest = if sent < body.len() { &body[sent..] } else { &tail[sent - body.len()..] };
+                    let piece = &rest[..rest.len().min(piece_bytes)];
+                    (piece, sent + piece.len())
                 }
             };
-            frame::encode_piece(output, u32::try_from(body.len() - end).expect("it fits a frame"), piece);
+            let left = body.len() + tail.len() - end;
+            frame::encode_piece(output, u32::try_from(left).expect("it fits a frame"), piece);
             *sent = Some(end);
-            if end == body.len() {
+            if left == 0 {
                 outbox.frames.pop_front();
             }
         }
@@ -194,34 +198,21 @@ impl PeerLinks {
     /// Puts the request of a forward on its link.
     pub(crate) fn send_request(&mut self, env: &Env, key: SlabId, tag: u64) {
         let whole_bytes_max = env.whole_bytes_max();
-        let Some(Forward { request, routes, link, relay, .. }) = self.forwards.get(key) else { return };
+        let Some(Forward { message, routes, link, relay, .. }) = self.forwards.get(key) else { return };
         let Some(link) = self.links.get_mut(*link) else { return };
-        let (id, era) = (key.to_bits(), link.era | tag);
+        let envelope = Envelope { id: key.to_bits(), era: link.era | tag, routes, relay_to: *relay };
         // Messages for subscribers keep their order with everything else.
-        let is_long = request.argv.len_bytes() > whole_bytes_max && !request.scope.is_notice();
-        let wrapped = relay.map(|node| super::relay::wrapped(node, routes, request));
-        if request.scope == Scope::Query || (!is_long && !link.outbox.has_request_of(tag)) {
-            return frame::encode_request(
-                &mut link.output,
-                id,
-                era,
-                routes,
-                wrapped.as_ref().unwrap_or(request),
-            );
+        let is_long = message.payload_bytes().len() > whole_bytes_max && !message.is_notice();
+        if matches!(message, wire::Message::Query(_)) || (!is_long && !link.outbox.has_request_of(tag)) {
+            return message.encode(&envelope, &mut link.output);
         }
         let mut head = Vec::new();
-        match &wrapped {
-            // The wrapper ends with the inner request's arguments, which are sent as the body.
-            Some(wrapped) => {
-                frame::encode_request(&mut head, id, era, routes, wrapped);
-                head.truncate(head.len() - request.argv.len_bytes());
-                head.shrink_to_fit();
-            }
-            None => frame::encode_request_head(&mut head, id, era, routes, request),
-        }
+        let mut tail = Argv::default();
+        message.encode_around_payload(&envelope, &mut head, &mut tail);
         link.outbox.frames.push_back(Queued {
             head,
             body: Body::Request(key, tag),
+            tail: tail.bytes.to_vec(),
             sent: None,
             awaits_room: is_long,
         });
@@ -245,6 +236,7 @@ impl PeerLinks {
             link.outbox.frames.push_back(Queued {
                 head,
                 body: Body::Reply(reply),
+                tail: Vec::new(),
                 sent: None,
                 awaits_room: false,
             });

@@ -13,8 +13,7 @@
 //! Requests of tracking clients are not relayed: this node would get no invalidations (`notify::tracking`).
 
 use crate::base::{Owner, ReplyTo, SlabId};
-use crate::wire::frame::{self, Argv};
-use crate::wire::{Frame, Request, RequestRef, Scope, Status};
+use crate::wire::{Message, Status};
 use crate::worker::{DeferredRoutes, Env, PeerLinks, Sender};
 use std::time::Duration;
 use stdx::{Mono, NodeId};
@@ -74,7 +73,7 @@ impl Sender<'_> {
             (NextHop::Relay(..), false) => relayed_messages.push(node),
             (NextHop::Link(_), true) => {
                 let mut in_flight = forwards.keys().into_iter().filter_map(|key| forwards.get(key));
-                if in_flight.any(|it| it.relay == Some(node) && it.request.scope.is_notice()) {
+                if in_flight.any(|it| it.relay == Some(node) && it.message.is_notice()) {
                     return None;
                 }
                 relayed_messages.retain(|other| *other != node);
@@ -90,21 +89,16 @@ impl Sender<'_> {
         from: SlabId,
         id: u64,
         routes: DeferredRoutes,
-        request: RequestRef<'_>,
+        to: NodeId,
+        message: Message,
     ) {
-        let mut argv = request.argv();
-        let node =
-            argv.next().and_then(|node| node.try_into().ok()).map(|node| NodeId(u64::from_le_bytes(node)));
-        let inner = argv.next().and_then(|frame| frame::decode(frame).ok().flatten());
-        let link =
-            node.filter(|_| !self.peers.overtakes(from, &routes)).and_then(|node| self.peers.link_to(node));
-        match (link, inner) {
-            (Some(link), Some((Frame::Request { request, .. }, _))) => {
-                let request = request.to_request(&routes.routes);
-                let reply_to = self.env.reply_to(Owner::Link(from), id);
-                self.forward(link, routes.routes, request, reply_to, self.env.deadline());
-            }
-            _ => self.peers.refuse_for_link(self.env, self.queues, from, id, &routes.routes, Status::Stale),
+        if !self.peers.overtakes(from, &routes)
+            && let Some(link) = self.peers.link_to(to)
+        {
+            let reply_to = self.env.reply_to(Owner::Link(from), id);
+            self.forward(link, routes.routes, message, reply_to, self.env.deadline());
+        } else {
+            self.peers.refuse_for_link(self.env, self.queues, from, id, &routes.routes, Status::Stale);
         }
     }
 }
@@ -155,11 +149,4 @@ impl PeerLinks {
     pub(crate) fn has_relays(&self) -> bool {
         !self.relays.is_empty()
     }
-}
-
-/// Wraps a request so that a third node relays it to `node`.
-pub(crate) fn wrapped(node: NodeId, routes: &[frame::Route], request: &Request) -> Request {
-    let mut inner = Vec::new();
-    frame::encode_request(&mut inner, 0, 0, routes, request);
-    Request::internal(Scope::Relay, Argv::copy_of(&[&node.0.to_le_bytes(), &inner]))
 }

@@ -1,11 +1,12 @@
 //! Requests forwarded by other nodes: run at once, deferred, refused or waiting for their commits.
 
-use super::rows::find;
 use crate::admit::{Entrance, NotAdmitted, Source};
 use crate::base::{Delivery, IdHasher, KeyLocation, Owner, ReplyTo, SlabId};
 use crate::partition::Refusal;
 use crate::shared::Reservation;
-use crate::wire::{Frame, RESPONSE_HEADER_BYTES, RequestRef, Route, Scope, SingleKeyRequest, Status, frame};
+use crate::wire::{
+    Frame, RESPONSE_HEADER_BYTES, Received, RequestRef, Route, Scope, SingleKeyRequest, Status, frame,
+};
 use crate::worker::admit::admit_command;
 use crate::worker::fast_path::peer_batch::FRAMES_MAX;
 use crate::worker::peer::links::LinkPeer;
@@ -35,7 +36,7 @@ pub(crate) type GatedReplies = HashMap<u64, (PendingReply, u32), BuildHasherDefa
 #[derive(Default)]
 pub(crate) struct DeferredRoutes {
     era: u64,
-    client: u32,
+    pub(super) client: u32,
     pub(crate) routes: SmallVec<[Route; 1]>,
 }
 
@@ -54,83 +55,86 @@ impl Worker {
         link_id: SlabId,
         id: u64,
         routes: DeferredRoutes,
-        request: RequestRef<'_>,
+        received: Received<'_>,
     ) {
         let reply_to = self.env.reply_to(Owner::Link(link_id), id);
         self.peers.batching.hurry();
-        match request.scope {
-            Scope::Relay => return self.sender().relay_request(link_id, id, routes, request),
-            Scope::Transact => {
+        let message = match received {
+            Received::Relay { to, message } => {
+                return self.sender().relay_request(link_id, id, routes, to, *message);
+            }
+            Received::Transaction(body) => {
                 return self.transaction_runner().take_remote_message(
-                    request.encoded_args(),
+                    body,
                     routes.routes,
                     routes.client,
                     reply_to,
                 );
             }
-            Scope::Cancel
-                if self.peers.take_cancel(
-                    &self.env,
-                    &mut self.queues,
-                    &mut self.deferred,
-                    link_id,
-                    request,
-                ) =>
-            {
-                return self.peers.respond(&self.env, &mut self.queues, link_id, id, Status::Done, &[]);
+            Received::Command(request) => {
+                // A stale read promises no order.
+                let has_turn = request.scope == Scope::Copy || self.has_turn(link_id, routes.client);
+                if has_turn && self.try_command(link_id, &routes, &request, reply_to) {
+                    return;
+                }
+                request.to_request(&routes.routes).into()
             }
-            Scope::Query => return self.serve_query(request.argv(), reply_to),
-            Scope::Backup => {
-                let reply = self.env.shared.serve_backup(request.argv(), self.env.now);
-                return self.peers.send_reply(&self.env, &mut self.queues, link_id, id, reply);
+            Received::Other(message) => {
+                if self.serve_at_once(link_id, &message, reply_to)
+                    || (self.has_turn(link_id, routes.client)
+                        && self.try_message(link_id, &routes, &message, reply_to))
+                {
+                    return;
+                }
+                *message
             }
-            _ => {}
-        }
-        let is_behind = self.peers.links.get(link_id).is_some_and(|link| link.waiting.has(routes.client));
-        if (request.scope == Scope::Copy || !is_behind)
-            && self.try_for_link(link_id, &routes, request, reply_to)
-        {
-            return;
-        }
-        if is_behind {
+        };
+        if !self.has_turn(link_id, routes.client) {
             // This request was not tried, so the recorded blocker is another request's.
             self.queues.blocker.take();
         }
-        let request = request.to_request(&routes.routes);
         if let Some(link) = self.peers.links.get_mut(link_id) {
             link.waiting.defer(routes.client);
             link.deferred_routes.insert(id, routes);
         }
-        self.deferred.defer(&self.env, &mut self.queues, request, reply_to, self.env.deadline_for_link());
+        self.deferred.defer(&self.env, &mut self.queues, message, reply_to, self.env.deadline_for_link());
     }
 
-    /// One attempt at a request of a peer; false if it cannot run now.
-    fn try_for_link(
+    /// Whether no earlier request of this client of a link is deferred or in a transaction.
+    fn has_turn(&self, link_id: SlabId, client: u32) -> bool {
+        self.peers.links.get(link_id).is_none_or(|link| !link.waiting.has(client))
+    }
+
+    /// One attempt at a command of a peer; false if it cannot run now.
+    pub(super) fn try_command(
         &mut self,
         link_id: SlabId,
         routes: &DeferredRoutes,
-        request: RequestRef<'_>,
+        request: &RequestRef<'_>,
         reply_to: ReplyTo,
     ) -> bool {
         let argv: SmallVec<[&[u8]; 16]> = request.argv().collect();
-        let (args, place) = (Args::new(&argv), (link_id, reply_to.slot));
+        let args = Args::new(&argv);
+        let id = reply_to.slot;
         let link = self.peers.links.get_mut(link_id);
         let mut out = link.map(|link| std::mem::take(&mut link.scratch)).unwrap_or_default();
-        let command = find(request.scope, args);
-        let is_plain = matches!(request.scope, Scope::Keys | Scope::Limited | Scope::Transaction);
+        let command = request.scope.command(args);
+        let is_plain = matches!(request.scope, Scope::Keys | Scope::Multi);
         let result = if self.peers.overtakes(link_id, routes) {
             Err(Refusal::Stale)
         } else if is_plain && self.peers.throttles(&self.env, link_id, routes.client) {
-            return self.peers.throttle(&self.env, &mut self.queues, place, routes, &[]);
+            return self.peers.throttle(&self.env, &mut self.queues, link_id, id, routes, &[]);
         } else if self.peers.awaits_confirmation(
             &self.env,
-            (link_id, routes.client),
+            link_id,
+            routes.client,
             request.scope,
-            (command, args),
+            command,
+            args,
         ) {
             Err(Refusal::NotNow)
         } else {
-            self.run_for_peer((command, args), request, routes, reply_to, &mut out)
+            self.run_for_peer(command, args, request, routes, reply_to, &mut out)
         };
 
         let may_wait = is_plain
@@ -139,7 +143,7 @@ impl Worker {
         if result.is_ok() && !self.peers.admits_reply(&self.env, link_id, routes.client, out.len(), may_wait)
         {
             let size = (out.len() as u64).to_le_bytes();
-            return self.peers.throttle(&self.env, &mut self.queues, place, routes, &size);
+            return self.peers.throttle(&self.env, &mut self.queues, link_id, id, routes, &size);
         }
         let result = match result {
             // An attempt's empty result is not sent to the client yet, so it need not wait.
@@ -148,7 +152,7 @@ impl Worker {
             }
             other => other,
         };
-        let is_taken = self.peers.answer_link(&self.env, &mut self.queues, place, routes, result, &mut out);
+        let is_taken = self.answer_link(link_id, id, routes, result, &mut out);
         self.peers.give_scratch_back(link_id, out);
         is_taken
     }
@@ -156,25 +160,14 @@ impl Worker {
     /// Runs a peer's request, and counts it in the statistics.
     fn run_for_peer(
         &mut self,
-        (command, args): (Option<&'static Command>, Args<'_>),
-        request: RequestRef<'_>,
+        command: Option<&'static Command>,
+        args: Args<'_>,
+        request: &RequestRef<'_>,
         DeferredRoutes { routes, client, .. }: &DeferredRoutes,
         reply_to: ReplyTo,
         out: &mut Vec<u8>,
     ) -> Result<Outcome, Refusal> {
-        let RequestRef { scope, db, version, touch, .. } = request;
-        match scope {
-            Scope::Notice(notice) => {
-                self.local().take_notice(notice, args);
-                return Ok(Outcome::Ready);
-            }
-            Scope::Correlation => {
-                super::correlation::log(args);
-                return Ok(Outcome::Ready);
-            }
-            Scope::Follow => return self.env.answer_follow(args, out).ok_or(Refusal::Behind),
-            _ => {}
-        }
+        let RequestRef { scope, db, version, touch, .. } = *request;
         let started = self.env.now;
         let Some(command) = command.filter(|_| scope.is_for_node() || !routes.is_empty()) else {
             out.extend_from_slice(b"-ERR a node sent a command that this version does not know\r\n");
@@ -189,9 +182,18 @@ impl Worker {
                 return Ok(Outcome::Ready);
             }
         }
-        let meta = Meta { scope, db, version, touch, partitions: &[], locations: &[], deadline: started };
+        let meta = Meta {
+            scope,
+            db,
+            version,
+            touch,
+            partitions: &[],
+            locations: &[],
+            caller: request.caller.as_ref(),
+            deadline: started,
+        };
         let call = Invocation { command, args, meta: &meta, reply_to };
-        if !self.env.agrees_with_routes(&call, routes) {
+        if !self.env.agrees_with_routes(command, args, &meta, routes) {
             return Err(Refusal::Stale);
         }
         let outcome = self.run_here_for(&call, *client, routes, out)?;
@@ -202,6 +204,49 @@ impl Worker {
         let (nanos, failed) = (self.env.now.0 - started.0, has_failed(scope, out));
         self.env.shared.stats.of(self.env.index).ran_for_peer(command.index(), 1, nanos, u64::from(failed));
         Ok(outcome)
+    }
+
+    /// Answers an attempted request, now or after its commits; false if it could not run now.
+    pub(super) fn answer_link(
+        &mut self,
+
+        key: SlabId,
+        id: u64,
+        routes: &DeferredRoutes,
+        result: Result<Outcome, Refusal>,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        let Worker { env, queues, peers, .. } = self;
+        match result {
+            Ok(Outcome::Ready) if out.len() > env.whole_bytes_max() => {
+                peers.send_reply(env, queues, key, id, std::mem::take(out));
+            }
+            Ok(Outcome::Ready) => peers.respond(env, queues, key, id, Status::Done, out),
+
+            Ok(Outcome::Gated(gates)) => {
+                peers.gate_reply(key, id, PendingReply::from_slice(out), gates);
+                if let Some(link) = peers.links.get_mut(key).filter(|_| env.orders_by_commit()) {
+                    link.note_unconfirmed(id, routes.client);
+                }
+            }
+            Ok(Outcome::Elsewhere) => {}
+            Ok(Outcome::Deferred) => {
+                if let Some(link) = peers.links.get_mut(key) {
+                    link.waiting.begin_transaction(id, routes.client);
+                }
+            }
+            Err(Refusal::Stale) => {
+                if routes.routes.len() > 1 {
+                    peers.remember_refusal(key, &routes.routes);
+                }
+                peers.refuse_client(key, routes.client);
+                peers.respond(env, queues, key, id, Status::Stale, &[]);
+            }
+            Err(Refusal::Behind | Refusal::NotNow | Refusal::Locked(_) | Refusal::NeedsTransaction) => {
+                return false;
+            }
+        }
+        true
     }
 
     /// Retries a peer's deferred request.
@@ -231,7 +276,7 @@ impl Worker {
                     Status::Stale,
                 );
             }
-            _ if self.try_for_link(link_id, &routes, deferred.request.as_ref(), deferred.reply_to) => {}
+            _ if self.try_message(link_id, &routes, &deferred.message, deferred.reply_to) => {}
             _ => {
                 deferred.blocker = self.queues.blocker.take();
                 self.peers.links.get_mut(link_id)?.deferred_routes.insert(id, routes);
@@ -287,7 +332,7 @@ impl Worker {
             }
             let Some(request) = rest.first() else { return };
             let routes = DeferredRoutes::new(request.era, Routes::from_buf([request.route]));
-            self.serve_request(key, request.id, routes, request.request());
+            self.serve_request(key, request.id, routes, Received::Command(request.request()));
             next += 1;
         }
     }
@@ -306,8 +351,8 @@ impl Worker {
                     self.deliver(forward.reply_to, Delivery::Bytes(whole));
                 }
             }
-            Ok(Some((Frame::Request { id, era, routes, request }, len))) if len == whole.len() => {
-                self.serve_request(link_id, id, DeferredRoutes::new(era, routes), request);
+            Ok(Some((Frame::Request { id, era, routes, message }, len))) if len == whole.len() => {
+                self.serve_request(link_id, id, DeferredRoutes::new(era, routes), message);
                 drop(whole);
                 if let Some(link) =
                     self.peers.links.get_mut(link_id).filter(|link| link.gated.contains_key(&id))
@@ -378,54 +423,13 @@ impl PeerLinks {
         &mut self,
         env: &Env,
         queues: &mut Queues,
-        (key, id): (SlabId, u64),
+        key: SlabId,
+        id: u64,
         routes: &DeferredRoutes,
         body: &[u8],
     ) -> bool {
         self.refuse_client(key, routes.client);
         self.respond(env, queues, key, id, Status::Throttled, body);
-        true
-    }
-
-    /// Answers an attempted request, now or after its commits; false if it could not run now.
-    fn answer_link(
-        &mut self,
-        env: &Env,
-        queues: &mut Queues,
-        (key, id): (SlabId, u64),
-        routes: &DeferredRoutes,
-        result: Result<Outcome, Refusal>,
-        out: &mut Vec<u8>,
-    ) -> bool {
-        match result {
-            Ok(Outcome::Ready) if out.len() > env.whole_bytes_max() => {
-                self.send_reply(env, queues, key, id, std::mem::take(out));
-            }
-            Ok(Outcome::Ready) => self.respond(env, queues, key, id, Status::Done, out),
-
-            Ok(Outcome::Gated(gates)) => {
-                self.gate_reply(key, id, PendingReply::from_slice(out), gates);
-                if let Some(link) = self.links.get_mut(key).filter(|_| env.orders_by_commit()) {
-                    link.note_unconfirmed(id, routes.client);
-                }
-            }
-            Ok(Outcome::Elsewhere) => {}
-            Ok(Outcome::Deferred) => {
-                if let Some(link) = self.links.get_mut(key) {
-                    link.waiting.begin_transaction(id, routes.client);
-                }
-            }
-            Err(Refusal::Stale) => {
-                if routes.routes.len() > 1 {
-                    self.remember_refusal(key, &routes.routes);
-                }
-                self.refuse_client(key, routes.client);
-                self.respond(env, queues, key, id, Status::Stale, &[]);
-            }
-            Err(Refusal::Behind | Refusal::NotNow | Refusal::Locked(_) | Refusal::NeedsTransaction) => {
-                return false;
-            }
-        }
         true
     }
 

@@ -1,9 +1,9 @@
 //! A worker tells the other nodes what its clients subscribe to ([`crate::shared::remote_subscriptions`]).
 
-use crate::base::{Argv, SlabId};
+use crate::base::SlabId;
 use crate::shared::remote_subscriptions::RELAY_PERIOD;
-use crate::wire::Scope;
-use crate::wire::query::{Topic, change_code};
+use crate::wire::Message;
+use crate::wire::query::{Query, SubscriptionChange};
 use crate::worker::{PeerLinks, Sender};
 use cluster::FeatureLevel;
 use stdx::NodeId;
@@ -21,16 +21,12 @@ impl Sender<'_> {
         }
         // The registry already includes these.
         self.tell_subscription_changes();
-        let all = self.env.shared.registry.of_worker(self.env.worker());
+        let all = self.all_subscriptions();
         for (_, link) in links {
             self.peers.link_mut(link).into_iter().for_each(|link| link.has_subscriptions = true);
-            self.tell(link, Scope::Query, Topic::Subscriber.query(&[&self.env.worker().to_le_bytes()]));
+            self.tell(link, Message::Query(Query::Subscriber { worker: self.env.worker() }));
             for some in all.chunks(SUBSCRIPTIONS_PER_QUERY) {
-                let mut query = Topic::Subscriptions.query(&[]);
-                for (kind, name) in some {
-                    query.append(&Argv::copy_of(&[&change_code(*kind, true), name]));
-                }
-                self.tell(link, Scope::Query, query);
+                self.tell(link, Message::Query(Query::Subscriptions(some.to_vec())));
             }
         }
     }
@@ -38,15 +34,13 @@ impl Sender<'_> {
     /// Sends the queued changes; returns the nodes that they went to.
     #[inline]
     pub(crate) fn tell_subscription_changes(&mut self) -> Vec<NodeId> {
-        if self.queues.subscription_changes.count == 0 {
+        if self.queues.subscription_changes.is_empty() {
             return Vec::new();
         }
-        let mut query = Topic::Subscriptions.query(&[]);
         let changes = std::mem::take(&mut self.queues.subscription_changes);
-        query.append(&changes);
         let mut nodes = self.relay_subscriptions(&changes, false);
         for (node, link) in self.peers.links_by_subscriptions(true) {
-            self.tell(link, Scope::Query, query.clone());
+            self.tell(link, Message::Query(Query::Subscriptions(changes.clone())));
             nodes.push(node);
         }
         nodes
@@ -66,27 +60,34 @@ impl Sender<'_> {
         }
         // The registry already includes these.
         self.tell_subscription_changes();
-        let mut all = Argv::default();
-        for (kind, name) in self.env.shared.registry.of_worker(self.env.worker()) {
-            all.append(&Argv::copy_of(&[&change_code(kind, true), &name]));
-        }
-        if all.count > 0 {
+        let all = self.all_subscriptions();
+        if !all.is_empty() {
             self.relay_subscriptions(&all, true);
         }
     }
 
     /// Sends subscriptions to the nodes that only a relay reaches, and returns those.
-    fn relay_subscriptions(&mut self, changes: &Argv, is_whole: bool) -> Vec<NodeId> {
+    fn relay_subscriptions(&mut self, changes: &[SubscriptionChange], is_whole: bool) -> Vec<NodeId> {
         let mut nodes = self.unlinked();
         nodes.retain(|node| {
             let Some(hop) = self.next_hop(*node, self.env.discarded_reply()) else { return false };
-            let (me, worker) = (self.env.routing.me.0.to_le_bytes(), self.env.worker().to_le_bytes());
-            let mut query = Topic::RelayedSubscriptions.query(&[&me, &worker, &[u8::from(is_whole)]]);
-            query.append(changes);
-            self.tell(hop, Scope::Query, query);
+            let query = Query::RelayedSubscriptions {
+                node: self.env.routing.me,
+                worker: self.env.worker(),
+                is_whole,
+                changes: changes.to_vec(),
+            };
+            self.tell(hop, Message::Query(query));
             true
         });
         nodes
+    }
+
+    fn all_subscriptions(&self) -> Vec<SubscriptionChange> {
+        let all = self.env.shared.registry.of_worker(self.env.worker());
+        all.into_iter()
+            .map(|(kind, name)| SubscriptionChange { kind, has_begun: true, name: name.to_vec() })
+            .collect()
     }
 
     /// The live nodes without a link, if they take relayed subscriptions.

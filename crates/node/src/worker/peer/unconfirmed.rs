@@ -45,13 +45,15 @@ impl PeerLinks {
     pub(super) fn awaits_confirmation(
         &mut self,
         env: &Env,
-        (link_id, client): (SlabId, u32),
+        link_id: SlabId,
+        client: u32,
         scope: Scope,
-        (command, args): (Option<&Command>, Args<'_>),
+        command: Option<&Command>,
+        args: Args<'_>,
     ) -> bool {
         let Some(link) = self.links.get_mut(link_id).filter(|_| env.orders_by_commit()) else { return false };
         let is_ordered = match scope {
-            Scope::Transaction | Scope::Limited => true,
+            Scope::Multi => true,
             _ if scope == Scope::Keys || scope.is_attempt() => {
                 link.is_strict() || command.is_some_and(|command| env.is_ordered(command, args))
             }

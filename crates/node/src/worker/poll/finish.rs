@@ -3,7 +3,7 @@
 use super::{Poll, State, Target, Then};
 use crate::base::{Delivery, Owner, ReplyTo, SlabId};
 use crate::wire::Request;
-use crate::wire::query::Topic;
+use crate::wire::query::Query;
 use crate::worker::client::connection::Fetch;
 use crate::worker::{Deferred, Env, Worker};
 use commands::Command;
@@ -20,14 +20,10 @@ impl Worker {
         let asked = targets.len() as i64;
         let answers = answers_of(&self.env, targets);
         let values = answers.replies.iter().map(|(_, value)| value);
-        match query.iter().next().and_then(Topic::decode) {
-            Some(Topic::KeyCounts) => self.env.shared.take_key_counts(values),
-            Some(Topic::StoreFigures) => {
-                if let Some(&[db]) = query.iter().nth(1) {
-                    self.env.shared.take_store_figures(db, &answers.replies);
-                }
-            }
-            Some(Topic::Scripts) => values.for_each(|value| cache_scripts(&self.env, value)),
+        match query {
+            Query::KeyCounts => self.env.shared.take_key_counts(values),
+            Query::StoreFigures { db } => self.env.shared.take_store_figures(db, &answers.replies),
+            Query::Scripts { .. } => values.for_each(|value| cache_scripts(&self.env, value)),
             _ => {}
         }
         match then {
@@ -74,7 +70,8 @@ impl Worker {
         let argv: Vec<&[u8]> = request.argv.iter().take(2).collect();
         if self.env.shared.scripts.get(self.env.index, argv[1]).is_some() {
             // Later commands of its connection may have been deferred before it.
-            self.deferred.take_back(Deferred { request, reply_to, deadline, blocker: None }, true);
+            self.deferred
+                .take_back(Deferred { message: request.into(), reply_to, deadline, blocker: None }, true);
             self.queues.should_retry = true;
             return;
         }

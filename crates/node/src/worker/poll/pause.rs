@@ -2,7 +2,7 @@
 //! ([`crate::shared::clients::pause`]). The first worker does so for the whole node.
 
 use super::{PATIENCE, Poll, Then, partners};
-use crate::wire::query::Topic;
+use crate::wire::query::Query;
 use crate::worker::Worker;
 use cluster::FeatureLevel;
 use commands::other_nodes::Answers;
@@ -47,7 +47,7 @@ impl Worker {
         if is_due && (can_ask || is_unknown) {
             rounds.is_open = true;
             let (nodes, then) = (partners(env), Then::Pause { requested_at: env.now });
-            self.queues.polls.push(Poll::new(env, nodes, Topic::Pause.query(&[]), env.now + PATIENCE, then));
+            self.queues.polls.push(Poll::new(env, nodes, Query::Pause, env.now + PATIENCE, then));
         }
     }
 

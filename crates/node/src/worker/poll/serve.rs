@@ -1,9 +1,9 @@
 //! Answers queries ([`crate::wire::query`]).
 
-use crate::base::{Delivery, Owner, ReplyTo};
+use crate::base::{Argv, Delivery, Invalidation, Owner, ReplyTo};
 use crate::shared::Mail;
 use crate::shared::remote_subscriptions::Link;
-use crate::wire::query::{Topic, decode_change};
+use crate::wire::query::{Query, SubscriptionChange};
 use crate::worker::Worker;
 use commands::acl::User;
 use commands::session::{Session, SessionCtx};
@@ -12,74 +12,60 @@ use protocol::{Reply, Version};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use stdx::NodeId;
 
+const UNKNOWN: &str = "ERR a node sent a query that this version does not know";
 const YES: &[u8] = b":1\r\n";
 const NO: &[u8] = b":0\r\n";
 
 impl Worker {
     /// Answers a query, now or later.
-    pub(crate) fn serve_query<'a>(&mut self, mut argv: impl Iterator<Item = &'a [u8]>, reply_to: ReplyTo) {
-        let topic = argv.next().and_then(Topic::decode);
-        let (arguments, mut bytes) = (argv.collect::<Vec<_>>(), Vec::new());
+    pub(crate) fn serve_query(&mut self, query: &Query, reply_to: ReplyTo) {
+        let shared = &self.env.shared;
+        let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, Version::Resp2);
-        let understood = match topic {
-            Some(Topic::Replicated) => return self.await_replicas(reply_to),
-            Some(Topic::Durable) => return self.await_disk(reply_to),
-            Some(Topic::Client) => self.run_client_subcommand(&arguments, &mut reply),
-            Some(Topic::Invalidate) => self.invalidate(&arguments, &mut reply),
-            Some(Topic::Watches) => arguments.first().map(|renewals| {
+        match query {
+            Query::Replicated => return self.await_replicas(reply_to),
+            Query::Durable => return self.await_disk(reply_to),
+            Query::Client { arguments } => self.run_client_subcommand(arguments, &mut reply),
+            Query::Invalidate { client, keys } => self.invalidate(*client, keys, &mut reply),
+            Query::Watches(renewals) => {
                 self.env.renew_watches(renewals);
                 reply.ok();
-            }),
-            Some(Topic::KeyCounts) => {
-                self.env.shared.count_keys().encode(&mut reply);
-                Some(())
             }
-            Some(Topic::Confirmed) => {
-                self.env.shared.confirmed_so_far().encode(&mut reply);
-                Some(())
-            }
-            Some(Topic::Pause) => {
-                self.env.shared.clients.pauses.lock().report(self.env.now).encode(&mut reply);
-                Some(())
-            }
-            Some(Topic::StoreUsage) => arguments
-                .first()
-                .and_then(|it| self.env.shared.exchange_usage(it))
-                .map(|own| reply.bulk(&own)),
-            Some(Topic::StoreFigures) => arguments
-                .first()
-                .and_then(|it| it.first())
-                .map(|db| reply.bulk(&self.env.shared.count_store(*db))),
-            Some(Topic::Scripts) => {
-                let scripts = self.env.shared.scripts.lock();
+            Query::KeyCounts => shared.count_keys().encode(&mut reply),
+            Query::Confirmed => shared.confirmed_so_far().encode(&mut reply),
+            Query::Pause => shared.clients.pauses.lock().report(self.env.now).encode(&mut reply),
+            Query::StoreUsage { report } => match shared.exchange_usage(report) {
+                Some(own) => reply.bulk(&own),
+                None => reply.error(UNKNOWN),
+            },
+            Query::StoreFigures { db } => reply.bulk(&shared.count_store(*db)),
+            Query::Scripts { digests } => {
+                let scripts = shared.scripts.lock();
                 let found: BTreeSet<_> =
-                    arguments.iter().filter_map(|it| Some(scripts.get(it)?.body())).collect();
+                    digests.iter().filter_map(|it| Some(scripts.get(it)?.body())).collect();
                 reply.array(found.len());
                 found.into_iter().for_each(|body| reply.bulk(body));
-                Some(())
             }
-            Some(
-                topic @ (Topic::Subscriber
-                | Topic::Subscriptions
-                | Topic::RelayedSubscriptions
-                | Topic::Monitored
-                | Topic::AtRisk),
-            ) => self.note_on_link(topic, &arguments, reply_to).map(|()| reply.ok()),
-            None => None,
-        };
-        if understood.is_none() {
-            reply.error("ERR a node sent a query that this version does not know");
+            Query::Subscriber { .. }
+            | Query::Subscriptions(_)
+            | Query::RelayedSubscriptions { .. }
+            | Query::Monitored(_)
+            | Query::AtRisk { .. } => {
+                self.note_on_link(query, reply_to);
+                reply.ok();
+            }
         }
         self.queues.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
     }
 
     /// The asking node has checked the permissions of its client.
-    fn run_client_subcommand(&mut self, arguments: &[&[u8]], reply: &mut Reply<'_>) -> Option<()> {
-        let argv = [&[&b"client"[..]], arguments].concat();
+    fn run_client_subcommand(&mut self, arguments: &Argv, reply: &mut Reply<'_>) {
+        let argv: Vec<&[u8]> = std::iter::once(&b"client"[..]).chain(arguments.iter()).collect();
         let args = Args::new(&argv);
-        let Run::Session(run) = commands::find(args).ok()?.run else { return None };
+        let Ok(Run::Session(run)) = commands::find(args).map(|command| command.run) else {
+            return reply.error(UNKNOWN);
+        };
         let user = Arc::new(User::unrestricted());
         let mut session = Session::new(0, String::new(), String::new(), self.env.now, user);
         run(
@@ -87,57 +73,48 @@ impl Worker {
             args,
             reply,
         );
-        Some(())
     }
 
-    fn invalidate(&self, arguments: &[&[u8]], reply: &mut Reply<'_>) -> Option<()> {
-        let (id, keys) = arguments.split_first()?;
-        let id = u64::from_le_bytes(*id.first_chunk()?);
+    fn invalidate(&self, id: u64, keys: &Invalidation, reply: &mut Reply<'_>) {
         let place = self.env.shared.clients.records.lock().get(&id).map(|it| (it.worker, it.connection));
         if let Some((worker, connection)) = place {
-            let keys = (!keys.is_empty()).then(|| keys.iter().map(|key| key.to_vec()).collect());
-            self.env.shared.post(usize::from(worker), Mail::Invalidation(connection, keys));
+            self.env.shared.post(usize::from(worker), Mail::Invalidation(connection, keys.clone()));
         }
         reply.integer(i64::from(place.is_some()));
-        Some(())
     }
 
     /// Takes what the worker at the other end of the query's link says about itself.
-    fn note_on_link(&mut self, topic: Topic, arguments: &[&[u8]], reply_to: ReplyTo) -> Option<()> {
-        let Owner::Link(link_id) = reply_to.owner else { return None };
-        let (link, place) = (self.peers.link_mut(link_id)?, Link::Direct(reply_to.worker, link_id));
+    fn note_on_link(&mut self, query: &Query, reply_to: ReplyTo) {
+        let Owner::Link(link_id) = reply_to.owner else { return };
+        let Some(link) = self.peers.link_mut(link_id) else { return };
+        let place = Link::Direct(reply_to.worker, link_id);
         let mut subscriptions = self.env.shared.remote_subscriptions.write();
-        match (topic, arguments) {
-            (Topic::Monitored, [[is_monitored]]) => link.is_monitored = *is_monitored == 1,
-            (Topic::Subscriber, [worker]) => {
-                subscriptions.begin(place, (link.peer.node, u16::from_le_bytes(*worker.first_chunk()?)));
-            }
-            (Topic::Subscriptions, changes) => {
-                for [code, name] in changes.as_chunks().0 {
-                    subscriptions.change(place, decode_change(code)?, name);
+        match query {
+            Query::Monitored(is_monitored) => link.is_monitored = *is_monitored,
+            Query::Subscriber { worker } => subscriptions.begin(place, (link.peer.node, *worker)),
+            Query::Subscriptions(changes) => {
+                for SubscriptionChange { kind, has_begun, name } in changes {
+                    subscriptions.change(place, (*kind, *has_begun), name);
                 }
             }
-            (Topic::RelayedSubscriptions, [node, worker, [is_whole], changes @ ..]) => {
-                let node = NodeId(u64::from_le_bytes(*node.first_chunk()?));
-                let sender = (node, u16::from_le_bytes(*worker.first_chunk()?));
-                subscriptions.begin_relayed(sender, *is_whole == 1, self.env.now);
-                for [code, name] in changes.as_chunks().0 {
-                    subscriptions.change(Link::Relayed(sender), decode_change(code)?, name);
+            Query::RelayedSubscriptions { node, worker, is_whole, changes } => {
+                let sender = (*node, *worker);
+                subscriptions.begin_relayed(sender, *is_whole, self.env.now);
+                for SubscriptionChange { kind, has_begun, name } in changes {
+                    subscriptions.change(Link::Relayed(sender), (*kind, *has_begun), name);
                 }
             }
-            (Topic::AtRisk, [worker, [is_whole], channels @ ..]) => {
-                let sender =
-                    ((link.peer.node, u16::from_le_bytes(*worker.first_chunk()?)), link.peer.incarnation);
-                if *is_whole == 1 {
+            Query::AtRisk { worker, is_whole, channels } => {
+                let sender = ((link.peer.node, *worker), link.peer.incarnation);
+                if *is_whole {
                     subscriptions.at_risk.remove(&sender);
                 }
-                if !channels.is_empty() {
-                    subscriptions.at_risk.entry(sender).or_default().add_encoded(channels);
+                for (node, channel) in channels.iter() {
+                    subscriptions.at_risk.entry(sender).or_default().add(node, channel);
                 }
             }
-            _ => return None,
+            _ => unreachable!("other queries are not about their sender"),
         }
-        Some(())
     }
 
     fn await_replicas(&mut self, reply_to: ReplyTo) {

@@ -3,17 +3,16 @@
 use crate::admit::{Entrance, Source, pause};
 use crate::base::{CLUSTER_DOWN, Delivery, FENCED, NO_QUORUM, Owner, ReplyTo};
 use crate::partition::locked_out;
-use crate::wire::{Request, Scope};
+use crate::wire::{Message, Request, Scope};
 use crate::worker::client::order::Path;
-use crate::worker::peer::rows::find;
 use crate::worker::{
     Clients, Deferred, DeferredCommands, Env, Invocation, MultiNodeOps, Outcome, PeerLinks, Queues, Worker,
-    meta_of,
+    meta_of, refuse,
 };
 use commands::{Args, Run};
-use protocol::Reply;
 use smallvec::SmallVec;
 use std::collections::{HashMap, HashSet};
+use stdx::Mono;
 
 impl Worker {
     /// Retries deferred commands in order. A client's later commands wait behind one that stays deferred.
@@ -75,40 +74,26 @@ impl Worker {
         if let Owner::Link(link) = deferred.reply_to.owner {
             return self.retry_for_link(link, deferred);
         }
-        let Deferred { mut request, reply_to, deadline, blocker } = deferred;
-        self.env.route_again(&mut request);
-        let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
-        let (args, meta) = (Args::new(&argv), meta_of(&request, deadline));
+        let Deferred { mut message, reply_to, deadline, blocker } = deferred;
         let mut out = Vec::new();
         let outcome = if self.env.now >= deadline {
-            self.peers.note_missed_part(&self.env, &self.multi_node_ops, reply_to, &request);
+            self.peers.note_missed_part(&self.env, &self.multi_node_ops, reply_to, &message);
             let error = blocker.map_or(CLUSTER_DOWN, locked_out);
             out.extend_from_slice(if self.env.shared.is_fenced() { FENCED } else { error });
             Some(Outcome::Ready)
-        } else if let Some(error) = self.refusal_without_auth(reply_to) {
-            Reply::new(&mut out, request.version).error(error);
-            Some(Outcome::Ready)
-        } else if request.scope == Scope::Follow {
-            self.env.answer_follow(args, &mut out)
-        } else if let Some(command) = find(request.scope, args) {
-            let Request { scope, db, .. } = request;
-            match self.clients.refusal_of_deferred(&self.env, reply_to, scope, db, command, args) {
-                Some(error) => {
-                    Reply::new(&mut out, request.version).error(&error);
-                    Some(Outcome::Ready)
-                }
-                None => self.attempt(&Invocation { command, args, meta: &meta, reply_to }, &mut out),
-            }
         } else {
-            Some(Outcome::Ready)
+            match &mut message {
+                Message::Command(request) => self.retry_command(request, reply_to, deadline, &mut out),
+                Message::Follow { subject, version } => self.env.answer_follow(*subject, *version, &mut out),
+                _ => unreachable!("other messages are deferred only for links"),
+            }
         };
         match outcome {
             None if self.env.shared.is_cut_off() => {
                 self.queues.deliveries.push_back((reply_to, Delivery::Bytes(NO_QUORUM.to_vec())));
             }
             None => {
-                drop(argv);
-                return Some(Deferred { request, reply_to, deadline, blocker: self.queues.blocker.take() });
+                return Some(Deferred { message, reply_to, deadline, blocker: self.queues.blocker.take() });
             }
             Some(Outcome::Ready) => self.queues.deliveries.push_back((reply_to, Delivery::Bytes(out))),
             Some(Outcome::Gated(gates)) => {
@@ -125,10 +110,11 @@ impl Worker {
                 }
             }
             Some(Outcome::Elsewhere) => {
-                let (version, (_, path)) =
-                    (self.peers.hop_version(&self.env), self.peers.order_of(&self.env, &request));
-                let may_be_script = request.scope == Scope::Transaction
-                    || find(request.scope, args).is_some_and(|it| matches!(it.run, Run::Script(_)));
+                let request = message.as_command().expect("only a command is routed");
+                let version = self.peers.hop_version(&self.env);
+                let (_, path) = self.peers.order_of(&self.env, request);
+                let may_be_script = request.scope == Scope::Multi
+                    || request.command().is_some_and(|it| matches!(it.run, Run::Script(_)));
                 if let Owner::Connection(key) = reply_to.owner
                     && let Some(connection) = self.clients.get_mut(key)
                 {
@@ -140,6 +126,28 @@ impl Worker {
             }
         }
         None
+    }
+
+    /// Another attempt at a command of this node, whose user may have lost its permissions meanwhile.
+    fn retry_command(
+        &mut self,
+        request: &mut Request,
+        reply_to: ReplyTo,
+        deadline: Mono,
+        out: &mut Vec<u8>,
+    ) -> Option<Outcome> {
+        self.env.route_again(request);
+        let meta = meta_of(request, deadline);
+        if let Some(error) = self.refusal_without_auth(reply_to) {
+            return Some(refuse(error, &meta, out));
+        }
+        let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+        let args = Args::new(&argv);
+        let Some(command) = meta.scope.command(args) else { return Some(Outcome::Ready) };
+        match self.clients.refusal_of_deferred(&self.env, reply_to, meta.scope, meta.db, command, args) {
+            Some(error) => Some(refuse(&error, &meta, out)),
+            None => self.attempt(&Invocation { command, args, meta: &meta, reply_to }, out),
+        }
     }
 
     /// Retries what has waited for locks that are free now; false if there is nothing.
@@ -170,7 +178,8 @@ impl Worker {
 
 impl Env {
     /// Whether a client's command must wait for a `CLIENT PAUSE` that this node had missed when it came.
-    fn is_held_by_pause(&self, Deferred { request, reply_to, .. }: &Deferred) -> bool {
+    fn is_held_by_pause(&self, Deferred { message, reply_to, .. }: &Deferred) -> bool {
+        let Message::Command(request) = message else { return false };
         let was_missed = self.shared.clients.pauses.lock().was_missed();
         let is_whole =
             request.scope == Scope::Keys && matches!(reply_to.owner, Owner::Connection(_) | Owner::Call(_));
@@ -179,7 +188,7 @@ impl Env {
         let source = Source { entrance: Entrance::Call, user: None, db: request.db };
         was_missed
             && is_whole
-            && find(request.scope, args).is_some_and(|it| pause::holds(self.view(), source, it, args))
+            && request.scope.command(args).is_some_and(|it| pause::holds(self.view(), source, it, args))
     }
 }
 
@@ -192,7 +201,8 @@ impl Clients {
         if connection.in_flight == 0 && !is_unconfirmed {
             return false;
         }
-        let (is_ordered, path) = peers.order_of(env, &deferred.request);
+        let Message::Command(request) = &deferred.message else { return false };
+        let (is_ordered, path) = peers.order_of(env, request);
         is_ordered && is_unconfirmed || !connection.pending().admits(is_ordered, || path)
     }
 
@@ -223,7 +233,7 @@ impl PeerLinks {
     /// Whether a request must not overtake others, and where it goes.
     fn order_of(&self, env: &Env, request: &Request) -> (bool, Path) {
         let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
-        match find(request.scope, Args::new(&argv)).filter(|_| request.scope != Scope::Transaction) {
+        match request.scope.command(Args::new(&argv)).filter(|_| request.scope != Scope::Multi) {
             Some(command) => (
                 env.is_ordered(command, Args::new(&argv)),
                 self.path_of(env, request.db, command, Args::new(&argv)),

@@ -6,11 +6,12 @@
 
 mod local;
 
+use crate::base::script_caller::CallerDescription;
 use crate::base::{CLUSTER_DOWN, Counter, KeyLocation, NO_QUORUM, Owner, ReplyTo};
 use crate::partition::Refusal;
 use crate::shared::Destination;
 use crate::wire::frame::Argv;
-use crate::wire::{Request, Route, Scope};
+use crate::wire::{Message, Request, Route, Scope};
 use crate::worker::poll::{Poll, Then};
 use crate::worker::{Deferred, DeferredCommands, Env, Hints, Queues, Worker, only_reads};
 use commands::generic::sort;
@@ -20,6 +21,7 @@ use commands::{Args, Command, Gather, Merge, Properties, Run};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use stdx::{Mono, PartitionId, Random, planted};
 
 /// Most deferred commands per worker; further ones are refused at once.
@@ -35,6 +37,8 @@ pub(crate) struct Meta<'a> {
     pub(crate) partitions: &'a [PartitionId],
     /// Where its keys are, in their order, as far as that is known.
     pub(crate) locations: &'a [KeyLocation],
+    /// The user of a script, if that user is restricted.
+    pub(crate) caller: Option<&'a Arc<CallerDescription>>,
     /// When it times out, wherever it waits; unchanged when it is deferred or resent.
     pub(crate) deadline: Mono,
 }
@@ -73,6 +77,7 @@ impl Meta<'_> {
             touch: self.touch,
             partitions: self.partitions.to_vec(),
             argv: Argv::copy_of(args.as_slice()),
+            caller: self.caller.cloned(),
         }
     }
 }
@@ -133,7 +138,7 @@ impl Worker {
             }
             (Scope::Keys | Scope::Partitions, Run::Scan) => self.attempt_scan(call, out),
             (Scope::Keys, Run::Blocking(blocking)) => self.attempt_blocking(call, blocking, out),
-            (Scope::Keys | Scope::Limited, Run::Script(scripted)) => self.attempt_script(call, scripted, out),
+            (Scope::Keys, Run::Script(scripted)) => self.attempt_script(call, scripted, out),
             // A cluster-aware client asks every node itself.
             (Scope::Keys, Run::Nodes { .. })
                 if command.has(Properties::PER_SHARD) && self.is_shard_for(reply_to) =>
@@ -157,9 +162,6 @@ impl Worker {
             (Scope::Copy, _) => {
                 self.attempt(&Invocation { meta: &Meta { scope: Scope::Keys, ..*meta }, ..*call }, out)
             }
-            // These are never rerouted: see `reroute`.
-            (Scope::Relay | Scope::Transact, _) => Some(Outcome::Ready),
-            (scope, _) if scope.is_never_resent() => Some(Outcome::Ready),
             _ => self.attempt_routed(call, out),
         }
     }
@@ -191,7 +193,7 @@ impl Worker {
             Destination::There(node) => {
                 let hop = self.sender().next_hop(node, reply_to)?;
                 let routes = routes(&self.env);
-                self.sender().forward(hop, routes, meta.request(args), reply_to, meta.deadline);
+                self.sender().forward(hop, routes, meta.request(args).into(), reply_to, meta.deadline);
                 Some(Outcome::Elsewhere)
             }
             Destination::Nowhere => None,
@@ -266,7 +268,7 @@ impl Worker {
         }
         let link = self.peers.link_to_copies(&self.env, &partitions)?;
         let request = Request { scope: Scope::Copy, ..meta.request(args) };
-        self.sender().forward(link, Routes::new(), request, reply_to, meta.deadline);
+        self.sender().forward(link, Routes::new(), request.into(), reply_to, meta.deadline);
         Some(Outcome::Elsewhere)
     }
 
@@ -278,7 +280,7 @@ impl Worker {
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
         let Invocation { mut command, args, meta, .. } = *call;
-        let script = match self.env.script_of(scripted, args, meta.scope)? {
+        let script = match self.env.script_of(scripted, args)? {
             Ok(script) => script,
             Err(text) if text == scripting::Refusal::NoScript.text() && self.env.routing.has_partners() => {
                 let then = Then::Script {
@@ -319,6 +321,7 @@ impl Env {
             touch: true,
             partitions: &[],
             locations: &[],
+            caller: None,
             deadline: self.deadline(),
         }
     }
@@ -386,14 +389,14 @@ impl DeferredCommands {
         &mut self,
         env: &Env,
         queues: &mut Queues,
-        request: Request,
+        message: impl Into<Message>,
         reply_to: ReplyTo,
         deadline: Mono,
     ) {
         env.stat(Counter::HeldBack, 1);
         let blocker = queues.blocker.take();
         env.stat(Counter::TransactionWaits, u64::from(blocker.is_some()));
-        self.commands.push_back(Deferred { request, reply_to, deadline, blocker });
+        self.commands.push_back(Deferred { message: message.into(), reply_to, deadline, blocker });
     }
 }
 

@@ -2,17 +2,16 @@
 
 use crate::admit::script_flags::may_write;
 use crate::base::SlabId;
-use crate::base::script_caller::{self, Callers};
+use crate::base::script_caller::{self, CallerDescription, Callers};
 use crate::execute::{Executed, NodeHost, Runner, ScriptCall};
 use crate::partition::Refusal;
 use crate::shared::{DIGEST_CHARS, libraries};
 use crate::wire::frame::Argv;
-use crate::wire::{Route, Scope};
+use crate::wire::{Request, Route, Scope};
 use crate::worker::client::connection::Connection;
 use crate::worker::multi::Entry;
 use crate::worker::{Env, Invocation, LocalRunner, Queued, Sender};
 use ::scripting::{Libraries, Refusal as Refused, Script};
-use commands::acl::User;
 use commands::agree::Plan;
 use commands::table::{Group, Scripted};
 use commands::{Args, Command, Properties, Run, scripting};
@@ -40,7 +39,8 @@ impl Sender<'_> {
         }
         let loaded = self.env.shared.scripts.lock().loaded();
         for script in loaded {
-            self.tell(link, Scope::Node, Argv::copy_of(&[&b"SCRIPT"[..], b"LOAD", script.body()]));
+            let argv = Argv::copy_of(&[&b"SCRIPT"[..], b"LOAD", script.body()]);
+            self.tell(link, Request::internal(Scope::Node, argv).into());
         }
     }
 }
@@ -54,9 +54,7 @@ impl LocalRunner<'_> {
         out: &mut Vec<u8>,
     ) -> Result<Executed, Refusal> {
         let Invocation { command, args, meta, reply_to } = *call;
-        let is_limited = meta.scope.has_caller();
-        let (argv, behind) = script_caller::split(args.as_slice(), is_limited);
-        let caller = is_limited.then(|| self.scripts.read_caller(self.env, behind));
+        let caller = meta.caller.map(|caller| self.scripts.read_caller(self.env, caller));
         let writes_several = routes.len() > 1 && may_write(command) && self.env.shared.needs_prepare();
         if writes_several || self.env.shared.scripts.of(self.env.index).is_transactional(args.at(1)) {
             self.executor(meta, reply_to, |executor| executor.check(routes))?;
@@ -64,13 +62,13 @@ impl LocalRunner<'_> {
         }
         let call = ScriptCall {
             command,
-            argv,
+            argv: args.as_slice(),
             locations: meta.locations,
             caller: caller.as_ref(),
             is_full: self.cron.is_out_of_memory(self.env, self.queues),
         };
         // Without keys it was sent to any partition, which it may not need.
-        let has_keys = !meta.locations.is_empty() || command.key_positions(Args::new(argv)).next().is_some();
+        let has_keys = !meta.locations.is_empty() || command.key_positions(args).next().is_some();
         let routes = if has_keys { routes } else { &[] };
         let mut reply = Reply::new(out, meta.version);
         let mut executed =
@@ -139,10 +137,8 @@ impl Env {
         &self,
         scripted: Scripted,
         args: Args<'_>,
-        scope: Scope,
     ) -> Option<Result<Option<Script>, String>> {
-        let (own, _) = script_caller::split(args.as_slice(), scope.has_caller());
-        Some(match self.check_script(scripted, Args::new(own)) {
+        Some(match self.check_script(scripted, args) {
             // Without a lease this node may lack the newest libraries, as when it has just started.
             Err(text) if text == Refused::NoFunction.text() && !self.shared.may_serve(self.now) => {
                 return None;
@@ -162,29 +158,28 @@ impl Env {
 }
 
 impl ScriptRuns {
-    /// The arguments appended to a script that runs for a user with limited permissions.
-    pub(crate) fn caller_args(&mut self, user: &Arc<User>, client: &str) -> Argv {
-        Argv::copy_of(&[user.name(), self.callers.describe(user), client.as_bytes()])
-    }
-
-    /// `caller_args` for a connection's user; `None` if that user is unrestricted.
-    pub(crate) fn caller_of(&mut self, env: &Env, connection: &Connection) -> Option<Argv> {
+    /// Describes a connection's user for its scripts; `None` if that user is unrestricted.
+    pub(crate) fn caller_of(&mut self, env: &Env, connection: &Connection) -> Option<Arc<CallerDescription>> {
         let user = &connection.session.user;
         if user.is_unrestricted() {
             return None;
         }
         let client = commands::client::list::line(&connection.session.describe(env.now));
-        Some(self.caller_args(user, client.trim_end()))
+        Some(Arc::new(CallerDescription {
+            user: user.name().to_vec(),
+            permissions: self.callers.describe(user).to_vec(),
+            client: client.trim_end().to_owned(),
+        }))
     }
 
-    /// Gives the scripts of a transaction what their primary needs: the body instead of the digest, and the
-    /// caller. Returns whether the caller has limited permissions.
+    /// Gives the scripts of a transaction what their primary needs: the body instead of the digest. Returns
+    /// their caller, if there are any and their user is restricted.
     pub(crate) fn complete_scripts(
         &mut self,
         env: &Env,
         connection: &Connection,
         queue: &mut [Queued],
-    ) -> bool {
+    ) -> Option<Arc<CallerDescription>> {
         let (mut caller, mut loaded, mut is_flushed) = (None, Vec::<Script>::new(), false);
         for queued in queue {
             // These may run after the keyed commands, which must nevertheless see their effects.
@@ -197,7 +192,7 @@ impl ScriptRuns {
                 (loaded, is_flushed) = (Vec::new(), true);
             }
             let Run::Script(scripted) = queued.command.run else { continue };
-            let caller = caller.get_or_insert_with(|| self.caller_of(env, connection));
+            caller.get_or_insert_with(|| self.caller_of(env, connection));
             let mut argv: Vec<&[u8]> = queued.argv.iter().collect();
             // Any error is reported by the node that runs the script.
             let is_sound = env.check_script(scripted, Args::new(&argv)).is_ok();
@@ -211,20 +206,19 @@ impl ScriptRuns {
                 None if is_sound && scripted.is_by_digest() => argv[1] = NO_DIGEST,
                 None => {}
             }
-            argv.extend(caller.iter().flat_map(Argv::iter));
             let argv = Argv::copy_of(&argv);
             queued.argv = argv;
         }
-        caller.flatten().is_some()
+        caller.flatten()
     }
 
     pub(crate) fn engine(&mut self) -> &mut Option<Box<Runner>> {
         &mut self.engine
     }
 
-    /// The caller that the arguments of `caller_args` describe.
-    pub(crate) fn read_caller(&mut self, env: &Env, argv: &[&[u8]]) -> script_caller::Caller {
-        self.callers.read(argv, env.routing.map.stores())
+    /// The inverse of [`ScriptRuns::caller_of`], on any node.
+    pub(crate) fn read_caller(&mut self, env: &Env, caller: &CallerDescription) -> script_caller::Caller {
+        self.callers.read(caller, env.routing.map.stores())
     }
 }
 

@@ -9,11 +9,9 @@
 
 use crate::base::{CLUSTER_DOWN, Counter, SlabId};
 use crate::wire::{Request, Scope};
-use crate::worker::peer::rows::find;
 use crate::worker::{Env, Invocation, LocalRunner, Meta, PeerLinks, Routes};
-use commands::{Args, Command, Run};
+use commands::{Command, Run};
 use protocol::Reply;
-use smallvec::SmallVec;
 use stdx::{NodeId, PartitionId};
 
 impl LocalRunner<'_> {
@@ -56,8 +54,7 @@ impl Env {
         if !self.shared.is_cut_off() {
             return false;
         }
-        let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
-        let is_read = find(request.scope, Args::new(&argv)).is_some_and(only_reads);
+        let is_read = request.command().is_some_and(only_reads);
         !(is_read && self.limits.stale_reads)
     }
 }

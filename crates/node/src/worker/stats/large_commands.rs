@@ -66,8 +66,8 @@ impl Env {
     fn log_late_reply(&self, connection: &Connection, slot: u64, bytes: usize, forward: Option<&Forward>) {
         if let Ok(at) = connection.unanswered.binary_search_by_key(&slot, |(slot, _)| *slot) {
             self.log_large_reply(connection, &connection.unanswered[at].1, bytes);
-        } else if let Some(forward) = forward {
-            let argv: Vec<&[u8]> = forward.request.argv.iter().collect();
+        } else if let Some(request) = forward.and_then(|forward| forward.message.as_command()) {
+            let argv: Vec<&[u8]> = request.argv.iter().collect();
             if let Ok(command) = commands::find(Args::new(&argv)) {
                 self.note_reply(connection, command, Args::new(&argv), bytes);
             }

@@ -1,10 +1,8 @@
 //! Keeps requests away from a closed database, and from partitions that no longer have their keys.
 
-use crate::base::script_caller;
 use crate::transaction::decode_transaction;
-use crate::wire::{Request, Route, Scope};
-use crate::worker::peer::rows::find;
-use crate::worker::{Env, Invocation, Outcome, refuse};
+use crate::wire::{Message, Request, Route, Scope};
+use crate::worker::{Env, Invocation, Meta, Outcome, refuse};
 use commands::stores::placement::CLOSED;
 use commands::table::lookup;
 use commands::{Args, Command};
@@ -20,27 +18,30 @@ fn each_use(
     mut visit: impl FnMut(u8, &Command, Args<'_>),
 ) {
     match scope {
-        Scope::Transaction => {
+        Scope::Multi => {
             let Some(plan) = decode_transaction(args) else { return };
             for (db, key, _) in plan.watches {
                 visit(db, lookup(b"watch").expect("WATCH is in the table"), Args::new(&[b"watch", key]));
             }
             for queued in plan.commands {
-                let own = Args::new(script_caller::split(queued.argv, queued.has_caller).0);
+                let own = Args::new(queued.argv);
                 queued.command.into_iter().for_each(|command| visit(queued.db, command, own));
             }
         }
-        Scope::Await => visit(db, &command.awaited(), Args::new(&args.as_slice()[..args.len() - 1])),
-        Scope::Cancel => {}
         _ if command.uses_database() => visit(db, command, args),
         _ => {}
     }
 }
 
 /// Whether a request reads or writes this database.
-pub(super) fn uses(request: &Request, db: u8) -> bool {
+pub(super) fn uses(message: &Message, db: u8) -> bool {
+    let request = match message {
+        Message::Command(request) => request,
+        Message::Await { request, .. } => request,
+        _ => return false,
+    };
     let (argv, mut is_used) = (request.argv.iter().collect::<Vec<_>>(), false);
-    if let Some(command) = find(request.scope, Args::new(&argv)) {
+    if let Some(command) = request.scope.command(Args::new(&argv)) {
         each_use((request.scope, request.db), command, Args::new(&argv), |used, _, _| is_used |= used == db);
     }
     is_used
@@ -73,8 +74,14 @@ impl Env {
 
     /// At the primary: whether another node has routed a request as this one would.
     #[inline]
-    pub(crate) fn agrees_with_routes(&self, call: &Invocation<'_>, routes: &[Route]) -> bool {
-        let (Invocation { command, args, meta, .. }, layout) = (*call, self.routing.layout());
+    pub(crate) fn agrees_with_routes(
+        &self,
+        command: &Command,
+        args: Args<'_>,
+        meta: &Meta<'_>,
+        routes: &[Route],
+    ) -> bool {
+        let layout = self.routing.layout();
         if layout.is_original() || meta.scope.is_for_node() {
             return true;
         }
@@ -92,7 +99,7 @@ impl Env {
     /// Finds the partitions of a MULTI again, because a store may have been placed since EXEC.
     pub(crate) fn route_again(&self, request: &mut Request) {
         let layout = self.routing.layout();
-        if request.scope != Scope::Transaction || layout.is_original() {
+        if request.scope != Scope::Multi || layout.is_original() {
             return;
         }
         let (argv, mut partitions) = (request.argv.iter().collect::<Vec<_>>(), Vec::new());

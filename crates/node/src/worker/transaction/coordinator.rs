@@ -11,7 +11,7 @@ use crate::partition::{NO_REPLICAS, locked_out};
 use crate::transaction::Rounds;
 use crate::transaction::message::{End, Header, Kind, Refused, Response};
 use crate::wire::frame::Argv;
-use crate::wire::{Request, Route, Scope};
+use crate::wire::{Message, Route, Scope};
 use crate::worker::multi_node::scatter_gather::{self, Commit};
 use crate::worker::notify::tracking::Part;
 use crate::worker::poll::{Poll, Then};
@@ -58,7 +58,7 @@ impl TransactionRunner<'_> {
         }
         if let (Owner::Connection(connection), [script]) = (member.reply_to.owner, &member.statements[..])
             && script.is_script()
-            && member.scope != Scope::Transaction
+            && member.scope != Scope::Multi
         {
             let (argv, nanos) = (Argv::copy_of(&script.arguments()), self.env.now.0 - member.arrived_at.0);
             self.clients.account_late(self.env, connection, (script.command, &argv), nanos, &reply);
@@ -337,7 +337,7 @@ impl TransactionRunner<'_> {
             Refused::Late(..) => unreachable!("a group of several clients was split above"),
             Refused::Full => group.members.iter_mut().for_each(|member| member.is_full = true),
             Refused::NoReplicas => {
-                let prefix = if group.members[0].scope == Scope::Transaction {
+                let prefix = if group.members[0].scope == Scope::Multi {
                     commands::transaction::EXEC_REFUSED
                 } else {
                     ""
@@ -415,7 +415,7 @@ impl TransactionRunner<'_> {
             self.take_local_message(&argv, routes, SmallVec::new(), reply_to)
         } else if let Some(hop) = self.sender().next_hop(node, reply_to) {
             let deadline = self.env.deadline();
-            self.sender().forward(hop, routes, Request::internal(Scope::Transact, argv), reply_to, deadline);
+            self.sender().forward(hop, routes, Message::Transaction(argv), reply_to, deadline);
             None
         } else {
             Some(TRY_AGAIN.to_vec())

@@ -152,7 +152,7 @@ impl Env {
                 .find_map(|it| self.shared.store_refusal(it.command, Args::new(&it.arguments()), it.db)),
         };
         if let Some(error) = error {
-            let prefix = if member.scope == Scope::Transaction { EXEC_REFUSED } else { "" };
+            let prefix = if member.scope == Scope::Multi { EXEC_REFUSED } else { "" };
             let refusal = member.progress.refusal.insert(Vec::new());
             Reply::new(refusal, member.version).error(&format!("{prefix}{error}"));
             return Ok(());

@@ -8,7 +8,7 @@ use super::execution::Pause;
 use super::group::{Attempt, Group};
 use super::member::{Member, Statement};
 use crate::base::transaction_id::Mode;
-use crate::base::{Argv, Delivery, Published, ReplyTo, SlabId};
+use crate::base::{Delivery, Published, ReplyTo, SlabId};
 use crate::execute::NodeHost;
 use crate::transaction::message::Action;
 use crate::transaction::plan::Answer;
@@ -50,9 +50,7 @@ impl TransactionRunner<'_> {
             statement.version = connection.session.version;
             statement.touch = !connection.session.no_touch;
             if statement.is_script() {
-                let mut argv = Argv::copy_of(&statement.arguments());
-                caller.iter().for_each(|caller| argv.append(caller));
-                (statement.argv, statement.has_caller) = (argv, caller.is_some());
+                statement.caller.clone_from(&caller);
             }
             let refusal = self.env.refusal_in_exec(
                 connection,

@@ -1,7 +1,8 @@
 //! A client's request as part of a transaction: one command, or those of a MULTI with its watched keys.
 
+use crate::base::script_caller::CallerDescription;
 use crate::base::transaction_id::Mode;
-use crate::base::{Argv, Owner, ReplyTo, script_caller};
+use crate::base::{Argv, Owner, ReplyTo};
 use crate::execute::Suspended;
 use crate::transaction::plan::{Answer, Plan};
 use crate::transaction::round::Slot;
@@ -21,9 +22,9 @@ use stdx::Mono;
 pub(crate) struct Statement {
     pub(crate) command: &'static Command,
     pub(crate) db: u8,
-    /// Its own arguments, followed by those that describe its caller, if any.
     pub(crate) argv: Argv,
-    pub(crate) has_caller: bool,
+    /// The user of a script, if that user is restricted.
+    pub(crate) caller: Option<Arc<CallerDescription>>,
     /// The functions as earlier commands of its MULTI will leave them, if they change any.
     pub(crate) libraries: Option<Arc<Libraries>>,
     /// These follow what the commands without keys before it have done to its connection.
@@ -71,11 +72,8 @@ pub(crate) struct Progress {
 }
 
 impl Statement {
-    /// Its own arguments.
     pub(crate) fn arguments(&self) -> SmallVec<[&[u8]; 16]> {
-        let mut argv: SmallVec<[&[u8]; 16]> = self.argv.iter().collect();
-        argv.truncate(script_caller::split(&argv, self.has_caller).0.len());
-        argv
+        self.argv.iter().collect()
     }
 
     pub(crate) fn is_script(&self) -> bool {
@@ -90,19 +88,19 @@ fn statements_of(
     meta: &Meta<'_>,
 ) -> Option<(Vec<Watched>, Vec<Statement>)> {
     let Meta { scope, db, version, touch, .. } = *meta;
-    let statement = |command, db, argv: &[&[u8]], has_caller| Statement {
+    let statement = |command, db, argv: &[&[u8]], caller| Statement {
         command,
         db,
         argv: Argv::copy_of(argv),
-        has_caller,
+        caller,
         libraries: None,
         version,
         touch,
         refusal: None,
         follows_pause: false,
     };
-    if scope != Scope::Transaction {
-        return Some((Vec::new(), vec![statement(command, db, args.as_slice(), scope.has_caller())]));
+    if scope != Scope::Multi {
+        return Some((Vec::new(), vec![statement(command, db, args.as_slice(), meta.caller.cloned())]));
     }
     let multi = decode_transaction(args)?;
     let watches =
@@ -110,7 +108,7 @@ fn statements_of(
     let statements = multi
         .commands
         .iter()
-        .map(|it| Some(statement(*it.command.as_ref().ok()?, it.db, it.argv, it.has_caller)));
+        .map(|it| Some(statement(*it.command.as_ref().ok()?, it.db, it.argv, it.caller.clone())));
     Some((watches.collect(), statements.collect::<Option<_>>()?))
 }
 
@@ -205,7 +203,7 @@ impl Member {
         if let Some(refusal) = refusal {
             return refusal;
         }
-        if self.scope != Scope::Transaction {
+        if self.scope != Scope::Multi {
             return answers.pop().map(|answer| answer.resolve(rounds, self.version)).unwrap_or_default();
         }
         let mut bytes = Vec::new();

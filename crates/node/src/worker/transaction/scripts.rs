@@ -5,7 +5,7 @@ use super::early_locks::EarlyLocks;
 use super::execution::{Context, Pause};
 use super::group::Attempt;
 use super::member::{Member, Statement};
-use crate::base::{Owner, ReplyTo, SlabId, script_caller};
+use crate::base::{Owner, ReplyTo, SlabId};
 use crate::execute::script::{Called, Question, Step, Verdict, prepare};
 use crate::execute::{INLINE_MAX, NodeHost, Rules, Suspended};
 use crate::transaction::Operation;
@@ -39,21 +39,20 @@ impl TransactionRunner<'_> {
         context: Context,
     ) -> Result<Suspended, String> {
         let Run::Script(scripted) = statement.command.run else { unreachable!("it was looked at") };
-        let argv: SmallVec<[&[u8]; 16]> = statement.argv.iter().collect();
-        let (own, behind) = script_caller::split(&argv, statement.has_caller);
+        let argv = statement.arguments();
         let libraries =
             statement.libraries.clone().unwrap_or_else(|| self.env.shared.libraries.of(self.env.index));
         let prepared = prepare(
             (&self.env.shared, self.env.index),
             &libraries,
             scripted,
-            Args::new(own),
+            Args::new(&argv),
             context.is_full,
         )?;
         attempt.rounds.needs_room |= prepared.code.declares_writes() && !prepared.code.allows_full();
         let rules = Rules::new(
             &prepared,
-            statement.has_caller.then(|| self.scripts.read_caller(self.env, behind)),
+            statement.caller.as_ref().map(|caller| self.scripts.read_caller(self.env, caller)),
             context.is_full,
         );
         let at = (statement.db, context.operation.version, self.env.now);
@@ -262,7 +261,7 @@ impl Env {
 
     /// Records whether a script needed a transaction, so its next run can skip a futile one-step attempt.
     pub(super) fn note_script_outcome(&self, member: &Member, attempt: &Attempt, was_prepared: bool) {
-        if let ([statement], false) = (&member.statements[..], member.scope == Scope::Transaction)
+        if let ([statement], false) = (&member.statements[..], member.scope == Scope::Multi)
             && let Some(arg) = statement.argv.iter().nth(1).filter(|_| statement.is_script())
         {
             let is_remote = attempt.rounds.participants.iter().any(|it| it.node != self.routing.me);

@@ -14,7 +14,7 @@ use crate::base::{ArgvIter, Counter, Delivery, KeyLocation, Owner, SlabId};
 use crate::partition::CachedGuard;
 use crate::transaction::Operation;
 use crate::transaction::message::{Action, End, Header, Kind, Refused, Response};
-use crate::wire::{Request, Route, Scope};
+use crate::wire::{Message, Route};
 use crate::worker::multi_node::scatter_gather;
 use crate::worker::{Env, Invocation, Meta, Routes, TransactionRunner};
 use commands::Shortcut;
@@ -84,9 +84,9 @@ impl TransactionRunner<'_> {
         let op = self.multi_node_ops.begin(reply_to, meta.version, kind, others.len());
         self.transactions.last_id.sequence += 1;
         for (part, (_, link)) in (0..).zip(others) {
-            let step = self.step_for(operation, share(part + 1));
+            let (routes, step) = self.step_for(operation, share(part + 1));
             let part = self.env.reply_to(Owner::MultiNodeOp(op), u64::from(part));
-            self.peers.forward_in_batch(self.env, link, step, (reply_to.owner, part));
+            self.peers.forward_in_batch(self.env, link, routes, step, reply_to.owner, part);
         }
         let stores_version = self.env.routing.map.stores().version();
         self.transactions.split_reads.insert(SplitRead { member, sources, own, stores_version });
@@ -100,7 +100,7 @@ impl TransactionRunner<'_> {
         &self,
         operation: Operation,
         keys: impl Iterator<Item = (&'a [u8], &'a KeyLocation)>,
-    ) -> (Routes, Request) {
+    ) -> (Routes, Message) {
         let mut arguments: SmallVec<[&[u8]; FEW_KEYS]> = SmallVec::from_slice(&[MGET]);
         let mut partitions: SmallVec<[PartitionId; FEW_KEYS]> = SmallVec::new();
         for (key, location) in keys {
@@ -115,7 +115,7 @@ impl TransactionRunner<'_> {
         argv.push(&[]);
         operation.encode(&arguments, &mut argv);
         let routes = partitions.iter().map(|id| self.env.routing.route(*id)).collect();
-        (routes, Request::internal(Scope::Transact, argv))
+        (routes, Message::Transaction(argv))
     }
 
     /// Answers an MGET whose primaries have responded, or starts it again as a transaction.

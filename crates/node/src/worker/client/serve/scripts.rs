@@ -2,7 +2,6 @@
 //! straight to the partition of their keys. Each still locks, commits and is timed by itself.
 
 use crate::base::{Counter, KeyLocation, Owner, SlabId};
-use crate::wire::Scope;
 use crate::worker::client::connection::Connection;
 use crate::worker::fast_path::parsed_batch::KEYS_OF_ONE_MAX;
 use crate::worker::route::scripts::whole;
@@ -72,7 +71,7 @@ impl Worker {
         if !is_usual {
             return None;
         }
-        let resolved = match self.env.script_of(scripted, args, Scope::Keys)?.ok()? {
+        let resolved = match self.env.script_of(scripted, args)?.ok()? {
             Some(script) => Some((script, whole(scripted), lookup(whole(scripted))?)),
             None => None,
         };

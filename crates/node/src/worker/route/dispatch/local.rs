@@ -82,7 +82,7 @@ impl LocalRunner<'_> {
         let Invocation { command, args, meta, reply_to } = *call;
         let mark = out.len();
         if self.env.shared.has_store_limits()
-            && (matches!(meta.scope, Scope::Keys | Scope::Limited) || meta.scope.is_attempt())
+            && (meta.scope == Scope::Keys || meta.scope.is_attempt())
             && let Some(error) = self.env.admit_to_store(self.queues, (command, args), meta.db)?
         {
             return Ok(refuse(&error, meta, out));
@@ -138,16 +138,8 @@ impl LocalRunner<'_> {
                 total
             }
             (Scope::Partitions, Run::Scan) => self.run_scan(call, routes, out)?,
-            (Scope::Transaction, _) => self.run_transaction(call, routes, out)?,
+            (Scope::Multi, _) => self.run_transaction(call, routes, out)?,
             (Scope::Watch, _) => self.run_watch(call, routes, out)?,
-            (Scope::Await, Run::Blocking(blocking)) => {
-                return self.run_await(call, blocking, client_tag, routes);
-            }
-            (Scope::Cancel, Run::Blocking(_)) => {
-                return self.run_cancel(call, routes);
-            }
-            // The request to cancel has already run.
-            (Scope::Cancel, _) => return Ok(Outcome::Ready),
             (Scope::KeyLookup, Run::Blocking(Blocking { key_lookup: Some(key_lookup), .. })) => self
                 .executor(meta, reply_to, |executor| {
                     let mut reply = Reply::new(out, meta.version);
