@@ -19,9 +19,9 @@ mod blocking;
 pub(crate) mod client;
 mod cron;
 mod env;
+mod fan_out;
 mod fast_path;
 mod multi;
-mod multi_node;
 mod notify;
 mod peer;
 mod poll;
@@ -39,11 +39,11 @@ use self::client::connections::TURN_TIME;
 use self::client::order::Pending;
 use self::cron::Cron;
 use self::env::Env;
+use self::fan_out::FanOuts;
+use self::fan_out::scatter::meta_of;
 use self::fast_path::parsed_batch::ParsedBatch;
 use self::fast_path::peer_batch::FrameRun;
 use self::fast_path::{BatchBuffers, FastPath};
-use self::multi_node::MultiNodeOps;
-use self::multi_node::scatter_gather::meta_of;
 use self::notify::{Notifications, Notifier};
 use self::peer::relay::NextHop;
 use self::peer::requests::DeferredRoutes;
@@ -142,7 +142,7 @@ pub struct Worker {
     buffers: BatchBuffers,
     peers: PeerLinks,
     deferred: DeferredCommands,
-    multi_node_ops: MultiNodeOps,
+    fan_outs: FanOuts,
     polls: Polls,
     transactions: Transactions,
     blocking: BlockedCommands,
@@ -167,7 +167,7 @@ impl Worker {
             buffers: BatchBuffers::default(),
             peers: PeerLinks::default(),
             deferred: DeferredCommands::default(),
-            multi_node_ops: MultiNodeOps::default(),
+            fan_outs: FanOuts::default(),
             polls: Polls::default(),
             transactions: Transactions::new(&shared, index),
             blocking: BlockedCommands::default(),
@@ -448,14 +448,14 @@ impl Worker {
 
     #[inline(always)]
     fn notifier(&mut self) -> Notifier<'_> {
-        let Self { notify, env, queues, clients, peers, multi_node_ops, .. } = self;
-        Notifier { notify, env, queues, clients, peers, multi_node_ops }
+        let Self { notify, env, queues, clients, peers, fan_outs, .. } = self;
+        Notifier { notify, env, queues, clients, peers, fan_outs }
     }
 
     #[inline(always)]
     fn sender(&mut self) -> Sender<'_> {
-        let Self { peers, env, queues, notify, multi_node_ops, blocking, .. } = self;
-        Sender { peers, env, queues, notify, multi_node_ops, blocking }
+        let Self { peers, env, queues, notify, fan_outs, blocking, .. } = self;
+        Sender { peers, env, queues, notify, fan_outs, blocking }
     }
 
     #[inline(always)]
@@ -467,17 +467,7 @@ impl Worker {
     #[inline(always)]
     fn transaction_runner(&mut self) -> TransactionRunner<'_> {
         let Self {
-            transactions,
-            env,
-            queues,
-            clients,
-            peers,
-            multi_node_ops,
-            blocking,
-            notify,
-            scripts,
-            cron,
-            ..
+            transactions, env, queues, clients, peers, fan_outs, blocking, notify, scripts, cron, ..
         } = self;
         TransactionRunner {
             transactions,
@@ -485,7 +475,7 @@ impl Worker {
             queues,
             clients,
             peers,
-            multi_node_ops,
+            fan_outs,
             blocking,
             notify,
             scripts,

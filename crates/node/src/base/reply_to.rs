@@ -10,7 +10,7 @@ pub(crate) enum Owner {
     /// A link; the slot is the request's id.
     Link(SlabId),
     /// A command split over nodes; the slot is the part.
-    MultiNodeOp(SlabId),
+    FanOut(SlabId),
     /// A caller outside the workers (HTTP, embedded); the slot is unused.
     Call(SlabId),
     /// A blocked client; the slot is the number of its attempt.

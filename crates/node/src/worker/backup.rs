@@ -7,7 +7,7 @@ use crate::base::{Delivery, Owner, ReplyTo, SlabId};
 use crate::wire::Message;
 use crate::wire::backup::{Begun, Chunk, Order};
 use crate::worker::client::connection::Connection;
-use crate::worker::multi_node::scatter_gather::Kind;
+use crate::worker::fan_out::scatter::Kind;
 use crate::worker::{Env, Flush, Hints, Invocation, Outcome, Routes, Worker};
 use commands::Args;
 use commands::generic::payload::backup::{self as file, Checksum};
@@ -153,8 +153,8 @@ impl Worker {
 
     fn reply_to_backup(&mut self, connection: SlabId, from: Option<NodeId>) -> ReplyTo {
         let kind = Kind::Backup { connection, from };
-        let op = self.multi_node_ops.begin(self.env.discarded_reply(), Version::Resp2, kind, 1);
-        self.env.reply_to(Owner::MultiNodeOp(op), 0)
+        let op = self.fan_outs.begin(self.env.discarded_reply(), Version::Resp2, kind, 1);
+        self.env.reply_to(Owner::FanOut(op), 0)
     }
 
     fn order_checkpoint(&mut self, Begun { node, id, .. }: Begun, order: Order, reply_to: ReplyTo) {

@@ -15,7 +15,7 @@ pub(crate) use self::plan::{Entry, ExecPlan};
 use self::plan::{Keyed, entries_of};
 use super::client::connection::{Connection, Fetch};
 use super::client::order::Path;
-use super::multi_node::scatter_gather::Kind;
+use super::fan_out::scatter::Kind;
 use super::notify::monitor_lines::Shown;
 use super::poll::{Poll, Then};
 use crate::base::{Delivery, Owner, SlabId};
@@ -218,10 +218,10 @@ impl Worker {
         let Keyed { argv, partitions, pauses, .. } = keyed;
         let version = connection.session.version;
         let plan = ExecPlan::new(key, &connection.session, entries);
-        let op = self.multi_node_ops.begin(reply_to, version, Kind::Exec(plan), 1);
+        let op = self.fan_outs.begin(reply_to, version, Kind::Exec(plan), 1);
         self.queues.monitor_lines.note_operation(op, reply_to);
         if partitions.is_empty() {
-            let part = self.env.reply_to(Owner::MultiNodeOp(op), 0);
+            let part = self.env.reply_to(Owner::FanOut(op), 0);
             self.queues.deliveries.push_back((part, Delivery::Bytes(b"*0\r\n".to_vec())));
             return;
         }
@@ -236,7 +236,7 @@ impl Worker {
         };
         if coordinates {
             let (part, argv) =
-                (self.env.reply_to(Owner::MultiNodeOp(op), 0), request.argv.iter().collect::<Vec<_>>());
+                (self.env.reply_to(Owner::FanOut(op), 0), request.argv.iter().collect::<Vec<_>>());
             let (meta, hints, mut out) = (
                 meta_of(&request, self.env.deadline()),
                 Hints { libraries, pauses, refusal: None },
@@ -279,7 +279,7 @@ impl Worker {
         let parts = keys.len();
         let argv: Vec<Argv> = keys.iter().map(|(_, name)| Argv::copy_of(&[b"watch", name])).collect();
         let kind = Kind::Watch { connection: key, keys };
-        let op = self.multi_node_ops.begin(reply_to, connection.session.version, kind, parts);
+        let op = self.fan_outs.begin(reply_to, connection.session.version, kind, parts);
         let command = lookup(b"watch").expect("WATCH is in the table");
         let deadline = self.env.deadline();
         for (part, argv) in argv.into_iter().enumerate() {

@@ -15,7 +15,7 @@ use self::tracking::Trackers;
 use crate::base::invalidation::Change;
 use crate::base::{Published, SlabId};
 use crate::partition::State;
-use crate::worker::{Clients, Env, MultiNodeOps, PeerLinks, Queues};
+use crate::worker::{Clients, Env, FanOuts, PeerLinks, Queues};
 use commands::events::Event;
 
 /// Events, messages and invalidations that are still to be sent.
@@ -40,7 +40,7 @@ pub(crate) struct Notifier<'w> {
     pub(super) queues: &'w mut Queues,
     pub(super) clients: &'w mut Clients,
     pub(super) peers: &'w mut PeerLinks,
-    pub(super) multi_node_ops: &'w MultiNodeOps,
+    pub(super) fan_outs: &'w FanOuts,
 }
 
 impl Notifications {

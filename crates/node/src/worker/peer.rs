@@ -27,7 +27,7 @@ use self::missed_messages::Missed;
 use self::relay::Relay;
 use crate::base::{Slab, SlabId};
 use crate::worker::peer::forwarder::Peers;
-use crate::worker::{BlockedCommands, Env, Forward, MultiNodeOps, Notifications, Queues};
+use crate::worker::{BlockedCommands, Env, FanOuts, Forward, Notifications, Queues};
 use std::collections::{BTreeMap, HashMap};
 use stdx::{Mono, NodeId};
 
@@ -101,6 +101,6 @@ pub(crate) struct Sender<'w> {
     pub(super) env: &'w Env,
     pub(super) queues: &'w mut Queues,
     pub(super) notify: &'w mut Notifications,
-    pub(super) multi_node_ops: &'w MultiNodeOps,
+    pub(super) fan_outs: &'w FanOuts,
     pub(super) blocking: &'w BlockedCommands,
 }

@@ -8,7 +8,7 @@ mod pause;
 mod serve;
 
 use self::pause::PauseRounds;
-use super::multi_node::scatter_gather::Kind;
+use super::fan_out::scatter::Kind;
 use crate::base::{Argv, Delivery, Invalidation, Owner, ReplyTo, Slab, SlabId};
 use crate::wire::query::{CommandQuery, Query};
 use crate::wire::{Message, Request};
@@ -196,15 +196,15 @@ impl Worker {
     /// False if there is no way to the node now.
     fn send_query(&mut self, poll: SlabId, node: NodeId, query: &Query) -> bool {
         let (nobody, deadline) = (self.env.discarded_reply(), self.env.deadline());
-        let op = self.multi_node_ops.begin(nobody, Version::Resp2, Kind::Poll(poll, node), 1);
-        let reply_to = self.env.reply_to(Owner::MultiNodeOp(op), 0);
+        let op = self.fan_outs.begin(nobody, Version::Resp2, Kind::Poll(poll, node), 1);
+        let reply_to = self.env.reply_to(Owner::FanOut(op), 0);
         if node == self.env.routing.me {
             self.serve_query(query, reply_to);
         } else if let Some(hop) = self.sender().next_hop(node, reply_to) {
             let request = Message::Query(query.clone());
             self.sender().forward(hop, Routes::new(), request, reply_to, deadline);
         } else {
-            self.multi_node_ops.cancel(op);
+            self.fan_outs.cancel(op);
             return false;
         }
         true

@@ -23,8 +23,8 @@ use crate::execute::Runner;
 use crate::execute::script::Interpreters;
 use crate::shared::Shared;
 use crate::worker::{
-    BlockedCommands, Clients, Cron, Env, LocalRunner, MultiNodeOps, Notifications, Notifier, PeerLinks,
-    Queues, ScriptRuns, Sender,
+    BlockedCommands, Clients, Cron, Env, FanOuts, LocalRunner, Notifications, Notifier, PeerLinks, Queues,
+    ScriptRuns, Sender,
 };
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
@@ -75,14 +75,14 @@ impl TransactionRunner<'_> {
 
     #[inline(always)]
     fn notifier(&mut self) -> Notifier<'_> {
-        let Self { notify, env, queues, clients, peers, multi_node_ops, .. } = self;
-        Notifier { notify, env, queues, clients, peers, multi_node_ops }
+        let Self { notify, env, queues, clients, peers, fan_outs, .. } = self;
+        Notifier { notify, env, queues, clients, peers, fan_outs }
     }
 
     #[inline(always)]
     fn sender(&mut self) -> Sender<'_> {
-        let Self { peers, env, queues, notify, multi_node_ops, blocking, .. } = self;
-        Sender { peers, env, queues, notify, multi_node_ops, blocking }
+        let Self { peers, env, queues, notify, fan_outs, blocking, .. } = self;
+        Sender { peers, env, queues, notify, fan_outs, blocking }
     }
 
     #[inline(always)]
@@ -136,7 +136,7 @@ pub(crate) struct TransactionRunner<'w> {
     pub(super) queues: &'w mut Queues,
     pub(super) clients: &'w mut Clients,
     pub(super) peers: &'w mut PeerLinks,
-    pub(super) multi_node_ops: &'w mut MultiNodeOps,
+    pub(super) fan_outs: &'w mut FanOuts,
     pub(super) blocking: &'w BlockedCommands,
     pub(super) notify: &'w mut Notifications,
     pub(super) scripts: &'w mut ScriptRuns,

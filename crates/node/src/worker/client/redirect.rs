@@ -59,7 +59,7 @@ impl LocalRunner<'_> {
 impl Worker {
     /// The connection that a command, or a part of one, came from.
     pub(crate) fn client_of(&self, reply_to: ReplyTo) -> Option<SlabId> {
-        match self.multi_node_ops.root(reply_to).owner {
+        match self.fan_outs.root(reply_to).owner {
             Owner::Connection(conn_id) => Some(conn_id),
             _ => None,
         }

@@ -4,7 +4,7 @@ use super::ExecPlan;
 use crate::base::{Argv, Delivery, Owner, ReplyTo, SlabId};
 use crate::wire::query::CommandQuery;
 use crate::wire::{Request, Scope};
-use crate::worker::multi_node::scatter_gather::Kind;
+use crate::worker::fan_out::scatter::Kind;
 use crate::worker::poll::{Poll, Then};
 use crate::worker::{Queued, Worker};
 use commands::other_nodes::Answers;
@@ -52,8 +52,8 @@ impl Worker {
                 let nanos = self.env.shared.clock.mono().0 - started.0;
                 self.clients.account_late(&self.env, connection, (command, &argv), nanos, &reply);
                 if let Some(query) = query {
-                    let op = self.multi_node_ops.begin(reply_to, version, Kind::Exec(plan), 1);
-                    let reply_to = self.env.reply_to(Owner::MultiNodeOp(op), 0);
+                    let op = self.fan_outs.begin(reply_to, version, Kind::Exec(plan), 1);
+                    let reply_to = self.env.reply_to(Owner::FanOut(op), 0);
                     let then = Then::Rerun { conn_id: connection, command, argv, reply_to };
                     return self.queues.polls.push(Poll::of_question(&self.env, query, then));
                 }
@@ -64,7 +64,7 @@ impl Worker {
             }
             // An earlier HELLO may have changed it.
             let version = self.clients.get(connection).map_or(version, |it| it.session.version);
-            let op = self.multi_node_ops.begin(reply_to, version, Kind::Exec(plan), 1);
+            let op = self.fan_outs.begin(reply_to, version, Kind::Exec(plan), 1);
             let request = Request {
                 scope: Scope::Keys,
                 db,
@@ -91,8 +91,8 @@ impl Worker {
             self.transaction_runner().follow_client(transaction, conn_id, &mut connection);
             self.clients.put_back(conn_id, connection);
         }
-        let op = self.multi_node_ops.begin(reply_to, version, Kind::Exec(plan), 1);
-        let part = self.env.reply_to(Owner::MultiNodeOp(op), 0);
+        let op = self.fan_outs.begin(reply_to, version, Kind::Exec(plan), 1);
+        let part = self.env.reply_to(Owner::FanOut(op), 0);
         self.transaction_runner().end_pause(transaction, part);
     }
 

@@ -250,8 +250,8 @@ impl Notifier<'_> {
         let whose = |change: &Change| match change.by()? {
             ReplyTo { worker, .. } if usize::from(worker) != self.env.index => None,
             ReplyTo { owner: Owner::Connection(key), .. } => Some(key),
-            ReplyTo { owner: Owner::MultiNodeOp(key), .. } => {
-                self.notify.trackers.own.get(&Part::MultiNodeOp(key)).copied()
+            ReplyTo { owner: Owner::FanOut(key), .. } => {
+                self.notify.trackers.own.get(&Part::FanOut(key)).copied()
             }
             _ => None,
         };

@@ -114,7 +114,7 @@ impl MonitorLines {
     }
 
     fn running_script(&mut self, mut request: ReplyTo) -> Option<&mut Script> {
-        if let Owner::MultiNodeOp(op) = request.owner {
+        if let Owner::FanOut(op) = request.owner {
             request = *self.requests.get(&op)?;
         }
         let Owner::Connection(conn_id) = request.owner else { return None };

@@ -13,7 +13,7 @@ use crate::base::{Invalidation, Owner, ReplyTo, SlabId};
 use crate::shared::listeners::Listener;
 use crate::wire::changes;
 use crate::worker::client::connection::Connection;
-use crate::worker::{BlockedCommands, Env, MultiNodeOps, Notifications, Notifier, PeerLinks, Queued, Queues};
+use crate::worker::{BlockedCommands, Env, FanOuts, Notifications, Notifier, PeerLinks, Queued, Queues};
 use commands::client::tracking::Mode;
 use commands::{Args, Command, ConnectionOp, Flags, Properties, Run};
 use std::collections::{BTreeMap, HashMap};
@@ -70,7 +70,7 @@ pub(crate) enum Part {
     /// The request of this id.
     Request(u64),
     /// Any part of this multi-node operation.
-    MultiNodeOp(SlabId),
+    FanOut(SlabId),
 }
 
 impl Notifier<'_> {
@@ -140,7 +140,7 @@ impl Notifier<'_> {
     pub(crate) fn remember_call(&mut self, reply_to: ReplyTo, command: &Command, args: Args<'_>) {
         let Some(key) = self
             .notify
-            .tracker_of_script(self.multi_node_ops, reply_to)
+            .tracker_of_script(self.fan_outs, reply_to)
             .filter(|_| command.flags.has(Flags::READONLY))
         else {
             return;
@@ -284,24 +284,20 @@ impl Notifications {
     }
 
     /// The connection of `reply_to`, if the reads of its script are to be tracked.
-    pub(crate) fn tracker_of_script(
-        &self,
-        multi_node_ops: &MultiNodeOps,
-        reply_to: ReplyTo,
-    ) -> Option<SlabId> {
+    pub(crate) fn tracker_of_script(&self, fan_outs: &FanOuts, reply_to: ReplyTo) -> Option<SlabId> {
         if self.trackers.clients.is_empty() {
             return None;
         }
-        let Owner::Connection(key) = multi_node_ops.root(reply_to).owner else { return None };
+        let Owner::Connection(key) = fan_outs.root(reply_to).owner else { return None };
         self.trackers.clients.get(&key).is_some_and(|tracker| tracker.follows_script).then_some(key)
     }
 
     /// Records that `part` belongs to the client of `reply_to`, if it has NOLOOP, to skip its own changes.
-    pub(crate) fn note_part(&mut self, multi_node_ops: &MultiNodeOps, part: Part, reply_to: ReplyTo) {
+    pub(crate) fn note_part(&mut self, fan_outs: &FanOuts, part: Part, reply_to: ReplyTo) {
         if self.trackers.no_loops == 0 {
             return;
         }
-        if let Owner::Connection(client) = multi_node_ops.root(reply_to).owner
+        if let Owner::Connection(client) = fan_outs.root(reply_to).owner
             && self.trackers.clients.get(&client).is_some_and(|tracker| tracker.no_loop)
         {
             if self.trackers.own.len() >= OWN_MAX {

@@ -10,12 +10,12 @@ impl Sender<'_> {
     pub(crate) fn cancel_scripts_of(&mut self, connection: SlabId) {
         let is_theirs = |forward: &&Forward| {
             forward.message.as_command().is_some()
-                && self.multi_node_ops.root(forward.reply_to).owner == Owner::Connection(connection)
+                && self.fan_outs.root(forward.reply_to).owner == Owner::Connection(connection)
         };
         let mut theirs: Vec<(u64, SlabId, bool)> = Vec::new();
         for key in self.peers.forwards.keys() {
             if let Some(forward) = self.peers.forwards.get(key).filter(is_theirs) {
-                theirs.push((self.multi_node_ops.root(forward.reply_to).slot, key, may_run_script(forward)));
+                theirs.push((self.fan_outs.root(forward.reply_to).slot, key, may_run_script(forward)));
             }
         }
         if !theirs.iter().any(|(.., is_script)| *is_script) {

@@ -58,7 +58,7 @@ impl Worker {
                 self.clients.note_throttled(
                     &self.env,
                     &mut self.queues,
-                    self.multi_node_ops.root(forward.reply_to),
+                    self.fan_outs.root(forward.reply_to),
                     reply.try_into().ok().map(u64::from_le_bytes),
                 );
                 let deadline = self.env.deadline();
@@ -88,10 +88,10 @@ impl Worker {
             return self.queues.deliveries.push_back((reply_to, Delivery::Bytes(TRY_AGAIN.to_vec())));
         };
         if self.env.needs_quorum(request) {
-            self.peers.note_missed_part(&self.env, &self.multi_node_ops, reply_to, &message);
+            self.peers.note_missed_part(&self.env, &self.fan_outs, reply_to, &message);
             return self.queues.deliveries.push_back((reply_to, Delivery::Bytes(NO_QUORUM.to_vec())));
         }
-        let (root, mut is_reordered) = (self.multi_node_ops.root(reply_to), false);
+        let (root, mut is_reordered) = (self.fan_outs.root(reply_to), false);
         if let Owner::Connection(key) = root.owner
             && let Some(connection) = self.clients.get_mut(key)
         {
@@ -109,7 +109,7 @@ impl Worker {
         let mut keys = self.peers.forwards.keys();
         keys.retain(|key| self.peers.forwards.get(*key).is_some_and(|forward| forward.link == link));
         let lost: Vec<Forward> = keys.into_iter().filter_map(|key| self.peers.take_forward(key)).collect();
-        let place = |worker: &Worker, forward: &Forward| match worker.multi_node_ops.root(forward.reply_to) {
+        let place = |worker: &Worker, forward: &Forward| match worker.fan_outs.root(forward.reply_to) {
             ReplyTo { owner: Owner::Connection(connection), slot, .. } => Some((connection, slot)),
             _ => None,
         };
@@ -204,10 +204,10 @@ impl Sender<'_> {
             self.tell_monitored(link);
             self.env.stat(Counter::Forwarded, 1);
         }
-        let root = self.multi_node_ops.root(reply_to);
+        let root = self.fan_outs.root(reply_to);
         let part_of = match (reply_to.owner, root.owner) {
             _ if matches!(message, Message::Transaction(_)) => None,
-            (Owner::MultiNodeOp(_), Owner::Connection(connection)) => Some(connection),
+            (Owner::FanOut(_), Owner::Connection(connection)) => Some(connection),
             _ => None,
         };
         if let Some(connection) = part_of {
@@ -224,8 +224,8 @@ impl Sender<'_> {
             batch: None,
         });
         let id = key.to_bits();
-        self.notify.note_part(self.multi_node_ops, tracking::Part::Request(id), reply_to);
-        let tag = tag_of(self.multi_node_ops.root(self.blocking.client_of(root)).owner);
+        self.notify.note_part(self.fan_outs, tracking::Part::Request(id), reply_to);
+        let tag = tag_of(self.fan_outs.root(self.blocking.client_of(root)).owner);
         self.peers.send_request(self.env, key, tag);
         self.peers.queue_link_flush(self.queues, link);
         key
@@ -300,7 +300,7 @@ pub(crate) fn tag_of(client: Owner) -> u64 {
     frame::tag_of(match client {
         Owner::Connection(key) => key.index % (OF_CALL - 1) + 1,
         Owner::Link(key) => OF_LINK | (key.index % (1 << 22)),
-        Owner::Call(key) | Owner::MultiNodeOp(key) | Owner::Blocked(key) => OF_CALL | (key.index % (1 << 22)),
+        Owner::Call(key) | Owner::FanOut(key) | Owner::Blocked(key) => OF_CALL | (key.index % (1 << 22)),
         Owner::Retry => OF_CALL,
     })
 }

@@ -9,7 +9,7 @@ use crate::base::{ReplyTo, Subscriber};
 use crate::shared::Mail;
 use crate::transaction::multi::is_publish;
 use crate::wire::{Message, Notice, Scope};
-use crate::worker::{Env, MultiNodeOps, PeerLinks, Sender};
+use crate::worker::{Env, FanOuts, PeerLinks, Sender};
 use commands::session::ChannelKind;
 use stdx::{NodeId, planted};
 
@@ -129,11 +129,11 @@ impl PeerLinks {
     pub(crate) fn note_missed_part(
         &mut self,
         env: &Env,
-        multi_node_ops: &MultiNodeOps,
+        fan_outs: &FanOuts,
         reply_to: ReplyTo,
         message: &Message,
     ) {
-        if let Some(node) = multi_node_ops.node_of_part(reply_to) {
+        if let Some(node) = fan_outs.node_of_part(reply_to) {
             self.note_missed(env, node, message);
         }
     }

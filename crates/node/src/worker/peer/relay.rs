@@ -55,7 +55,7 @@ impl Sender<'_> {
         if self.env.now.since(missed) < RELAY_DELAY {
             return None;
         }
-        if let Owner::Connection(client) = self.multi_node_ops.root(reply_to).owner
+        if let Owner::Connection(client) = self.fan_outs.root(reply_to).owner
             && self.notify.is_tracking(client)
         {
             return None;

@@ -85,7 +85,7 @@ impl Worker {
     fn reply_after_poll(&mut self, command: &Command, reply_to: ReplyTo, reply: Vec<u8>) {
         let failed = u64::from(reply.starts_with(b"-"));
         self.env.shared.stats.of(self.env.index).ran(command.index(), 0, 0, failed);
-        if matches!(reply_to.owner, Owner::MultiNodeOp(_)) {
+        if matches!(reply_to.owner, Owner::FanOut(_)) {
             // An error nested in the EXEC reply would not be counted otherwise.
             self.env.note_late_error(&reply);
         }

@@ -6,7 +6,7 @@ use crate::partition::locked_out;
 use crate::wire::{Message, Request, Scope};
 use crate::worker::client::order::Path;
 use crate::worker::{
-    Clients, Deferred, DeferredCommands, Env, Invocation, MultiNodeOps, Outcome, PeerLinks, Queues, Worker,
+    Clients, Deferred, DeferredCommands, Env, FanOuts, Invocation, Outcome, PeerLinks, Queues, Worker,
     meta_of, refuse,
 };
 use commands::{Args, Run};
@@ -18,14 +18,14 @@ impl Worker {
     /// Retries deferred commands in order. A client's later commands wait behind one that stays deferred.
     pub(crate) fn retry_deferred(&mut self) {
         if std::mem::take(&mut self.deferred.is_unsorted) {
-            self.deferred.sort_deferred(&self.multi_node_ops);
+            self.deferred.sort_deferred(&self.fan_outs);
         }
         // Per client: whether its commands may proceed in this pass.
         let mut may_go: HashMap<(Owner, u32), bool> = HashMap::new();
         let mut blocked: HashSet<(Owner, u32)> = HashSet::new();
         for _ in 0..self.deferred.commands.len() {
             let Some(mut deferred) = self.deferred.commands.pop_front() else { break };
-            let root = self.multi_node_ops.root(deferred.reply_to);
+            let root = self.fan_outs.root(deferred.reply_to);
             let client = (root.owner, self.peers.client_on_link(root));
             if let Owner::Link(link) = root.owner
                 && (blocked.contains(&client)
@@ -77,7 +77,7 @@ impl Worker {
         let Deferred { mut message, reply_to, deadline, blocker } = deferred;
         let mut out = Vec::new();
         let outcome = if self.env.now >= deadline {
-            self.peers.note_missed_part(&self.env, &self.multi_node_ops, reply_to, &message);
+            self.peers.note_missed_part(&self.env, &self.fan_outs, reply_to, &message);
             let error = blocker.map_or(CLUSTER_DOWN, locked_out);
             out.extend_from_slice(if self.env.shared.is_fenced() { FENCED } else { error });
             Some(Outcome::Ready)
@@ -102,8 +102,7 @@ impl Worker {
             }
             // It was split, and a part is deferred: its slot stays deferred until all parts are done.
             Some(Outcome::Deferred) => {
-                if let ReplyTo { owner: Owner::Connection(key), slot, .. } =
-                    self.multi_node_ops.root(reply_to)
+                if let ReplyTo { owner: Owner::Connection(key), slot, .. } = self.fan_outs.root(reply_to)
                     && let Some(connection) = self.clients.get_mut(key)
                 {
                     connection.barrier = Some(slot);
@@ -170,7 +169,7 @@ impl Worker {
     /// NOAUTH for a command deferred before the cluster's users were known, if its client must authenticate.
     pub(crate) fn refusal_without_auth(&mut self, reply_to: ReplyTo) -> Option<&'static str> {
         self.clients.refresh_users(&self.env, &mut self.queues, &self.blocking);
-        let Owner::Connection(key) = self.multi_node_ops.root(reply_to).owner else { return None };
+        let Owner::Connection(key) = self.fan_outs.root(reply_to).owner else { return None };
         let connection = self.clients.get(key)?;
         (!connection.session.authenticated).then_some(commands::connection::NOAUTH)
     }
@@ -245,9 +244,9 @@ impl PeerLinks {
 
 impl DeferredCommands {
     /// Restores each connection's order: a returned command may be older than those already deferred.
-    fn sort_deferred(&mut self, multi_node_ops: &MultiNodeOps) {
+    fn sort_deferred(&mut self, fan_outs: &FanOuts) {
         let mut deferred = std::mem::take(&mut self.commands);
-        deferred.make_contiguous().sort_by_key(|deferred| match multi_node_ops.root(deferred.reply_to) {
+        deferred.make_contiguous().sort_by_key(|deferred| match fan_outs.root(deferred.reply_to) {
             ReplyTo { owner: Owner::Connection(_), slot, .. } => slot,
             _ => 0,
         });

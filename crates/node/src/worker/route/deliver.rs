@@ -50,7 +50,7 @@ impl Worker {
             Owner::Link(key) => {
                 self.peers.deliver_to_link(&self.env, &mut self.queues, key, reply_to.slot, delivery);
             }
-            Owner::MultiNodeOp(key) => self.deliver_to_multi_node_op(key, reply_to.slot, delivery),
+            Owner::FanOut(key) => self.deliver_to_fan_out(key, reply_to.slot, delivery),
             Owner::Call(key) => self.clients.deliver_to_caller(key, delivery),
             Owner::Blocked(key) => self.deliver_to_blocked(key, reply_to.slot, delivery),
             Owner::Retry => self.queues.should_retry = true,
@@ -69,7 +69,7 @@ impl Worker {
             Owner::Link(key) => {
                 self.peers.gate_reply(key, reply_to.slot, PendingReply::from_vec(reply), gates);
             }
-            Owner::MultiNodeOp(key) => self.multi_node_ops.gate_part(key, reply_to.slot, reply, gates),
+            Owner::FanOut(key) => self.fan_outs.gate_part(key, reply_to.slot, reply, gates),
             Owner::Blocked(key) => self.blocking.gate_blocked(&self.env, &mut self.queues, key, reply, gates),
             Owner::Call(key) => self.clients.gate_call(key, reply, gates),
             Owner::Retry => {}

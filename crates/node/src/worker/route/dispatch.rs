@@ -149,8 +149,7 @@ impl Worker {
             (Scope::Keys, Run::Nodes { merge, .. }) => Some(self.scatter_nodes(call, merge, out)),
             (Scope::Keys, Run::Agree(plan)) => self.attempt_agreed(call, plan, out),
             (Scope::Node, _) => {
-                match self.multi_node_ops.node_of_part(reply_to).filter(|_| !planted("publish-again-at-home"))
-                {
+                match self.fan_outs.node_of_part(reply_to).filter(|_| !planted("publish-again-at-home")) {
                     // Another node returned its part unexecuted; this node has already run its own.
                     Some(node) => {
                         self.sender().send_to_one_node(node, args, meta, reply_to);
@@ -178,9 +177,7 @@ impl Worker {
         }
         let destination = match (reply_to.owner, self.env.routing.destination(&partitions)) {
             (Owner::Connection(key), _) if self.transactions.has_open_group(key) => Destination::Split,
-            _ if self.notify.tracker_of_script(&self.multi_node_ops, reply_to).is_some() => {
-                Destination::Split
-            }
+            _ if self.notify.tracker_of_script(&self.fan_outs, reply_to).is_some() => Destination::Split,
             (_, Destination::There(_) | Destination::Nowhere) if derives_keys => Destination::Split,
             (_, destination) => destination,
         };

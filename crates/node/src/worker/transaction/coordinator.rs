@@ -12,7 +12,7 @@ use crate::transaction::Rounds;
 use crate::transaction::message::{End, Header, Kind, Refused, Response};
 use crate::wire::frame::Argv;
 use crate::wire::{Message, Route, Scope};
-use crate::worker::multi_node::scatter_gather::{self, Commit};
+use crate::worker::fan_out::scatter::{self, Commit};
 use crate::worker::notify::tracking::Part;
 use crate::worker::poll::{Poll, Then};
 use crate::worker::{Env, TransactionRunner, Transactions};
@@ -178,28 +178,23 @@ impl TransactionRunner<'_> {
             patience: if client.is_some() { self.env.step_patience() } else { SHARED_TIMEOUT },
             ..Header::of(Kind::Step(end), group.attempt.id)
         };
-        let op = self.multi_node_ops.begin(
-            asker,
-            Version::Resp2,
-            scatter_gather::Kind::Round(key),
-            addressed.len(),
-        );
+        let op = self.fan_outs.begin(asker, Version::Resp2, scatter::Kind::Round(key), addressed.len());
         let is_alone = addressed.len() == 1;
         group.attempt.addressed.clone_from(&addressed);
         for (part, at) in addressed.into_iter().enumerate() {
             let argv = group.attempt.rounds.step(at, header);
             let participant = &group.attempt.rounds.participants[at];
             let (node, routes) = (participant.node, participant.routes.clone());
-            let reply_to = self.env.reply_to(Owner::MultiNodeOp(op), part as u64);
+            let reply_to = self.env.reply_to(Owner::FanOut(op), part as u64);
             if node != me {
                 self.send_message(node, routes, argv, reply_to);
                 continue;
             }
-            self.notify.note_part(self.multi_node_ops, Part::MultiNodeOp(op), reply_to);
+            self.notify.note_part(self.fan_outs, Part::FanOut(op), reply_to);
             let clients = group.members.iter().map(|member| member.reply_to).collect();
             match self.take_local_message(&argv, routes, clients, reply_to) {
                 Some(response) if is_alone || matches!(Response::decode(&response), Response::Refused(_)) => {
-                    self.multi_node_ops.cancel(op);
+                    self.fan_outs.cancel(op);
                     group.attempt.rounds.round_sent();
                     return Turn::Responses(end, vec![response]);
                 }
@@ -280,17 +275,17 @@ impl TransactionRunner<'_> {
         let Attempt { id, rounds, published, .. } = &group.attempt;
         let header = Header { is_awaited: !replies.is_empty(), ..Header::of(Kind::Commit, *id) };
         let partitions = rounds.partitions().collect();
-        let kind = scatter_gather::Kind::Commit(Commit {
+        let kind = scatter::Kind::Commit(Commit {
             id: *id,
             partitions,
             replies,
             has_messages: !published.is_empty(),
         });
         let asker = group.client().unwrap_or_else(|| self.env.discarded_reply());
-        let op = self.multi_node_ops.begin(asker, Version::Resp2, kind, rounds.participants.len());
+        let op = self.fan_outs.begin(asker, Version::Resp2, kind, rounds.participants.len());
         for (part, participant) in (0..).zip(&rounds.participants) {
-            let (argv, reply_to) = (header.message(), self.env.reply_to(Owner::MultiNodeOp(op), part));
-            self.notify.note_part(self.multi_node_ops, Part::MultiNodeOp(op), reply_to);
+            let (argv, reply_to) = (header.message(), self.env.reply_to(Owner::FanOut(op), part));
+            self.notify.note_part(self.fan_outs, Part::FanOut(op), reply_to);
             self.send_message(participant.node, participant.routes.clone(), argv, reply_to);
         }
     }

@@ -34,7 +34,7 @@ impl TransactionRunner<'_> {
     /// Has the worker run the commands that the transaction waits for.
     pub(super) fn begin_pause(&mut self, key: SlabId, group: &Group) {
         let reply_to = group.members[0].reply_to;
-        self.transactions.paused.insert(self.multi_node_ops.root(reply_to), key);
+        self.transactions.paused.insert(self.fan_outs.root(reply_to), key);
         self.queues.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new())));
     }
 

@@ -70,7 +70,7 @@ impl TransactionRunner<'_> {
             Owner::Link(link) => {
                 self.peers.gate_reply(link, reply_to.slot, PendingReply::from_vec(response), gates);
             }
-            Owner::MultiNodeOp(op) => self.multi_node_ops.gate_part(op, reply_to.slot, response, gates),
+            Owner::FanOut(op) => self.fan_outs.gate_part(op, reply_to.slot, response, gates),
             // The response is discarded.
             _ => {}
         }

@@ -17,7 +17,7 @@ use crate::partition::branch::Branch;
 use crate::partition::{State, Vote, Votes};
 use crate::transaction::message::{Header, Kind, Response, encode_outcome};
 use crate::wire::Route;
-use crate::worker::multi_node::scatter_gather;
+use crate::worker::fan_out::scatter;
 use crate::worker::{Env, Routes, TransactionRunner, Transactions};
 use protocol::Version;
 use std::collections::BTreeMap;
@@ -74,11 +74,11 @@ impl TransactionRunner<'_> {
         recovery.participants.sort_unstable();
         let (id, shares) = (recovery.id, self.env.routes_by_primary(recovery.participants.iter().copied()));
         // Partitions without a primary form one more part, which gives no vote.
-        let kind = scatter_gather::Kind::Recovery(Box::new(recovery));
-        let op = self.multi_node_ops.begin(self.env.discarded_reply(), Version::Resp2, kind, shares.len());
+        let kind = scatter::Kind::Recovery(Box::new(recovery));
+        let op = self.fan_outs.begin(self.env.discarded_reply(), Version::Resp2, kind, shares.len());
         self.transactions.recovering.insert(id);
         for (part, (node, routes)) in (0..).zip(shares) {
-            let reply_to = self.env.reply_to(Owner::MultiNodeOp(op), part);
+            let reply_to = self.env.reply_to(Owner::FanOut(op), part);
             match node {
                 Some(node) => {
                     self.send_message(node, routes, Header::of(Kind::Query, id).message(), reply_to);

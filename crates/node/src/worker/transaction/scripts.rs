@@ -220,7 +220,7 @@ impl TransactionRunner<'_> {
 
     /// Whether `reply_to`'s client was killed. One that only disconnected stays until its commands have run.
     pub(crate) fn is_killed(&self, reply_to: ReplyTo) -> bool {
-        match self.multi_node_ops.root(reply_to) {
+        match self.fan_outs.root(reply_to) {
             ReplyTo { owner: Owner::Connection(key), .. } => !self.clients.is_open(key),
             ReplyTo { owner: Owner::Link(key), slot, .. } => {
                 self.peers.link(key).is_some_and(|link| link.waiting.is_cancelled(slot))

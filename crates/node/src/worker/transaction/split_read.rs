@@ -15,7 +15,7 @@ use crate::partition::CachedGuard;
 use crate::transaction::Operation;
 use crate::transaction::message::{Action, End, Header, Kind, Refused, Response};
 use crate::wire::{Message, Route};
-use crate::worker::multi_node::scatter_gather;
+use crate::worker::fan_out::scatter;
 use crate::worker::{Env, Invocation, Meta, Routes, TransactionRunner};
 use commands::Shortcut;
 use commands::fast_op::{self, Client};
@@ -80,12 +80,12 @@ impl TransactionRunner<'_> {
         };
         let (member, operation) = (Member::new(self.env, call)?, operation_of(meta));
         let own = self.env.read_share(operation, share(0), |id| self.env.routing.own_primary_epoch(id))?;
-        let kind = scatter_gather::Kind::SplitRead(self.transactions.split_reads.next_key());
-        let op = self.multi_node_ops.begin(reply_to, meta.version, kind, others.len());
+        let kind = scatter::Kind::SplitRead(self.transactions.split_reads.next_key());
+        let op = self.fan_outs.begin(reply_to, meta.version, kind, others.len());
         self.transactions.last_id.sequence += 1;
         for (part, (_, link)) in (0..).zip(others) {
             let (routes, step) = self.step_for(operation, share(part + 1));
-            let part = self.env.reply_to(Owner::MultiNodeOp(op), u64::from(part));
+            let part = self.env.reply_to(Owner::FanOut(op), u64::from(part));
             self.peers.forward_in_batch(self.env, link, routes, step, reply_to.owner, part);
         }
         let stores_version = self.env.routing.map.stores().version();

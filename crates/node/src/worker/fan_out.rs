@@ -3,13 +3,13 @@
 mod invalidate;
 mod metadata;
 mod scan;
-pub(crate) mod scatter_gather;
+pub(crate) mod scatter;
 
-use self::scatter_gather::MultiNodeOp;
+use self::scatter::MultiNodeOp;
 use crate::base::Slab;
 
 /// Commands whose parts are in flight to several nodes.
 #[derive(Default)]
-pub(crate) struct MultiNodeOps {
+pub(crate) struct FanOuts {
     ops: Slab<MultiNodeOp>,
 }

@@ -14,7 +14,7 @@
 //! A primary answers with an array of little-endian numbers: two bytes for each partition that it has left
 //! out, and eight for a digest of the others' probes.
 
-use super::scatter_gather::{Kind, half_done};
+use super::scatter::{Kind, half_done};
 use crate::base::{Delivery, IN_DOUBT, ReplyTo};
 use crate::execute::Executed;
 use crate::partition::Refusal;

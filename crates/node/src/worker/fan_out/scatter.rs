@@ -10,11 +10,11 @@ use crate::transaction::message::Response;
 use crate::transaction::multi::is_publish;
 use crate::wire::message::subject_name;
 use crate::wire::{Message, Request, Scope};
+use crate::worker::fan_out::invalidate::Invalidating;
 use crate::worker::multi::ExecPlan;
-use crate::worker::multi_node::invalidate::Invalidating;
 use crate::worker::notify::tracking;
 use crate::worker::transaction::Recovery;
-use crate::worker::{Clients, Env, Invocation, Meta, MultiNodeOps, Outcome, Routes, Sender, Worker, refuse};
+use crate::worker::{Clients, Env, FanOuts, Invocation, Meta, Outcome, Routes, Sender, Worker, refuse};
 use cluster::FeatureLevel;
 use commands::agree::Subject;
 use commands::generic::scan;
@@ -110,7 +110,7 @@ impl Worker {
         kind: Kind,
     ) -> Outcome {
         let Invocation { command, args, meta, reply_to } = *call;
-        let key = self.multi_node_ops.begin(reply_to, meta.version, kind, shares.len());
+        let key = self.fan_outs.begin(reply_to, meta.version, kind, shares.len());
         let shares = shares.into_iter().map(|partitions| Request { partitions, ..meta.request(args) });
         self.start_parts(key, command, shares, meta.deadline)
     }
@@ -153,16 +153,14 @@ impl Worker {
                 other => other,
             },
         };
-        let key = self.multi_node_ops.begin(reply_to, meta.version, kind, others.len() + 1);
+        let key = self.fan_outs.begin(reply_to, meta.version, kind, others.len() + 1);
         let mut own = Vec::new();
         if self.run_here(&Invocation { meta: &meta, ..*call }, &[], &mut own).is_err() {
             own = TRY_AGAIN.to_vec();
         }
-        self.queues
-            .deliveries
-            .push_back((self.env.reply_to(Owner::MultiNodeOp(key), 0), Delivery::Bytes(own)));
+        self.queues.deliveries.push_back((self.env.reply_to(Owner::FanOut(key), 0), Delivery::Bytes(own)));
         for (part, node) in (1..).zip(others) {
-            let reply_to = self.env.reply_to(Owner::MultiNodeOp(key), part);
+            let reply_to = self.env.reply_to(Owner::FanOut(key), part);
             self.sender().send_to_one_node(node, args, &meta, reply_to);
         }
         Outcome::Elsewhere
@@ -192,8 +190,8 @@ impl Worker {
         request: Request,
         deadline: Mono,
     ) -> bool {
-        let reply_to = self.env.reply_to(Owner::MultiNodeOp(key), part as u64);
-        self.notify.note_part(&self.multi_node_ops, tracking::Part::MultiNodeOp(key), reply_to);
+        let reply_to = self.env.reply_to(Owner::FanOut(key), part as u64);
+        self.notify.note_part(&self.fan_outs, tracking::Part::FanOut(key), reply_to);
         let argv: Vec<&[u8]> = request.argv.iter().collect();
         let meta = meta_of(&request, deadline);
         let mut out = Vec::new();
@@ -201,14 +199,14 @@ impl Worker {
             self.submit(&Invocation { command, args: Args::new(&argv), meta: &meta, reply_to }, &mut out);
         match outcome {
             Outcome::Ready => self.queues.deliveries.push_back((reply_to, Delivery::Bytes(out))),
-            Outcome::Gated(gates) => self.multi_node_ops.gate_part(key, reply_to.slot, out, gates),
+            Outcome::Gated(gates) => self.fan_outs.gate_part(key, reply_to.slot, out, gates),
             Outcome::Elsewhere | Outcome::Deferred => {}
         }
         outcome == Outcome::Deferred
     }
 
-    pub(crate) fn deliver_to_multi_node_op(&mut self, key: SlabId, part: u64, delivery: Delivery) {
-        let Some(op) = self.multi_node_ops.ops.get_mut(key) else { return };
+    pub(crate) fn deliver_to_fan_out(&mut self, key: SlabId, part: u64, delivery: Delivery) {
+        let Some(op) = self.fan_outs.ops.get_mut(key) else { return };
         let Some(place) = op.parts.get_mut(part as usize) else { return };
         let done = match (delivery, &mut *place) {
             (_, Part::Done(_)) => return,
@@ -228,12 +226,12 @@ impl Worker {
         *place = Part::Done(done);
         op.open -= 1;
         if op.open == 0 || has_failed {
-            self.finish_multi_node_op(key);
+            self.finish_fan_out(key);
         }
     }
 
-    pub(crate) fn finish_multi_node_op(&mut self, key: SlabId) {
-        let Some(op) = self.multi_node_ops.ops.remove(key) else { return };
+    pub(crate) fn finish_fan_out(&mut self, key: SlabId) {
+        let Some(op) = self.fan_outs.ops.remove(key) else { return };
         let MultiNodeOp { reply_to, version, kind, parts, .. } = op;
         let mut parts: Vec<Vec<u8>> = parts
             .into_iter()
@@ -295,7 +293,7 @@ impl Worker {
         if count == 0 {
             return None;
         }
-        if meta.scope == Scope::Partitions && matches!(reply_to.owner, Owner::MultiNodeOp(_)) {
+        if meta.scope == Scope::Partitions && matches!(reply_to.owner, Owner::FanOut(_)) {
             // A share that returned unexecuted may span primaries by now: scan the first primary's part.
             let primary = meta.partitions.first().and_then(|id| self.env.routing.primary(*id))?;
             let is_theirs = |id: &PartitionId| self.env.routing.primary(*id) == Some(primary);
@@ -352,16 +350,16 @@ impl Worker {
         let partners = self.env.routing.map.partners_of(self.env.routing.me);
         let others: Vec<NodeId> = partners.map(|member| member.node).collect();
         let kind = Kind::Followers { reply };
-        let op = self.multi_node_ops.begin(reply_to, Version::Resp2, kind, others.len() + 1);
+        let op = self.fan_outs.begin(reply_to, Version::Resp2, kind, others.len() + 1);
         let message = Message::Follow { subject, version };
         let deadline = self.env.deadline();
-        let (own, mut out) = (self.env.reply_to(Owner::MultiNodeOp(op), 0), Vec::new());
+        let (own, mut out) = (self.env.reply_to(Owner::FanOut(op), 0), Vec::new());
         match self.env.answer_follow(subject, version, &mut out) {
             Some(_) => self.queues.deliveries.push_back((own, Delivery::Bytes(out))),
             None => self.deferred.defer(&self.env, &mut self.queues, message.clone(), own, deadline),
         }
         for (part, node) in (1..).zip(others) {
-            let reply_to = self.env.reply_to(Owner::MultiNodeOp(op), part);
+            let reply_to = self.env.reply_to(Owner::FanOut(op), part);
             match self.peers.link_to(node) {
                 Some(link) => {
                     self.sender().forward(link, Routes::new(), message.clone(), reply_to, deadline);
@@ -433,7 +431,7 @@ impl Clients {
     }
 }
 
-impl MultiNodeOps {
+impl FanOuts {
     pub(crate) fn begin(&mut self, reply_to: ReplyTo, version: Version, kind: Kind, open: usize) -> SlabId {
         let parts = (0..open).map(|_| Part::Waiting).collect();
         self.ops.insert(MultiNodeOp { reply_to, version, kind, open, parts })
@@ -455,7 +453,7 @@ impl MultiNodeOps {
     /// The final recipient for `reply_to`, which may be a part of a multi-node command.
     pub(crate) fn root(&self, reply_to: ReplyTo) -> ReplyTo {
         let mut root = reply_to;
-        while let Owner::MultiNodeOp(key) = root.owner {
+        while let Owner::FanOut(key) = root.owner {
             match self.ops.get(key) {
                 Some(op) => root = op.reply_to,
                 None => break,
@@ -466,7 +464,7 @@ impl MultiNodeOps {
 
     /// The node that this part of a command over all nodes is for.
     pub(crate) fn node_of_part(&self, reply_to: ReplyTo) -> Option<NodeId> {
-        let Owner::MultiNodeOp(key) = reply_to.owner else { return None };
+        let Owner::FanOut(key) = reply_to.owner else { return None };
         let Kind::Nodes { others, .. } = &self.ops.get(key)?.kind else { return None };
         others.get(usize::try_from(reply_to.slot).ok()?.checked_sub(1)?).copied()
     }
