@@ -24,7 +24,6 @@ mod fast_path;
 mod multi;
 mod notify;
 mod peer;
-mod poll;
 mod queues;
 mod route;
 mod stats;
@@ -40,7 +39,7 @@ use self::client::order::Pending;
 use self::cron::Cron;
 use self::env::Env;
 use self::fan_out::FanOuts;
-use self::fan_out::scatter::meta_of;
+use self::fan_out::pause::PauseRounds;
 use self::fast_path::parsed_batch::ParsedBatch;
 use self::fast_path::peer_batch::FrameRun;
 use self::fast_path::{BatchBuffers, FastPath};
@@ -48,9 +47,8 @@ use self::notify::{Notifications, Notifier};
 use self::peer::relay::NextHop;
 use self::peer::requests::DeferredRoutes;
 use self::peer::{PeerLinks, Sender};
-use self::poll::Polls;
 use self::queues::Queues;
-use self::route::dispatch::{Invocation, Meta, Outcome, Routes, refuse};
+use self::route::dispatch::{Invocation, Meta, Outcome, Routes, meta_of, refuse};
 use self::route::scripts::ScriptRuns;
 use self::route::stale_reads::only_reads;
 use self::route::{DeferredCommands, LocalRunner};
@@ -143,7 +141,7 @@ pub struct Worker {
     peers: PeerLinks,
     deferred: DeferredCommands,
     fan_outs: FanOuts,
-    polls: Polls,
+    pause_rounds: PauseRounds,
     transactions: Transactions,
     blocking: BlockedCommands,
     scripts: ScriptRuns,
@@ -168,7 +166,7 @@ impl Worker {
             peers: PeerLinks::default(),
             deferred: DeferredCommands::default(),
             fan_outs: FanOuts::default(),
-            polls: Polls::default(),
+            pause_rounds: PauseRounds::default(),
             transactions: Transactions::new(&shared, index),
             blocking: BlockedCommands::default(),
             scripts: ScriptRuns::default(),
@@ -228,7 +226,7 @@ impl Worker {
         if !self.queues.monitor_lines.is_empty() {
             self.queues.monitor_lines.show_ready(&self.env.shared, &mut self.clients);
         }
-        self.start_polls();
+        self.start_queued_fan_outs();
         self.sender().tell_subscription_changes();
         self.env.reads_replicas = !self.queues.for_primaries.is_empty();
         if self.env.reads_replicas {
@@ -261,8 +259,9 @@ impl Worker {
     pub fn next_tick(&self) -> Mono {
         let Timers { retry_at, timeout_at, attach_at, .. } = self.timers;
         let waits = self.deferred.iter().len() > 0 || self.clients.has_waits() || self.transactions.is_busy();
-        let polls = self.polls.is_busy() || self.stores.is_busy(&self.env);
-        let next = if waits || polls || self.blocking.has_retries() {
+        let repeats =
+            self.fan_outs.needs_timer() || self.peers.awaits_disk() || self.stores.is_busy(&self.env);
+        let next = if waits || repeats || self.blocking.has_retries() {
             retry_at.min(timeout_at)
         } else if self.peers.outbound().is_empty() {
             // Without links there is no replica to attach.
@@ -286,7 +285,9 @@ impl Worker {
         self.begin_turn();
         if self.env.now >= self.timers.retry_at {
             self.timers.retry_at = self.env.now + RETRY_PERIOD;
-            self.advance_polls();
+            self.ask_for_pause();
+            self.answer_durable();
+            self.advance_fan_outs();
             self.advance_stores();
             self.clients.check_waits(&self.env, &mut self.queues);
             self.retry_deferred();

@@ -7,13 +7,14 @@ use crate::base::{Delivery, Owner, ReplyTo, SlabId};
 use crate::wire::Message;
 use crate::wire::backup::{Begun, Chunk, Order};
 use crate::worker::client::connection::Connection;
-use crate::worker::fan_out::scatter::Kind;
-use crate::worker::{Env, Flush, Hints, Invocation, Outcome, Routes, Worker};
+use crate::worker::fan_out::Then;
+use crate::worker::{Env, Flush, Hints, Invocation, Outcome, Worker};
 use commands::Args;
 use commands::generic::payload::backup::{self as file, Checksum};
 use commands::server::sync::{NO_SYNC, SyncOptions};
 use commands::session::ReplyMode;
 use protocol::{Reply, Version};
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::time::Duration;
 use stdx::{Mono, NodeId};
@@ -152,23 +153,14 @@ impl Worker {
     }
 
     fn reply_to_backup(&mut self, connection: SlabId, from: Option<NodeId>) -> ReplyTo {
-        let kind = Kind::Backup { connection, from };
-        let op = self.fan_outs.begin(self.env.discarded_reply(), Version::Resp2, kind, 1);
+        let then = Then::Backup { connection, from };
+        let op = self.fan_outs.begin(self.env.discarded_reply(), Version::Resp2, then, 1);
         self.env.reply_to(Owner::FanOut(op), 0)
     }
 
     fn order_checkpoint(&mut self, Begun { node, id, .. }: Begun, order: Order, reply_to: ReplyTo) {
-        let deadline = self.env.deadline();
-        let reply = if node == self.env.routing.me {
-            self.env.shared.serve_backup(order, id, self.env.now)
-        } else if let Some(hop) = self.sender().next_hop(node, reply_to) {
-            let message = Message::Backup { order, checkpoint: id };
-            self.sender().forward(hop, Routes::new(), message, reply_to, deadline);
-            return;
-        } else {
-            Vec::new()
-        };
-        self.queues.deliveries.push_back((reply_to, Delivery::Bytes(reply)));
+        let message = Message::Backup { order, checkpoint: id };
+        self.send_to_node(node, Cow::Owned(message), reply_to, self.env.deadline());
     }
 
     fn end_backup(&mut self, backup: &Backup, failure: Option<String>) {

@@ -15,13 +15,12 @@ pub(crate) use self::plan::{Entry, ExecPlan};
 use self::plan::{Keyed, entries_of};
 use super::client::connection::{Connection, Fetch};
 use super::client::order::Path;
-use super::fan_out::scatter::Kind;
 use super::notify::monitor_lines::Shown;
-use super::poll::{Poll, Then};
 use crate::base::{Delivery, Owner, SlabId};
 use crate::transaction::Watched;
 use crate::wire::frame::Argv;
 use crate::wire::{Request, Scope};
+use crate::worker::fan_out::{AfterQuery, FanOut, Parts, Then};
 use crate::worker::{Env, Hints, Invocation, Meta, Outcome, PeerLinks, Queued, Worker, meta_of};
 use cluster::FeatureLevel;
 use commands::acl::{LogContext, check_command};
@@ -156,7 +155,7 @@ impl Worker {
                 digests.filter(|it| self.env.shared.scripts.get(self.env.index, it).is_none()).collect();
             if !missing.is_empty() && self.env.routing.has_partners() {
                 let query = Question::Scripts(&missing).into();
-                self.queues.polls.push(Poll::of_question(&self.env, query, Then::Exec(conn_id)));
+                self.queues.fan_outs.push(FanOut::of_question(&self.env, query, AfterQuery::Exec(conn_id)));
                 transaction.fetch = Fetch::Pending;
             }
         }
@@ -218,7 +217,7 @@ impl Worker {
         let Keyed { argv, partitions, pauses, .. } = keyed;
         let version = connection.session.version;
         let plan = ExecPlan::new(key, &connection.session, entries);
-        let op = self.fan_outs.begin(reply_to, version, Kind::Exec(plan), 1);
+        let op = self.fan_outs.begin(reply_to, version, Then::Exec(plan), 1);
         self.queues.monitor_lines.note_operation(op, reply_to);
         if partitions.is_empty() {
             let part = self.env.reply_to(Owner::FanOut(op), 0);
@@ -250,7 +249,7 @@ impl Worker {
             {
                 self.queues.deliveries.push_back((part, Delivery::Bytes(out)));
             }
-        } else if self.start_part(op, 0, command, request, self.env.deadline()) {
+        } else if self.route_part(op, 0, command, &request, self.env.deadline()) {
             connection.set_deferred(reply_to.slot, true);
         }
     }
@@ -276,17 +275,20 @@ impl Worker {
         let discard = connection.discards(mode);
         connection.note_sent(Path::Other, false);
         connection.await_reply(false, discard);
-        let parts = keys.len();
-        let argv: Vec<Argv> = keys.iter().map(|(_, name)| Argv::copy_of(&[b"watch", name])).collect();
-        let kind = Kind::Watch { connection: key, keys };
-        let op = self.fan_outs.begin(reply_to, connection.session.version, kind, parts);
         let command = lookup(b"watch").expect("WATCH is in the table");
-        let deadline = self.env.deadline();
-        for (part, argv) in argv.into_iter().enumerate() {
-            let request = Request { db, ..Request::internal(Scope::Watch, argv) };
-            if self.start_part(op, part, command, request, deadline) {
-                connection.set_deferred(reply_to.slot, true);
-            }
+        let request = |name: &&[u8]| Request {
+            db,
+            ..Request::internal(Scope::Watch, Argv::copy_of(&[b"watch", name]))
+        };
+        let fan_out = FanOut {
+            parts: Parts::Routed { command, requests: args.tail(1).iter().map(request).collect() },
+            deadline: self.env.deadline(),
+            then: Then::Watch { connection: key, keys },
+            reply_to,
+            version: connection.session.version,
+        };
+        if self.start_fan_out(fan_out) == Outcome::Deferred {
+            connection.set_deferred(reply_to.slot, true);
         }
         Some(false)
     }

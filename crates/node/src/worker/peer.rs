@@ -12,6 +12,7 @@ mod messages;
 mod messages_at_risk;
 pub(crate) mod missed_messages;
 pub(crate) mod outbox;
+mod queries;
 pub(crate) mod read_leases;
 mod record_sender;
 pub(crate) mod relay;
@@ -25,7 +26,7 @@ use self::links::Link;
 use self::messages_at_risk::Announcements;
 use self::missed_messages::Missed;
 use self::relay::Relay;
-use crate::base::{Slab, SlabId};
+use crate::base::{ReplyTo, Slab, SlabId};
 use crate::worker::peer::forwarder::Peers;
 use crate::worker::{BlockedCommands, Env, FanOuts, Forward, Notifications, Queues};
 use std::collections::{BTreeMap, HashMap};
@@ -50,6 +51,8 @@ pub(crate) struct PeerLinks {
     relay_subscriptions_at: Mono,
     /// Nodes to which messages may be on their way through a relay.
     relayed_messages: Vec<NodeId>,
+    /// Queries that wait until the log is on disk up to a position, each with when its sender gives up.
+    awaiting_disk: Vec<(u64, ReplyTo, Mono)>,
 }
 
 impl PeerLinks {
@@ -72,6 +75,11 @@ impl PeerLinks {
     /// Whether parts of a connection's split commands are in flight.
     pub(super) fn has_parts_of(&self, conn_id: SlabId) -> bool {
         self.parts_sent.contains_key(&conn_id)
+    }
+
+    /// Whether a query waits for the disk.
+    pub(super) fn awaits_disk(&self) -> bool {
+        !self.awaiting_disk.is_empty()
     }
 
     /// Handles stalled links; returns the transit memory of all links and forwarded requests.

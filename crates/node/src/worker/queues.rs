@@ -5,9 +5,9 @@ use crate::partition::Blocker;
 use crate::shared::Mail;
 use crate::wire::calls::Calls;
 use crate::wire::query::SubscriptionChange;
+use crate::worker::fan_out::FanOut;
 use crate::worker::notify::monitor_lines::MonitorLines;
 use crate::worker::peer::read_leases::ForPrimaries;
-use crate::worker::poll::Poll;
 use crate::worker::{Env, Flush};
 use commands::acl::Refused;
 use std::collections::VecDeque;
@@ -45,8 +45,8 @@ pub(crate) struct Queues {
     pub(super) monitor_lines: MonitorLines,
     /// Requests for read leases, and reads that replicas have answered.
     pub(super) for_primaries: ForPrimaries,
-    /// Polls to be started.
-    pub(super) polls: Vec<Poll>,
+    /// Requests to many nodes that are to be started.
+    pub(super) fan_outs: Vec<FanOut>,
     /// Subscriptions that have begun or ended.
     pub(super) subscription_changes: Vec<SubscriptionChange>,
 }

@@ -109,8 +109,8 @@ impl Worker {
             match proposal.advance(&self.env, self.stores.asked.is_empty()) {
                 None => self.stores.asked.push((proposal, reply_to)),
                 Some(Ok(())) => {
-                    let version = (Subject::Stores, self.env.routing.map.stores().version());
-                    self.await_followers(version, reply_to, protocol::reply::OK.to_vec());
+                    let version = self.env.routing.map.stores().version();
+                    self.await_followers(Subject::Stores, version, reply_to, protocol::reply::OK.to_vec());
                 }
                 Some(Err(failure)) => {
                     let reply = format!("-{failure}\r\n").into_bytes();

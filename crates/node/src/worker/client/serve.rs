@@ -11,9 +11,9 @@ use crate::base::{Argv, Counter, KeyLocation, Owner, SlabId};
 use crate::shared::LARGE_BYTES;
 use crate::wire::Scope;
 use crate::worker::admit::{admit_command, find_command, source_of};
+use crate::worker::fan_out::{AfterQuery, FanOut};
 use crate::worker::fast_path::parsed_batch::{self, Tail};
 use crate::worker::notify::monitor_lines::Shown;
-use crate::worker::poll::{Poll, Then};
 use crate::worker::{
     Env, Invocation, Meta, Outcome, ParsedBatch, PeerLinks, Queues, Transactions, Worker, multi,
 };
@@ -305,8 +305,8 @@ impl Worker {
         run(&mut SessionCtx { session: &mut connection.session, host: &mut host }, args, &mut reply);
         let is_late = host.is_late || host.query.is_some();
         if let Some(query) = host.query {
-            let then = Then::Rerun { conn_id, command, argv: Argv::copy_of(args.as_slice()), reply_to };
-            self.queues.polls.push(Poll::of_question(&self.env, query, then));
+            let then = AfterQuery::Rerun { conn_id, command, argv: Argv::copy_of(args.as_slice()), reply_to };
+            self.queues.fan_outs.push(FanOut::of_question(&self.env, query, then));
         }
         self.after_session(conn_id, connection);
         if command.has(Properties::SETS_CONFIG) {
@@ -329,7 +329,7 @@ impl Worker {
             // Once the client has its confirmation, scripts on every node must count it.
             connection.confirmation = Some(reply_to.slot);
             connection.gate(&bytes, 1);
-            self.queues.polls.push(Poll::of_confirmation(&self.env, told, reply_to));
+            self.queues.fan_outs.push(FanOut::of_confirmation(&self.env, told, reply_to));
         } else if !discard {
             connection.reply(&bytes);
         }

@@ -8,7 +8,7 @@ use super::connection::Connection;
 use crate::base::wait::{Confirmed, Wanted};
 use crate::base::{Argv, Delivery, Owner, ReplyTo, SlabId};
 use crate::wire::query::{CommandQuery, Query};
-use crate::worker::poll::{Poll, Then};
+use crate::worker::fan_out::{AfterQuery, FanOut};
 use crate::worker::{Clients, Env, Queues};
 use cluster::FeatureLevel;
 use commands::other_nodes::Answers;
@@ -162,7 +162,7 @@ impl Clients {
         self.waits.iter().any(|wait| wait.is_for(reply_to))
     }
 
-    /// The poll of a WAIT has ended.
+    /// The query of a WAIT has ended.
     pub(crate) fn advance_wait(
         &mut self,
         env: &Env,
@@ -174,7 +174,7 @@ impl Clients {
         wait.progress = match (wait.progress, wait.wanted) {
             _ if !is_confirmed => Progress::Failed,
             (Progress::Asking(Stage::Replicated), Wanted::Logs { .. }) => {
-                queues.polls.push(Poll::of_wait(env, Query::Durable, reply_to));
+                queues.fan_outs.push(FanOut::of_wait(env, Query::Durable, reply_to));
                 Progress::Asking(Stage::Durable)
             }
             _ => Progress::Confirmed,
@@ -227,8 +227,8 @@ impl Clients {
             if let Some(query) = env.answer_wait(op, args, None, &mut Reply::new(&mut bytes, version)) {
                 let command = commands::find(args).expect("it has been found before");
                 let argv = Argv::copy_of(args.as_slice());
-                let then = Then::Rerun { conn_id: key, command, argv, reply_to };
-                queues.polls.push(Poll::of_question(env, query, then));
+                let then = AfterQuery::Rerun { conn_id: key, command, argv, reply_to };
+                queues.fan_outs.push(FanOut::of_question(env, query, then));
             } else {
                 queues.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
             }
@@ -236,7 +236,7 @@ impl Clients {
         }
         let deadline = (timeout > 0).then(|| env.now + Duration::from_millis(timeout));
         let stage = env.first_to_confirm(wanted);
-        queues.polls.extend(stage.map(|stage| Poll::of_wait(env, stage.query(), reply_to)));
+        queues.fan_outs.extend(stage.map(|stage| FanOut::of_wait(env, stage.query(), reply_to)));
         let progress = stage.map_or(Progress::Local, Progress::Asking);
         self.waits.push(Wait { connection: key, slot, version, wanted, deadline, progress });
         self.note_blocked(env, reply_to, true);

@@ -4,7 +4,7 @@ use super::maxmemory::EVICTING_MAX;
 use crate::partition::Refusal;
 use crate::partition::data_meter::Pool;
 use crate::shared::store_limits::{Verdict, grown_database};
-use crate::worker::poll::Poll;
+use crate::worker::fan_out::FanOut;
 use crate::worker::{Cron, Env, Queues};
 use commands::{Args, Command, Run};
 use std::time::Duration;
@@ -50,7 +50,7 @@ impl Cron {
         if env.routing.has_partners()
             && let Some(report) = env.shared.begin_usage_round(env.now)
         {
-            queues.polls.push(Poll::of_usage(env, &report));
+            queues.fan_outs.push(FanOut::of_usage(env, &report));
         }
     }
 }

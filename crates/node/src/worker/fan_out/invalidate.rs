@@ -14,7 +14,8 @@
 //! A primary answers with an array of little-endian numbers: two bytes for each partition that it has left
 //! out, and eight for a digest of the others' probes.
 
-use super::scatter::{Kind, half_done};
+use super::Then;
+use super::finish::is_half_done;
 use crate::base::{Delivery, IN_DOUBT, ReplyTo};
 use crate::execute::Executed;
 use crate::partition::Refusal;
@@ -86,7 +87,7 @@ impl Worker {
             && routing.layout().width(meta.db) > 1
             && routing.map.feature_level() >= FeatureLevel::V0_2;
         let meta = Meta { scope: if holds_writes { Scope::FirstPass } else { Scope::Partitions }, ..*meta };
-        self.start_shares(&Invocation { meta: &meta, ..*call }, shares, Kind::Invalidation(Box::new(state)));
+        self.start_shares(&Invocation { meta: &meta, ..*call }, shares, Then::Invalidation(Box::new(state)));
     }
 
     /// All parts in flight have answered.
@@ -99,7 +100,9 @@ impl Worker {
         let (mut left, mut progress) = (Vec::new(), state.progress);
         for part in parts {
             let Ok(Some((Value::Array(numbers), _))) = protocol::decode(part) else {
-                let error = if progress != Progress::default() || half_done(parts) { IN_DOUBT } else { part };
+                // Once any partition is done, "not executed" would be wrong.
+                let error =
+                    if progress != Progress::default() || is_half_done(parts) { IN_DOUBT } else { part };
                 return self.queues.deliveries.push_back((reply_to, Delivery::Bytes(error.to_vec())));
             };
             for number in numbers.iter().filter_map(Value::as_bytes) {
@@ -118,6 +121,7 @@ impl Worker {
         }
         let next = Progress { passes: progress.passes + 1, former: Some(progress.digest), digest: 0 };
         let mut out = Vec::new();
+        // Equal digests: no such key was written between the two passes. One partition needs one pass.
         if progress.former == next.former || self.env.routing.layout().width(meta.db) == 1 {
             Reply::new(&mut out, meta.version).ok();
         } else if next.passes < PASSES_MAX {

@@ -5,9 +5,14 @@
 //! reachable node has applied it. So a revoked permission is revoked everywhere, and `AUTH` as a new user, or
 //! FCALL of a new function, works on every node.
 
+use super::queries::all_nodes;
+use super::{FanOut, Parts, Then};
 use crate::base::errors::TOO_NEW;
 use crate::base::proposal::command_of;
+use crate::base::{Delivery, ProposalOutcome, ReplyTo};
 use crate::shared::{Answered, Mail};
+use crate::wire::Message;
+use crate::wire::message::subject_name;
 use crate::worker::{Env, Invocation, Outcome, Worker};
 use cluster::FeatureLevel;
 use commands::acl::has_inner_parenthesis;
@@ -69,10 +74,47 @@ impl Worker {
         self.env.shared.platform.propose(command_of(&plan.change, expected), answer);
         Some(Outcome::Deferred)
     }
+
+    /// A proposal was answered.
+    pub(crate) fn answered(&mut self, answered: Answered) {
+        let Answered { outcome, agreed: (subject, version), request, reply_to, deadline, reply } = answered;
+        match outcome {
+            ProposalOutcome::Agreed => self.await_followers(subject, version, reply_to, reply),
+            ProposalOutcome::Stale => {
+                self.deferred.defer(&self.env, &mut self.queues, request, reply_to, deadline);
+            }
+            ProposalOutcome::Failed(reason) => {
+                let mut bytes = Vec::new();
+                let text = format!("ERR the {} could not be changed: {reason}", subject_name(subject));
+                Reply::new(&mut bytes, request.version).error(&text);
+                self.queues.deliveries.push_back((reply_to, Delivery::Bytes(bytes)));
+            }
+        }
+    }
+
+    /// Waits for every live node to apply this version. A node that fails meanwhile applies it on return.
+    pub(crate) fn await_followers(
+        &mut self,
+        subject: Subject,
+        version: u64,
+        reply_to: ReplyTo,
+        reply: Vec<u8>,
+    ) {
+        self.start_fan_out(FanOut {
+            parts: Parts::Nodes {
+                nodes: all_nodes(&self.env),
+                message: Message::Follow { subject, version },
+            },
+            deadline: self.env.deadline(),
+            then: Then::Reply(reply),
+            reply_to,
+            version: Version::Resp2,
+        });
+    }
 }
 
 impl Env {
-    /// Answers a [`crate::wire::Message::Follow`], if this node has applied the version.
+    /// Answers a [`Message::Follow`], if this node has applied the version.
     pub(crate) fn answer_follow(&self, subject: Subject, version: u64, out: &mut Vec<u8>) -> Option<Outcome> {
         if self.version_of(subject) < version {
             return None;

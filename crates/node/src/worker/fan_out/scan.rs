@@ -3,10 +3,13 @@
 //! One call examines about `COUNT` keys. If that takes several primaries, all are asked at once, each for its
 //! share of the next partitions; results are used up to the first unfinished partition.
 
+use super::Then;
+use crate::base::{Owner, ScanPlan};
 use crate::execute::Executed;
 use crate::partition::{CachedGuard, Refusal};
-use crate::wire::Route;
-use crate::worker::{Env, Invocation, LocalRunner};
+use crate::shared::Destination;
+use crate::wire::{Route, Scope};
+use crate::worker::{Env, Invocation, LocalRunner, Meta, Outcome, Worker, refuse};
 use commands::generic::scan;
 use protocol::Reply;
 use stdx::PartitionId;
@@ -16,6 +19,48 @@ use store::Partition;
 const SAMPLED_MAX: usize = 64;
 /// A partition needing this many calls is scanned alone: a short last page costs less than planning for more.
 const STEPS_ALONE_MIN: u64 = 4;
+
+impl Worker {
+    pub(crate) fn attempt_scan(&mut self, call: &Invocation<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
+        let Invocation { args, meta, reply_to, .. } = *call;
+        let count = self.env.routing.partitions();
+        let request = match scan::parse_scan(call.command, args, self.env.routing.layout().width(meta.db)) {
+            Ok(request) => request,
+            Err(text) => return Some(refuse(&text, meta, out)),
+        };
+        if count == 0 {
+            return None;
+        }
+        if meta.scope == Scope::Partitions && matches!(reply_to.owner, Owner::FanOut(_)) {
+            // A share that returned unexecuted may span primaries by now: scan the first primary's part.
+            let primary = meta.partitions.first().and_then(|id| self.env.routing.primary(*id))?;
+            let is_theirs = |id: &PartitionId| self.env.routing.primary(*id) == Some(primary);
+            let partitions: Vec<_> = meta.partitions.iter().copied().take_while(is_theirs).collect();
+            return self.attempt_routed(
+                &Invocation { meta: &Meta { partitions: &partitions, ..*meta }, ..*call },
+                out,
+            );
+        }
+        let next = self.env.next_partitions(&request, meta.db, self.is_shard_for(reply_to));
+        if next.is_empty() {
+            request.form.reply(0, &[], &mut Reply::new(out, meta.version));
+            return Some(Outcome::Ready);
+        }
+        let meta = Meta { scope: Scope::Partitions, partitions: &next, ..*meta };
+        if self.env.routing.destination(&next) != Destination::Split {
+            return self.attempt_routed(&Invocation { meta: &meta, ..*call }, out);
+        }
+        let shares = self.env.shares_of(&next)?;
+        let end = |partitions: &Vec<PartitionId>| partitions.last().copied().unwrap_or_default();
+        let plan = ScanPlan {
+            lasts: shares.iter().map(end).collect(),
+            next: scan::cursor_after(end(&next), 0, count),
+            partitions: count,
+            form: request.form,
+        };
+        Some(self.start_shares(&Invocation { meta: &meta, ..*call }, shares, Then::Scan(plan)))
+    }
+}
 
 impl LocalRunner<'_> {
     pub(crate) fn run_scan(

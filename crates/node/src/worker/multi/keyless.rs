@@ -4,8 +4,7 @@ use super::ExecPlan;
 use crate::base::{Argv, Delivery, Owner, ReplyTo, SlabId};
 use crate::wire::query::CommandQuery;
 use crate::wire::{Request, Scope};
-use crate::worker::fan_out::scatter::Kind;
-use crate::worker::poll::{Poll, Then};
+use crate::worker::fan_out::{AfterQuery, FanOut, Then};
 use crate::worker::{Queued, Worker};
 use commands::other_nodes::Answers;
 use commands::{Args, Command, ConnectionOp, Properties, Run};
@@ -38,7 +37,7 @@ impl Worker {
         self.run_rest(plan, reply_to, version);
     }
 
-    /// Runs commands until one has to wait. Then ends the pause of the keyed commands, or replies.
+    /// Runs commands until one has to wait. AfterQuery ends the pause of the keyed commands, or replies.
     fn run_rest(&mut self, mut plan: ExecPlan, reply_to: ReplyTo, version: Version) {
         while let Some(queued) = plan.next() {
             let (connection, started) = (plan.connection, self.env.shared.clock.mono());
@@ -52,10 +51,10 @@ impl Worker {
                 let nanos = self.env.shared.clock.mono().0 - started.0;
                 self.clients.account_late(&self.env, connection, (command, &argv), nanos, &reply);
                 if let Some(query) = query {
-                    let op = self.fan_outs.begin(reply_to, version, Kind::Exec(plan), 1);
+                    let op = self.fan_outs.begin(reply_to, version, Then::Exec(plan), 1);
                     let reply_to = self.env.reply_to(Owner::FanOut(op), 0);
-                    let then = Then::Rerun { conn_id: connection, command, argv, reply_to };
-                    return self.queues.polls.push(Poll::of_question(&self.env, query, then));
+                    let then = AfterQuery::Rerun { conn_id: connection, command, argv, reply_to };
+                    return self.queues.fan_outs.push(FanOut::of_question(&self.env, query, then));
                 }
                 // An error nested in the EXEC reply would not be counted otherwise.
                 self.env.note_late_error(&reply);
@@ -64,7 +63,7 @@ impl Worker {
             }
             // An earlier HELLO may have changed it.
             let version = self.clients.get(connection).map_or(version, |it| it.session.version);
-            let op = self.fan_outs.begin(reply_to, version, Kind::Exec(plan), 1);
+            let op = self.fan_outs.begin(reply_to, version, Then::Exec(plan), 1);
             let request = Request {
                 scope: Scope::Keys,
                 db,
@@ -74,7 +73,7 @@ impl Worker {
                 argv,
                 caller: None,
             };
-            let deferred = self.start_part(op, 0, command, request, self.env.deadline());
+            let deferred = self.route_part(op, 0, command, &request, self.env.deadline());
             if deferred && let Some(connection) = self.clients.get_mut(connection) {
                 connection.set_deferred(reply_to.slot, true);
             }
@@ -91,7 +90,7 @@ impl Worker {
             self.transaction_runner().follow_client(transaction, conn_id, &mut connection);
             self.clients.put_back(conn_id, connection);
         }
-        let op = self.fan_outs.begin(reply_to, version, Kind::Exec(plan), 1);
+        let op = self.fan_outs.begin(reply_to, version, Then::Exec(plan), 1);
         let part = self.env.reply_to(Owner::FanOut(op), 0);
         self.transaction_runner().end_pause(transaction, part);
     }

@@ -1,15 +1,15 @@
 //! WATCH: the primaries of keys give tokens, by which EXEC finds out whether the keys have changed. They keep
 //! a watch for as long as its client's worker renews it (`partition::watched_keys`).
 
-use crate::base::ReplyTo;
 use crate::base::transaction_id::Mode;
+use crate::base::{ReplyTo, SlabId};
 use crate::execute::Executed;
 use crate::partition::serving::check_available;
 use crate::partition::{Refusal, State, WatchToken};
-use crate::transaction::encode_token;
+use crate::transaction::{Watched, encode_token};
 use crate::wire::query::{Query, WatchRenewal};
 use crate::wire::{Message, Route};
-use crate::worker::{Env, Invocation, LocalRunner, Queues, Worker};
+use crate::worker::{Clients, Env, Invocation, LocalRunner, Queues, Worker};
 use cluster::FeatureLevel;
 use protocol::{Reply, Version};
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,6 +54,36 @@ impl Worker {
         {
             self.sender().tell(hop, Message::Query(Query::Watches(renewals.to_vec())));
         }
+    }
+}
+
+impl Clients {
+    /// Keeps the tokens that the primaries have given, and answers the WATCH.
+    pub(crate) fn finish_watch(
+        &mut self,
+        connection: SlabId,
+        keys: Vec<(u8, Vec<u8>)>,
+        parts: &[Vec<u8>],
+        reply: &mut Reply<'_>,
+    ) {
+        if let Some(connection) = self.get_mut(connection) {
+            connection.watches_to_come -= 1;
+        }
+        let mut watched = Vec::new();
+        for ((db, key), part) in keys.into_iter().zip(parts) {
+            match crate::transaction::multi::decode_token(part) {
+                Some(token) => watched.push(Watched { db, key, token }),
+                None => {
+                    reply.raw(part);
+                    return;
+                }
+            }
+        }
+        if let Some(connection) = self.get_mut(connection) {
+            connection.watches.extend(watched);
+            connection.session.watching = connection.watches.len();
+        }
+        reply.ok();
     }
 }
 

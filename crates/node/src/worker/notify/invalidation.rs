@@ -6,7 +6,7 @@ use crate::base::invalidation::{Change, Heard};
 use crate::base::{Invalidation, Owner, ReplyTo, SlabId};
 use crate::shared::{Mail, Routing};
 use crate::wire::changes::{self, Form};
-use crate::worker::poll::Poll;
+use crate::worker::fan_out::FanOut;
 use crate::worker::{Clients, Env, Notifier, Queues};
 use cluster::FeatureLevel;
 use commands::acl::{User, Users};
@@ -283,7 +283,7 @@ impl Clients {
             return self.send_invalidation(env, queues, client, &invalidated, false);
         };
         if let Some(node) = tracking.redirect_node {
-            return queues.polls.push(Poll::of_invalidation(env, client, (node, id), &invalidated));
+            return queues.fan_outs.push(FanOut::of_invalidation(env, client, node, id, &invalidated));
         }
         let place =
             env.shared.clients.records.lock().get(&id).map(|record| (record.worker, record.connection));

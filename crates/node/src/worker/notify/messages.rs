@@ -7,7 +7,8 @@
 
 use crate::base::{ArgvIter, Delivery, Published, ReplyTo};
 use crate::shared::Mail;
-use crate::worker::poll::{PATIENCE, Poll, Then};
+use crate::worker::fan_out::queries::QUERY_TIMEOUT;
+use crate::worker::fan_out::{AfterQuery, FanOut};
 use crate::worker::{Clients, Env, Notifications, Queues, Sender};
 use commands::session::ChannelKind;
 use std::collections::BTreeSet;
@@ -37,7 +38,7 @@ impl Notifications {
             return 0;
         }
         self.held.deliveries.push((reply_to, Delivery::Released));
-        env.awaits_messages_until = env.now + 2 * PATIENCE;
+        env.awaits_messages_until = env.now + 2 * QUERY_TIMEOUT;
         1
     }
 
@@ -97,7 +98,7 @@ impl Sender<'_> {
         self.publish_events();
         let HeldReplies { deliveries, nodes, .. } = std::mem::take(&mut self.notify.held);
         if !deliveries.is_empty() {
-            self.queues.polls.push(Poll::of_receipt(self.env, nodes, Then::Deliver(deliveries)));
+            self.queues.fan_outs.push(FanOut::of_receipt(self.env, nodes, AfterQuery::Deliver(deliveries)));
         }
     }
 }

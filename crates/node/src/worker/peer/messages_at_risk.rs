@@ -13,7 +13,7 @@ use crate::base::{Argv, Delivery, Published, ReplyTo, SlabId};
 use crate::shared::Routing;
 use crate::wire::query::Query;
 use crate::wire::{Message, Notice};
-use crate::worker::poll::{Poll, Then};
+use crate::worker::fan_out::{AfterQuery, FanOut};
 use crate::worker::{Env, PeerLinks, Sender, Worker};
 use cluster::FeatureLevel;
 use commands::events::database_of_channel;
@@ -107,11 +107,13 @@ impl Sender<'_> {
         reply: Vec<u8>,
     ) {
         self.announce_new_channels();
-        self.queues.polls.push(match reached.is_empty() {
-            true => Poll::of_any_receipt(self.env, others, reply_to, reply),
-            false => {
-                Poll::of_receipt(self.env, reached, Then::Deliver(vec![(reply_to, Delivery::Bytes(reply))]))
-            }
+        self.queues.fan_outs.push(match reached.is_empty() {
+            true => FanOut::of_any_receipt(self.env, others, reply_to, reply),
+            false => FanOut::of_receipt(
+                self.env,
+                reached,
+                AfterQuery::Deliver(vec![(reply_to, Delivery::Bytes(reply))]),
+            ),
         });
     }
 }

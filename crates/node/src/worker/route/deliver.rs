@@ -18,8 +18,8 @@ impl Worker {
                 for (link, refused) in std::mem::take(&mut self.queues.denials) {
                     self.sender().report_denial(link, refused);
                 }
-            } else if !self.queues.polls.is_empty() {
-                self.start_polls();
+            } else if !self.queues.fan_outs.is_empty() {
+                self.start_queued_fan_outs();
             } else if self.retry_unlocked() {
                 // This runs before connections resume and take the same locks again.
             } else if let Some(key) = self.queues.ready.pop() {

@@ -12,7 +12,7 @@ use crate::partition::Refusal;
 use crate::shared::Destination;
 use crate::wire::frame::Argv;
 use crate::wire::{Message, Request, Route, Scope};
-use crate::worker::poll::{Poll, Then};
+use crate::worker::fan_out::{AfterQuery, FanOut};
 use crate::worker::{Deferred, DeferredCommands, Env, Hints, Queues, Worker, only_reads};
 use commands::generic::sort;
 use commands::other_nodes::Question;
@@ -20,6 +20,7 @@ use commands::table::{Scripted, lookup};
 use commands::{Args, Command, Gather, Merge, Properties, Run};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
+use std::borrow::Cow;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use stdx::{Mono, PartitionId, Random, planted};
@@ -152,7 +153,12 @@ impl Worker {
                 match self.fan_outs.node_of_part(reply_to).filter(|_| !planted("publish-again-at-home")) {
                     // Another node returned its part unexecuted; this node has already run its own.
                     Some(node) => {
-                        self.sender().send_to_one_node(node, args, meta, reply_to);
+                        self.send_to_node(
+                            node,
+                            Cow::Owned(meta.request(args).into()),
+                            reply_to,
+                            meta.deadline,
+                        );
                         Some(Outcome::Elsewhere)
                     }
                     None => self.run_here(call, &[], out).ok(),
@@ -280,12 +286,12 @@ impl Worker {
         let script = match self.env.script_of(scripted, args)? {
             Ok(script) => script,
             Err(text) if text == scripting::Refusal::NoScript.text() && self.env.routing.has_partners() => {
-                let then = Then::Script {
+                let then = AfterQuery::Script {
                     request: meta.request(args),
                     reply_to: call.reply_to,
                     deadline: meta.deadline,
                 };
-                self.queues.polls.push(Poll::of_question(
+                self.queues.fan_outs.push(FanOut::of_question(
                     &self.env,
                     Question::Scripts(&[args.at(1)]).into(),
                     then,
@@ -401,4 +407,18 @@ impl DeferredCommands {
 pub(crate) fn refuse(text: &str, meta: &Meta<'_>, out: &mut Vec<u8>) -> Outcome {
     Reply::new(out, meta.version).error(text);
     Outcome::Ready
+}
+
+/// How a request is to be run.
+pub(crate) fn meta_of(request: &Request, deadline: Mono) -> Meta<'_> {
+    Meta {
+        scope: request.scope,
+        db: request.db,
+        version: request.version,
+        touch: request.touch,
+        partitions: &request.partitions,
+        locations: &[],
+        caller: request.caller.as_ref(),
+        deadline,
+    }
 }

@@ -12,9 +12,8 @@ use crate::transaction::Rounds;
 use crate::transaction::message::{End, Header, Kind, Refused, Response};
 use crate::wire::frame::Argv;
 use crate::wire::{Message, Route, Scope};
-use crate::worker::fan_out::scatter::{self, Commit};
+use crate::worker::fan_out::{AfterQuery, Commit, FanOut, Then};
 use crate::worker::notify::tracking::Part;
-use crate::worker::poll::{Poll, Then};
 use crate::worker::{Env, TransactionRunner, Transactions};
 use commands::error::TOO_MUCH;
 use protocol::Version;
@@ -178,7 +177,7 @@ impl TransactionRunner<'_> {
             patience: if client.is_some() { self.env.step_patience() } else { SHARED_TIMEOUT },
             ..Header::of(Kind::Step(end), group.attempt.id)
         };
-        let op = self.fan_outs.begin(asker, Version::Resp2, scatter::Kind::Round(key), addressed.len());
+        let op = self.fan_outs.begin(asker, Version::Resp2, Then::Round(key), addressed.len());
         let is_alone = addressed.len() == 1;
         group.attempt.addressed.clone_from(&addressed);
         for (part, at) in addressed.into_iter().enumerate() {
@@ -275,14 +274,9 @@ impl TransactionRunner<'_> {
         let Attempt { id, rounds, published, .. } = &group.attempt;
         let header = Header { is_awaited: !replies.is_empty(), ..Header::of(Kind::Commit, *id) };
         let partitions = rounds.partitions().collect();
-        let kind = scatter::Kind::Commit(Commit {
-            id: *id,
-            partitions,
-            replies,
-            has_messages: !published.is_empty(),
-        });
+        let then = Then::Commit(Commit { id: *id, partitions, replies, has_messages: !published.is_empty() });
         let asker = group.client().unwrap_or_else(|| self.env.discarded_reply());
-        let op = self.fan_outs.begin(asker, Version::Resp2, kind, rounds.participants.len());
+        let op = self.fan_outs.begin(asker, Version::Resp2, then, rounds.participants.len());
         for (part, participant) in (0..).zip(&rounds.participants) {
             let (argv, reply_to) = (header.message(), self.env.reply_to(Owner::FanOut(op), part));
             self.notify.note_part(self.fan_outs, Part::FanOut(op), reply_to);
@@ -299,7 +293,7 @@ impl TransactionRunner<'_> {
         if has_messages && !replies.is_empty() {
             self.sender().send_messages();
             let nodes = self.env.routing.map.partners_of(self.env.routing.me).map(|member| member.node);
-            self.queues.polls.push(Poll::of_receipt(self.env, nodes, Then::Deliver(replies)));
+            self.queues.fan_outs.push(FanOut::of_receipt(self.env, nodes, AfterQuery::Deliver(replies)));
         } else {
             self.queues.deliveries.extend(replies);
         }

@@ -17,7 +17,7 @@ use crate::partition::branch::Branch;
 use crate::partition::{State, Vote, Votes};
 use crate::transaction::message::{Header, Kind, Response, encode_outcome};
 use crate::wire::Route;
-use crate::worker::fan_out::scatter;
+use crate::worker::fan_out::Then;
 use crate::worker::{Env, Routes, TransactionRunner, Transactions};
 use protocol::Version;
 use std::collections::BTreeMap;
@@ -74,8 +74,8 @@ impl TransactionRunner<'_> {
         recovery.participants.sort_unstable();
         let (id, shares) = (recovery.id, self.env.routes_by_primary(recovery.participants.iter().copied()));
         // Partitions without a primary form one more part, which gives no vote.
-        let kind = scatter::Kind::Recovery(Box::new(recovery));
-        let op = self.fan_outs.begin(self.env.discarded_reply(), Version::Resp2, kind, shares.len());
+        let then = Then::Recovery(Box::new(recovery));
+        let op = self.fan_outs.begin(self.env.discarded_reply(), Version::Resp2, then, shares.len());
         self.transactions.recovering.insert(id);
         for (part, (node, routes)) in (0..).zip(shares) {
             let reply_to = self.env.reply_to(Owner::FanOut(op), part);

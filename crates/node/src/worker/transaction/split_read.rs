@@ -15,7 +15,7 @@ use crate::partition::CachedGuard;
 use crate::transaction::Operation;
 use crate::transaction::message::{Action, End, Header, Kind, Refused, Response};
 use crate::wire::{Message, Route};
-use crate::worker::fan_out::scatter;
+use crate::worker::fan_out::Then;
 use crate::worker::{Env, Invocation, Meta, Routes, TransactionRunner};
 use commands::Shortcut;
 use commands::fast_op::{self, Client};
@@ -80,8 +80,8 @@ impl TransactionRunner<'_> {
         };
         let (member, operation) = (Member::new(self.env, call)?, operation_of(meta));
         let own = self.env.read_share(operation, share(0), |id| self.env.routing.own_primary_epoch(id))?;
-        let kind = scatter::Kind::SplitRead(self.transactions.split_reads.next_key());
-        let op = self.fan_outs.begin(reply_to, meta.version, kind, others.len());
+        let then = Then::SplitRead(self.transactions.split_reads.next_key());
+        let op = self.fan_outs.begin(reply_to, meta.version, then, others.len());
         self.transactions.last_id.sequence += 1;
         for (part, (_, link)) in (0..).zip(others) {
             let (routes, step) = self.step_for(operation, share(part + 1));

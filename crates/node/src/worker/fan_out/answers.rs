@@ -1,7 +1,8 @@
-//! The end of a poll: its answers are kept, and what has waited for them goes on.
+//! The end of a query: its answers are kept, and what has waited for them goes on.
 
-use super::{Poll, State, Target, Then};
-use crate::base::{Delivery, Owner, ReplyTo, SlabId};
+use super::AfterQuery;
+use super::operations::Target;
+use crate::base::{Delivery, Owner, ReplyTo};
 use crate::wire::Request;
 use crate::wire::query::Query;
 use crate::worker::client::connection::Fetch;
@@ -15,24 +16,32 @@ const PUBLISH_IN_DOUBT: &[u8] =
     b"-INDOUBT No other node answers, so their subscribers may not get the message\r\n";
 
 impl Worker {
-    pub(super) fn finish_poll(&mut self, key: SlabId) {
-        let Some(Poll { query, targets, then, .. }) = self.polls.open.remove(key) else { return };
+    pub(super) fn take_answers(
+        &mut self,
+        query: &Query,
+        targets: &[Target],
+        replies: &[Vec<u8>],
+        after: AfterQuery,
+    ) {
         let asked = targets.len() as i64;
-        let answers = answers_of(&self.env, targets);
+        let answers = answers_of(&self.env, targets, replies);
         let values = answers.replies.iter().map(|(_, value)| value);
+        // What runs next reads these from the node, not from the answers.
         match query {
             Query::KeyCounts => self.env.shared.take_key_counts(values),
-            Query::StoreFigures { db } => self.env.shared.take_store_figures(db, &answers.replies),
+            Query::StoreFigures { db } => self.env.shared.take_store_figures(*db, &answers.replies),
             Query::Scripts { .. } => values.for_each(|value| cache_scripts(&self.env, value)),
             _ => {}
         }
-        match then {
-            Then::Rerun { conn_id, command, argv, reply_to } => {
+        match after {
+            AfterQuery::Rerun { conn_id, command, argv, reply_to } => {
                 let (reply, _) = self.run_late(conn_id, command, &argv, Some(answers));
-                self.reply_after_poll(command, reply_to, reply);
+                self.reply_after_query(command, reply_to, reply);
             }
-            Then::Script { request, reply_to, deadline } => self.retry_script(request, reply_to, deadline),
-            Then::Exec(conn_id) => {
+            AfterQuery::Script { request, reply_to, deadline } => {
+                self.retry_script(request, reply_to, deadline)
+            }
+            AfterQuery::Exec(conn_id) => {
                 if let Some(transaction) =
                     self.clients.get_mut(conn_id).and_then(|it| it.transaction.as_mut())
                 {
@@ -40,14 +49,14 @@ impl Worker {
                     self.queues.ready.push(conn_id);
                 }
             }
-            Then::Deliver(deliveries) => self.queues.deliveries.extend(deliveries),
-            Then::Publish { reply_to, reply } => {
-                // Nobody could report the gap if this node failed.
+            AfterQuery::Deliver(deliveries) => self.queues.deliveries.extend(deliveries),
+            AfterQuery::Publish { reply_to, reply } => {
+                // No node could report the gap if this node failed.
                 let is_alone = answers.replies.is_empty() && !answers.silent.is_empty();
                 let reply = if is_alone { PUBLISH_IN_DOUBT.to_vec() } else { reply };
                 self.queues.deliveries.push_back((reply_to, Delivery::Bytes(reply)));
             }
-            Then::Invalidated { client, target } => match answers.replies[..] {
+            AfterQuery::Invalidated { client, target } => match answers.replies[..] {
                 [(_, Value::Integer(1))] => {}
                 [(_, Value::Integer(0))] => {
                     self.clients.break_redirect(&self.env, &mut self.queues, client, target);
@@ -55,12 +64,12 @@ impl Worker {
                 // The target may be open and have missed it. A client drops its cache with its connection.
                 _ => self.clients.kill(&self.env, &mut self.queues, client),
             },
-            Then::Usage => {
+            AfterQuery::Usage => {
                 let reports = answers.replies.iter().filter_map(|(_, value)| value.as_bytes());
                 self.env.shared.end_usage_round(reports, !answers.silent.is_empty());
             }
-            Then::Pause { requested_at } => self.end_pause_round(requested_at, &answers),
-            Then::Wait(reply_to) => {
+            AfterQuery::Pause { requested_at } => self.end_pause_round(requested_at, &answers),
+            AfterQuery::Wait(reply_to) => {
                 self.clients.advance_wait(&self.env, &mut self.queues, reply_to, answers.sum() == asked);
             }
         }
@@ -78,11 +87,11 @@ impl Worker {
         let command = commands::table::lookup(argv[0]).expect("it has been found before");
         let mut reply = Vec::new();
         Reply::new(&mut reply, request.version).error(scripting::Refusal::NoScript.text());
-        self.reply_after_poll(command, reply_to, reply);
+        self.reply_after_query(command, reply_to, reply);
     }
 
     /// Replies to a command whose call has been counted already.
-    fn reply_after_poll(&mut self, command: &Command, reply_to: ReplyTo, reply: Vec<u8>) {
+    fn reply_after_query(&mut self, command: &Command, reply_to: ReplyTo, reply: Vec<u8>) {
         let failed = u64::from(reply.starts_with(b"-"));
         self.env.shared.stats.of(self.env.index).ran(command.index(), 0, 0, failed);
         if matches!(reply_to.owner, Owner::FanOut(_)) {
@@ -93,15 +102,14 @@ impl Worker {
     }
 }
 
-fn answers_of(env: &Env, targets: Vec<Target>) -> Answers {
+fn answers_of(env: &Env, targets: &[Target], replies: &[Vec<u8>]) -> Answers {
     let mut answers = Answers::default();
-    for Target { node, state, .. } in targets {
-        match state {
-            State::Answered(value) => answers.replies.push((node, value)),
-            State::Unsent | State::Sent => {
-                answers.silent.extend(env.routing.map.member(node).map(|it| it.name.clone()));
+    for (target, reply) in targets.iter().zip(replies).filter(|(target, _)| !target.is_gone()) {
+        match protocol::decode(reply) {
+            Ok(Some((value, _))) => answers.replies.push((target.node, value)),
+            Ok(None) | Err(_) => {
+                answers.silent.extend(env.routing.map.member(target.node).map(|it| it.name.clone()));
             }
-            State::Gone => {}
         }
     }
     answers

@@ -1,7 +1,8 @@
 //! Asks the other nodes for a `CLIENT PAUSE` or UNPAUSE that this one may have missed
 //! ([`crate::shared::clients::pause`]). The first worker does so for the whole node.
 
-use super::{PATIENCE, Poll, Then, partners};
+use super::queries::partners;
+use super::{AfterQuery, FanOut};
 use crate::wire::query::Query;
 use crate::worker::Worker;
 use cluster::FeatureLevel;
@@ -14,7 +15,7 @@ const REPEAT_AFTER: Duration = Duration::from_secs(1);
 
 /// When to ask.
 #[derive(Default)]
-pub(super) struct PauseRounds {
+pub(crate) struct PauseRounds {
     is_open: bool,
     due_at: Option<Mono>,
     /// When this node last had reason to think that it had missed something.
@@ -26,7 +27,7 @@ pub(super) struct PauseRounds {
 impl Worker {
     /// Begins a round if one is due.
     pub(crate) fn ask_for_pause(&mut self) {
-        let (env, rounds) = (&self.env, &mut self.polls.pause_rounds);
+        let (env, rounds) = (&self.env, &mut self.pause_rounds);
         if env.index != 0 || rounds.is_open {
             return;
         }
@@ -46,13 +47,13 @@ impl Worker {
         let can_ask = env.routing.has_partners() && env.routing.map.feature_level() >= FeatureLevel::V0_2;
         if is_due && (can_ask || is_unknown) {
             rounds.is_open = true;
-            let (nodes, then) = (partners(env), Then::Pause { requested_at: env.now });
-            self.queues.polls.push(Poll::new(env, nodes, Query::Pause, env.now + PATIENCE, then));
+            let after = AfterQuery::Pause { requested_at: env.now };
+            self.queues.fan_outs.push(FanOut::of_query(env, partners(env), Query::Pause, after));
         }
     }
 
     pub(super) fn end_pause_round(&mut self, requested_at: Mono, answers: &Answers) {
-        let (shared, rounds) = (&self.env.shared, &mut self.polls.pause_rounds);
+        let (shared, rounds) = (&self.env.shared, &mut self.pause_rounds);
         rounds.is_open = false;
         // A node whose map is behind sends its clients' commands to all but this one for a moment longer.
         if !answers.silent.is_empty() || requested_at < rounds.missed_at + REPEAT_AFTER {

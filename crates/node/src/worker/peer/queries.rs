@@ -130,7 +130,7 @@ impl Worker {
     fn await_disk(&mut self, reply_to: ReplyTo) {
         match self.env.shared.durability.journal.read().as_ref() {
             Some(journal) => {
-                self.polls.awaiting_disk.push((journal.position(), reply_to, self.env.deadline()));
+                self.peers.awaiting_disk.push((journal.position(), reply_to, self.env.deadline()));
             }
             None => self.queues.deliveries.push_back((reply_to, Delivery::Bytes(NO.to_vec()))),
         }
@@ -138,10 +138,10 @@ impl Worker {
     }
 
     /// Answers the queries whose part of the log is on disk. An overdue one counts as lost, and is repeated.
-    pub(super) fn answer_durable(&mut self) {
+    pub(crate) fn answer_durable(&mut self) {
         let durable = self.env.shared.durability.durable_up_to.load(Ordering::Acquire);
         let due = self
-            .polls
+            .peers
             .awaiting_disk
             .extract_if(.., |(at, _, until)| *at <= durable || *until <= self.env.now);
         for (position, reply_to, _) in due {

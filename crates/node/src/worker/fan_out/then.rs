@@ -1,0 +1,88 @@
+//! What follows when the parts of an operation have been answered.
+
+use super::invalidate::Invalidating;
+use super::operations::Continuation;
+use crate::base::{Argv, Delivery, ReplyTo, ScanPlan, SlabId, TransactionId};
+use crate::transaction::message::Response;
+use crate::wire::Request;
+use crate::worker::multi::ExecPlan;
+use crate::worker::transaction::Recovery;
+use commands::{Command, Merge};
+use stdx::{Mono, NodeId, PartitionId};
+
+/// What is done with the replies.
+pub(crate) enum Then {
+    /// Merge those of the shares of the partitions.
+    MergePartitions { merge: Merge, writes: bool },
+    /// Merge those of this node and the others; a node that does not answer counts as empty.
+    MergeNodes { merge: Merge, is_publish: bool },
+    /// Merge the parts of one SCAN call.
+    Scan(ScanPlan),
+    /// Send this reply, whatever they are.
+    Reply(Vec<u8>),
+    /// They are the tokens of these watched keys.
+    Watch { connection: SlabId, keys: Vec<(u8, Vec<u8>)> },
+    /// A round of this transaction ends.
+    Round(SlabId),
+    /// The same for an MGET on the fast path.
+    SplitRead(SlabId),
+    /// The participants of a transaction have committed it.
+    Commit(Commit),
+    /// The participants have said what they know of a transaction's outcome.
+    Recovery(Box<Recovery>),
+    /// One reply for the backup of a connection: from a node, or from the transaction that begins it.
+    Backup { connection: SlabId, from: Option<NodeId> },
+    /// TAG.INVALIDATE or DELPREFIX ends, or goes into its next phase.
+    Invalidation(Box<Invalidating>),
+    /// An EXEC goes on, with the reply of its keyed commands or of one of the others.
+    Exec(ExecPlan),
+    /// They are the answers to a query.
+    Answers(Box<AfterQuery>),
+}
+
+/// A commit that is on its way.
+pub(crate) struct Commit {
+    pub(crate) id: TransactionId,
+    pub(crate) partitions: Vec<PartitionId>,
+    /// The replies that wait for it.
+    pub(crate) replies: Vec<(ReplyTo, Delivery)>,
+    /// Whether they then wait until the other nodes have the transaction's messages.
+    pub(crate) has_messages: bool,
+}
+
+/// What has waited for the answers to a query.
+pub(crate) enum AfterQuery {
+    /// A session command runs again, with the answers.
+    Rerun { conn_id: SlabId, command: &'static Command, argv: Argv, reply_to: ReplyTo },
+    /// An EVALSHA is retried if its script was found.
+    Script { request: Request, reply_to: ReplyTo, deadline: Mono },
+    /// The EXEC of this connection goes on.
+    Exec(SlabId),
+    /// Replies go out: the confirmation of a subscription, or those of requests that have published.
+    Deliver(Vec<(ReplyTo, Delivery)>),
+    /// A PUBLISH that has reached no other node is answered, or is in doubt.
+    Publish { reply_to: ReplyTo, reply: Vec<u8> },
+    /// A tracking client learns if an invalidation has not reached the connection that it redirects to.
+    Invalidated { client: SlabId, target: u64 },
+    /// A WAIT or WAITAOF goes on.
+    Wait(ReplyTo),
+    /// A round of [`crate::shared::store_limits`] ends.
+    Usage,
+    /// The other nodes have reported their `CLIENT PAUSE`.
+    Pause { requested_at: Mono },
+}
+
+impl Continuation for Then {
+    #[inline]
+    fn is_decided_by(&self, reply: &[u8]) -> bool {
+        match self {
+            // One participant's failure aborts the attempt.
+            Then::Round(_) | Then::SplitRead(_) => !matches!(Response::decode(reply), Response::Done { .. }),
+            // One node that has the script is enough.
+            Then::Answers(after) => {
+                matches!(**after, AfterQuery::Script { .. }) && reply.starts_with(b"*1\r\n")
+            }
+            _ => false,
+        }
+    }
+}
