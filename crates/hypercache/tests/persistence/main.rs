@@ -2,6 +2,7 @@
 
 mod memory;
 mod node;
+mod old_cluster;
 mod stores;
 #[path = "../support/mod.rs"]
 mod support;

@@ -8,6 +8,7 @@ use std::process::{Child, Command, Output, Stdio};
 /// A directory and ports, with a process or without.
 pub(crate) struct Node {
     dir: tempfile::TempDir,
+    name: String,
     ports: [u16; 3],
     /// Without one it keeps no log.
     appendfsync: Option<&'static str>,
@@ -36,9 +37,17 @@ impl Node {
 
     fn start_in(appendfsync: Option<&'static str>, join: Option<u16>) -> Node {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let mut node = Node { dir, ports: free_ports(), appendfsync, join, flags: &[], child: None };
+        let ports = free_ports();
+        let name = format!("node-{}", ports[0]);
+        let mut node = Node { dir, name, ports, appendfsync, join, flags: &[], child: None };
         node.restart();
         node
+    }
+
+    /// A node that is not started yet, with a copy of the directory `name` in `parent`.
+    pub(crate) fn from_copy(parent: &Path, name: &str, ports: [u16; 3], join: Option<u16>) -> Node {
+        let dir = copy_of(&parent.join(name));
+        Node { dir, name: name.to_owned(), ports, appendfsync: Some("always"), join, flags: &[], child: None }
     }
 
     /// Has the node hand over what it holds and end.
@@ -51,11 +60,21 @@ impl Node {
 
     /// Starts the process and waits until it serves.
     pub(crate) fn restart(&mut self) {
+        self.launch();
+        self.await_serving();
+    }
+
+    /// Starts the process.
+    pub(crate) fn launch(&mut self) {
         let appendonly = if self.appendfsync.is_some() { "yes" } else { "no" };
         self.child = Some(self.spawn(self.path(), self.ports, appendonly));
+    }
+
+    /// Waits until the process serves.
+    pub(crate) fn await_serving(&mut self) {
         let wait = Wait::begin();
         while self.try_client().is_none_or(|mut client| client.ask(&["GET", "nothing"]) != "(nil)") {
-            let ended = self.child.as_mut().expect("spawned above").try_wait().expect("a child of ours");
+            let ended = self.child.as_mut().expect("it runs").try_wait().expect("a child of ours");
             assert!(ended.is_none() && wait.has_time_left(), "it does not serve: {}", self.log());
         }
     }
@@ -72,10 +91,8 @@ impl Node {
 
     /// The refusal of a process with other ports and a copy of the directory.
     pub(crate) fn refusal_of_copy(&self) -> String {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let copied = Command::new("cp").arg("-r").arg(self.path().join(".")).arg(dir.path()).status();
-        assert!(copied.expect("there is a cp").success());
-        let copy = Node { dir, ports: free_ports(), child: None, ..*self };
+        let dir = copy_of(self.path());
+        let copy = Node { dir, name: "copy".to_owned(), ports: free_ports(), child: None, ..*self };
         copy.refusal()
     }
 
@@ -94,8 +111,7 @@ impl Node {
 
     fn spawn(&self, log_dir: &Path, [resp, http, gossip]: [u16; 3], appendonly: &str) -> Child {
         let mut command = program();
-        let name = format!("node-{resp}");
-        let flags = ["--appendonly", appendonly, "--io-threads", "1", "--node-id", &name];
+        let flags = ["--appendonly", appendonly, "--io-threads", "1", "--node-id", &self.name];
         command.arg("server").args(flags).args(["--appendfsync", self.appendfsync.unwrap_or("no")]);
         command.arg("--dir").arg(self.path()).args(self.flags);
         if let Some(port) = self.join {
@@ -187,6 +203,13 @@ impl Drop for Node {
             wait(&mut child);
         }
     }
+}
+
+fn copy_of(source: &Path) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let copied = Command::new("cp").arg("-r").arg(source.join(".")).arg(dir.path()).status();
+    assert!(copied.expect("there is a cp").success());
+    dir
 }
 
 fn log_in(dir: &Path) -> String {
