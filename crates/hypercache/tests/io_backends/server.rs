@@ -15,7 +15,7 @@ use stdx::{Clock, NodeId};
 use tokio::sync::mpsc;
 
 /// Longest a test waits for a reply.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_MAX: Duration = Duration::from_secs(20);
 
 struct TestPlatform {
     limits: Limits,
@@ -37,7 +37,7 @@ impl Platform for TestPlatform {
     }
 
     fn propose(&self, _command: MapCommand, answer: ProposalAnswer) {
-        answer(ProposalOutcome::Failed("there is nobody to agree with".to_owned()));
+        answer(ProposalOutcome::Failed("there is no cluster".to_owned()));
     }
 
     fn limits(&self) -> Limits {
@@ -100,8 +100,8 @@ impl Server {
 
     pub(crate) fn client(&self) -> Client {
         let stream = TcpStream::connect(self.address).expect("the server listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a plain socket");
-        stream.set_write_timeout(Some(PATIENCE)).expect("a plain socket");
+        stream.set_read_timeout(Some(WAIT_MAX)).expect("a plain socket");
+        stream.set_write_timeout(Some(WAIT_MAX)).expect("a plain socket");
         stream.set_nodelay(true).expect("a plain socket");
         Client { stream }
     }
