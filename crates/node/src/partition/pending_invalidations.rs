@@ -100,7 +100,7 @@ mod tests {
             ((1, link), 0, Form::WithDatabases),
         ] {
             let mut out = Vec::new();
-            encode(&mut out, to, &changes, form);
+            encode(&mut out, to.0, to.1, &changes, form);
             let Ok(Some((Frame::Changes(Message::Happened(body)), len))) = frame::decode(&out) else {
                 panic!("no changes")
             };
@@ -122,7 +122,7 @@ mod tests {
         let mut changes = Vec::new();
         invalidations().take(&mut changes);
         let mut out = vec![0; UNSENT_BYTES_MAX + 1];
-        encode(&mut out, (0, SlabId { index: 0, generation: 1 }), &changes, Form::KeysOnly);
+        encode(&mut out, 0, SlabId { index: 0, generation: 1 }, &changes, Form::KeysOnly);
         let Ok(Some((Frame::Changes(Message::Happened(body)), _))) =
             frame::decode(&out[UNSENT_BYTES_MAX + 1..])
         else {

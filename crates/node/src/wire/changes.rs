@@ -52,7 +52,7 @@ pub(crate) fn encode_listen(out: &mut Vec<u8>, on: bool) {
 
 /// Appends a frame of changes for a worker's link `key`. Each has the id of the request on that link that
 /// caused it, or 0, and the key.
-pub(crate) fn encode(out: &mut Vec<u8>, (worker, key): (u16, SlabId), changes: &[Change], form: Form) {
+pub(crate) fn encode(out: &mut Vec<u8>, worker: u16, key: SlabId, changes: &[Change], form: Form) {
     let anything = [Change { db: 0, key: None, by: None }];
     let changes = if out.len() > UNSENT_BYTES_MAX { &anything[..] } else { changes };
     let start = frame::begin(out, CHANGES);

@@ -62,7 +62,8 @@ impl<'a> Read<'a> {
     /// Appends it; its key has at most [`KEY_BYTES_MAX`].
     #[inline]
     pub(crate) fn encode(self, out: &mut Vec<u8>) {
-        let ([p0, p1], [l0, l1]) = (self.partition.0.to_le_bytes(), (self.key.len() as u16).to_le_bytes());
+        let [p0, p1] = self.partition.0.to_le_bytes();
+        let [l0, l1] = (self.key.len() as u16).to_le_bytes();
         out.extend_from_slice(&[p0, p1, self.db, u8::from(self.is_hit), l0, l1]);
         out.extend_from_slice(self.key);
     }
@@ -80,9 +81,9 @@ impl<'a> Read<'a> {
 impl<'a> Message<'a> {
     /// Appends its frame.
     pub(crate) fn encode(self, out: &mut Vec<u8>) {
-        let mut put = |kind, words: &[u64], bytes: &[u8]| {
+        let mut put = |kind, numbers: &[u64], bytes: &[u8]| {
             let start = frame::begin(out, kind);
-            out.extend(words.iter().flat_map(|word| word.to_le_bytes()));
+            out.extend(numbers.iter().flat_map(|number| number.to_le_bytes()));
             out.extend_from_slice(bytes);
             frame::end(out, start);
         };
@@ -92,8 +93,8 @@ impl<'a> Message<'a> {
             }
             Message::Ask(ask) => put(ASK, &[ask.epoch.0, ask.until.0], &ask.partition.0.to_le_bytes()),
             Message::Grant(Grant { ask, last, committed, horizon }) => {
-                let words = [ask.epoch.0, ask.until.0, last, committed, horizon.0];
-                put(GRANT, &words, &ask.partition.0.to_le_bytes());
+                let numbers = [ask.epoch.0, ask.until.0, last, committed, horizon.0];
+                put(GRANT, &numbers, &ask.partition.0.to_le_bytes());
             }
             Message::Reads(reads) => put(READS, &[], reads),
         }
@@ -101,11 +102,11 @@ impl<'a> Message<'a> {
 
     /// Reads the body of a frame of one of these kinds.
     pub(crate) fn decode(kind: u8, body: &'a [u8]) -> Result<Message<'a>, Malformed> {
-        let word = u64::from_le_bytes;
+        let number = u64::from_le_bytes;
         let ask = |epoch, until, partition| Ask {
             partition: PartitionId(u16::from_le_bytes(partition)),
-            epoch: Epoch(word(epoch)),
-            until: Mono(word(until)),
+            epoch: Epoch(number(epoch)),
+            until: Mono(number(until)),
         };
         match (kind, body.as_chunks::<8>()) {
             (SETTINGS, (&[], &[waits, strict])) => Ok(Message::Settings(Settings {
@@ -115,9 +116,9 @@ impl<'a> Message<'a> {
             (ASK, (&[epoch, until], &[p0, p1])) => Ok(Message::Ask(ask(epoch, until, [p0, p1]))),
             (GRANT, (&[epoch, until, last, committed, horizon], &[p0, p1])) => Ok(Message::Grant(Grant {
                 ask: ask(epoch, until, [p0, p1]),
-                last: word(last),
-                committed: word(committed),
-                horizon: Wall(word(horizon)),
+                last: number(last),
+                committed: number(committed),
+                horizon: Wall(number(horizon)),
             })),
             (READS, _) => Ok(Message::Reads(body)),
             _ => Err(Malformed),
@@ -142,8 +143,8 @@ mod tests {
             assert_eq!(Message::decode(out[4], &out[5..]), Ok(message));
             assert!((5..out.len()).all(|end| Message::decode(out[4], &out[5..end]).is_err()));
         }
-        let (read, mut out) =
-            (Read { partition: ask.partition, db: 7, is_hit: true, key: b"key" }, Vec::new());
+        let read = Read { partition: ask.partition, db: 7, is_hit: true, key: b"key" };
+        let mut out = Vec::new();
         read.encode(&mut out);
         assert_eq!(Read::decode(&mut &out[..]), Ok(read));
         assert!((0..out.len()).all(|end| Read::decode(&mut &out[..end]).is_err()));

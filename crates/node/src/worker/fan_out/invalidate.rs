@@ -97,7 +97,8 @@ impl Worker {
         reply_to: ReplyTo,
         parts: &[Vec<u8>],
     ) {
-        let (mut left, mut progress) = (Vec::new(), state.progress);
+        let mut left = Vec::new();
+        let mut progress = state.progress;
         for part in parts {
             let Ok(Some((Value::Array(numbers), _))) = protocol::decode(part) else {
                 // Once any partition is done, "not executed" would be wrong.
@@ -146,7 +147,9 @@ impl LocalRunner<'_> {
     ) -> Result<Executed, Refusal> {
         let Invocation { command, args, meta, reply_to } = *call;
         let target = Arc::new(Target::of(meta.db, command, args));
-        let (mut gather, mut total, mut digest) = (Gather::new(Random::seeded(0)), Executed::default(), 0u64);
+        let mut gather = Gather::new(Random::seeded(0));
+        let mut total = Executed::default();
+        let mut digest = 0u64;
         self.executor(meta, reply_to, |executor| {
             executor.check(routes)?;
             for route in routes {

@@ -64,8 +64,10 @@ impl Worker {
             return Some(Outcome::Ready);
         }
         let expected = versions.iter().find(|(of, _)| *of == subject).map_or(0, |(_, version)| *version);
-        let (shared, worker) = (Arc::clone(&self.env.shared), self.env.index);
-        let (request, deadline) = (meta.request(args), meta.deadline);
+        let shared = Arc::clone(&self.env.shared);
+        let worker = self.env.index;
+        let request = meta.request(args);
+        let deadline = meta.deadline;
         let answer = Box::new(move |outcome| {
             let agreed = (subject, expected + 1);
             let answered = Answered { outcome, agreed, request, reply_to, deadline, reply: bytes };

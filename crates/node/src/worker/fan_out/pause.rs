@@ -27,7 +27,8 @@ pub(crate) struct PauseRounds {
 impl Worker {
     /// Begins a round if one is due.
     pub(crate) fn ask_for_pause(&mut self) {
-        let (env, rounds) = (&self.env, &mut self.pause_rounds);
+        let env = &self.env;
+        let rounds = &mut self.pause_rounds;
         if env.index != 0 || rounds.is_open {
             return;
         }
@@ -53,7 +54,8 @@ impl Worker {
     }
 
     pub(super) fn end_pause_round(&mut self, requested_at: Mono, answers: &Answers) {
-        let (shared, rounds) = (&self.env.shared, &mut self.pause_rounds);
+        let shared = &self.env.shared;
+        let rounds = &mut self.pause_rounds;
         rounds.is_open = false;
         // A node whose map is behind sends its clients' commands to all but this one for a moment longer.
         if !answers.silent.is_empty() || requested_at < rounds.missed_at + REPEAT_AFTER {

@@ -79,7 +79,9 @@ impl LocalRunner<'_> {
             }
         };
         let (first, begin) = scan::split_cursor(request.cursor);
-        let (mut keys, mut looked_at, mut cursor) = (Vec::new(), 0, 0);
+        let mut keys = Vec::new();
+        let mut looked_at = 0;
+        let mut cursor = 0;
         let mut total = Executed::default();
         for route in routes {
             let Some(rank) = self.env.routing.layout().rank(meta.db, route.partition) else { continue };
@@ -118,7 +120,8 @@ impl Env {
         is_shard: bool,
     ) -> Vec<PartitionId> {
         let is_shard = is_shard && request.tag.is_none();
-        let (first, wanted) = (scan::split_cursor(request.cursor).0, request.count);
+        let first = scan::split_cursor(request.cursor).0;
+        let wanted = request.count;
         if let Some(home) = self.routing.layout().home(db) {
             let asks_each_node = is_shard && request.form == scan::CursorForm::Number;
             let is_left_out =
@@ -132,7 +135,9 @@ impl Env {
         if is_shard && request.form == scan::CursorForm::Number {
             return all.filter(|id| self.routing.own_primary_epoch(*id).is_some()).collect();
         }
-        let (mut lock, mut keys, mut looked_at) = (CachedGuard::default(), 0, 0);
+        let mut lock = CachedGuard::default();
+        let mut keys = 0;
+        let mut looked_at = 0;
         let len =
             |store: &Partition| request.tag.as_ref().map_or(store.len(db), |tag| store.tag_len(db, tag));
         let is_own = |id: &PartitionId| self.routing.own_primary_epoch(*id).is_some();

@@ -238,11 +238,10 @@ impl Notifier<'_> {
     /// Handles changes on this node, for the clients of this worker or of the node at `link`.
     pub(crate) fn take_changes(&mut self, link: Option<SlabId>, changes: &[Change]) {
         if let Some(key) = link {
-            let place = (self.env.worker(), key);
             if let Some(link) = self.peers.link_mut(key) {
                 let is_upgraded = self.env.routing.map.feature_level() >= FeatureLevel::V0_2;
                 let form = if is_upgraded { Form::WithDatabases } else { Form::KeysOnly };
-                changes::encode(&mut link.output, place, changes, form);
+                changes::encode(&mut link.output, self.env.worker(), key, changes, form);
                 self.peers.queue_link_flush(self.queues, key);
             }
             return;

@@ -150,7 +150,8 @@ impl Batching {
 
     /// Whether the open batch waits beyond the turn that ends `now`.
     fn waits(&mut self, now: Mono, wait_max: Duration) -> bool {
-        let (open, previous) = (self.open.clients, self.previous.clients);
+        let open = self.open.clients;
+        let previous = self.previous.clients;
         let wait = Duration::from_nanos(self.queueing_nanos * WAIT_FACTOR);
         let expects_more =
             self.previous.unanswered > 0 || (open & previous).count_ones() * 2 < previous.count_ones();
@@ -230,7 +231,8 @@ mod tests {
 
     /// Has one request of each of `clients` in flight, on a link of 5 ms whose answers are `late_us` late.
     fn after(clients: u64, late_us: u64) -> Batching {
-        let (mut batching, mut link) = (Batching::default(), LinkBatching::default());
+        let mut batching = Batching::default();
+        let mut link = LinkBatching::default();
         batching.open = Requests { len: clients.count_ones(), unanswered: clients.count_ones(), clients };
         batching.active[0] = 0xffff;
         batching.close(at(0));

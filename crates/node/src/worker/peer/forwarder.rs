@@ -67,9 +67,11 @@ impl Forwarder<'_> {
         let link_key = self.link_to(node)?;
         // A long request of the same client may still be in the outbox.
         let link = self.links.get_mut(link_key).filter(|link| link.outbox.is_empty())?;
-        let (route, key) = (self.routing.route(partition), self.forwards.next_key());
+        let route = self.routing.route(partition);
+        let key = self.forwards.next_key();
         let id = key.to_bits();
-        let (era, deadline) = (link.era | self.tag, self.deadline);
+        let era = link.era | self.tag;
+        let deadline = self.deadline;
         let request =
             frame::encode_single_key(&mut link.output, (id, era), route, (db, version, touch), argv);
         let batch = Some(self.batching.add_request(link_key, link, reply_to.owner));

@@ -131,7 +131,8 @@ impl Worker {
 
     /// True if that changes what is at risk.
     fn forget_delivered(&mut self) -> bool {
-        let (mut pending, mut is_reporting) = (Channels::default(), false);
+        let mut pending = Channels::default();
+        let mut is_reporting = false;
         let mut add = |messages: &Argv| {
             let channels = messages.iter().step_by(2).filter(|name| database_of_channel(name).is_none());
             channels.for_each(|name| _ = pending.add(Some(name)));

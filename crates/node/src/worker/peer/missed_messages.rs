@@ -50,7 +50,8 @@ impl Env {
 
     /// Disconnects the subscribers of these channels, where `None` stands for all.
     pub(super) fn disconnect_subscribers_of<'a>(&self, channels: impl Iterator<Item = Option<&'a [u8]>>) {
-        let (registry, mut subscribers) = (&self.shared.registry, Vec::new());
+        let registry = &self.shared.registry;
+        let mut subscribers = Vec::new();
         for channel in channels {
             let Some(channel) = channel else { return self.disconnect_subscribers(registry.subscribers()) };
             for kind in [ChannelKind::Channel, ChannelKind::Shard] {

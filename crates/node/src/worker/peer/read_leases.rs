@@ -105,7 +105,8 @@ impl Env {
     fn grant_read_lease(&self, node: NodeId, ask: Ask) -> Option<Grant> {
         let mut state = self.cells.get(ask.partition).filter(|_| self.allows_replica_reads())?.state.lock();
         let now = self.shared.clock.mono();
-        let (map, assignment) = (&self.routing.map, self.routing.map.assignment(ask.partition)?);
+        let map = &self.routing.map;
+        let assignment = self.routing.map.assignment(ask.partition)?;
         // A replica is about to be dropped, perhaps by a plan that the leader made below feature level 7.
         let has_surplus = assignment.in_sync.len() > usize::from(map.replication_factor)
             || assignment.replicas().any(|node| !map.may_hold(node) || map.draining.contains(&node));

@@ -12,11 +12,18 @@ type ById<V> = HashMap<u64, V, BuildHasherDefault<IdHasher>>;
 #[derive(Default)]
 pub(crate) struct WaitingClients {
     /// Per client, how many requests are deferred and how many are part of a transaction.
-    counts: ById<(u32, u32)>,
+    counts: ById<Counts>,
     /// The client of each request in a transaction, by request id.
     in_transactions: ById<u32>,
     /// Those requests whose clients were killed.
     cancelled: Vec<u64>,
+}
+
+/// The waiting requests of one client.
+#[derive(Default, PartialEq)]
+struct Counts {
+    deferred: u32,
+    in_transactions: u32,
 }
 
 impl PeerLinks {
@@ -38,7 +45,7 @@ impl WaitingClients {
     }
 
     pub(crate) fn is_in_transaction(&self, client: u32) -> bool {
-        self.counts.get(&u64::from(client)).is_some_and(|(_, transactions)| *transactions > 0)
+        self.counts.get(&u64::from(client)).is_some_and(|counts| counts.in_transactions > 0)
     }
 
     /// The requests that are part of a transaction, each with its client.
@@ -47,16 +54,17 @@ impl WaitingClients {
     }
 
     pub(crate) fn defer(&mut self, client: u32) {
-        self.counts.entry(u64::from(client)).or_default().0 += 1;
+        self.counts.entry(u64::from(client)).or_default().deferred += 1;
     }
 
     pub(crate) fn undefer(&mut self, client: u32) {
-        self.take(client, (1, 0));
+        self.take(client, Counts { deferred: 1, in_transactions: 0 });
     }
 
     pub(crate) fn begin_transaction(&mut self, id: u64, client: u32) {
-        self.counts.entry(u64::from(client)).or_default().1 += 1;
-        self.in_transactions.insert(id, client);
+        self.counts.entry(u64::from(client)).or_default().in_transactions += 1;
+        let former = self.in_transactions.insert(id, client);
+        debug_assert_eq!(former, None, "a request that is counted twice would hold its client up for ever");
     }
 
     /// Marks a request's client as killed; false if the request is not part of a transaction.
@@ -78,15 +86,16 @@ impl WaitingClients {
         let client = if self.is_empty() { None } else { self.in_transactions.remove(&id) };
         client.is_some_and(|client| {
             self.cancelled.retain(|cancelled| *cancelled != id);
-            self.take(client, (0, 1))
+            self.take(client, Counts { deferred: 0, in_transactions: 1 })
         })
     }
 
     /// Decrements a client's counts; returns whether it has requests left.
-    fn take(&mut self, client: u32, (deferred, transactions): (u32, u32)) -> bool {
+    fn take(&mut self, client: u32, ended: Counts) -> bool {
         let Entry::Occupied(mut counts) = self.counts.entry(u64::from(client)) else { return false };
-        *counts.get_mut() = (counts.get().0 - deferred, counts.get().1 - transactions);
-        let are_left = *counts.get() != (0, 0);
+        counts.get_mut().deferred -= ended.deferred;
+        counts.get_mut().in_transactions -= ended.in_transactions;
+        let are_left = *counts.get() != Counts::default();
         if !are_left {
             counts.remove();
         }
