@@ -2,7 +2,6 @@
 
 mod admission;
 mod calls;
-mod scripts;
 
 use super::connection::Connection;
 use super::connections::limit_output;
@@ -136,7 +135,7 @@ impl Worker {
         steps: Range<usize>,
         at: &mut usize,
     ) -> bool {
-        let (mut next, mut admitted) = (steps.start, None);
+        let mut next = steps.start;
         while let Some(step) = batch.step(next).filter(|_| next < steps.end && !connection.closing) {
             if next > steps.start
                 && self.peers.must_wait(&mut self.env, &self.transactions, conn_id, connection)
@@ -146,7 +145,7 @@ impl Worker {
             }
             let ran = self.fast_path().run_fast_path(conn_id, connection, batch, input, next..steps.end);
             if ran > 0 {
-                (next, admitted) = (next + ran, None);
+                next += ran;
                 connection.session.traffic.commands += ran as u64;
                 *at = batch.step(next - 1).map_or(*at, |step| step.span.end);
                 if next < steps.end
@@ -168,9 +167,8 @@ impl Worker {
             let command = step.command.or_else(|| commands::find(args).ok());
             let (unsent, awaited) = (connection.unsent_bytes(), connection.in_flight + connection.deferred);
             let (slot_map, started) = (self.env.slot_map_of(connection), self.env.now);
-            if !self.run_local_script((conn_id, connection), (command, &argv, &locations), &mut admitted)
-                && let Next::Wait =
-                    self.handle(conn_id, connection, args, command, &locations, step.span.end == input.len())
+            if let Next::Wait =
+                self.handle(conn_id, connection, args, command, &locations, step.span.end == input.len())
             {
                 connection.stalled = true;
                 return false;
