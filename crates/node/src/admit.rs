@@ -126,7 +126,9 @@ pub(crate) fn check(
     {
         return reject(error);
     }
-    if is_new && replicas::are_missing(node, source.db, command, args) {
+    // Once a script has written, its primaries decide: they can undo a transaction as a whole.
+    let may_stop = is_new || matches!(source.entrance, Entrance::Script { ignores_memory: false, .. });
+    if may_stop && replicas::are_missing(node, source.db, command, args) {
         return reject(NO_REPLICAS);
     }
     if let Entrance::Connection(client) = source.entrance
