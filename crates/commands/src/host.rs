@@ -399,6 +399,8 @@ pub struct SlowlogEntry {
     pub addr: String,
     /// Name of the client.
     pub name: Vec<u8>,
+    /// In the slow log, where its time went.
+    pub breakdown: crate::latency::Breakdown,
 }
 
 /// Samples of one latency event (`latency-monitor-threshold`).

@@ -38,6 +38,8 @@ pub struct InfoData {
     pub transactions: TransactionsInfo,
     /// `# Stores`
     pub stores: Vec<StoreInfo>,
+    /// `# Requests`
+    pub requests: crate::latency::RequestsInfo,
 }
 
 /// The state of `HOTKEYS START`.
@@ -512,6 +514,8 @@ pub struct CommandStats {
     pub name: &'static str,
     /// Times it ran.
     pub calls: u64,
+    /// Times it ran here for a client of another node, whose `calls` include them.
+    pub calls_for_peers: u64,
     /// Time it took in all, in microseconds.
     pub usec: u64,
     /// Refused before it ran.

@@ -1,6 +1,11 @@
 //! LATENCY: per-command latency histograms, and spikes above `latency-monitor-threshold`.
 
 mod graph;
+mod requests;
+
+pub use self::requests::{
+    Breakdown, DELAY_MIN, Delay, Distribution, Phase, PhaseNanos, RequestsInfo, Spikes,
+};
 
 use crate::host::LatencyEvent;
 use crate::info::CommandStats;
@@ -178,23 +183,25 @@ fn graph(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     }
 }
 
-/// `LATENCY DOCTOR`: the statistics of Redis's report, without its guesses at causes.
+/// `LATENCY DOCTOR`: the statistics of Redis's report, then the nodes that have delayed requests.
 fn doctor(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     let mut events = ctx.host.latency_events();
     events.retain(|event| !event.samples.is_empty());
+    let delays = requests::report(&ctx.host.info().requests);
     let mut text = String::new();
-    if events.is_empty() {
+    if events.is_empty() && delays.is_empty() {
         let directives = ctx.host.config();
         let disabled =
             directives.iter().any(|(name, value)| name == "latency-monitor-threshold" && value == "0");
         text.push_str(if disabled { DISABLED } else { NO_SPIKES });
-    } else {
+    } else if !events.is_empty() {
         text.push_str(SPIKES);
         for (number, event) in events.iter().enumerate() {
             text.push_str(&format!("{}. {}", number + 1, spikes(event)));
         }
-        text.push_str(NO_ADVICE);
+        text.push_str(if delays.is_empty() { NO_ADVICE } else { "\n" });
     }
+    text.push_str(&delays);
     reply.verbatim("txt", text.as_bytes());
 }
 

@@ -2,6 +2,7 @@
 
 use crate::acl::Permission;
 use crate::host::CommandLog;
+use crate::latency::{Breakdown, Phase};
 use crate::server::rows::{ALL_NODES_SUCCEED, EMPTY, LOADING_STALE, reply_help, subcommand_syntax_error};
 use crate::session::SessionCtx;
 use crate::{Args, Command, Flags, Run};
@@ -83,7 +84,7 @@ const COMMANDLOG: &[Command] = &[
         summary: "Returns the newest entries of a log.",
         run: Run::Session(|ctx, args, reply| {
             if let Some(log) = log_named(args.at(3), reply) {
-                reply_entries(ctx, log, args.get(2), reply);
+                reply_entries(ctx, log, args.get(2), false, reply);
             }
         }),
         ..SUBCOMMANDS[0]
@@ -139,15 +140,22 @@ fn log_named(name: &[u8], reply: &mut Reply<'_>) -> Option<CommandLog> {
     }
 }
 
-/// `SLOWLOG GET [count]`.
+/// `SLOWLOG GET [count [WITHPHASES]]`. Some clients fail on a seventh field, so it has to be asked for.
 fn get(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    if args.len() > 3 {
+    let with_phases = args.len() == 4 && args.is(3, "withphases");
+    if args.len() > 3 && !with_phases {
         return reply.error(&subcommand_syntax_error("SLOWLOG", args.at(1)));
     }
-    reply_entries(ctx, CommandLog::Slow, args.get(2), reply);
+    reply_entries(ctx, CommandLog::Slow, args.get(2), with_phases, reply);
 }
 
-fn reply_entries(ctx: &SessionCtx<'_>, log: CommandLog, count: Option<&[u8]>, reply: &mut Reply<'_>) {
+fn reply_entries(
+    ctx: &SessionCtx<'_>,
+    log: CommandLog,
+    count: Option<&[u8]>,
+    with_phases: bool,
+    reply: &mut Reply<'_>,
+) {
     let count = match count.map(protocol::parse_i64) {
         None => COUNT_DEFAULT,
         Some(Some(-1)) => usize::MAX,
@@ -157,7 +165,7 @@ fn reply_entries(ctx: &SessionCtx<'_>, log: CommandLog, count: Option<&[u8]>, re
     let entries = ctx.host.command_log(log, count);
     reply.array(entries.len());
     for entry in &entries {
-        reply.array(6);
+        reply.array(6 + usize::from(with_phases));
         reply.integer(entry.id as i64);
         reply.integer((entry.at.0 / 1_000) as i64);
         reply.integer(entry.amount as i64);
@@ -167,7 +175,22 @@ fn reply_entries(ctx: &SessionCtx<'_>, log: CommandLog, count: Option<&[u8]>, re
         }
         reply.bulk(entry.addr.as_bytes());
         reply.bulk(&entry.name);
+        if with_phases {
+            reply_breakdown(&entry.breakdown, reply);
+        }
     }
+}
+
+fn reply_breakdown(breakdown: &Breakdown, reply: &mut Reply<'_>) {
+    reply.map(Phase::ALL.len() + 2);
+    for (phase, nanos) in Phase::ALL.into_iter().zip(breakdown.nanos) {
+        reply.bulk(phase.name().as_bytes());
+        reply.integer((nanos / 1_000) as i64);
+    }
+    reply.bulk(b"slowest-node");
+    reply.bulk(breakdown.node.as_bytes());
+    reply.bulk(b"commands");
+    reply.integer(breakdown.commands as i64);
 }
 
 fn reset(ctx: &mut SessionCtx<'_>, log: CommandLog, reply: &mut Reply<'_>) {

@@ -1,12 +1,14 @@
 //! Plain types that every layer uses.
 
 pub(crate) mod argv;
+pub(crate) mod cause;
 pub(crate) mod channels;
 pub(crate) mod errors;
 pub(crate) mod invalidation;
 pub(crate) mod key_location;
 pub(crate) mod lease;
 pub(crate) mod local_call;
+pub(crate) mod log_arguments;
 pub(crate) mod merge;
 pub(crate) mod platform;
 pub(crate) mod proposal;
@@ -20,6 +22,7 @@ pub(crate) mod transaction_id;
 pub(crate) mod wait;
 
 pub(crate) use self::argv::{Argv, ArgvIter};
+pub(crate) use self::cause::{Cause, ReleasedBy};
 pub(crate) use self::errors::{
     CLUSTER_DOWN, FENCED, IN_DOUBT, NO_QUORUM, OUT_OF_MEMORY, TRY_AGAIN, unconfirmed,
 };

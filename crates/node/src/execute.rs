@@ -20,15 +20,13 @@ use crate::base::transaction_id::Mode;
 use crate::base::{KeyLocation, Limits, Outgoing, Published, ReplyTo, Stats, Wake};
 use crate::partition::{ALL_KEYS, Locked, LockedState, PartitionLocks, Refusal, State};
 use crate::shared::Shared;
-use crate::shared::telemetry::logged_arguments;
 use crate::wire::calls::Calls;
 use crate::wire::{Route, Scope};
 use commands::acl::Refused;
 use commands::error::TOO_MUCH;
 use commands::events::Event;
 use commands::generic::scan;
-use commands::host::CommandLog;
-use commands::{Access, Args, Command, Flags, Gather, Placed, ReadCtx, Run, WriteCtx};
+use commands::{Access, Args, Command, Gather, Placed, ReadCtx, Run, WriteCtx};
 use protocol::Reply;
 use smallvec::SmallVec;
 use stdx::limits::COPIED_BYTES_MAX;
@@ -283,20 +281,17 @@ impl<'a> Executor<'a> {
         Ok(self.finish(reached.locked, executed))
     }
 
-    /// Adds a command of a transaction to the slow log if it qualifies. Its client may be on another node.
-    pub(crate) fn log_if_slow(&self, command: &Command, args: Args<'_>, nanos: u64) {
-        let (limits, micros) = (self.limits, nanos / 1_000);
-        let threshold = limits.slowlog_slower_than_us;
-        if threshold >= 0 && micros >= threshold.unsigned_abs() && !command.flags.has(Flags::SKIP_SLOWLOG) {
-            let log = (CommandLog::Slow, limits.slowlog_len_max);
-            self.shared.log_command(log, &logged_arguments(command, args), (self.wall, micros), ("", b""));
-        }
-    }
-
     /// Counts a command of a script or transaction in the statistics; returns the nanoseconds it took.
-    pub(crate) fn count(&mut self, command: &'static Command, started: Mono, reply: &[u8]) -> u64 {
+    pub(crate) fn count(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        started: Mono,
+        reply: &[u8],
+    ) -> u64 {
         let nanos = self.shared.clock.mono().0 - started.0;
         self.calls.count(command, nanos, reply);
+        self.calls.log_if_slow(self.limits, command, args, nanos);
         nanos
     }
 

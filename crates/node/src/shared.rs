@@ -5,6 +5,7 @@ mod big_keys;
 pub(crate) mod clients;
 pub(crate) mod coordinator;
 pub(crate) mod defrag;
+mod delays;
 mod durability;
 pub(crate) mod eviction;
 mod hot_key_tracking;
@@ -57,7 +58,9 @@ use self::running_scripts::RunningScripts;
 use self::script_cache::ScriptCache;
 use self::shortcuts::{Reason, Shortcuts};
 use self::users::UserState;
+use crate::base::ReleasedBy;
 use crate::base::lease::Lease;
+use crate::base::local_call::{Call, NO_ADDRESS, PostedCall};
 use crate::base::platform::Platform;
 use crate::base::stats::AllStats;
 use crate::base::subscriptions::Registry;
@@ -75,6 +78,7 @@ use commands::dialect::Dialect;
 use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -281,6 +285,11 @@ impl Shared {
     /// Runs GET on the caller's thread. `None` if this node cannot answer by itself now (not the primary, no
     /// lease, an unconfirmed write, an expired key); use [`Shared::call`] then.
     pub fn read_now(&self, db: u8, key: &[u8]) -> Option<Option<Vec<u8>>> {
+        self.read_now_for(None, db, key)
+    }
+
+    /// Like [`Shared::read_now`], with the client's address for the slow log.
+    pub fn read_now_for(&self, client: Option<SocketAddr>, db: u8, key: &[u8]) -> Option<Option<Vec<u8>>> {
         let started = self.clock.mono();
         let (routing, cells) = (self.routing(), self.cells());
         let count = routing.partitions();
@@ -313,10 +322,13 @@ impl Shared {
         if !self.may_still_serve(ended) || matches!(value, Some(None)) {
             return None;
         }
-        let get = commands::table::lookup(b"get").expect("GET is in the table");
-        let outside = self.stats.of(self.config.workers);
-        outside.ran_outside(get.index(), ended.since(started).as_nanos() as u64, (db, value.is_some()));
-        self.sample_outside(key, ended);
+        self.observe_read(
+            client.unwrap_or(NO_ADDRESS),
+            db,
+            key,
+            value.as_ref().and_then(Option::as_deref),
+            started..ended,
+        );
         Some(value.flatten())
     }
 
@@ -357,8 +369,14 @@ impl Shared {
     }
 
     /// Runs a command for a caller outside the workers.
-    pub fn call(&self, worker: usize, call: crate::base::local_call::Call) {
-        self.post(worker % self.mailboxes.len(), Mail::Call(call));
+    pub fn call(&self, worker: usize, call: Call) {
+        self.call_for(None, worker, call);
+    }
+
+    /// Like [`Shared::call`], with the client's address for MONITOR and the command logs.
+    pub fn call_for(&self, client: Option<SocketAddr>, worker: usize, call: Call) {
+        let posted = PostedCall { call, addr: client.unwrap_or(NO_ADDRESS), arrived: self.clock.mono() };
+        self.post(worker % self.mailboxes.len(), Mail::Call(posted));
     }
 
     /// The command names and databases that this node offers.
@@ -446,10 +464,10 @@ impl Shared {
     }
 
     /// Tells the workers that replies need not wait any longer.
-    pub(crate) fn release(&self, released: Vec<ReplyTo>) {
+    pub(crate) fn release(&self, released: Vec<ReplyTo>, by: ReleasedBy) {
         let mut mail: Vec<Vec<(ReplyTo, Delivery)>> = self.mailboxes.iter().map(|_| Vec::new()).collect();
         for reply_to in released {
-            mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Released));
+            mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Released(by)));
         }
         for (worker, deliveries) in mail.into_iter().enumerate().filter(|(_, mail)| !mail.is_empty()) {
             self.post(worker, Mail::Deliver(deliveries));

@@ -11,6 +11,7 @@ pub(crate) mod multi;
 pub(crate) mod query;
 pub(crate) mod replica_reads;
 mod request;
+pub(crate) mod timing;
 
 pub(crate) use self::frame::{
     FRAME_BYTES_MAX, Frame, Malformed, RESPONSE_HEADER_BYTES, Route, SingleKeyRequest, Status, WITHDRAWN,

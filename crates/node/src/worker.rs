@@ -23,10 +23,10 @@ mod fan_out;
 mod fast_path;
 mod multi;
 mod notify;
+mod observe;
 mod peer;
 mod queues;
 mod route;
-mod stats;
 mod stores;
 mod transaction;
 
@@ -44,6 +44,7 @@ use self::fast_path::parsed_batch::ParsedBatch;
 use self::fast_path::peer_batch::FrameRun;
 use self::fast_path::{BatchBuffers, FastPath};
 use self::notify::{Notifications, Notifier};
+use self::observe::Timeline;
 use self::peer::relay::NextHop;
 use self::peer::requests::DeferredRoutes;
 use self::peer::{PeerLinks, Sender};
@@ -52,7 +53,6 @@ use self::route::dispatch::{Invocation, Meta, Outcome, Routes, meta_of, refuse};
 use self::route::scripts::ScriptRuns;
 use self::route::stale_reads::only_reads;
 use self::route::{DeferredCommands, LocalRunner};
-use self::stats::hot_key_sampling::Sampler;
 use self::transaction::{Hints, TransactionRunner, Transactions};
 use crate::admit::script_flags::may_write;
 use crate::base::Queued;
@@ -105,6 +105,8 @@ pub(crate) struct Forward {
 
 /// A caller outside the workers.
 struct Caller {
+    addr: std::net::SocketAddr,
+    timeline: Timeline,
     reply: Vec<u8>,
     gates: u32,
     respond: Box<dyn FnOnce(Vec<u8>) + Send>,
@@ -148,7 +150,7 @@ pub struct Worker {
     notify: Notifications,
     cron: Cron,
     timers: Timers,
-    sampler: Sampler,
+
     backups: Backups,
     stores: stores::StoreChanges,
 }
@@ -173,7 +175,7 @@ impl Worker {
             notify: Notifications::default(),
             cron: Cron::default(),
             timers: Timers::default(),
-            sampler: Sampler::default(),
+
             backups: Backups::default(),
             stores: stores::StoreChanges::new(&env),
             env,
@@ -223,8 +225,9 @@ impl Worker {
         self.settle();
         self.peers.replicate(&self.env, &mut self.queues, &mut self.notify, false);
         self.notifier().spread_changes();
-        if !self.queues.monitor_lines.is_empty() {
-            self.queues.monitor_lines.show_ready(&self.env.shared, &mut self.clients);
+        if !self.queues.observer.monitor.is_empty() {
+            let awaits = |conn_id, slot| self.clients.get(conn_id).is_some_and(|it| it.awaits(slot));
+            self.queues.observer.monitor.show_ready(&self.env.shared, awaits);
         }
         self.start_queued_fan_outs();
         self.sender().tell_subscription_changes();
@@ -283,6 +286,8 @@ impl Worker {
     #[inline(never)]
     pub fn tick(&mut self) {
         self.begin_turn();
+        self.queues.observer.tick(&self.env, !self.peers.outbound().is_empty());
+        self.peers.probe(&self.env, &mut self.queues);
         if self.env.now >= self.timers.retry_at {
             self.timers.retry_at = self.env.now + RETRY_PERIOD;
             self.ask_for_pause();
@@ -486,8 +491,8 @@ impl Worker {
 
     #[inline(always)]
     fn fast_path(&mut self) -> FastPath<'_> {
-        let Self { buffers, env, queues, peers, cron, sampler, .. } = self;
-        FastPath { buffers, env, queues, peers, cron, sampler }
+        let Self { buffers, env, queues, peers, cron, .. } = self;
+        FastPath { buffers, env, queues, peers, cron }
     }
 }
 

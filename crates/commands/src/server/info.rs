@@ -7,6 +7,7 @@
 use crate::Args;
 use crate::host::Host;
 use crate::info::{CommandStats, HYPERCACHE_VERSION, InfoData, REDIS_VERSION};
+use crate::latency::{Phase, RequestsInfo};
 use crate::other_nodes::Question;
 use crate::session::SessionCtx;
 use protocol::Reply;
@@ -33,6 +34,7 @@ enum Section {
     HyperCache,
     Transactions,
     Stores,
+    Requests,
 }
 
 /// Name in the command, heading, and whether it is printed without being asked for.
@@ -54,6 +56,7 @@ const SECTIONS: &[(Section, &str, &str, bool)] = &[
     (Section::HyperCache, "hypercache", "HyperCache", true),
     (Section::Transactions, "transactions", "Transactions", true),
     (Section::Stores, "stores", "Stores", false),
+    (Section::Requests, "requests", "Requests", false),
 ];
 
 /// Initial buffer size: a little more than the default sections take.
@@ -148,6 +151,29 @@ fn stores(out: &mut Text, data: &InfoData) {
     }
 }
 
+fn requests(out: &mut Text, requests: &RequestsInfo, commands: &[CommandStats]) {
+    out.field("requests_answered", requests.latency.count);
+    out.field("requests_executed", requests.executed);
+    out.field("request_percentiles_usec", percentiles(requests.latency.percentiles_us));
+    for (phase, nanos) in Phase::ALL.into_iter().zip(requests.phase_nanos) {
+        out.field(&format!("request_{}_usec", phase.name()), nanos / 1_000);
+    }
+    out.field("stalls", requests.stalls.count);
+    for (index, (node, round_trips)) in requests.round_trips.iter().enumerate() {
+        out.field(
+            &format!("round_trip_usec_{index}"),
+            format_args!("node={node},{}", percentiles(round_trips.percentiles_us)),
+        );
+    }
+    for stats in commands.iter().filter(|stats| stats.calls_for_peers > 0) {
+        out.field(&format!("calls_for_peers_{}", stats.name), stats.calls_for_peers);
+    }
+}
+
+fn percentiles([p50, p99, p999]: [f64; 3]) -> String {
+    format!("p50={p50:.3},p99={p99:.3},p99.9={p999:.3}")
+}
+
 fn write_section(out: &mut Text, section: Section, host: &dyn Host, data: &InfoData) {
     match section {
         Section::Server => server(out, host, data),
@@ -164,6 +190,7 @@ fn write_section(out: &mut Text, section: Section, host: &dyn Host, data: &InfoD
             }
         }
         Section::Stores => stores(out, data),
+        Section::Requests => requests(out, &data.requests, &host.command_stats()),
         // There are no modules.
         Section::Modules => {}
         Section::CommandStats => host.command_stats().iter().for_each(|stats| command_stats(out, stats)),
@@ -414,11 +441,7 @@ fn command_stats(out: &mut Text, stats: &CommandStats) {
 
 fn latency_stats(out: &mut Text, stats: &CommandStats) {
     if stats.calls > 0 {
-        let [p50, p99, p999] = stats.percentiles_us;
-        out.field(
-            &format!("latency_percentiles_usec_{}", stats.name),
-            format_args!("p50={p50:.3},p99={p99:.3},p99.9={p999:.3}"),
-        );
+        out.field(&format!("latency_percentiles_usec_{}", stats.name), percentiles(stats.percentiles_us));
     }
 }
 

@@ -85,7 +85,8 @@ fn info_sections() {
             "Keyspace",
             "HyperCache",
             "Transactions",
-            "Stores"
+            "Stores",
+            "Requests"
         ]
     );
     assert_eq!(client.text("INFO modules keyspace"), "# Modules\r\n\r\n# Keyspace\r\n");
@@ -113,6 +114,7 @@ fn statistics_by_command() {
             name: "client|list",
             calls: 4,
             usec: 10,
+            calls_for_peers: 0,
             rejected_calls: 1,
             failed_calls: 2,
             percentiles_us: [1.0, 2.5, 3.0071],
@@ -265,6 +267,7 @@ fn slowlog() {
             arguments: vec![b"GET".to_vec(), b"a".to_vec()],
             addr: "127.0.0.1:5".into(),
             name: b"me".to_vec(),
+            breakdown: commands::latency::Breakdown::default(),
         });
     }
     client.check(

@@ -3,10 +3,16 @@
 use crate::base::Argv;
 use commands::acl::User;
 use protocol::Version;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use stdx::Mono;
 
 /// How such a request appears in `ACL LOG`.
 pub const CALLER: &str = "id=0 name=http";
+/// The client's name in the command logs.
+pub(crate) const NAME: &[u8] = b"http";
+/// Its address there and in MONITOR, if it has none.
+pub(crate) const NO_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 /// A command to run, and what to do with its reply.
 pub struct Call {
@@ -22,4 +28,11 @@ pub struct Call {
     pub has_room: bool,
     /// Gets the encoded reply, exactly once, on the worker's thread: it must not block.
     pub respond: Box<dyn FnOnce(Vec<u8>) + Send>,
+}
+
+/// A call on its way to a worker.
+pub(crate) struct PostedCall {
+    pub(crate) call: Call,
+    pub(crate) addr: SocketAddr,
+    pub(crate) arrived: Mono,
 }

@@ -244,6 +244,13 @@ pub struct Limits {
 }
 
 impl Limits {
+    /// Whether a command that took this long belongs in the slow log.
+    #[inline(always)]
+    pub(crate) fn is_for_slow_log(&self, nanos: u64) -> bool {
+        // -1 becomes a threshold that nothing reaches.
+        nanos / 1_000 >= self.slowlog_slower_than_us.cast_unsigned()
+    }
+
     /// Whether memory in transit has a budget.
     #[inline]
     pub(crate) fn has_budget(&self) -> bool {

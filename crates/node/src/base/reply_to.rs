@@ -1,5 +1,6 @@
 //! Where a reply goes when it cannot be written at once.
 
+use crate::base::ReleasedBy;
 use crate::base::SlabId;
 
 /// What a reply is destined for.
@@ -40,7 +41,7 @@ pub(crate) enum Delivery {
     /// The reply itself.
     Bytes(Vec<u8>),
     /// One of the commits it waited for has happened.
-    Released,
+    Released(ReleasedBy),
     /// A commit never will: a write may or may not survive, and a read's result must not be sent.
     Unconfirmed {
         /// Whether the command wrote.
@@ -61,6 +62,6 @@ pub(crate) enum Wake {
 pub(crate) fn wakes(wake: Wake) -> (ReplyTo, Delivery) {
     match wake {
         Wake::Waiter(reply_to) => (reply_to, Delivery::Bytes(Vec::new())),
-        Wake::Writer(reply_to) => (reply_to, Delivery::Released),
+        Wake::Writer(reply_to) => (reply_to, Delivery::Released(ReleasedBy::Cluster)),
     }
 }

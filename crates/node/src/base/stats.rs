@@ -3,6 +3,11 @@
 //! Each worker alone writes its own set, so counting costs an uncontended add; readers sum the sets.
 //! `CONFIG RESETSTAT` does not write to them either: it stores a baseline to subtract.
 
+mod latency;
+
+use self::latency::Latencies;
+pub use self::latency::LatencyTotals;
+pub(crate) use self::latency::distribution;
 use commands::acl::Reason;
 use commands::info::CommandStats;
 use crossbeam_utils::CachePadded;
@@ -20,8 +25,10 @@ const STEPS_PER_OCTAVE_LOG2: u32 = 2;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(usize)]
 pub enum Counter {
-    /// Commands executed.
+    /// Requests of this node's clients, wherever they ran.
     Commands,
+    /// Requests that ran on this node, wherever their clients are.
+    Executed,
     /// Connections accepted.
     Connections,
     /// Connections refused at the limit.
@@ -122,6 +129,7 @@ const _: () = assert!(Counter::Evicted as usize - Counter::Hits as usize + 1 == 
 #[derive(Debug)]
 pub struct CommandCounters {
     calls: AtomicU64,
+    calls_for_peers: AtomicU64,
     nanos: AtomicU64,
     rejected: AtomicU64,
     failed: AtomicU64,
@@ -141,6 +149,7 @@ pub struct Stats {
     counters: [AtomicU64; COUNTERS],
     databases: [[AtomicU64; BY_DATABASE.len()]; stdx::limits::DATABASES_MAX as usize],
     commands: Vec<CommandCounters>,
+    pub(crate) latencies: Latencies,
     errors: Mutex<BTreeMap<String, u64>>,
 }
 
@@ -148,6 +157,7 @@ impl Default for Stats {
     fn default() -> Stats {
         let command = || CommandCounters {
             calls: AtomicU64::new(0),
+            calls_for_peers: AtomicU64::new(0),
             nanos: AtomicU64::new(0),
             rejected: AtomicU64::new(0),
             failed: AtomicU64::new(0),
@@ -158,6 +168,7 @@ impl Default for Stats {
             databases: std::array::from_fn(|_| Default::default()),
             commands: (0..commands::table::count()).map(|_| command()).collect(),
             errors: Mutex::new(BTreeMap::new()),
+            latencies: Latencies::default(),
         }
     }
 }
@@ -166,10 +177,7 @@ impl Stats {
     /// Adds to a counter.
     #[inline]
     pub fn add(&self, counter: Counter, by: u64) {
-        // No other thread writes here, so a plain load and store loses nothing. The control plane has its own
-        // set.
-        let cell = &self.counters[counter as usize];
-        cell.store(cell.load(Relaxed).wrapping_add(by), Relaxed);
+        add(&self.counters[counter as usize], by);
     }
 
     /// Bytes exchanged with clients and other nodes since the start.
@@ -185,8 +193,7 @@ impl Stats {
     /// Adds to a counter that is kept by database: hits, misses, expired or evicted keys.
     #[inline]
     pub(crate) fn add_in(&self, db: u8, counter: Counter, by: u64) {
-        let cell = self.cell_in(db, counter);
-        cell.store(cell.load(Relaxed).wrapping_add(by), Relaxed);
+        add(self.cell_in(db, counter), by);
     }
 
     /// Counts the hits and misses of reads.
@@ -220,29 +227,47 @@ impl Stats {
     #[inline]
     pub fn ran(&self, command: usize, calls: u64, nanos: u64, failed: u64) {
         let cell = &self.commands[command];
-        cell.calls.store(cell.calls.load(Relaxed) + calls, Relaxed);
-        cell.nanos.store(cell.nanos.load(Relaxed) + nanos * calls, Relaxed);
-        if failed > 0 {
-            cell.failed.store(cell.failed.load(Relaxed) + failed, Relaxed);
-        }
-        let bucket = cell.bucket(nanos);
-        bucket.store(bucket.load(Relaxed) + calls, Relaxed);
+        add(&cell.calls, calls);
+        add(&cell.nanos, nanos * calls);
+        add(&cell.failed, failed);
+        add(cell.bucket(nanos), calls);
     }
 
-    /// Notes that a command ran for clients of another node, which counts the calls.
-    pub fn ran_for_peer(&self, command: usize, calls: u64, nanos: u64, failed: u64) {
+    /// Counts a call whose reply comes later.
+    pub(crate) fn began(&self, command: usize) {
+        add(&self.commands[command].calls, 1);
+    }
+
+    /// Records how long such a call ran on all nodes, and on this one.
+    pub(crate) fn ended(&self, command: usize, nanos: u64, local_nanos: u64) {
         let cell = &self.commands[command];
-        cell.nanos.store(cell.nanos.load(Relaxed) + nanos * calls, Relaxed);
-        cell.failed.store(cell.failed.load(Relaxed) + failed, Relaxed);
+        add(&cell.nanos, local_nanos);
+        add(cell.bucket(nanos), 1);
+    }
+
+    /// Notes that a call, which is counted apart, has answered with an error.
+    pub(crate) fn failed(&self, command: usize) {
+        add(&self.commands[command].failed, 1);
+    }
+
+    /// Notes `calls` for clients of another node, which counts them and their failures. They took `nanos` in all.
+    #[inline]
+    pub(crate) fn ran_for_peer(&self, command: usize, calls: u64, nanos: u64) {
+        let cell = &self.commands[command];
+        add(&cell.calls_for_peers, calls);
+        add(&cell.nanos, nanos);
+        self.add(Counter::Executed, calls);
     }
 
     /// Notes a command that ran outside the workers, where several threads count in one set.
-    pub fn ran_outside(&self, command: usize, nanos: u64, (db, hit): (u8, bool)) {
+    pub fn ran_outside(&self, command: usize, nanos: u64, db: u8, hit: bool) {
         let cell = &self.commands[command];
         cell.calls.fetch_add(1, Relaxed);
         cell.nanos.fetch_add(nanos, Relaxed);
         cell.bucket(nanos).fetch_add(1, Relaxed);
         self.counters[Counter::Commands as usize].fetch_add(1, Relaxed);
+        self.counters[Counter::Executed as usize].fetch_add(1, Relaxed);
+        self.latencies.count_shared(nanos);
         let lookup = if hit { Counter::Hits } else { Counter::Misses };
         self.cell_in(db, lookup).fetch_add(1, Relaxed);
     }
@@ -276,6 +301,12 @@ impl Stats {
     }
 }
 
+/// No other thread writes to a worker's set, so a plain load and store loses nothing.
+#[inline(always)]
+fn add(cell: &AtomicU64, by: u64) {
+    cell.store(cell.load(Relaxed).wrapping_add(by), Relaxed);
+}
+
 const ERROR_PREFIX_MAX: usize = 32;
 const ERROR_PREFIXES_MAX: usize = 128;
 
@@ -291,12 +322,14 @@ pub struct AllStats {
 struct Baseline {
     counters: Vec<u64>,
     commands: Vec<CommandTotals>,
+    latencies: LatencyTotals,
     errors: BTreeMap<String, u64>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct CommandTotals {
     calls: u64,
+    calls_for_peers: u64,
     nanos: u64,
     rejected: u64,
     failed: u64,
@@ -327,6 +360,7 @@ impl AllStats {
             counters: (0..COUNTERS).map(|counter| self.raw(counter)).collect(),
             commands: (0..commands::table::count()).map(|index| self.raw_command(index)).collect(),
             errors: self.raw_errors(),
+            latencies: self.latencies_since_start(),
         };
         *self.baseline.lock() = Some(baseline);
         (0..=u8::MAX).for_each(|db| self.reset_database(db));
@@ -369,7 +403,7 @@ impl AllStats {
             if let Some(base) = baseline.as_ref().and_then(|base| base.commands.get(index)) {
                 totals.subtract(base);
             }
-            (totals.calls + totals.rejected > 0).then(|| totals.describe(row.name))
+            (totals.calls + totals.calls_for_peers + totals.rejected > 0).then(|| totals.describe(row.name))
         })
         .collect()
     }
@@ -380,6 +414,19 @@ impl AllStats {
         (totals.buckets, totals.calls, totals.nanos)
     }
 
+    /// The latencies of all workers' requests, whatever has been reset.
+    pub fn latencies_since_start(&self) -> LatencyTotals {
+        LatencyTotals::of(self.sets.iter().map(|set| &set.latencies))
+    }
+
+    /// Those since the last reset.
+    pub(crate) fn latencies(&self) -> LatencyTotals {
+        match &*self.baseline.lock() {
+            Some(base) => self.latencies_since_start().since(&base.latencies),
+            None => self.latencies_since_start(),
+        }
+    }
+
     fn raw(&self, counter: usize) -> u64 {
         self.sets.iter().map(|set| set.sum(counter)).sum()
     }
@@ -388,6 +435,7 @@ impl AllStats {
         let mut totals = CommandTotals { buckets: vec![0; BUCKETS], ..CommandTotals::default() };
         for cell in self.sets.iter().map(|set| &set.commands[index]) {
             totals.calls += cell.calls.load(Relaxed);
+            totals.calls_for_peers += cell.calls_for_peers.load(Relaxed);
             totals.nanos += cell.nanos.load(Relaxed);
             totals.rejected += cell.rejected.load(Relaxed);
             totals.failed += cell.failed.load(Relaxed);
@@ -412,6 +460,7 @@ impl AllStats {
 impl CommandTotals {
     fn subtract(&mut self, base: &CommandTotals) {
         self.calls -= base.calls;
+        self.calls_for_peers -= base.calls_for_peers;
         self.nanos -= base.nanos;
         self.rejected -= base.rejected;
         self.failed -= base.failed;
@@ -434,11 +483,11 @@ impl CommandTotals {
         CommandStats {
             name,
             calls: self.calls,
+            calls_for_peers: self.calls_for_peers,
             usec: self.nanos / 1_000,
             rejected_calls: self.rejected,
             failed_calls: self.failed,
-            percentiles_us: [0.5, 0.99, 0.999]
-                .map(|share| percentile_ns(&self.buckets, share) as f64 / 1_000.0),
+            percentiles_us: percentiles_us(&self.buckets),
             histogram,
         }
     }
@@ -478,6 +527,11 @@ pub fn percentile_ns(buckets: &[u64], share: f64) -> u64 {
         }
     }
     0
+}
+
+/// The percentiles that INFO shows.
+fn percentiles_us(buckets: &[u64]) -> [f64; 3] {
+    [0.5, 0.99, 0.999].map(|share| percentile_ns(buckets, share) as f64 / 1_000.0)
 }
 
 /// The counter for an ACL denial.

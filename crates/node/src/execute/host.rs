@@ -466,7 +466,10 @@ impl Host for NodeHost<'_> {
         let mut events = self.shared.telemetry.latency_events.lock();
         let before = events.len();
         match event {
-            None => events.clear(),
+            None => {
+                events.clear();
+                self.shared.telemetry.delays.lock().clear();
+            }
             Some(name) => events.retain(|event, _| event.as_bytes() != name),
         }
         before - events.len()

@@ -10,6 +10,7 @@
 //! force (a promoted learner is required, commands for a partition being handed over are deferred), and an
 //! `Assert` is proposed to raise the epoch.
 
+use crate::base::ReleasedBy;
 use crate::partition::readers::{GRANT_LAG_MAX, HONOURED};
 use crate::shared::Shared;
 use cluster::{Applied, Assignment, ClusterMap, PartitionChange, PartitionOp, SlowReplica, planner};
@@ -354,7 +355,7 @@ impl Coordinator {
             _ => {}
         }
         drop(state);
-        self.shared.release(released);
+        self.shared.release(released, ReleasedBy::Cluster);
         self.shared.changed();
     }
 }

@@ -2,6 +2,7 @@
 
 mod wait;
 
+use crate::base::ReleasedBy;
 use crate::partition::journal::Awaiting;
 use crate::partition::{HeldAnswer, Journal, Kept};
 use crate::shared::{Mail, Shared};
@@ -53,7 +54,7 @@ impl Shared {
         for cell in awaiting.into_iter().filter_map(|partition| cells.get(partition)) {
             cell.state.lock().durable(position, &mut released);
         }
-        self.release(released);
+        self.release(released, ReleasedBy::Disk);
         let mut held = self.durability.held_answers.lock();
         let ready = held.partition_point(|held| held.position <= position);
         let ready: Vec<HeldAnswer> = held.drain(..ready).collect();

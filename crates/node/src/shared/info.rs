@@ -46,6 +46,7 @@ impl Shared {
             recoveries: self.stats.total(Counter::TransactionRecoveries),
             ..figures.transactions
         };
+        info.requests = self.requests_info();
         info.hot_keys = self.hot_keys_info();
         self.fill_hypercache(&mut info, &routing, now);
         info.replication = self.replication(&figures);

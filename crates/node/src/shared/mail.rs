@@ -48,7 +48,7 @@ pub(crate) enum Mail {
     /// A proposal to change users or libraries was answered.
     Agreed(Box<self::Answered>),
     /// Run a request for a caller outside the workers.
-    Call(crate::base::local_call::Call),
+    Call(crate::base::local_call::PostedCall),
     /// The caller of a pipe has sent, read or dropped it.
     Pipe(std::sync::Arc<crate::shared::pipe::Channel>),
     /// Send a correlation id to this primary.

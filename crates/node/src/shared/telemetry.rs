@@ -1,23 +1,25 @@
 //! The command logs, latency events, and the counters of hot and big keys.
 
-use crate::base::argv::Argv;
+use crate::base::{local_call, log_arguments};
 use crate::shared::Shared;
 use crate::shared::big_keys::BigKeys;
+use crate::shared::delays::Delays;
 use crate::shared::hot_key_tracking::Tracking;
 use crate::shared::hot_keys::HotKeys;
+use commands::Args;
 use commands::host::{CommandLog, LatencyEvent, SlowlogEntry};
-use commands::{Args, Command};
+use commands::latency::{Breakdown, Phase, RequestsInfo};
 use crossbeam_utils::CachePadded;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::atomic::AtomicU64;
-use stdx::Wall;
+use stdx::Mono;
 
-/// As in Redis's slow log: arguments beyond this are summed up in the last one.
-const LOGGED_ARGUMENTS_MAX: usize = 32;
-
-/// As in Redis's slow log: longer arguments are cut.
-const LOGGED_ARGUMENT_BYTES_MAX: usize = 128;
+/// Below these a read is in no log, so its thread need not fetch the limits. Lower thresholds close the shortcuts.
+const UNLOGGED_NANOS_MAX: u64 = 999_999;
+const UNLOGGED_BYTES_MAX: usize = 16_000;
 
 /// The entries of one [`CommandLog`].
 #[derive(Debug, Default)]
@@ -32,6 +34,7 @@ pub(crate) struct Telemetry {
     /// By [`CommandLog`].
     pub(crate) logs: [Mutex<Log>; 3],
     pub(crate) latency_events: Mutex<BTreeMap<String, LatencyEvent>>,
+    pub(crate) delays: Mutex<Delays>,
     /// By worker; the last entry is for reads outside the workers, which `reads_outside` counts.
     pub(crate) hot_keys: Vec<CachePadded<Mutex<HotKeys>>>,
     pub(super) reads_outside: CachePadded<AtomicU64>,
@@ -46,51 +49,63 @@ impl Telemetry {
             ..Telemetry::default()
         }
     }
-}
 
-/// The arguments as a log shows them: shortened, and without secrets.
-pub(crate) fn logged_arguments(command: &Command, args: Args<'_>) -> Argv {
-    let mut logged = Argv::default();
-    let kept = args.iter().take(LOGGED_ARGUMENTS_MAX).map(|arg| arg.len().min(LOGGED_ARGUMENT_BYTES_MAX));
-    logged.bytes.reserve(kept.map(|len| len + size_of::<u32>()).sum());
-    for (index, arg) in args.iter().enumerate().take(LOGGED_ARGUMENTS_MAX) {
-        if index + 1 == LOGGED_ARGUMENTS_MAX && args.len() > LOGGED_ARGUMENTS_MAX {
-            logged.push(format!("... ({} more arguments)", args.len() - index).as_bytes());
-        } else if commands::acl::is_secret(command, args, index) {
-            logged.push(b"(redacted)");
-        } else if arg.len() > LOGGED_ARGUMENT_BYTES_MAX {
-            let (kept, rest) = arg.split_at(LOGGED_ARGUMENT_BYTES_MAX);
-            logged.push(&[kept, format!("... ({} more bytes)", rest.len()).as_bytes()].concat());
-        } else {
-            logged.push(arg);
-        }
+    /// Numbers an entry, and adds it to a log of at most `len_max`.
+    pub(crate) fn log(&self, log: CommandLog, len_max: usize, entry: SlowlogEntry) {
+        let Log { next_id, entries } = &mut *self.logs[log as usize].lock();
+        entries.push_back(SlowlogEntry { id: *next_id, ..entry });
+        *next_id += 1;
+        entries.drain(..entries.len().saturating_sub(len_max));
     }
-    logged
 }
 
 impl Shared {
-    /// Adds [`logged_arguments`], with their time, amount and client, to a log of at most `len_max` entries.
-    pub(crate) fn log_command(
+    /// The latency of the requests of this node's clients.
+    pub fn requests_info(&self) -> RequestsInfo {
+        let routing = self.routing();
+        self.telemetry.delays.lock().info(&self.stats, &routing.map, self.me(), self.clock.mono())
+    }
+
+    /// Observes a GET of [`Shared::read_now`], which no worker sees.
+    pub(super) fn observe_read(
         &self,
-        (log, len_max): (CommandLog, usize),
-        logged: &Argv,
-        (at, amount): (Wall, u64),
-        (addr, name): (&str, &[u8]),
+        addr: SocketAddr,
+        db: u8,
+        key: &[u8],
+        value: Option<&[u8]>,
+        time: Range<Mono>,
     ) {
-        let arguments = logged.iter().map(<[u8]>::to_vec).collect();
-        let mut log = self.telemetry.logs[log as usize].lock();
-        let entry = SlowlogEntry {
-            id: log.next_id,
-            at,
+        let get = commands::table::lookup(b"get").expect("GET is in the table");
+        let nanos = time.end.0 - time.start.0;
+        self.stats.of(self.config.workers).ran_outside(get.index(), nanos, db, value.is_some());
+        self.sample_outside(key, time.end);
+        let len = value.map_or(0, <[u8]>::len);
+        if nanos <= UNLOGGED_NANOS_MAX && len <= UNLOGGED_BYTES_MAX {
+            return;
+        }
+        let entry = |amount, breakdown| SlowlogEntry {
+            id: 0,
+            at: self.clock.wall(),
             amount,
-            arguments,
-            addr: addr.to_owned(),
-            name: name.to_vec(),
+            arguments: log_arguments::of(get, Args::new(&[b"GET", key])),
+            addr: addr.to_string(),
+            name: local_call::NAME.to_vec(),
+            breakdown,
         };
-        log.next_id += 1;
-        log.entries.push_back(entry);
-        while log.entries.len() > len_max {
-            log.entries.pop_front();
+        let limits = self.limits();
+        if limits.is_for_slow_log(nanos) {
+            let mut breakdown =
+                Breakdown { node: self.config.name.clone(), commands: 1, ..Breakdown::default() };
+            breakdown.nanos[Phase::Execution as usize] = nanos;
+            self.telemetry.log(CommandLog::Slow, limits.slowlog_len_max, entry(nanos / 1_000, breakdown));
+        }
+        let reply_bytes = format!("${len}\r\n\r\n").len() + len;
+        if reply_bytes >= limits.large_reply_bytes {
+            self.telemetry.log(
+                CommandLog::LargeReply,
+                limits.large_replies_len_max,
+                entry(reply_bytes as u64, Breakdown::default()),
+            );
         }
     }
 }

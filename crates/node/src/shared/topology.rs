@@ -1,5 +1,6 @@
 //! What a new version of the map means for the partitions of a node.
 
+use crate::base::ReleasedBy;
 use crate::base::{Counter, Delivery, ReplyTo};
 use crate::partition::{Kept, PartitionLocks, RoleChange};
 use crate::shared::{Mail, NodeConfig, Routing, Shared};
@@ -191,7 +192,7 @@ impl Shared {
             mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Unconfirmed { wrote }));
         }
         for reply_to in change.released {
-            mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Released));
+            mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Released(ReleasedBy::Cluster)));
         }
         for (reply_to, delivery) in change.woken.into_iter().map(crate::base::wakes) {
             mail[usize::from(reply_to.worker)].push((reply_to, delivery));

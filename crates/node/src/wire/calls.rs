@@ -2,16 +2,29 @@
 //!
 //! Encoded as pairs of arguments: a command's name and `calls u64 | nanoseconds u64 | failed u64`, or an
 //! empty name and a line for MONITOR. From feature level 8 also `!` before a command's name and `refusals u64`,
-//! or `-` before an error's code and `count u64`. An empty line follows those of each script.
+//! `-` before an error's code and `count u64`, or `~` and a slow command's `nanoseconds u64 | node u64 | short
+//! form`. An empty line follows those of each script.
 
-use crate::base::{Argv, ArgvIter};
+use crate::base::{Argv, ArgvIter, Limits, log_arguments};
 use commands::server::monitor;
-use commands::{Args, Command, FindError};
-use std::collections::BTreeMap;
-use stdx::Wall;
+use commands::{Args, Command, FindError, Flags};
+use std::collections::{BTreeMap, VecDeque};
+use stdx::{NodeId, Wall};
 
 /// Most bytes of lines for MONITOR that wait for the end of a script.
 const LINE_BYTES_MAX: usize = 1 << 20;
+
+/// Of the slow commands of one request, the latest so many are logged.
+const SLOW_CALLS_MAX: usize = 1_024;
+
+/// A command for the slow log.
+pub(crate) struct SlowCall {
+    pub(crate) nanos: u64,
+    /// Where it ran, unless that is here.
+    pub(crate) node: Option<NodeId>,
+    /// See [`log_arguments::shorten`].
+    pub(crate) arguments: Vec<u8>,
+}
 
 /// The calls of one command.
 pub(crate) struct Tally {
@@ -61,6 +74,7 @@ pub(crate) struct Calls {
     pub(crate) tallies: Vec<Tally>,
     pub(crate) lines: Vec<Vec<u8>>,
     line_bytes: usize,
+    pub(crate) slow: VecDeque<SlowCall>,
     pub(crate) failures: Option<Box<Failures>>,
     /// Whether the client's node has MONITOR clients.
     pub(crate) is_monitored: bool,
@@ -75,6 +89,7 @@ impl Calls {
         self.tallies.clear();
         self.lines = Vec::new();
         self.line_bytes = 0;
+        self.slow.clear();
         self.failures = None;
     }
 
@@ -86,6 +101,27 @@ impl Calls {
                 (it.calls, it.nanos, it.failed) = (it.calls + 1, it.nanos + nanos, it.failed + failed);
             }
             None => self.tallies.push(Tally { command, calls: 1, nanos, failed }),
+        }
+    }
+
+    /// Keeps a call, which has been counted, for the slow log if it took long enough.
+    #[inline]
+    pub(crate) fn log_if_slow(&mut self, limits: &Limits, command: &Command, args: Args<'_>, nanos: u64) {
+        if limits.is_for_slow_log(nanos) && !command.flags.has(Flags::SKIP_SLOWLOG) {
+            let mut arguments = Vec::new();
+            log_arguments::shorten(command, args, &mut arguments);
+            if self.slow.len() == SLOW_CALLS_MAX {
+                self.slow.pop_front();
+            }
+            self.slow.push_back(SlowCall { nanos, node: None, arguments });
+        }
+    }
+
+    /// Counts a part of the reply of EXEC, if it is an error.
+    #[inline]
+    pub(crate) fn count_nested(&mut self, reply: &[u8]) {
+        if reply.starts_with(b"-") {
+            self.count_error(reply.trim_ascii_end());
         }
     }
 
@@ -129,7 +165,7 @@ impl Calls {
         self.line_bytes > LINE_BYTES_MAX
     }
 
-    pub(crate) fn encode(&self) -> Argv {
+    pub(crate) fn encode(&self, me: NodeId) -> Argv {
         let mut argv = Argv::default();
         for Tally { command, calls, nanos, failed } in &self.tallies {
             argv.push(command.name.as_bytes());
@@ -138,6 +174,10 @@ impl Calls {
         for line in &self.lines {
             argv.push(b"");
             argv.push(line);
+        }
+        for SlowCall { nanos, node, arguments } in &self.slow {
+            argv.push(b"~");
+            argv.push(&[&nanos.to_le_bytes()[..], &node.unwrap_or(me).0.to_le_bytes(), arguments].concat());
         }
         if let Some(Failures { refusals, errors }) = self.failures.as_deref() {
             let name_of = |index: usize| commands::table::all()[index].name.as_bytes();
@@ -157,6 +197,16 @@ impl Calls {
         while let (Some(name), Some(value)) = (arguments.next(), arguments.next()) {
             if name.is_empty() {
                 self.lines.push(value.to_vec());
+            } else if name == b"~"
+                && let Some((nanos, rest)) = value.split_first_chunk()
+                && let Some((node, arguments)) = rest.split_first_chunk()
+            {
+                let node = Some(NodeId(u64::from_le_bytes(*node)));
+                self.slow.push_back(SlowCall {
+                    nanos: u64::from_le_bytes(*nanos),
+                    node,
+                    arguments: arguments.to_vec(),
+                });
             } else if let Ok(count) = value.try_into().map(u64::from_le_bytes) {
                 let failures = self.failures.get_or_insert_default();
                 if let Some(code) = name.strip_prefix(b"-") {

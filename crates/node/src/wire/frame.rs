@@ -26,6 +26,7 @@ pub(crate) use self::decode::{decode, decode_single_key};
 use crate::base::ArgvIter;
 pub(crate) use crate::base::argv::Argv;
 use crate::wire::message::code::KEYS;
+use crate::wire::timing;
 use crate::wire::{Received, Request, RequestRef, Scope, changes, memory_budget, replica_reads};
 use protocol::Version;
 use smallvec::SmallVec;
@@ -190,6 +191,8 @@ pub(crate) enum Frame<'a> {
     MemoryBudget(memory_budget::Message),
     /// About reads at replicas.
     ReplicaReads(replica_reads::Message<'a>),
+    /// About latency.
+    Timing(timing::Message),
 }
 
 /// The bytes are not a frame of this version: the link is closed.

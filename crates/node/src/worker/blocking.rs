@@ -26,6 +26,7 @@ use crate::shared::Destination;
 use crate::transaction::plan::parts_by_primary;
 use crate::wire::frame::Argv;
 use crate::wire::{Message, Request, Scope};
+use crate::worker::observe::Note;
 use crate::worker::{Clients, Env, Invocation, Meta, Outcome, Queues, Routes, Worker, meta_of};
 use commands::table::{Blocking, Wait};
 use commands::{Args, Command};
@@ -53,8 +54,7 @@ pub(super) struct Blocked {
     until: Option<Mono>,
     /// When it blocked, which is its position in every wait queue.
     since: u64,
-    /// When this round began; earlier time spent blocked does not count as execution time.
-    began: Mono,
+
     /// Number of the current or last attempt; deliveries for any other are stale.
     round: u64,
     /// The command split by primary, in key order: these parts are awaited.
@@ -163,7 +163,7 @@ impl Worker {
             reply_to,
             until,
             since: self.env.shared.wall_origin.wrapping_add(self.env.shared.clock.mono().0),
-            began: self.env.now,
+
             round: 0,
             parts: Vec::new(),
             awaits: Vec::new(),
@@ -188,7 +188,10 @@ impl Worker {
     /// Routes the keys again and makes an attempt.
     fn begin_round(&mut self, key: SlabId) {
         let Some(blocked) = self.blocking.blocked.get_mut(key) else { return };
-        (blocked.round, blocked.began) = (blocked.round + 1, self.env.now);
+        if matches!(blocked.state, State::Awaiting) {
+            self.queues.observer.note(blocked.reply_to, Note::BlockedUntil(self.env.now));
+        }
+        blocked.round += 1;
         blocked.parts.clear();
         let (command, blocking, blocked_for) = (blocked.command, blocked.blocking, blocked.reply_to);
         let request = blocked.request.clone();
@@ -295,7 +298,7 @@ impl Worker {
             (State::Attempting, Delivery::Bytes(reply)) => self.answer_blocked(key, reply),
             (State::LookingUp, Delivery::Bytes(reply)) => self.looked_up(key, reply),
             (State::Awaiting, Delivery::Bytes(_)) => self.begin_round(key),
-            (State::Gated { reply, gates, by }, Delivery::Released) => {
+            (State::Gated { reply, gates, by }, Delivery::Released(_)) => {
                 *gates = gates.saturating_sub(1);
                 if *gates > 0 {
                     return;
@@ -314,7 +317,7 @@ impl Worker {
                 self.answer_blocked(key, unconfirmed(wrote).to_vec());
             }
             // Left over from an attempt that found nothing.
-            (_, Delivery::Bytes(_) | Delivery::Released | Delivery::Unconfirmed { .. }) => {}
+            (_, Delivery::Bytes(_) | Delivery::Released(_) | Delivery::Unconfirmed { .. }) => {}
         }
     }
 

@@ -12,10 +12,12 @@ pub(crate) mod wait;
 
 use self::connection::Connection;
 use self::wait::Wait;
-use crate::base::local_call::Call;
+use crate::base::Owner;
+use crate::base::local_call::PostedCall;
 use crate::base::{Slab, SlabId};
 use crate::transaction::Watched;
 use crate::worker::Caller;
+use crate::worker::observe;
 use std::collections::VecDeque;
 use stdx::Mono;
 
@@ -33,7 +35,7 @@ pub(crate) struct Clients {
     pipes: usize,
     callers: Slab<Caller>,
     /// In-process calls suspended by CLIENT PAUSE.
-    paused_calls: Vec<Call>,
+    paused_calls: Vec<PostedCall>,
     waits: Vec<Wait>,
     /// Generation of the ACL users when connections were last checked against them.
     users_seen: u64,
@@ -49,6 +51,15 @@ impl Clients {
     #[inline]
     pub(super) fn get_mut(&mut self, conn_id: SlabId) -> Option<&mut Connection> {
         self.connections.get_mut(conn_id)?.as_deref_mut()
+    }
+
+    /// The connection or caller that gets a reply, for the observation of its requests.
+    pub(super) fn observed(&mut self, owner: Owner) -> Option<observe::Client<'_>> {
+        match owner {
+            Owner::Connection(conn_id) => self.get_mut(conn_id).map(Connection::observed),
+            Owner::Call(key) => self.callers.get_mut(key).map(|caller| caller.observed(false)),
+            _ => None,
+        }
     }
 
     /// Whether a connection is open, even if it is being processed.

@@ -9,7 +9,6 @@ mod replica_reads;
 
 use self::batch::Replies;
 use self::parsed_batch::ParsedBatch;
-use crate::worker::stats::hot_key_sampling::Sampler;
 use crate::worker::{Cron, Env, PeerLinks, Queues};
 
 /// Buffers that every batch reuses.
@@ -40,5 +39,4 @@ pub(crate) struct FastPath<'w> {
     pub(super) queues: &'w mut Queues,
     pub(super) peers: &'w mut PeerLinks,
     pub(super) cron: &'w mut Cron,
-    pub(super) sampler: &'w mut Sampler,
 }

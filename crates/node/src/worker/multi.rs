@@ -15,7 +15,7 @@ pub(crate) use self::plan::{Entry, ExecPlan};
 use self::plan::{Keyed, entries_of};
 use super::client::connection::{Connection, Fetch};
 use super::client::order::Path;
-use super::notify::monitor_lines::Shown;
+use super::observe::Shown;
 use crate::base::{Delivery, Owner, SlabId};
 use crate::transaction::Watched;
 use crate::wire::frame::Argv;
@@ -140,7 +140,13 @@ impl Worker {
         for Queued { command, db, argv } in queue {
             let list: SmallVec<[&[u8]; 16]> = argv.iter().collect();
             let shown = Shown { time: self.env.wall, db: *db, command, args: Args::new(&list) };
-            self.queues.monitor_lines.add(&self.env.shared, conn_id, connection, shown);
+            self.queues.observer.monitor.add(
+                &self.env.shared,
+                conn_id,
+                &connection.session.addr,
+                connection.next_slot(),
+                shown,
+            );
         }
     }
 
@@ -218,7 +224,7 @@ impl Worker {
         let version = connection.session.version;
         let plan = ExecPlan::new(key, &connection.session, entries);
         let op = self.fan_outs.begin(reply_to, version, Then::Exec(plan), 1);
-        self.queues.monitor_lines.note_operation(op, reply_to);
+        self.queues.observer.monitor.note_operation(op, reply_to);
         if partitions.is_empty() {
             let part = self.env.reply_to(Owner::FanOut(op), 0);
             self.queues.deliveries.push_back((part, Delivery::Bytes(b"*0\r\n".to_vec())));

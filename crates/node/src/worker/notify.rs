@@ -4,7 +4,7 @@ mod invalidation;
 mod keyspace;
 mod messages;
 mod monitor;
-pub(crate) mod monitor_lines;
+
 mod renames;
 pub(crate) mod tracking;
 mod tracking_table;

@@ -18,6 +18,7 @@ mod record_sender;
 pub(crate) mod relay;
 pub(crate) mod requests;
 mod subscriptions;
+pub(crate) mod timing;
 mod unconfirmed;
 mod waiting_clients;
 
@@ -41,6 +42,7 @@ pub(crate) struct PeerLinks {
     hop_changes: u64,
     forwards: Slab<Forward>,
     batching: Batching,
+    probes: timing::Probes,
     /// Per connection, the number of in-flight parts of split commands.
     parts_sent: HashMap<SlabId, u32>,
     /// Channels whose messages may not have reached other nodes.

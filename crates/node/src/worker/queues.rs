@@ -6,7 +6,7 @@ use crate::shared::Mail;
 use crate::wire::calls::Calls;
 use crate::wire::query::SubscriptionChange;
 use crate::worker::fan_out::FanOut;
-use crate::worker::notify::monitor_lines::MonitorLines;
+use crate::worker::observe::Observer;
 use crate::worker::peer::read_leases::ForPrimaries;
 use crate::worker::{Env, Flush};
 use commands::acl::Refused;
@@ -42,7 +42,7 @@ pub(crate) struct Queues {
     pub(super) denials: Vec<(SlabId, Refused)>,
     /// The commands that the running script or MULTI has called.
     pub(super) calls: Calls,
-    pub(super) monitor_lines: MonitorLines,
+    pub(super) observer: Observer,
     /// Requests for read leases, and reads that replicas have answered.
     pub(super) for_primaries: ForPrimaries,
     /// Requests to many nodes that are to be started.

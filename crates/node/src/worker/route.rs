@@ -3,6 +3,7 @@
 mod deferred;
 mod deliver;
 pub(crate) mod dispatch;
+mod notes;
 pub(crate) mod replica_reads;
 pub(crate) mod scripts;
 pub(crate) mod stale_reads;

@@ -145,7 +145,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
             self.ran.is_given_up = true;
             return Err(GIVEN_UP.to_owned());
         }
-        self.executor.count(command, started, &reply.buffer()[before..]);
+        self.executor.count(command, args, started, &reply.buffer()[before..]);
         self.executor.calls.show(self.executor.wall, self.executor.db, command, args);
         Ok(())
     }

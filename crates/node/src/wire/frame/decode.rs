@@ -2,6 +2,7 @@
 
 use super::{KEYS, PIECE, REPLICATION, REQUEST, RESPONSE, SINGLE_KEY_HEADER_BYTES};
 use crate::base::ArgvIter;
+use crate::wire::timing;
 use crate::wire::{
     FRAME_BYTES_MAX, Frame, Malformed, RequestRef, Route, Scope, SingleKeyRequest, Status, changes,
     memory_budget, message, replica_reads,
@@ -81,6 +82,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, Malform
         kind @ replica_reads::SETTINGS..=replica_reads::READS => {
             Frame::ReplicaReads(replica_reads::Message::decode(kind, reader.bytes)?)
         }
+        kind @ timing::PING..=timing::SPENT => Frame::Timing(timing::Message::decode(kind, reader.bytes)?),
         kind => Frame::Changes(changes::message(kind, reader.bytes)?),
     };
     Ok(Some((frame, len + 4)))

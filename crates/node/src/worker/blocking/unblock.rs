@@ -4,7 +4,8 @@ use super::{Await, Blocked, By, End, State, UNBLOCKED};
 use crate::base::{Delivery, Owner, ReplyTo, SlabId, wakes};
 use crate::partition::Refusal;
 use crate::wire::{Message, Scope};
-use crate::worker::{BlockedCommands, Clients, Env, Forward, Queues, Routes, Sender, Worker};
+use crate::worker::observe::Note;
+use crate::worker::{BlockedCommands, Env, Forward, Queues, Routes, Sender, Worker};
 use commands::host::Unblock;
 use protocol::Reply;
 use std::cmp::Reverse;
@@ -124,7 +125,9 @@ impl Worker {
         let Some(blocked) = self.blocking.blocked.remove(key) else { return };
         if let Owner::Connection(connection) = blocked.reply_to.owner {
             self.blocking.by_connection.remove(&connection);
-            self.clients.account_blocked(&self.env, &blocked, connection, &reply);
+        }
+        if matches!(blocked.state, State::Awaiting) {
+            self.queues.observer.note(blocked.reply_to, Note::BlockedUntil(self.env.now));
         }
         self.clients.note_blocked(&self.env, blocked.reply_to, false);
         self.queues.deliveries.push_back((blocked.reply_to, Delivery::Bytes(reply)));
@@ -158,17 +161,6 @@ impl Sender<'_> {
             _ => self.env.discarded_reply(),
         };
         self.forward(link, routes, cancel, discarded_reply, self.env.deadline());
-    }
-}
-
-impl Clients {
-    /// Updates statistics and the slow log when a blocking command is answered.
-    fn account_blocked(&self, env: &Env, blocked: &Blocked, connection: SlabId, reply: &[u8]) {
-        let nanos = match blocked.state {
-            State::Awaiting => 0,
-            _ => env.shared.clock.mono().0 - blocked.began.0,
-        };
-        self.account_late(env, connection, (blocked.command, &blocked.request.argv), nanos, reply);
     }
 }
 

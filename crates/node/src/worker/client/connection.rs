@@ -10,8 +10,8 @@ pub(crate) use self::flow::{CHOKE_BYTES, Flow, PRESSED_BYTES, transit_bytes};
 use crate::base::Invalidation;
 use crate::base::Queued;
 use crate::transaction::Watched;
-use crate::wire::frame::Argv;
 use crate::worker::Pending;
+use crate::worker::observe::{self, Progress, Timeline};
 use commands::session::{ReplyMode, Session};
 use protocol::{Args as ParsedArgs, Parser};
 use smallvec::SmallVec;
@@ -119,8 +119,7 @@ pub(crate) struct Connection {
     pub(crate) parsed: ParsedArgs,
     slots: VecDeque<Slot>,
     first_slot: u64,
-    /// The logged arguments of commands in slots, by slot, for the log of large replies.
-    pub(crate) unanswered: VecDeque<(u64, Argv)>,
+    pub(crate) timeline: Timeline,
     /// Size of the replies in the slots.
     slot_bytes: usize,
     /// Size of the requests accepted since the slots were last empty.
@@ -183,7 +182,7 @@ impl Connection {
             parsed: ParsedArgs::new(),
             slots: VecDeque::new(),
             first_slot: 0,
-            unanswered: VecDeque::new(),
+            timeline: Timeline::default(),
             slot_bytes: 0,
             request_bytes: 0,
             reply_bytes: FIRST_REPLY_BYTES,
@@ -226,7 +225,6 @@ impl Connection {
         }
         if self.slots.is_empty() {
             self.slots.shrink_to(QUEUE_KEPT_MAX);
-            self.unanswered.shrink_to(QUEUE_KEPT_MAX / 4);
         }
     }
 
@@ -245,6 +243,28 @@ impl Connection {
         let index = number.checked_sub(self.first_slot).and_then(|index| usize::try_from(index).ok());
         let slot = index.and_then(|index| self.slots.get(index));
         matches!(slot, Some(Slot::Waiting | Slot::Deferred | Slot::Discarded { .. }))
+    }
+
+    /// What the observation of its requests needs.
+    #[inline(always)]
+    pub(crate) fn observed(&mut self) -> observe::Client<'_> {
+        let slots = self.first_slot..self.next_slot();
+        observe::Client {
+            addr: &self.session.addr,
+            name: &self.session.name,
+            slots,
+            timeline: &mut self.timeline,
+        }
+    }
+
+    /// How far the reply is of the command that has just run, before which `slot` was the next.
+    #[inline]
+    pub(crate) fn progress_of(&self, slot: u64) -> Progress {
+        match self.slots.back().filter(|_| self.next_slot() > slot) {
+            None | Some(Slot::Ready(_)) => Progress::Ready,
+            Some(Slot::Gated { .. }) => Progress::Gated,
+            Some(Slot::Waiting | Slot::Deferred | Slot::Discarded { .. }) => Progress::Unknown,
+        }
     }
 
     pub(crate) fn open_replies(&self) -> usize {
@@ -479,7 +499,7 @@ impl Connection {
             self.slots.pop_front();
             self.first_slot += 1;
         }
-        while self.unanswered.pop_front_if(|(slot, _)| *slot < self.first_slot).is_some() {}
+
         if self.slots.is_empty() {
             debug_assert_eq!(self.slot_bytes, 0);
             self.request_bytes = 0;

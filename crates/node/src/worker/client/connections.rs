@@ -8,7 +8,8 @@ use super::connection::Connection;
 use crate::base::{Counter, Delivery, Outgoing, SlabId, Subscriber, unconfirmed};
 use crate::shared::ClientRecord;
 use crate::wire::query::SubscriptionChange;
-use crate::worker::{Clients, Env, Flush, Forward, Outcome, PendingReply, Queues, Worker};
+use crate::worker::observe;
+use crate::worker::{Clients, Env, Flush, Outcome, PendingReply, Queues, Worker};
 use commands::events::database_of_channel;
 use commands::pubsub;
 use commands::session::{Buffers, ChannelKind, ReplyMode, Session};
@@ -17,6 +18,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::NodeId;
 
 /// The error sent to a client over `maxclients` before it is closed.
 pub const MAX_CLIENTS_REACHED: &[u8] = b"-ERR max number of clients reached\r\n";
@@ -196,10 +198,7 @@ impl Worker {
     ) -> bool {
         let discard = connection.discards(mode);
         let is_known = matches!(outcome, Outcome::Ready | Outcome::Gated(_));
-        let failed = is_known && out.get(mark) == Some(&b'-');
-        if failed {
-            self.env.shared.stats.of(self.env.index).error(&out[mark + 1..]);
-        }
+        let failed = is_known && observe::error(&self.env, &out[mark..]);
         match outcome {
             Outcome::Ready => {
                 if discard {
@@ -249,13 +248,6 @@ impl Worker {
 }
 
 impl Env {
-    /// Counts a reply that has come after its command was accounted for, if it is an error.
-    pub(crate) fn note_late_error(&self, reply: &[u8]) {
-        if let [b'-', text @ ..] = reply {
-            self.shared.stats.of(self.index).error(text);
-        }
-    }
-
     /// Updates one CLIENT LIST record now: the client is about to read the list, or has changed its entry.
     pub(crate) fn refresh_record(&self, connection: &mut Connection) {
         connection.session.buffers = buffers_of(connection);
@@ -386,16 +378,11 @@ impl Clients {
         slot: u64,
         delivery: Delivery,
     ) {
-        if let Delivery::Bytes(bytes) = &delivery {
-            env.note_late_error(bytes);
-        }
         let Some(connection) = self.get_mut(conn_id) else { return };
+        queues.observer.delivered(env, connection.observed(), slot, &delivery);
         match delivery {
-            Delivery::Bytes(bytes) => {
-                env.note_late_reply(connection, slot, bytes.len(), None);
-                connection.fill(slot, PendingReply::from_vec(bytes), 0);
-            }
-            Delivery::Released => connection.release(slot),
+            Delivery::Bytes(bytes) => connection.fill(slot, PendingReply::from_vec(bytes), 0),
+            Delivery::Released(_) => connection.release(slot),
             Delivery::Unconfirmed { wrote } => connection.fail(slot, unconfirmed(wrote)),
         }
         self.after_late_reply(env, queues, conn_id);
@@ -407,13 +394,14 @@ impl Clients {
         env: &Env,
         queues: &mut Queues,
         conn_id: SlabId,
-        forward: &Forward,
+        slot: u64,
+        from: NodeId,
         reply: &[u8],
     ) {
-        env.note_late_error(reply);
         let Some(connection) = self.get_mut(conn_id) else { return };
-        env.note_late_reply(connection, forward.reply_to.slot, reply.len(), Some(forward));
-        connection.fill_from(forward.reply_to.slot, reply);
+        queues.observer.answered_by(&mut connection.timeline, slot, from, env.now);
+        observe::late::reply(env, connection.observed(), slot, reply);
+        connection.fill_from(slot, reply);
         self.after_late_reply(env, queues, conn_id);
     }
 
@@ -421,6 +409,7 @@ impl Clients {
     #[inline]
     fn after_late_reply(&mut self, env: &Env, queues: &mut Queues, conn_id: SlabId) {
         let Some(connection) = self.get_mut(conn_id) else { return };
+        queues.observer.finish(env, &mut connection.observed());
         limit_output(connection, &env.limits, env.shared.stats.of(env.index));
         let goes_on = connection.stalled;
         connection.spend_room();

@@ -6,13 +6,14 @@ mod calls;
 use super::connection::Connection;
 use super::connections::limit_output;
 use crate::admit::NotAdmitted;
-use crate::base::{Argv, Counter, KeyLocation, Owner, SlabId};
+use crate::base::{Argv, KeyLocation, Owner, SlabId};
 use crate::shared::LARGE_BYTES;
 use crate::wire::Scope;
 use crate::worker::admit::{admit_command, find_command, source_of};
 use crate::worker::fan_out::{AfterQuery, FanOut};
 use crate::worker::fast_path::parsed_batch::{self, Tail};
-use crate::worker::notify::monitor_lines::Shown;
+use crate::worker::observe::Shown;
+use crate::worker::observe::{self, Ran};
 use crate::worker::{
     Env, Invocation, Meta, Outcome, ParsedBatch, PeerLinks, Queues, Transactions, Worker, multi,
 };
@@ -118,6 +119,7 @@ impl Worker {
         }
         self.buffers.put_back(batch);
         input.drain(..at);
+        connection.timeline.consume(at, input.len(), self.env.turn_began);
         connection.input = input;
         self.settle_input(conn_id, &mut connection, at, missing);
         limit_output(&mut connection, &self.env.limits, self.env.shared.stats.of(self.env.index));
@@ -143,6 +145,7 @@ impl Worker {
                 connection.stalled = true;
                 return false;
             }
+            connection.timeline.begin(step.span.end, self.env.turn_began);
             let ran = self.fast_path().run_fast_path(conn_id, connection, batch, input, next..steps.end);
             if ran > 0 {
                 next += ran;
@@ -174,13 +177,16 @@ impl Worker {
                 return false;
             }
             if let Some(command) = command {
-                self.env.note_request(connection, command, args, step.span.len());
-                if connection.in_flight + connection.deferred > awaited {
-                    self.env.expect_reply(connection, command, args);
-                } else {
-                    let bytes = connection.unsent_bytes().saturating_sub(unsent);
-                    self.env.note_reply(connection, command, args, bytes);
-                }
+                let is_known = connection.in_flight + connection.deferred <= awaited;
+                let reply_bytes = is_known.then(|| connection.unsent_bytes().saturating_sub(unsent));
+                observe::sizes(
+                    &self.env,
+                    &connection.observed(),
+                    command,
+                    args,
+                    step.span.len(),
+                    reply_bytes,
+                );
             }
             (*at, next) = (step.span.end, next + 1);
             connection.session.traffic.commands += 1;
@@ -239,6 +245,7 @@ impl Worker {
         let reduced = without_token(&connection.session.user, connection.next_db(), command, args);
         let args = reduced.as_deref().map_or(args, Args::new);
         if connection.transaction.is_some() && !command.has(Properties::NOT_QUEUED) {
+            self.queues.observer.sample(&mut self.env, command, args);
             return self.env.queue(connection, command, args, mode);
         }
         let is_script = matches!(command.run, Run::Script(_));
@@ -247,21 +254,25 @@ impl Worker {
         }
         let (started, reads) =
             (self.env.now, self.notifier().remember_reads(conn_id, connection, command, args));
+        let slot = connection.next_slot();
         let ran = match command.run {
             Run::Session(run) => Some(self.run_session(conn_id, connection, command, run, args, mode)),
             Run::Connection(op) => self.run_connection(conn_id, connection, op, args, mode),
             _ => self.run_routed(conn_id, connection, command, (args, locations), mode, is_last),
         };
-        if !self.queues.monitor_lines.is_empty() {
-            self.queues.monitor_lines.end_request(&self.env.shared, conn_id, connection);
+        if !self.queues.observer.monitor.is_empty() {
+            self.queues
+                .observer
+                .monitor
+                .end_request(&self.env.shared, conn_id, |slot| connection.awaits(slot));
         }
-        let Some(failed) = ran else { return Next::Wait };
+        let Some(has_failed) = ran else { return Next::Wait };
         self.blocking.await_reads(conn_id, connection, (command, args), reads);
         if !is_script {
             self.show_to_monitors(conn_id, connection, command, args);
         }
-        self.env.stat(Counter::Commands, 1);
-        self.account(connection, command, args, started, failed);
+        let progress = connection.progress_of(slot);
+        self.end_command(conn_id, connection, slot, Ran { command, args, started, progress, has_failed });
         Next::Continue
     }
 
@@ -275,7 +286,13 @@ impl Worker {
     ) {
         if self.env.shared.is_monitored() {
             let shown = Shown { time: self.env.wall, db: connection.session.db, command, args };
-            self.queues.monitor_lines.add(&self.env.shared, conn_id, connection, shown);
+            self.queues.observer.monitor.add(
+                &self.env.shared,
+                conn_id,
+                &connection.session.addr,
+                connection.next_slot(),
+                shown,
+            );
         }
     }
 
@@ -313,10 +330,7 @@ impl Worker {
             self.peers.tell_settings(&self.env, &mut self.queues);
             self.cron.make_room(&self.env, &mut self.queues, Duration::ZERO);
         }
-        let failed = bytes.first() == Some(&b'-');
-        if failed {
-            self.env.shared.stats.of(self.env.index).error(&bytes[1..]);
-        }
+        let failed = observe::error(&self.env, &bytes);
         // Confirmations of subscriptions are messages, not replies.
         let is_message = command.has(Properties::CONFIRMS_SUBSCRIPTION);
         let discard = connection.discards(mode) && !is_message;
@@ -395,40 +409,16 @@ impl Worker {
         Some(self.take_outcome(conn_id, connection, outcome, (out, mark, direct), mode))
     }
 
-    /// Statistics and slow log of a command that has just run.
-    fn account(
-        &mut self,
-        connection: &mut Connection,
-        command: &'static Command,
-        args: Args<'_>,
-        started: stdx::Mono,
-        failed: bool,
-    ) {
-        // Running a command on partitions has read the clock at its end, for the lease.
-        if self.env.now == started {
-            self.env.now = self.env.shared.clock.mono();
-        }
-        let ended = self.env.now;
-        let nanos = ended.0 - started.0;
-        // A blocked command, or a script that became a transaction, has not run yet; see `account_late`.
-        let waits = match command.run {
-            Run::Blocking(_) => connection.session.blocked,
-            Run::Script(_) => connection.deferred > 0 && self.transactions.is_busy(),
-            _ => false,
-        };
-        if !waits {
-            self.env.shared.stats.of(self.env.index).ran(command.index(), 1, nanos, u64::from(failed));
-        }
-        connection.session.last_command = command.name;
-        connection.session.last_interaction = ended;
-        if !command.has(Properties::SETS_ASKING) {
+    /// Observes a command that has just run, before which `slot` was the next, and updates its session.
+    fn end_command(&mut self, conn_id: SlabId, connection: &mut Connection, slot: u64, ran: Ran<'_>) {
+        let request = self.env.reply_to(Owner::Connection(conn_id), slot);
+        self.queues.observer.ran(&mut self.env, connection.observed(), request, ran);
+        connection.session.last_command = ran.command.name;
+        connection.session.last_interaction = self.env.now;
+        if !ran.command.has(Properties::SETS_ASKING) {
             connection.session.asking = false;
         }
-        if self.env.is_slow(nanos) && !waits {
-            self.env.log_if_slow(connection, command, args, nanos);
-        }
-        self.sampler.sample_command(&mut self.env, command, args);
-        if command.has(Properties::CHANGES_CLIENT_INFO) {
+        if ran.command.has(Properties::CHANGES_CLIENT_INFO) {
             self.env.refresh_record(connection);
         }
     }

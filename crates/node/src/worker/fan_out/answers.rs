@@ -2,12 +2,12 @@
 
 use super::AfterQuery;
 use super::operations::Target;
-use crate::base::{Delivery, Owner, ReplyTo};
+use crate::base::Cause;
+use crate::base::{Delivery, ReplyTo};
 use crate::wire::Request;
 use crate::wire::query::Query;
 use crate::worker::client::connection::Fetch;
 use crate::worker::{Deferred, Env, Worker};
-use commands::Command;
 use commands::other_nodes::Answers;
 use protocol::{Reply, Value};
 use stdx::Mono;
@@ -36,7 +36,7 @@ impl Worker {
         match after {
             AfterQuery::Rerun { conn_id, command, argv, reply_to } => {
                 let (reply, _) = self.run_late(conn_id, command, &argv, Some(answers));
-                self.reply_after_query(command, reply_to, reply);
+                self.reply_after_query(reply_to, reply);
             }
             AfterQuery::Script { request, reply_to, deadline } => {
                 self.retry_script(request, reply_to, deadline)
@@ -84,20 +84,14 @@ impl Worker {
             self.queues.should_retry = true;
             return;
         }
-        let command = commands::table::lookup(argv[0]).expect("it has been found before");
+
         let mut reply = Vec::new();
         Reply::new(&mut reply, request.version).error(scripting::Refusal::NoScript.text());
-        self.reply_after_query(command, reply_to, reply);
+        self.reply_after_query(reply_to, reply);
     }
 
-    /// Replies to a command whose call has been counted already.
-    fn reply_after_query(&mut self, command: &Command, reply_to: ReplyTo, reply: Vec<u8>) {
-        let failed = u64::from(reply.starts_with(b"-"));
-        self.env.shared.stats.of(self.env.index).ran(command.index(), 0, 0, failed);
-        if matches!(reply_to.owner, Owner::FanOut(_)) {
-            // An error nested in the EXEC reply would not be counted otherwise.
-            self.env.note_late_error(&reply);
-        }
+    fn reply_after_query(&mut self, reply_to: ReplyTo, reply: Vec<u8>) {
+        self.charge(reply_to, Cause::CLUSTER);
         self.queues.deliveries.push_back((reply_to, Delivery::Bytes(reply)));
     }
 }

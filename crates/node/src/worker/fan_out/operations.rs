@@ -103,14 +103,14 @@ impl<T: Continuation> Operations<T> {
         let Some(operation) = self.running.get_mut(key) else { return false };
         let place = &mut operation.parts[part];
         let reply = match (delivery, &mut *place) {
-            (Delivery::Released, Part::Gated { reply, gates }) => {
+            (Delivery::Released(_), Part::Gated { reply, gates }) => {
                 *gates -= 1;
                 if *gates > 0 {
                     return false;
                 }
                 std::mem::take(reply)
             }
-            (_, Part::Done(_)) | (Delivery::Released, Part::Waiting) => return false,
+            (_, Part::Done(_)) | (Delivery::Released(_), Part::Waiting) => return false,
             (Delivery::Bytes(bytes), _) => bytes,
             (Delivery::Unconfirmed { wrote }, _) => unconfirmed(wrote).to_vec(),
         };

@@ -1,6 +1,7 @@
 //! The queries that go to several nodes: whom each asks, and for how long.
 
 use super::{AfterQuery, FanOut, Parts, Then};
+use crate::base::ReleasedBy;
 use crate::base::{Delivery, Invalidation, ReplyTo, SlabId};
 use crate::wire::Message;
 use crate::wire::query::{CommandQuery, Query};
@@ -37,7 +38,11 @@ impl FanOut {
 
     /// Waits until these nodes have the changes of subscriptions sent so far.
     pub(crate) fn of_confirmation(env: &Env, nodes: Vec<NodeId>, reply_to: ReplyTo) -> FanOut {
-        FanOut::of_receipt(env, nodes, AfterQuery::Deliver(vec![(reply_to, Delivery::Released)]))
+        FanOut::of_receipt(
+            env,
+            nodes,
+            AfterQuery::Deliver(vec![(reply_to, Delivery::Released(ReleasedBy::Cluster))]),
+        )
     }
 
     /// Waits until these nodes have what this worker has sent them: an empty change of subscriptions follows.

@@ -11,15 +11,17 @@
 //! transaction, a paused or subscribed client) ends the batch, and the command takes the general path.
 
 mod admission;
+mod observation;
 mod replies;
-mod tally;
 
+use self::observation::Ended;
 pub(crate) use self::replies::Replies;
 use self::replies::publish;
-pub(crate) use self::tally::Tally;
-use super::parsed_batch::{Argv, FEW_ARGS, Step};
+use crate::worker::observe::Tally;
+
+use super::parsed_batch::{FEW_ARGS, Step};
 use super::reads::is_due;
-use crate::base::{Counter, KeyLocation, Owner, ReplyTo, SlabId, Stats, Wake, wakes};
+use crate::base::{Counter, KeyLocation, Owner, ReplyTo, SlabId, Wake, wakes};
 use crate::execute::access;
 use crate::partition::{CachedGuard, PartitionLocks, State};
 use crate::shared::shortcuts::BATCHED_BYTES_MAX;
@@ -93,7 +95,7 @@ impl FastPath<'_> {
         match batch.several(steps.clone()).first() {
             None => return 0,
             Some(step) if step.shortcut == Shortcut::Ping => {
-                return self.env.run_pings(connection, batch, input, steps);
+                return self.run_pings(connection, batch, input, steps);
             }
             Some(_) => {}
         }
@@ -111,14 +113,47 @@ impl FastPath<'_> {
             self.withhold(conn_id, to_come, base, &mut out, &mut replies);
         }
         if std::mem::take(&mut replies.ends_large) {
-            self.env.note_large_step(connection, (batch, input), steps.start + ran - 1, &out[base..]);
+            observation::large_step(self.env, connection, batch, input, steps.start + ran - 1, &out[base..]);
         }
         publish(connection, direct, out, &replies, self.peers.hop_version(self.env));
+        let waiting = replies.waiting();
         self.buffers.replies = replies;
         if ran > 0 {
-            self.env.account_run(connection, batch, input, steps.start + ran - 1, started);
-            self.sampler.sample_run(self.env, batch, input, steps.start, ran);
+            let ended = Ended {
+                steps: steps.start..steps.start + ran,
+                waiting,
+                first_slot: to_come.gated(),
+                started,
+            };
+            self.end_batch(connection, batch, input, ended);
         }
+        ran
+    }
+
+    /// Answers the leading PINGs of `steps`; returns how many.
+    fn run_pings(
+        &mut self,
+        connection: &mut Connection,
+        batch: &ParsedBatch,
+        input: &[u8],
+        steps: Range<usize>,
+    ) -> usize {
+        let first_slot = connection.next_slot();
+        let mut tally = Tally::default();
+        let mut ran = 0;
+        for step in batch.several(steps.clone()).iter().take_while(|step| step.shortcut == Shortcut::Ping) {
+            connection.reply(protocol::reply::PONG);
+            tally.add(step.command, false);
+            ran += 1;
+        }
+        let started = std::mem::replace(&mut self.env.now, self.env.shared.clock.mono());
+        tally.record(self.env.shared.stats.of(self.env.index), (self.env.now.0 - started.0) / ran as u64);
+        self.end_batch(
+            connection,
+            batch,
+            input,
+            Ended { steps: steps.start..steps.start + ran, waiting: 0, first_slot, started },
+        );
         ran
     }
 
@@ -133,7 +168,7 @@ impl FastPath<'_> {
         (out, replies): (&mut Vec<u8>, &mut Replies),
     ) -> Pending {
         let stats = self.env.shared.stats.of(self.env.index);
-        let mut tally = Tally::new(stats);
+        let mut tally = Tally::default();
         let reply_to = self.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
         let knows_cluster = self.env.knows_cluster(conn_id, connection);
         let (mut pending, is_strict) = (connection.pending(), self.env.limits.has_strict_pipelines);
@@ -221,77 +256,10 @@ impl FastPath<'_> {
         }
         if replies.len > 0 {
             let started = std::mem::replace(&mut self.env.now, self.env.shared.clock.mono());
-            tally.close(self.env.now.0 - started.0, Stats::ran);
+            tally.record(stats, (self.env.now.0 - started.0) / replies.len as u64);
             stats.looked_up(db, lookups);
-            stats.add(Counter::Commands, replies.len as u64);
         }
         pending
-    }
-}
-
-impl Env {
-    /// Answers the leading PINGs of `steps`; returns how many.
-    fn run_pings(
-        &mut self,
-        connection: &mut Connection,
-        batch: &ParsedBatch,
-        input: &[u8],
-        steps: Range<usize>,
-    ) -> usize {
-        let stats = self.shared.stats.of(self.index);
-        let (mut tally, mut ran) = (Tally::new(stats), 0);
-        for step in batch.several(steps.clone()).iter().take_while(|step| step.shortcut == Shortcut::Ping) {
-            connection.reply(protocol::reply::PONG);
-            tally.add(step.command, false);
-            ran += 1;
-        }
-        let started = std::mem::replace(&mut self.now, self.shared.clock.mono());
-        tally.close(self.now.0 - started.0, Stats::ran);
-        stats.add(Counter::Commands, ran as u64);
-        self.account_run(connection, batch, input, steps.start + ran - 1, started);
-        ran
-    }
-
-    /// Offers the last step of a batch, whose known replies are `replies`, to the logs of large commands.
-    #[cold]
-    fn note_large_step(
-        &self,
-        connection: &Connection,
-        (batch, input): (&ParsedBatch, &[u8]),
-        last: usize,
-        mut replies: &[u8],
-    ) {
-        let Some(Step { command: Some(command), span, .. }) = batch.step(last) else { return };
-        let mut argv = Argv::new();
-        batch.argv(last, input, &mut argv);
-        self.note_request(connection, command, Args::new(&argv), span.len());
-        while replies.len() >= self.limits.large_reply_bytes
-            && let Ok(Some(earlier)) = protocol::frame_len(replies)
-            && earlier < replies.len()
-        {
-            replies = &replies[earlier..];
-        }
-        self.note_reply(connection, command, Args::new(&argv), replies.len());
-    }
-
-    /// Updates session, slow log and latency events for a batch that ended with step `last`.
-    fn account_run(
-        &self,
-        connection: &mut Connection,
-        batch: &ParsedBatch,
-        input: &[u8],
-        last: usize,
-        started: Mono,
-    ) {
-        let Some(command) = batch.step(last).and_then(|step| step.command) else { return };
-        connection.session.last_command = command.name;
-        connection.session.last_interaction = self.now;
-        connection.session.asking = false;
-        if self.is_slow(self.now.0 - started.0) {
-            let mut argv = Argv::new();
-            batch.argv(last, input, &mut argv);
-            self.log_if_slow(connection, command, Args::new(&argv), self.now.0 - started.0);
-        }
     }
 }
 

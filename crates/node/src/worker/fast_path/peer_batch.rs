@@ -8,13 +8,17 @@
 //! The fast path itself refuses and defers nothing. The general path handles a request that is deferred,
 //! stale or would overtake another (see `peer::requests`), and all other replication messages.
 
-use super::batch::{BatchRunner, CommandResult, Tally};
-use crate::base::{Delivery, IN_DOUBT, KeyLocation, Owner, ReplyTo, SlabId, Stats, TRY_AGAIN, wakes};
+use super::batch::{BatchRunner, CommandResult};
+use crate::base::Cause;
+use crate::base::{Delivery, IN_DOUBT, KeyLocation, Owner, ReplyTo, SlabId, TRY_AGAIN, wakes};
 use crate::partition::{CachedGuard, HeldAnswer};
 use crate::shared::shortcuts::BATCHED_BYTES_MAX;
 use crate::wire::{SingleKeyRequest, Status, frame};
+use crate::worker::observe::Tally;
 use crate::worker::peer::links::{Link, LinkPeer};
+use crate::worker::peer::requests::GatedReply;
 use crate::worker::peer::requests::SCRATCH_KEEP_BYTES;
+use crate::worker::peer::timing::REPORTED_NANOS_MIN;
 use crate::worker::{Env, FastPath, PendingReply, RepliesToCome};
 use cluster::Role;
 use commands::{Args, Command, Shortcut};
@@ -112,7 +116,7 @@ impl FastPath<'_> {
         let Some(first) = requests.first() else { return };
         let reply_to = self.env.reply_to(Owner::Link(link_id), first.id);
         let stats = self.env.shared.stats.of(self.env.index);
-        let mut tally = Tally::new(stats);
+        let mut tally = Tally::default();
         let (client, replies_to) =
             ((first.db, first.touch, first.version), (reply_to, RepliesToCome::by_id(first.id)));
         let mut runner = BatchRunner::new(self.env, &mut self.queues.to_replicate, client, replies_to);
@@ -139,7 +143,7 @@ impl FastPath<'_> {
                 break;
             };
             replies.push((out.len(), result));
-            tally.add(Some(command), out.get(start) == Some(&b'-'));
+            tally.add_several(Some(command), 1);
             if request.len_bytes().max(out.len() - start) > BATCHED_BYTES_MAX {
                 break;
             }
@@ -148,7 +152,20 @@ impl FastPath<'_> {
         self.queues.deliveries.extend(woken.into_iter().map(wakes));
         if !replies.is_empty() {
             let started = std::mem::replace(&mut self.env.now, self.env.shared.clock.mono());
-            tally.close(self.env.now.0 - started.0, Stats::ran_for_peer);
+            let nanos = self.env.now.0 - started.0;
+            tally.record_for_peer(stats, nanos / replies.len() as u64);
+            if nanos >= REPORTED_NANOS_MIN {
+                // The last request is the one that can be large.
+                let last = requests[replies.len() - 1].id;
+                self.peers.report_time(
+                    self.env,
+                    &self.queues.observer,
+                    link_id,
+                    last,
+                    Cause::EXECUTION,
+                    started,
+                );
+            }
             stats.looked_up(db, lookups);
         }
     }
@@ -205,7 +222,10 @@ impl FastPath<'_> {
                 let reply = out.get(start..*end).unwrap_or_default();
                 link.outbox.end_announcement(frame::split_era(request.era).1);
                 if result.waits {
-                    link.gated.insert(request.id, (PendingReply::from_slice(reply), 1));
+                    link.gated.insert(
+                        request.id,
+                        GatedReply { reply: PendingReply::from_slice(reply), gates: 1, since: self.env.now },
+                    );
                     if self.env.orders_by_commit() {
                         link.note_unconfirmed(request.id, frame::split_era(request.era).1);
                     }

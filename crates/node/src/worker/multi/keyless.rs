@@ -5,11 +5,13 @@ use crate::base::{Argv, Delivery, Owner, ReplyTo, SlabId};
 use crate::wire::query::CommandQuery;
 use crate::wire::{Request, Scope};
 use crate::worker::fan_out::{AfterQuery, FanOut, Then};
+use crate::worker::observe;
 use crate::worker::{Queued, Worker};
 use commands::other_nodes::Answers;
 use commands::{Args, Command, ConnectionOp, Properties, Run};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
+use stdx::Mono;
 
 impl Worker {
     /// Handles the reply to one part of an EXEC: that of all keyed commands, or of one of the others.
@@ -22,6 +24,9 @@ impl Worker {
     ) {
         let answer = parts.into_iter().next().unwrap_or_default();
         if !plan.awaits_keyed() {
+            if let Some(command) = plan.running {
+                observe::queued_reply(&self.env, command, &answer);
+            }
             plan.rest.push(answer);
         } else if let Some(transaction) = self.transactions.take_paused(reply_to) {
             plan.paused = Some(transaction);
@@ -37,7 +42,7 @@ impl Worker {
         self.run_rest(plan, reply_to, version);
     }
 
-    /// Runs commands until one has to wait. AfterQuery ends the pause of the keyed commands, or replies.
+    /// Runs commands until one has to wait. Then ends the pause of the keyed commands, or replies.
     fn run_rest(&mut self, mut plan: ExecPlan, reply_to: ReplyTo, version: Version) {
         while let Some(queued) = plan.next() {
             let (connection, started) = (plan.connection, self.env.shared.clock.mono());
@@ -46,21 +51,21 @@ impl Worker {
                 continue;
             }
             let Queued { command, db, argv } = queued;
+            plan.running = Some(command);
             if matches!(command.run, Run::Session(_) | Run::Connection(_) | Run::Container) {
                 let (reply, query) = self.run_late(connection, command, &argv, None);
-                let nanos = self.env.shared.clock.mono().0 - started.0;
-                self.clients.account_late(&self.env, connection, (command, &argv), nanos, &reply);
+                self.observe_queued(reply_to, command, &argv, started, &reply);
                 if let Some(query) = query {
                     let op = self.fan_outs.begin(reply_to, version, Then::Exec(plan), 1);
                     let reply_to = self.env.reply_to(Owner::FanOut(op), 0);
                     let then = AfterQuery::Rerun { conn_id: connection, command, argv, reply_to };
                     return self.queues.fan_outs.push(FanOut::of_question(&self.env, query, then));
                 }
-                // An error nested in the EXEC reply would not be counted otherwise.
-                self.env.note_late_error(&reply);
+
                 plan.rest.push(reply);
                 continue;
             }
+            self.observe_queued(reply_to, command, &argv, started, &[]);
             // An earlier HELLO may have changed it.
             let version = self.clients.get(connection).map_or(version, |it| it.session.version);
             let op = self.fan_outs.begin(reply_to, version, Then::Exec(plan), 1);
@@ -77,8 +82,7 @@ impl Worker {
             if deferred && let Some(connection) = self.clients.get_mut(connection) {
                 connection.set_deferred(reply_to.slot, true);
             }
-            let nanos = self.env.shared.clock.mono().0 - started.0;
-            self.env.shared.stats.of(self.env.index).ran(command.index(), 1, nanos, 0);
+
             return;
         }
         let conn_id = plan.connection;
@@ -93,6 +97,26 @@ impl Worker {
         let op = self.fan_outs.begin(reply_to, version, Then::Exec(plan), 1);
         let part = self.env.reply_to(Owner::FanOut(op), 0);
         self.transaction_runner().end_pause(transaction, part);
+    }
+
+    /// Reports a command as those with keys are. `reply` is empty if it is still to come.
+    fn observe_queued(
+        &mut self,
+        exec: ReplyTo,
+        command: &'static Command,
+        argv: &Argv,
+        started: Mono,
+        reply: &[u8],
+    ) {
+        self.env.now = self.env.shared.clock.mono();
+        let nanos = self.env.now.0 - started.0;
+        let argv: SmallVec<[&[u8]; 16]> = argv.iter().collect();
+        self.queues.calls.count(command, nanos, reply);
+        self.queues.calls.count_nested(reply);
+        self.queues.calls.log_if_slow(&self.env.limits, command, Args::new(&argv), nanos);
+        self.peers.report_calls(&self.env, &mut self.queues, exec);
+        // The next command may read or reset the slow log.
+        self.pass_notes();
     }
 
     fn end_exec(&mut self, conn_id: SlabId, reply_to: ReplyTo, reply: Vec<u8>) {

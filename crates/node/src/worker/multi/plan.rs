@@ -59,6 +59,8 @@ pub(crate) enum Entry {
 
 /// An EXEC that runs in parts.
 pub(crate) struct ExecPlan {
+    /// The command without keys that has begun last.
+    pub(super) running: Option<&'static Command>,
     pub(super) connection: SlabId,
     entries: Vec<Entry>,
     /// Replies of the keyed commands, once they have run.
@@ -113,6 +115,7 @@ impl ExecPlan {
             entries,
             keyed: None,
             paused: None,
+            running: None,
             is_caching: session.tracking.as_ref().is_some_and(|tracking| tracking.caching),
             rest: Vec::new(),
             looked_at: 0,

@@ -153,9 +153,8 @@ fn run_queued<'a>(
             return None;
         }
         executor.calls.end_script();
-        let nanos = executor.count(command, *started, &reply.buffer()[before..]);
-        started.0 += nanos;
-        executor.log_if_slow(command, args, nanos);
+        started.0 += executor.count(command, args, *started, &reply.buffer()[before..]);
+        executor.calls.count_nested(&reply.buffer()[before..]);
         return Some(ran.databases().map(|db| (db, None)).collect());
     }
     if is_publish(command) {
@@ -168,12 +167,8 @@ fn run_queued<'a>(
         executor.run_on_held(command, reached, args, reply);
     }
     let answered = &reply.buffer()[before..];
-    let nanos = executor.count(command, *started, answered);
-    started.0 += nanos;
-    if let Some(error) = answered.strip_prefix(b"-") {
-        executor.stats.error(error);
-    }
-    executor.log_if_slow(command, args, nanos);
+    started.0 += executor.count(command, args, *started, answered);
+    executor.calls.count_nested(answered);
     if !names_keys {
         return Some(Vec::new());
     }

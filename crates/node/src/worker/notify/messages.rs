@@ -5,6 +5,7 @@
 //! The messages of a script or MULTI go to the other nodes from the worker that ran it. The client's next
 //! message may take another path, so the reply waits until the nodes with subscribers have confirmed them.
 
+use crate::base::ReleasedBy;
 use crate::base::{ArgvIter, Delivery, Published, ReplyTo};
 use crate::shared::Mail;
 use crate::worker::fan_out::queries::QUERY_TIMEOUT;
@@ -37,7 +38,7 @@ impl Notifications {
         if !self.has_unsent_messages() || !self.find_subscribers(env) {
             return 0;
         }
-        self.held.deliveries.push((reply_to, Delivery::Released));
+        self.held.deliveries.push((reply_to, Delivery::Released(ReleasedBy::Cluster)));
         env.awaits_messages_until = env.now + 2 * QUERY_TIMEOUT;
         1
     }

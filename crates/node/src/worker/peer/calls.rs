@@ -3,9 +3,9 @@
 //! The node that runs them reports them on the request's link, ahead of the reply.
 
 use crate::base::{Owner, ReplyTo, SlabId};
-use crate::wire::calls::{Calls, Tally};
 use crate::wire::query::Query;
 use crate::wire::{Message, Status};
+use crate::worker::observe;
 use crate::worker::{Env, PeerLinks, Queues, Sender};
 use cluster::FeatureLevel;
 
@@ -37,18 +37,15 @@ impl PeerLinks {
         }
         match link_to_client(reply_to) {
             Some(link) => {
-                if queues.calls.failures.is_some() && env.routing.map.feature_level() < FeatureLevel::V0_2 {
-                    queues.calls.failures = None;
+                if env.routing.map.feature_level() < FeatureLevel::V0_2 {
+                    // The client's node may not understand these.
+                    observe::count_failures(env, &mut queues.calls);
+                    observe::log_without_client(env, &mut queues.calls);
                 }
-                let encoded = queues.calls.encode();
+                let encoded = queues.calls.encode(env.routing.me);
                 self.respond(env, queues, link, reply_to.slot, Status::Calls, &encoded.bytes);
             }
-            None => {
-                record(env, &mut queues.calls);
-                for line in queues.calls.lines.drain(..) {
-                    queues.monitor_lines.add_call(&env.shared, reply_to, line);
-                }
-            }
+            None => queues.observer.called(env, reply_to, &mut queues.calls),
         }
         queues.calls.clear();
     }
@@ -66,16 +63,5 @@ fn link_to_client(reply_to: ReplyTo) -> Option<SlabId> {
     match reply_to.owner {
         Owner::Link(link) => Some(link),
         _ => None,
-    }
-}
-
-fn record(env: &Env, reported: &mut Calls) {
-    for Tally { command, calls, nanos, failed } in &reported.tallies {
-        env.shared.stats.of(env.index).ran(command.index(), *calls, nanos / calls.max(&1), *failed);
-    }
-    if let Some(failures) = reported.failures.take() {
-        let stats = env.shared.stats.of(env.index);
-        failures.refusals.into_iter().for_each(|(command, count)| stats.rejected_times(command, count));
-        failures.errors.into_iter().for_each(|(code, count)| stats.error_times(&code, count));
     }
 }

@@ -1,8 +1,10 @@
 //! Forwarded commands, tracked until their responses arrive, their links break or they time out.
 
+use crate::base::Cause;
 use crate::base::{Counter, Delivery, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId, TRY_AGAIN};
 use crate::wire::{Message, Scope, Status, frame};
 use crate::worker::notify::tracking;
+use crate::worker::observe::{self, Note};
 use crate::worker::{Deferred, Env, Forward, NextHop, PeerLinks, Queues, Routes, Sender, Worker, may_write};
 use commands::Flags;
 use std::collections::HashMap;
@@ -25,6 +27,54 @@ impl Forward {
 }
 
 impl Worker {
+    /// Handles the response to a forwarded command: nearly always a reply for a client of this worker.
+    #[inline]
+    pub(super) fn response(&mut self, from: NodeId, id: u64, status: Status, reply: &[u8]) {
+        let forward = SlabId::from_bits(id);
+        let PeerLinks { forwards, links, batching, .. } = &mut self.peers;
+        let found = forwards.get(forward);
+        if let Some((batch, link)) = found.and_then(|it| it.batch.zip(links.get_mut(it.link))) {
+            batching.time_answer(batch, &mut link.batching, self.env.now);
+        }
+        let is_whole = |it: &&Forward| {
+            it.batch.is_some() || it.message.as_command().is_some_and(|it| observe::is_whole(it.scope, reply))
+        };
+        match found.filter(is_whole).map(|forward| forward.reply_to.owner) {
+            Some(Owner::Connection(connection)) if status == Status::Done => {
+                if let Some(forward) = self.peers.take_forward(forward) {
+                    self.pass_notes();
+                    let from = forward.relay.unwrap_or(from);
+                    self.clients.show_reply(
+                        &self.env,
+                        &mut self.queues,
+                        connection,
+                        forward.reply_to.slot,
+                        from,
+                        reply,
+                    );
+                }
+            }
+            _ => self.forwarded(id, status, reply),
+        }
+    }
+
+    /// Charges a request with its wait for another node, which has given this reply or none.
+    pub(super) fn observe_response(&mut self, forward: &Forward, reply: Option<&[u8]>) {
+        if matches!(forward.message, Message::Await { .. } | Message::Cancel { .. }) {
+            return;
+        }
+        if forward
+            .message
+            .as_command()
+            .zip(reply)
+            .is_some_and(|(request, reply)| observe::is_whole(request.scope, reply))
+        {
+            self.queues.observer.note(forward.reply_to, Note::RanElsewhere);
+        }
+        let node = forward.relay.or_else(|| Some(self.peers.links.get(forward.link)?.peer.node));
+        self.charge(forward.reply_to, node.map_or(Cause::CLUSTER, Cause::node));
+    }
+
     /// The response to a forwarded command.
     pub(crate) fn forwarded(&mut self, id: u64, status: Status, reply: &[u8]) {
         let key = SlabId::from_bits(id);
@@ -35,6 +85,7 @@ impl Worker {
             return self.peers.extend_forward(&self.env, &mut self.queues, key, status == Status::Proceed);
         }
         let Some(forward) = self.peers.take_forward(key) else { return };
+        self.observe_response(&forward, (status == Status::Done).then_some(reply));
         match status {
             Status::Done | Status::Working | Status::Proceed | Status::Calls => {
                 self.queues.deliveries.push_back((forward.reply_to, Delivery::Bytes(reply.to_vec())));
@@ -132,6 +183,7 @@ impl Worker {
     /// Handles a forwarded command whose outcome is unknown after a broken link or a timeout. `is_overtaken`:
     /// a later write of its client may have been executed.
     fn lost(&mut self, forward: Forward, is_overtaken: bool) {
+        self.observe_response(&forward, None);
         let Forward { message, reply_to, deadline, .. } = &forward;
         if !is_for_client(message) {
             return self.reroute(forward);

@@ -9,11 +9,12 @@ use super::outbox::Outbox;
 use super::requests::GatedReplies;
 use super::unconfirmed::Unconfirmed;
 use super::waiting_clients::WaitingClients;
-use crate::base::{Counter, Delivery, Owner, ReplyTo, SlabId};
+use crate::base::ReleasedBy;
+use crate::base::{Counter, Delivery, ReplyTo, SlabId};
 use crate::partition::{CachedGuard, PartitionLocks};
 use crate::shared::Mail;
 use crate::shared::remote_subscriptions;
-use crate::wire::{Frame, Status, changes, frame, replica_reads};
+use crate::wire::{Frame, changes, frame, replica_reads};
 use crate::worker::{
     BUFFER_KEEP_BYTES, CHOKE_BYTES, DeferredRoutes, Env, Flush, FrameRun, Notifications, PeerLinks, Queues,
     TURN_TIME, Worker,
@@ -23,6 +24,7 @@ use smallvec::SmallVec;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
+use stdx::Mono;
 use stdx::{NodeId, PartitionId};
 
 /// Bytes of responses and replication messages that are handled between two readings of the clock.
@@ -87,6 +89,10 @@ pub(crate) struct Link {
     pub(crate) is_monitored: bool,
     /// Whether this worker's subscriptions have been sent on it, so that their changes must follow.
     pub(crate) has_subscriptions: bool,
+    /// For requests that this node runs as transactions: up to when their time is accounted for.
+    pub(super) reported_until: HashMap<u64, Mono>,
+    /// A ping is unanswered.
+    pub(super) is_probed: bool,
     pub(super) batching: LinkBatching,
     pub(crate) closing: bool,
     pub(crate) flush_queued: bool,
@@ -124,6 +130,8 @@ impl Worker {
             allowed_bytes: u64::MAX,
             is_monitored: false,
             has_subscriptions: false,
+            reported_until: HashMap::new(),
+            is_probed: false,
             batching: LinkBatching::default(),
             closing: false,
             flush_queued: false,
@@ -236,7 +244,7 @@ impl Worker {
         }
         self.handle_run(link_id, peer, &mut run, &mut released);
         self.env.stat(Counter::LinkFrames, frames);
-        self.release_all(&mut released);
+        self.release_all(&mut released, ReleasedBy::Replica(peer.node));
         self.queues.released = released;
         if let Some(link) = self.peers.links.get_mut(link_id) {
             link.input = input;
@@ -262,14 +270,14 @@ impl Worker {
     }
 
     /// Releases the replies whose commits are done, with one message for each other worker.
-    fn release_all(&mut self, released: &mut Vec<ReplyTo>) {
+    fn release_all(&mut self, released: &mut Vec<ReplyTo>, by: ReleasedBy) {
         let mut elsewhere: SmallVec<[(u16, Deliveries); 4]> = SmallVec::new();
         for reply_to in released.drain(..) {
             if usize::from(reply_to.worker) == self.env.index {
-                self.deliver(reply_to, Delivery::Released);
+                self.deliver(reply_to, Delivery::Released(by));
                 continue;
             }
-            let delivery = (reply_to, Delivery::Released);
+            let delivery = (reply_to, Delivery::Released(by));
             match elsewhere.iter_mut().find(|(worker, _)| *worker == reply_to.worker) {
                 Some((_, deliveries)) => deliveries.push(delivery),
                 None => elsewhere.push((reply_to.worker, vec![delivery])),
@@ -333,7 +341,7 @@ impl Worker {
                 {
                     link.era += 1;
                 }
-                self.response(id, status, reply);
+                self.response(peer.node, id, status, reply);
             }
             Frame::Replication { partition, message } => {
                 if let Err(message) = run.take_message(partition, message) {
@@ -361,6 +369,9 @@ impl Worker {
                     self.peers.refuse(link_id, peer);
                 }
             }
+            Frame::Timing(message) => {
+                self.peers.take_timing(&self.env, &mut self.queues.observer, link_id, message)
+            }
             Frame::Changes(changes::Message::Listen(on)) => {
                 self.env.shared.listen(self.env.listener(Some(link_id)), on);
             }
@@ -369,24 +380,6 @@ impl Worker {
                     self.peers.refuse(link_id, peer);
                 }
             }
-        }
-    }
-
-    /// Handles the response to a forwarded command: nearly always a reply for a client of this worker.
-    fn response(&mut self, id: u64, status: Status, reply: &[u8]) {
-        let forward = SlabId::from_bits(id);
-        let PeerLinks { forwards, links, batching, .. } = &mut self.peers;
-        let found = forwards.get(forward);
-        if let Some((batch, link)) = found.and_then(|it| it.batch.zip(links.get_mut(it.link))) {
-            batching.time_answer(batch, &mut link.batching, self.env.now);
-        }
-        match found.map(|forward| forward.reply_to.owner) {
-            Some(Owner::Connection(connection)) if status == Status::Done => {
-                if let Some(forward) = self.peers.take_forward(forward) {
-                    self.clients.show_reply(&self.env, &mut self.queues, connection, &forward, reply);
-                }
-            }
-            _ => self.forwarded(id, status, reply),
         }
     }
 

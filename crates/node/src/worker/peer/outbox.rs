@@ -142,7 +142,7 @@ impl Link {
 
     /// The link's transit memory.
     pub(crate) fn buffered_bytes(&self) -> usize {
-        let replies = self.gated.values().map(|(reply, _)| reply.len()).chain([self.outbox.reply_bytes()]);
+        let replies = self.gated.values().map(|gated| gated.reply.len()).chain([self.outbox.reply_bytes()]);
         let buffers = [&self.input, &self.output].map(crate::worker::client::connection::transit_bytes);
         replies.chain(buffers).sum::<usize>() + self.outbox.leaving + self.inbox.buffered_bytes()
     }

@@ -1,6 +1,8 @@
 //! Requests forwarded by other nodes: run at once, deferred, refused or waiting for their commits.
 
+use super::timing;
 use crate::admit::{Entrance, NotAdmitted, Source};
+use crate::base::Cause;
 use crate::base::{Delivery, IdHasher, KeyLocation, Owner, ReplyTo, SlabId};
 use crate::partition::Refusal;
 use crate::shared::Reservation;
@@ -9,6 +11,7 @@ use crate::wire::{
 };
 use crate::worker::admit::admit_command;
 use crate::worker::fast_path::peer_batch::FRAMES_MAX;
+use crate::worker::observe;
 use crate::worker::peer::links::LinkPeer;
 use crate::worker::{
     Deferred, DeferredCommands, Env, FrameRun, Invocation, Meta, Outcome, PeerLinks, PendingReply, Queues,
@@ -29,13 +32,23 @@ pub(crate) const SCRATCH_KEEP_BYTES: usize = 16 * 1024;
 /// How many times per request timeout other nodes are told that their requests are still in progress.
 const WORKING_SHARE: u32 = 8;
 
-/// Replies and the number of commits that each waits for, by request id.
-pub(crate) type GatedReplies = HashMap<u64, (PendingReply, u32), BuildHasherDefault<IdHasher>>;
+/// A reply that waits for commits.
+pub(crate) struct GatedReply {
+    pub(crate) reply: PendingReply,
+    pub(crate) gates: u32,
+    /// When it was gated, or the last of its commits came.
+    pub(crate) since: Mono,
+}
+
+/// By request id.
+pub(crate) type GatedReplies = HashMap<u64, GatedReply, BuildHasherDefault<IdHasher>>;
 
 /// How a deferred request was routed.
 #[derive(Default)]
 pub(crate) struct DeferredRoutes {
     era: u64,
+    /// Since when it has waited without a report to its sender.
+    since: Mono,
     pub(super) client: u32,
     pub(crate) routes: SmallVec<[Route; 1]>,
 }
@@ -44,7 +57,7 @@ impl DeferredRoutes {
     /// `era` as it stands in the frame.
     pub(crate) fn new(era: u64, routes: SmallVec<[Route; 1]>) -> DeferredRoutes {
         let (era, client) = frame::split_era(era);
-        DeferredRoutes { era, client, routes }
+        DeferredRoutes { era, since: Mono::default(), client, routes }
     }
 }
 
@@ -95,7 +108,7 @@ impl Worker {
         }
         if let Some(link) = self.peers.links.get_mut(link_id) {
             link.waiting.defer(routes.client);
-            link.deferred_routes.insert(id, routes);
+            link.deferred_routes.insert(id, DeferredRoutes { since: self.env.now, ..routes });
         }
         self.deferred.defer(&self.env, &mut self.queues, message, reply_to, self.env.deadline_for_link());
     }
@@ -197,12 +210,17 @@ impl Worker {
             return Err(Refusal::Stale);
         }
         let outcome = self.run_here_for(&call, *client, routes, out)?;
-        // Running a command on partitions has read the clock at its end, for the lease.
-        if self.env.now == started {
-            self.env.now = self.env.shared.clock.mono();
+        observe::ran_for_peer(&mut self.env, command, scope, started, out);
+        if let Owner::Link(link_id) = reply_to.owner {
+            self.peers.report_time(
+                &self.env,
+                &self.queues.observer,
+                link_id,
+                reply_to.slot,
+                Cause::EXECUTION,
+                started,
+            );
         }
-        let (nanos, failed) = (self.env.now.0 - started.0, has_failed(scope, out));
-        self.env.shared.stats.of(self.env.index).ran_for_peer(command.index(), 1, nanos, u64::from(failed));
         Ok(outcome)
     }
 
@@ -224,7 +242,7 @@ impl Worker {
             Ok(Outcome::Ready) => peers.respond(env, queues, key, id, Status::Done, out),
 
             Ok(Outcome::Gated(gates)) => {
-                peers.gate_reply(key, id, PendingReply::from_slice(out), gates);
+                peers.gate_reply(env, key, id, PendingReply::from_slice(out), gates);
                 if let Some(link) = peers.links.get_mut(key).filter(|_| env.orders_by_commit()) {
                     link.note_unconfirmed(id, routes.client);
                 }
@@ -233,6 +251,7 @@ impl Worker {
             Ok(Outcome::Deferred) => {
                 if let Some(link) = peers.links.get_mut(key) {
                     link.waiting.begin_transaction(id, routes.client);
+                    link.reported_until.insert(id, env.now);
                 }
             }
             Err(Refusal::Stale) => {
@@ -252,7 +271,19 @@ impl Worker {
     /// Retries a peer's deferred request.
     pub(crate) fn retry_for_link(&mut self, link_id: SlabId, mut deferred: Deferred) -> Option<Deferred> {
         let (id, timeout) = (deferred.reply_to.slot, self.env.shared.config.forward_timeout);
-        let routes = self.peers.links.get_mut(link_id)?.deferred_routes.remove(&id)?;
+        let mut routes = self.peers.links.get_mut(link_id)?.deferred_routes.remove(&id)?;
+        if deferred.blocker.is_none()
+            || self.peers.report_time(
+                &self.env,
+                &self.queues.observer,
+                link_id,
+                id,
+                Cause::LOCK,
+                routes.since,
+            )
+        {
+            routes.since = self.env.now;
+        }
         // It waits for a lock as long as a local client would; the sender gets `Status::Working` meanwhile.
         let is_over =
             self.env.now >= deferred.deadline + deferred.blocker.map_or(Duration::ZERO, |_| timeout / 2);
@@ -348,6 +379,7 @@ impl Worker {
             Ok(Some((Frame::Response { id, status: Status::Done, .. }, len))) if len == whole.len() => {
                 if let Some(forward) = self.peers.take_forward(SlabId::from_bits(id)) {
                     whole.drain(..RESPONSE_HEADER_BYTES);
+                    self.observe_response(&forward, Some(&whole));
                     self.deliver(forward.reply_to, Delivery::Bytes(whole));
                 }
             }
@@ -512,8 +544,9 @@ impl PeerLinks {
     ) {
         let reply = match delivery {
             Delivery::Bytes(bytes) => {
-                if self.links.get_mut(link_id).is_some_and(|link| link.waiting.answered(id)) {
-                    queues.should_retry = true;
+                if let Some(link) = self.links.get_mut(link_id) {
+                    link.reported_until.remove(&id);
+                    queues.should_retry |= link.waiting.answered(id);
                 }
                 PendingReply::from_vec(bytes)
             }
@@ -524,14 +557,16 @@ impl PeerLinks {
                 }
                 PendingReply::from_slice(crate::base::errors::unconfirmed(wrote))
             }
-            Delivery::Released => {
+            Delivery::Released(by) => {
                 let Some(link) = self.links.get_mut(link_id) else { return };
                 let Entry::Occupied(mut gated) = link.gated.entry(id) else { return };
-                gated.get_mut().1 -= 1;
-                if gated.get().1 > 0 {
+                let since = std::mem::replace(&mut gated.get_mut().since, env.now);
+                timing::report(env, &queues.observer, &mut link.output, id, by.into(), since);
+                gated.get_mut().gates -= 1;
+                if gated.get().gates > 0 {
                     return;
                 }
-                let (reply, _) = gated.remove();
+                let reply = gated.remove().reply;
                 queues.should_retry |= std::mem::take(&mut link.unconfirmed.is_awaited);
                 link.inbox.answered(id);
                 if !reply.spilled() {
@@ -545,14 +580,16 @@ impl PeerLinks {
     }
 
     /// Keeps the reply to a peer's request until `gates` commits have happened.
-    pub(crate) fn gate_reply(&mut self, link_id: SlabId, id: u64, reply: PendingReply, gates: u32) {
+    pub(crate) fn gate_reply(
+        &mut self,
+        env: &Env,
+        link_id: SlabId,
+        id: u64,
+        reply: PendingReply,
+        gates: u32,
+    ) {
         if let Some(link) = self.links.get_mut(link_id) {
-            link.gated.insert(id, (reply, gates));
+            link.gated.insert(id, GatedReply { reply, gates, since: env.now });
         }
     }
-}
-
-/// Whether a request counts as failed here. For a blocking attempt, the client's node decides that.
-fn has_failed(scope: Scope, reply: &[u8]) -> bool {
-    reply.starts_with(b"-") && !scope.is_attempt()
 }

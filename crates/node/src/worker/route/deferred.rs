@@ -1,6 +1,7 @@
 //! Deferred commands: each is retried, in order, when something has changed, until its deadline.
 
 use crate::admit::{Entrance, Source, pause};
+use crate::base::Cause;
 use crate::base::{CLUSTER_DOWN, Delivery, FENCED, NO_QUORUM, Owner, ReplyTo};
 use crate::partition::locked_out;
 use crate::wire::{Message, Request, Scope};
@@ -76,6 +77,8 @@ impl Worker {
         }
         let Deferred { mut message, reply_to, deadline, blocker } = deferred;
         let mut out = Vec::new();
+        let cause = if blocker.is_some() { Cause::LOCK } else { Cause::CLUSTER };
+        self.charge(reply_to, cause);
         let outcome = if self.env.now >= deadline {
             self.peers.note_missed_part(&self.env, &self.fan_outs, reply_to, &message);
             let error = blocker.map_or(CLUSTER_DOWN, locked_out);

@@ -1,7 +1,9 @@
 //! Deliveries: a reply, a commit notification or a wake-up goes to its recipient.
 
+use crate::base::Cause;
 use crate::base::{Counter, Delivery, Owner, ReplyTo};
 use crate::shared::Mail;
+use crate::worker::observe;
 use crate::worker::{PendingReply, Worker};
 
 impl Worker {
@@ -29,7 +31,7 @@ impl Worker {
             } else if self.notify.has_unsent_messages() {
                 self.sender().send_messages();
             } else {
-                return;
+                return self.pass_notes();
             }
         }
     }
@@ -43,6 +45,10 @@ impl Worker {
         if matches!(delivery, Delivery::Unconfirmed { wrote: true }) {
             self.env.stat(Counter::InDoubt, 1);
         }
+        self.pass_notes();
+        if let (Owner::FanOut(_) | Owner::Blocked(_), Delivery::Released(by)) = (reply_to.owner, &delivery) {
+            self.charge(reply_to, (*by).into());
+        }
         match reply_to.owner {
             Owner::Connection(key) => {
                 self.clients.deliver_to_connection(&self.env, &mut self.queues, key, reply_to.slot, delivery);
@@ -51,7 +57,7 @@ impl Worker {
                 self.peers.deliver_to_link(&self.env, &mut self.queues, key, reply_to.slot, delivery);
             }
             Owner::FanOut(key) => self.deliver_to_fan_out(key, reply_to.slot, delivery),
-            Owner::Call(key) => self.clients.deliver_to_caller(key, delivery),
+            Owner::Call(key) => self.clients.deliver_to_caller(&self.env, &mut self.queues, key, delivery),
             Owner::Blocked(key) => self.deliver_to_blocked(key, reply_to.slot, delivery),
             Owner::Retry => self.queues.should_retry = true,
         }
@@ -59,15 +65,18 @@ impl Worker {
 
     /// A reply is known but waits for `gates` commits.
     pub(crate) fn deliver_gated(&mut self, reply_to: ReplyTo, reply: Vec<u8>, gates: u32) {
+        self.charge(reply_to, Cause::EXECUTION);
+        if let Some(client) = self.clients.observed(reply_to.owner) {
+            observe::late::reply(&self.env, client, reply_to.slot, &reply);
+        }
         match reply_to.owner {
             Owner::Connection(key) => {
                 if let Some(connection) = self.clients.get_mut(key) {
-                    self.env.note_late_reply(connection, reply_to.slot, reply.len(), None);
                     connection.fill(reply_to.slot, PendingReply::from_vec(reply), gates);
                 }
             }
             Owner::Link(key) => {
-                self.peers.gate_reply(key, reply_to.slot, PendingReply::from_vec(reply), gates);
+                self.peers.gate_reply(&self.env, key, reply_to.slot, PendingReply::from_vec(reply), gates);
             }
             Owner::FanOut(key) => self.fan_outs.gate_part(key, reply_to.slot, reply, gates),
             Owner::Blocked(key) => self.blocking.gate_blocked(&self.env, &mut self.queues, key, reply, gates),

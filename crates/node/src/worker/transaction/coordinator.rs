@@ -4,6 +4,7 @@ use super::early_locks::EarlyLocks;
 use super::execution::Pause;
 use super::group::{Attempt, Group, Phase};
 use super::member::Member;
+use crate::base::Cause;
 use crate::base::{
     CLUSTER_DOWN, Counter, Delivery, FENCED, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId, TRY_AGAIN,
 };
@@ -14,7 +15,9 @@ use crate::wire::frame::Argv;
 use crate::wire::{Message, Route, Scope};
 use crate::worker::fan_out::{AfterQuery, Commit, FanOut, Then};
 use crate::worker::notify::tracking::Part;
+use crate::worker::observe::Note;
 use crate::worker::{Env, TransactionRunner, Transactions};
+use commands::Args;
 use commands::error::TOO_MUCH;
 use protocol::Version;
 use smallvec::SmallVec;
@@ -55,19 +58,24 @@ impl TransactionRunner<'_> {
             self.queues.calls = *calls;
             self.peers.report_calls(self.env, self.queues, member.reply_to);
         }
-        if let (Owner::Connection(connection), [script]) = (member.reply_to.owner, &member.statements[..])
-            && script.is_script()
-            && member.scope != Scope::Multi
-        {
-            let (argv, nanos) = (Argv::copy_of(&script.arguments()), self.env.now.0 - member.arrived_at.0);
-            self.clients.account_late(self.env, connection, (script.command, &argv), nanos, &reply);
-        }
+        self.queues.observer.note(member.reply_to, Note::Until(self.env.now, Cause::EXECUTION));
         self.queues.deliveries.push_back((member.reply_to, Delivery::Bytes(reply)));
+    }
+
+    /// Charges the requests of a transaction with their time up to now.
+    fn charge(&mut self, group: &Group, cause: Cause) {
+        for member in &group.members {
+            self.queues.observer.note(member.reply_to, Note::Until(self.env.now, cause));
+        }
     }
 
     pub(super) fn start(&mut self, key: SlabId) {
         let Some(mut group) = self.transactions.take_group(key) else { return };
         self.transactions.close_group(key, &group);
+        // It starts in the turn of its arrival, unless it backs off or follows another one on its keys.
+        if group.members[0].arrived_at < self.env.turn_began {
+            self.charge(&group, Cause::LOCK);
+        }
         let turn = self.transactions.begin_attempt(self.env, &mut group);
         self.drive(key, group, turn, self.env.now + SLICE);
     }
@@ -83,6 +91,10 @@ impl TransactionRunner<'_> {
         let Some(group) = self.transactions.take_group(key) else { return };
         let Phase::Round(end) = group.phase else { unreachable!("one round is under way at a time") };
         self.env.now = self.env.shared.clock.mono();
+        // The responses have been charged to one request at most.
+        if group.members.len() > 1 {
+            self.charge(&group, if self.env.routing.has_partners() { Cause::CLUSTER } else { Cause::LOCK });
+        }
         self.drive(key, group, Turn::Responses(end, responses), self.env.now + SLICE);
     }
 
@@ -108,6 +120,7 @@ impl TransactionRunner<'_> {
                     if phase == Phase::Yielded {
                         self.transactions.yielded.push_back(key);
                     }
+                    self.charge(&group, Cause::EXECUTION);
                     group.phase = phase;
                     *self.transactions.groups.get_mut(key).expect("it is removed only here") = Some(group);
                     return;
@@ -249,10 +262,18 @@ impl TransactionRunner<'_> {
         self.queues.outgoing.append(&mut group.attempt.outgoing);
         let mut first_reply = self.queues.deliveries.len();
         for member in &mut group.members {
-            let stats = self.env.shared.stats.of(self.env.index);
             let reply = member.reply(&mut group.attempt.rounds, |statement, reply| {
                 self.queues.calls.count(statement.command, 0, reply);
-                reply.strip_prefix(b"-").into_iter().for_each(|error| stats.error(error));
+                self.queues.calls.count_nested(reply);
+                // Participants time whole steps. If those are slow, the log has the EXEC.
+                if self.env.limits.is_for_slow_log(0) {
+                    self.queues.calls.log_if_slow(
+                        &self.env.limits,
+                        statement.command,
+                        Args::new(&statement.arguments()),
+                        0,
+                    );
+                }
             });
             self.peers.report_calls(self.env, self.queues, member.reply_to);
             self.env.note_script_outcome(member, &group.attempt, is_prepared);

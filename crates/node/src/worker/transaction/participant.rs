@@ -1,10 +1,12 @@
 //! Handles coordinators' messages. A step that has to wait does so here, without blocking its link.
 
+use crate::base::Cause;
 use crate::base::{ArgvIter, Counter, Delivery, Owner, ReplyTo, SlabId};
 use crate::execute::Stop;
 use crate::execute::participant::Step;
 use crate::transaction::message::{Header, Kind, Refused, Response, decode_outcome};
 use crate::wire::frame::Argv;
+use crate::worker::observe::Note;
 use crate::worker::{Env, PendingReply, Queues, Routes, TransactionRunner, Transactions};
 use protocol::Version;
 use smallvec::SmallVec;
@@ -32,10 +34,21 @@ impl TransactionRunner<'_> {
         client_tag: u32,
         reply_to: ReplyTo,
     ) {
+        let started = self.env.now;
         let taken = match self.env.serve_split_read(argv, &routes) {
             Some(response) => Some((response, 0)),
             None => self.take_transaction_message(argv, routes, SmallVec::new(), client_tag, reply_to),
         };
+        if let Owner::Link(link) = reply_to.owner {
+            self.peers.report_time(
+                self.env,
+                &self.queues.observer,
+                link,
+                reply_to.slot,
+                Cause::EXECUTION,
+                started,
+            );
+        }
         if let (Some(response), Owner::Link(link)) = (self.gate_response(taken, reply_to), reply_to.owner) {
             self.peers.respond(
                 self.env,
@@ -68,7 +81,7 @@ impl TransactionRunner<'_> {
         }
         match reply_to.owner {
             Owner::Link(link) => {
-                self.peers.gate_reply(link, reply_to.slot, PendingReply::from_vec(response), gates);
+                self.peers.gate_reply(self.env, link, reply_to.slot, PendingReply::from_vec(response), gates);
             }
             Owner::FanOut(op) => self.fan_outs.gate_part(op, reply_to.slot, response, gates),
             // The response is discarded.
@@ -178,9 +191,11 @@ impl TransactionRunner<'_> {
         all.sort_by_key(|waiting| (waiting.step.header.age_us, waiting.step.header.id));
         for mut waiting in all {
             let WaitingStep { step, body, reply_to, until } = &mut waiting;
+            let waited = self.env.now.since(*until - step.header.patience);
             match self.run_step(step, body, *reply_to, *until) {
                 None => self.transactions.waiting.push(waiting),
                 taken => {
+                    self.queues.observer.note(*reply_to, Note::Spent(waited.as_nanos() as u64, Cause::LOCK));
                     let response = self.gate_response(taken, *reply_to);
                     self.queues
                         .deliveries

@@ -193,6 +193,7 @@ impl TransactionRunner<'_> {
         self.notifier().remember_call(context.reply_to, command, args);
         script.rules.has_written |= command.flags.has(Flags::WRITE);
         self.queues.calls.show(self.env.wall, script.db, command, args);
+        script.called_at = self.env.now;
         let first_slot = attempt.rounds.next_slot();
         let context = context_of_call(context, script, &called);
         let next = if !command.run.is_keyed() {
@@ -210,12 +211,19 @@ impl TransactionRunner<'_> {
         {
             let next = self.env.planner(&mut attempt.rounds, command, Args::new(&marked), context).begin();
             let called = Called { argv: crate::base::Argv::copy_of(&marked), version: called.version };
-            return take_next(&mut self.queues.calls, script, attempt, (command, called, first_slot), next);
+            return take_next(
+                self.env,
+                &mut self.queues.calls,
+                script,
+                attempt,
+                (command, called, first_slot),
+                next,
+            );
         } else {
             self.env.planner(&mut attempt.rounds, command, args, context).begin()
         };
         drop(argv);
-        take_next(&mut self.queues.calls, script, attempt, (command, called, first_slot), next)
+        take_next(self.env, &mut self.queues.calls, script, attempt, (command, called, first_slot), next)
     }
 
     /// Whether `reply_to`'s client was killed. One that only disconnected stays until its commands have run.
@@ -256,7 +264,7 @@ impl Env {
                 self.planner(&mut attempt.rounds, call.0, Args::new(&argv), context).resume(plan)
             }
         };
-        take_next(calls, script, attempt, call, next)
+        take_next(self, calls, script, attempt, call, next)
     }
 
     /// Records whether a script needed a transaction, so its next run can skip a futile one-step attempt.
@@ -290,6 +298,7 @@ fn context_of_call(context: Context, script: &Suspended, called: &Called) -> Con
 
 /// Answers a call if its reply is known.
 fn take_next(
+    env: &Env,
     calls: &mut Calls,
     script: &mut Suspended,
     attempt: &mut Attempt,
@@ -302,6 +311,11 @@ fn take_next(
     };
     attempt.rounds.free_from(call.2);
     calls.count(call.0, 0, &reply);
+    // With its round trips, which are no CPU time for the statistics.
+    let nanos = env.now.0 - script.called_at.0;
+    if env.limits.is_for_slow_log(nanos) {
+        calls.log_if_slow(&env.limits, call.0, Args::new(&call.1.argv.iter().collect::<Vec<_>>()), nanos);
+    }
     script.last_error.note(calls, &reply);
     script.answer(reply);
     if attempt.rounds.queued_bytes() > BLIND_BYTES_MAX { Err(Pause::Round) } else { Ok(()) }

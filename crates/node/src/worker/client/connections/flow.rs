@@ -339,7 +339,7 @@ impl Clients {
     /// Handles stalled clients; returns the transit memory of all.
     pub(crate) fn survey(&mut self, env: &Env, queues: &mut Queues) -> usize {
         let has_plenty = env.shared.transit_bytes() < env.shared.transit_budget() / 2;
-        let calls: usize = self.paused_calls.iter().map(|call| call.words.len_bytes()).sum();
+        let calls: usize = self.paused_calls.iter().map(|posted| posted.call.words.len_bytes()).sum();
         let keys = self.connections.keys().into_iter();
         calls + keys.map(|key| self.survey_connection(env, queues, key, has_plenty)).sum::<usize>()
     }

@@ -1,18 +1,23 @@
 //! Commands of callers inside the process, which have no connection.
 
 use crate::admit::{Entrance, NotAdmitted, Source};
-use crate::base::{Counter, Delivery, Owner, SlabId, unconfirmed};
+use crate::base::local_call::{self, PostedCall};
+use crate::base::{Delivery, Owner, SlabId, unconfirmed};
 use crate::shared::LARGE_BYTES;
 use crate::wire::Request;
 use crate::worker::admit::{admit_command, find_command};
+use crate::worker::observe::{self, Progress, Ran, Shown, Timeline};
 use crate::worker::{Caller, Clients, Invocation, Outcome, Worker, only_reads};
+use crate::worker::{Env, Queues};
 use commands::Args;
 use commands::acl::without_token;
 use protocol::Reply;
+use stdx::Mono;
 
 impl Worker {
     /// Runs a call from outside the workers.
-    pub(crate) fn run_call(&mut self, call: crate::base::local_call::Call) {
+    pub(crate) fn run_call(&mut self, posted: PostedCall) {
+        let PostedCall { call, addr, arrived } = posted;
         let argv: Vec<&[u8]> = call.words.iter().collect();
         let args = Args::new(&argv);
         let source = Source { entrance: Entrance::Call, user: call.user.as_deref(), db: call.db };
@@ -22,17 +27,28 @@ impl Worker {
         });
         let command = match admitted {
             Ok(command) => command,
-            Err(NotAdmitted::Wait) => return self.clients.paused_calls.push(call),
+            Err(NotAdmitted::Wait) => {
+                return self.clients.paused_calls.push(PostedCall { call, addr, arrived });
+            }
             Err(NotAdmitted::Rejected { error, .. }) => {
                 let mut bytes = Vec::new();
                 Reply::new(&mut bytes, call.version).error(&error);
+                observe::error(&self.env, &bytes);
                 return (call.respond)(bytes);
             }
         };
         let reduced = call.user.as_ref().and_then(|user| without_token(user, call.db, command, args));
         let args = reduced.as_deref().map_or(args, Args::new);
-        self.sampler.sample_command(&mut self.env, command, args);
+        if self.env.shared.is_monitored()
+            && let Some(line) = (Shown { time: self.env.wall, db: call.db, command, args }).line(&addr)
+        {
+            self.env.shared.show_to_all(line);
+        }
+        let mut timeline = Timeline::default();
+        timeline.begin(0, arrived);
         let caller = Caller {
+            addr,
+            timeline,
             reply: Vec::new(),
             gates: 0,
             respond: call.respond,
@@ -44,16 +60,11 @@ impl Worker {
         let meta = self.env.new_meta(call.db, call.version);
         let mut out = Vec::new();
         let started = self.env.now;
-        let outcome = self.submit(&Invocation { command, args, meta: &meta, reply_to }, &mut out);
-        self.env.stat(Counter::Commands, 1);
-        self.env.now = self.env.shared.clock.mono();
-        let failed = matches!(outcome, Outcome::Ready) && out.first() == Some(&b'-');
-        let nanos = self.env.now.0 - started.0;
-        self.env.shared.stats.of(self.env.index).ran(command.index(), 1, nanos, u64::from(failed));
+        let invocation = Invocation { command, args, meta: &meta, reply_to };
+        let outcome = self.submit(&invocation, &mut out);
+        self.observe_call(key, &invocation, started, outcome, &out);
         match outcome {
-            Outcome::Ready => {
-                self.clients.deliver_to_caller(key, crate::base::reply_to::Delivery::Bytes(out));
-            }
+            Outcome::Ready => self.deliver(reply_to, Delivery::Bytes(out)),
             Outcome::Gated(_)
                 if out.len() > LARGE_BYTES
                     && only_reads(command)
@@ -62,9 +73,42 @@ impl Worker {
             {
                 self.read_again_with_room(key, meta.request(args), out.len());
             }
-            Outcome::Gated(gates) => self.deliver_gated(reply_to, out, gates),
+            Outcome::Gated(gates) => self.clients.gate_call(key, out, gates),
             Outcome::Elsewhere | Outcome::Deferred => {}
         }
+    }
+
+    fn observe_call(
+        &mut self,
+        key: SlabId,
+        call: &Invocation<'_>,
+        started: Mono,
+        outcome: Outcome,
+        out: &[u8],
+    ) {
+        let Invocation { command, args, reply_to, .. } = *call;
+        let Some(caller) = self.clients.callers.get_mut(key) else { return };
+        let (progress, reply) = match outcome {
+            Outcome::Ready => (Progress::Ready, Some(out)),
+            Outcome::Gated(_) => (Progress::Gated, Some(out)),
+            Outcome::Elsewhere | Outcome::Deferred => (Progress::Unknown, None),
+        };
+        let has_failed = reply.is_some_and(|reply| observe::error(&self.env, reply));
+        let client = caller.observed(progress == Progress::Ready);
+        observe::sizes(
+            &self.env,
+            &client,
+            command,
+            args,
+            args.iter().map(<[u8]>::len).sum(),
+            reply.map(<[u8]>::len),
+        );
+        self.queues.observer.ran(
+            &mut self.env,
+            client,
+            reply_to,
+            Ran { command, args, started, progress, has_failed },
+        );
     }
 
     /// Defers a read until memory is reserved for its reply, rather than keep the reply until a commit.
@@ -82,13 +126,32 @@ impl Worker {
     }
 }
 
+impl Caller {
+    /// What the observation of its request needs. That has slot 0.
+    pub(crate) fn observed(&mut self, is_answered: bool) -> observe::Client<'_> {
+        observe::Client {
+            addr: &self.addr,
+            name: local_call::NAME,
+            slots: u64::from(is_answered)..1,
+            timeline: &mut self.timeline,
+        }
+    }
+}
+
 impl Clients {
-    pub(crate) fn deliver_to_caller(&mut self, key: SlabId, delivery: Delivery) {
+    pub(crate) fn deliver_to_caller(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        key: SlabId,
+        delivery: Delivery,
+    ) {
+        let Some(caller) = self.callers.get_mut(key) else { return };
+        queues.observer.delivered(env, caller.observed(false), 0, &delivery);
         let reply = match delivery {
             Delivery::Bytes(bytes) => bytes,
             Delivery::Unconfirmed { wrote } => unconfirmed(wrote).to_vec(),
-            Delivery::Released => {
-                let Some(caller) = self.callers.get_mut(key) else { return };
+            Delivery::Released(_) => {
                 caller.gates = caller.gates.saturating_sub(1);
                 if caller.gates > 0 {
                     return;
@@ -96,6 +159,7 @@ impl Clients {
                 std::mem::take(&mut caller.reply)
             }
         };
+        queues.observer.finish(env, &mut caller.observed(true));
         if let Some(caller) = self.callers.remove(key) {
             (caller.respond)(reply);
         }

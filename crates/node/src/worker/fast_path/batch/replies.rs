@@ -52,6 +52,12 @@ impl Replies {
         self.gated | self.is_forwarded == 0
     }
 
+    /// A bit for each reply that is forwarded or gated.
+    #[inline]
+    pub(super) fn waiting(&self) -> u64 {
+        self.gated | self.is_forwarded
+    }
+
     fn note(&mut self, start: usize, end: usize) {
         if self.edges.is_empty() {
             self.edges.push(start);

@@ -5,11 +5,10 @@
 
 use crate::base::{Owner, ReplyTo, SlabId};
 use crate::shared::Shared;
-use crate::worker::Clients;
-use crate::worker::client::connection::Connection;
 use commands::server::monitor;
 use commands::{Args, Command, Run};
 use std::collections::{HashMap, VecDeque};
+use std::fmt::Display;
 use stdx::Wall;
 
 /// A script whose calls are still to come, or to be shown.
@@ -40,32 +39,29 @@ pub(crate) struct Shown<'a> {
     pub(crate) args: Args<'a>,
 }
 
+impl Shown<'_> {
+    /// Its line, unless MONITOR leaves such commands out.
+    pub(crate) fn line(self, addr: &dyn Display) -> Option<Vec<u8>> {
+        let is_shown = matches!(self.command.run, Run::Script(_)) || monitor::shows(self.command);
+        is_shown.then(|| monitor::line(self.time, self.db, &addr.to_string(), self.args))
+    }
+}
+
 impl MonitorLines {
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.scripts.is_empty()
     }
 
-    /// Adds a client's command. A script comes before it runs, and belongs to the connection's next reply.
+    /// Adds a client's command. A script comes before it runs, and belongs to the reply in `slot`.
     #[cold]
-    pub(crate) fn add(
-        &mut self,
-        shared: &Shared,
-        conn_id: SlabId,
-        connection: &Connection,
-        shown: Shown<'_>,
-    ) {
-        let is_script = matches!(shown.command.run, Run::Script(_));
-        if !is_script && !monitor::shows(shown.command) {
-            return;
-        }
-        let line = monitor::line(shown.time, shown.db, &connection.session.addr, shown.args);
+    pub(crate) fn add(&mut self, shared: &Shared, conn_id: SlabId, addr: &str, slot: u64, shown: Shown<'_>) {
+        let Some(line) = shown.line(&addr) else { return };
         match self.scripts.get_mut(&conn_id).and_then(VecDeque::back_mut) {
             Some(script) => script.following.push(line),
             None => shared.show_to_all(line),
         }
-        if is_script {
-            let slot = connection.next_slot();
+        if matches!(shown.command.run, Run::Script(_)) {
             let script = Script { slot, has_ended: false, calls: Vec::new(), following: Vec::new() };
             self.scripts.entry(conn_id).or_default().push_back(script);
         }
@@ -91,11 +87,11 @@ impl MonitorLines {
 
     /// Ends the scripts of a request that was answered at once, since the next request gets the same slot.
     #[cold]
-    pub(crate) fn end_request(&mut self, shared: &Shared, conn_id: SlabId, connection: &Connection) {
+    pub(crate) fn end_request(&mut self, shared: &Shared, conn_id: SlabId, awaits: impl Fn(u64) -> bool) {
         let Some(scripts) = self.scripts.get_mut(&conn_id) else { return };
-        let answered = scripts.iter_mut().rev().take_while(|it| !it.has_ended && !connection.awaits(it.slot));
+        let answered = scripts.iter_mut().rev().take_while(|it| !it.has_ended && !awaits(it.slot));
         answered.for_each(|script| script.has_ended = true);
-        show(shared, scripts, |slot| connection.awaits(slot));
+        show(shared, scripts, awaits);
         if scripts.is_empty() {
             self.scripts.remove(&conn_id);
         }
@@ -103,8 +99,7 @@ impl MonitorLines {
 
     /// Shows all lines that wait for no script any more.
     #[cold]
-    pub(crate) fn show_ready(&mut self, shared: &Shared, clients: &mut Clients) {
-        let mut awaits = |conn_id, slot| clients.get_mut(conn_id).is_some_and(|it| it.awaits(slot));
+    pub(crate) fn show_ready(&mut self, shared: &Shared, awaits: impl Fn(SlabId, u64) -> bool) {
         self.scripts.retain(|conn_id, scripts| {
             show(shared, scripts, |slot| awaits(*conn_id, slot));
             !scripts.is_empty()

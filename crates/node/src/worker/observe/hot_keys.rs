@@ -1,7 +1,6 @@
 //! Samples client commands at a fixed rate, whatever the load, to find hot keys.
 
-use crate::worker::fast_path::parsed_batch::Argv;
-use crate::worker::{Env, ParsedBatch};
+use crate::worker::env::Env;
 use commands::{Args, Command};
 use std::time::Duration;
 use stdx::{Mono, Random};
@@ -28,7 +27,7 @@ pub(crate) struct Sampler {
 impl Sampler {
     /// Counts `ran` commands; returns the index of the one to sample, if any.
     #[inline]
-    fn pass(&mut self, ran: usize) -> Option<usize> {
+    pub(super) fn pass(&mut self, ran: usize) -> Option<usize> {
         self.passed += ran as u64;
         let at = self.left;
         if ran <= at {
@@ -51,37 +50,9 @@ impl Sampler {
         self.left = random.below(2 * self.every.max(1) - 1) as usize;
         std::mem::take(&mut self.passed)
     }
-}
-
-impl Sampler {
-    /// Samples a finished batch of `ran` commands from step `start` on.
-    #[inline]
-    pub(crate) fn sample_run(
-        &mut self,
-        env: &mut Env,
-        batch: &ParsedBatch,
-        input: &[u8],
-        start: usize,
-        ran: usize,
-    ) {
-        if let Some(at) = self.pass(ran) {
-            let Some(command) = batch.step(start + at).and_then(|step| step.command) else { return };
-            let mut argv = Argv::new();
-            batch.argv(start + at, input, &mut argv);
-            self.take_sample(env, command, Args::new(&argv));
-        }
-    }
-
-    /// Samples a finished command that was not part of a batch.
-    #[inline]
-    pub(crate) fn sample_command(&mut self, env: &mut Env, command: &Command, args: Args<'_>) {
-        if self.pass(1).is_some() {
-            self.take_sample(env, command, args);
-        }
-    }
 
     #[cold]
-    fn take_sample(&mut self, env: &mut Env, command: &Command, args: Args<'_>) {
+    pub(super) fn take_sample(&mut self, env: &mut Env, command: &Command, args: Args<'_>) {
         let stands_for = self.advance(env.now, &mut env.random);
         if let Some(key) = command.key_positions(args).next().and_then(|index| args.get(index)) {
             env.shared.telemetry.hot_keys[env.index].lock().add(key, stands_for as f64, env.now);
