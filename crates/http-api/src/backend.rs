@@ -22,6 +22,25 @@ pub trait Backend: Send + Sync + 'static {
     fn call_with_room(&self, user: &Arc<User>, words: &[&[u8]], respond: Respond) {
         self.call(user, words, respond);
     }
+    /// Like [`Backend::read_now`], with the client's address for the slow log.
+    fn read_now_for(&self, _client: SocketAddr, key: &[u8]) -> Option<Option<Vec<u8>>> {
+        self.read_now(key)
+    }
+    /// Either kind of call, with the client's address for MONITOR and the slow log.
+    fn call_for(
+        &self,
+        _client: SocketAddr,
+        user: &Arc<User>,
+        words: &[&[u8]],
+        has_room: bool,
+        respond: Respond,
+    ) {
+        if has_room {
+            self.call_with_room(user, words, respond);
+        } else {
+            self.call(user, words, respond);
+        }
+    }
     /// Opens a client connection as `user`, for the client at `peer`; the error is an error reply.
     fn connect(&self, _user: &User, _peer: SocketAddr) -> Result<Pipe, &'static str> {
         Err("ERR this backend offers no client connections")

@@ -13,6 +13,7 @@ use hyper::header::{HeaderMap, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use hyper::{Method, Request, Response, StatusCode};
 use net::percent;
 use std::borrow::Cow;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 use tracing::debug;
@@ -20,29 +21,42 @@ use tracing::debug;
 /// What a response of the hot route takes besides key and value, about.
 const ENVELOPE_BYTES: usize = 128;
 
+/// Who has sent a request.
+#[derive(Clone, Copy)]
+pub(crate) struct Client<'a> {
+    pub(crate) user: &'a Arc<User>,
+    pub(crate) addr: SocketAddr,
+}
+
 /// Carries out a request on the key in its path.
 pub(crate) async fn handle(call: Call<'_>) -> Answer {
-    let Call { server, user, correlation, request, parts: [encoded, _], .. } = call;
+    let Call { server, user, activity, correlation, request, parts: [encoded, _], .. } = call;
+    let client = Client { user, addr: activity.addr() };
     let key = decode(encoded)?;
     match *request.method() {
         Method::GET | Method::HEAD => {
-            get(server, user, correlation, &key, request.extensions_mut().remove()).await
+            get(server, client, correlation, &key, request.extensions_mut().remove()).await
         }
-        Method::PUT | Method::POST => set(server, user, correlation, &key, request).await,
-        _ => delete(server, user, correlation, &key, request.headers()).await,
+        Method::PUT | Method::POST => set(server, client, correlation, &key, request).await,
+        _ => delete(server, client, correlation, &key, request.headers()).await,
     }
 }
 
 /// Answers a read of a local key without waiting. If the value is too large for that, the error carries its
 /// pending memory reservation.
 #[inline]
-pub(crate) fn get_now(server: &Server, user: &User, encoded: &str) -> Result<Response<Body>, Option<Room>> {
+pub(crate) fn get_now(
+    server: &Server,
+    user: &User,
+    addr: SocketAddr,
+    encoded: &str,
+) -> Result<Response<Body>, Option<Room>> {
     let key = decode(encoded).map_err(|_| None)?;
     // The node refuses and logs a request without permission.
     if !user.is_unrestricted() && !auth::permits(user, &[b"get", &key]) {
         return Err(None);
     }
-    let found = server.backend.read_now(&key).ok_or(None)?;
+    let found = server.backend.read_now_for(addr, &key).ok_or(None)?;
     let room = Room::request(server, found.as_ref().map_or(0, Vec::len));
     if room.as_ref().is_some_and(|room| !room.is_granted()) {
         return Err(room);
@@ -66,7 +80,7 @@ pub(crate) fn decode(encoded: &str) -> Result<Cow<'_, [u8]>, Failure> {
 /// `room` is there if the value is known to be large.
 async fn get(
     server: &Server,
-    user: &Arc<User>,
+    client: Client<'_>,
     correlation: &HeaderValue,
     key: &[u8],
     mut room: Option<Room>,
@@ -79,10 +93,10 @@ async fn get(
             Some(room) => {
                 room.wait().await;
                 let (respond, reply) = reply_channel();
-                server.backend.call_with_room(user, &words, respond);
+                server.backend.call_for(client.addr, client.user, &words, true, respond);
                 reply.await?
             }
-            None => call(server, user, &words).await?,
+            None => call(server, client, &words).await?,
         };
         room = room.or_else(|| Room::request(server, reply.len()));
         // The value is not kept while the request waits.
@@ -102,14 +116,14 @@ async fn get(
 
 async fn set(
     server: &Server,
-    user: &Arc<User>,
+    client: Client<'_>,
     correlation: &HeaderValue,
     key: &[u8],
     request: &mut Request<Incoming>,
 ) -> Result<Response<Body>, Failure> {
     let condition = condition(request.headers())?;
     // Before a body that may be long, and takes memory.
-    auth::demand(server, user, &[b"SET", key, b""])?;
+    auth::demand(server, client.user, &[b"SET", key, b""])?;
     let (body, _room) = body::read(server, request).await?;
     let query = request.uri().query().unwrap_or_default();
     let store = value::parse(&body, query, request.headers(), server.backend.marks_json())?;
@@ -120,7 +134,7 @@ async fn set(
     let mut words: Vec<&[u8]> = vec![b"SET", key, &store.value];
     words.extend(options.iter().map(Vec::as_slice));
     words.extend(condition.map(Condition::word));
-    let reply = call(server, user, &words);
+    let reply = call(server, client, &words);
     drop(store.value);
     let reply = reply.await?;
     match Reply::parse(&reply) {
@@ -184,7 +198,7 @@ fn condition(headers: &HeaderMap) -> Result<Option<Condition>, Failure> {
 
 async fn delete(
     server: &Server,
-    user: &Arc<User>,
+    client: Client<'_>,
     correlation: &HeaderValue,
     key: &[u8],
     headers: &HeaderMap,
@@ -198,7 +212,7 @@ async fn delete(
     }
     let place = server.backend.place_of(key);
     note(server, correlation, "DEL", key, &place);
-    let reply = call(server, user, &[b"DEL", key]).await?;
+    let reply = call(server, client, &[b"DEL", key]).await?;
     let deleted = match Reply::parse(&reply) {
         Some(Reply::Integer(count)) => count > 0,
         other => return Err(Failure::from_reply(other)),
@@ -265,11 +279,11 @@ fn note(server: &Server, correlation: &HeaderValue, command: &str, key: &[u8], p
 /// Starts a command for this user; the future gives its reply.
 pub(crate) fn call(
     server: &Server,
-    user: &Arc<User>,
+    client: Client<'_>,
     words: &[&[u8]],
 ) -> impl Future<Output = Result<Vec<u8>, Failure>> + use<> {
     let (respond, reply) = reply_channel();
-    server.backend.call(user, words, respond);
+    server.backend.call_for(client.addr, client.user, words, false, respond);
     reply
 }
 

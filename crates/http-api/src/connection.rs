@@ -66,6 +66,11 @@ impl Drop for Waiting {
 pub(crate) struct Busy(Arc<Activity>);
 
 impl Activity {
+    /// The client's address, as MONITOR and CLIENT LIST show it.
+    pub(crate) fn addr(&self) -> SocketAddr {
+        SocketAddr::new(self.peer.to_canonical(), self.port)
+    }
+
     pub(super) fn of(peer: SocketAddr) -> Activity {
         Activity {
             peer: peer.ip(),

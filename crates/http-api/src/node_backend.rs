@@ -49,14 +49,25 @@ impl NodeBackend {
         NodeBackend { cors_origins, ..self }
     }
 
-    fn post(&self, user: &Arc<User>, words: &[&[u8]], has_room: bool, respond: Respond) {
+    fn post(
+        &self,
+        client: Option<SocketAddr>,
+        user: &Arc<User>,
+        words: &[&[u8]],
+        has_room: bool,
+        respond: Respond,
+    ) {
         if self.is_witness {
             return respond(format!("-{WITNESS}\r\n").into_bytes());
         }
         let worker = self.next_worker.fetch_add(1, Ordering::Relaxed);
         let user = Some(Arc::clone(user));
         let words = Words::copy_of(words);
-        self.shared.call(worker, Call { user, db: DB, version: Version::Resp2, words, has_room, respond });
+        self.shared.call_for(
+            client,
+            worker,
+            Call { user, db: DB, version: Version::Resp2, words, has_room, respond },
+        );
     }
 
     fn commands(&self) -> Vec<CommandFigures> {
@@ -106,11 +117,27 @@ impl Backend for NodeBackend {
     }
 
     fn call(&self, user: &Arc<User>, words: &[&[u8]], respond: Respond) {
-        self.post(user, words, false, respond);
+        self.post(None, user, words, false, respond);
     }
 
     fn call_with_room(&self, user: &Arc<User>, words: &[&[u8]], respond: Respond) {
-        self.post(user, words, true, respond);
+        self.post(None, user, words, true, respond);
+    }
+
+    #[inline]
+    fn read_now_for(&self, client: SocketAddr, key: &[u8]) -> Option<Option<Vec<u8>>> {
+        self.shared.read_now_for(Some(client), DB, key)
+    }
+
+    fn call_for(
+        &self,
+        client: SocketAddr,
+        user: &Arc<User>,
+        words: &[&[u8]],
+        has_room: bool,
+        respond: Respond,
+    ) {
+        self.post(Some(client), user, words, has_room, respond);
     }
 
     fn connect(&self, user: &User, peer: SocketAddr) -> Result<Pipe, &'static str> {

@@ -77,7 +77,7 @@ fn answer_now(
     }
     let key = request.uri().path().strip_prefix(CACHE).ok_or(None)?;
     let user = auth::user_of(server, request.headers()).ok_or(None)?;
-    cache::get_now(server, &user, key)
+    cache::get_now(server, &user, activity.addr(), key)
 }
 
 /// Finds the handler of a request and runs it. A request that becomes a link is taken; the others stay.

@@ -13,7 +13,7 @@ use hyper::StatusCode;
 use node::{Pipe, PipeClosed, Reservation};
 use protocol::{Value, encode_command};
 use std::future::poll_fn;
-use std::net::SocketAddr;
+
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -45,9 +45,8 @@ impl Session {
         user: &Arc<User>,
         store: Option<&[u8]>,
     ) -> Result<Session, Failure> {
-        let peer = SocketAddr::new(activity.peer.to_canonical(), activity.port);
         let mut session = Session {
-            pipe: server.backend.connect(user, peer).map_err(refusal)?,
+            pipe: server.backend.connect(user, activity.addr()).map_err(refusal)?,
             user: Arc::clone(user),
             activity: Arc::clone(activity),
             stop: server.stop.clone(),

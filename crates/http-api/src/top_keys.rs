@@ -1,7 +1,7 @@
 //! `GET /api/keys/hot`, `/api/keys/big` and `/api/keys/prefixes`: the keys that clients of all nodes ask for
 //! most, as HOTKEYS, and those that take most memory, as BIGKEYS.
 
-use super::cache::call;
+use super::cache::{Client, call};
 use super::failure::Failure;
 use super::respond;
 use super::route::{Answer, Call};
@@ -20,7 +20,7 @@ pub(crate) enum By {
 }
 
 /// The response; `?count=N` says how many.
-pub(crate) async fn top(Call { server, user, request, .. }: Call<'_>, by: By) -> Answer {
+pub(crate) async fn top(Call { server, user, activity, request, .. }: Call<'_>, by: By) -> Answer {
     let query = request.uri().query().unwrap_or_default();
     let count = query.split('&').find_map(|pair| pair.strip_prefix("count=")).unwrap_or(COUNT_DEFAULT);
     if count.parse::<u16>().is_err() {
@@ -31,7 +31,12 @@ pub(crate) async fn top(Call { server, user, request, .. }: Call<'_>, by: By) ->
         By::Bytes => (&[b"BIGKEYS"], "key", "bytes"),
         By::BytesOfPrefix => (&[b"BIGKEYS", b"PREFIXES"], "prefix", "bytes"),
     };
-    let reply = call(server, user, &[command, &[b"COUNT", count.as_bytes()]].concat()).await?;
+    let reply = call(
+        server,
+        Client { user, addr: activity.addr() },
+        &[command, &[b"COUNT", count.as_bytes()]].concat(),
+    )
+    .await?;
     let Ok(Some((Value::Array(pairs), _))) = protocol::decode(&reply) else {
         return Err(Failure::from_reply(super::backend::Reply::parse(&reply)));
     };
