@@ -1,8 +1,9 @@
-// What the hit ratio and memory cards must show for given metrics of two nodes.
+// What the cards must show for given metrics of two nodes.
 
 const MB = 1024 * 1024;
 const reads = (hit_ratio, lookups_per_second, lookups, ops_per_second) => ({ hit_ratio, lookups_per_second, lookups, ops_per_second });
 const memory = (used, max) => ({ memory_bytes: MB, memory_used_bytes: used * MB, memory_max_bytes: max * MB });
+const requests = (p99, phases_us, delays_us) => ({ latency_us: { p50: 1, p99: 41 }, requests: { latency_us: { p50: 1, p99 }, phases_us, delays_us, round_trips_us: {} } });
 
 /** @type {[name: string, nodes: object[], texts: Record<string, string>][]} */
 export const CASES = [
@@ -14,4 +15,6 @@ export const CASES = [
   ["memory shows its limit", [memory(30, 100), memory(90, 100)], { memory: "120 MB", "memory-note": "of 200 MB, fullest 90.0 %" }],
   ["one node has no limit", [memory(30, 100), memory(90, 0)], { "memory-note": "no limit on 1 of 2 nodes" }],
   ["no node has a limit", [memory(30, 0), memory(90, 0)], { "memory-note": "no limit" }],
+  ["latency includes waits", [requests(150000, { replica: 300 }, { b: 300 }), requests(9, { execution: 100 }, {})], { p99: "150 ms", "phase-replica": "75.0 %", delays: "Delayed by 20 ms or more at b." }],
+  ["an older node reports execution only", [{ latency_us: { p50: 1, p99: 2000 } }, requests(9, {}, {})], { p99: "2.00 ms", "phase-disk": "\u2013" }],
 ];

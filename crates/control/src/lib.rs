@@ -92,7 +92,7 @@ pub use forget::OlderCopies;
 pub use link::LINK_PATH;
 pub use plane::{DataLinks, Plane, Sample};
 pub use settings::DifferingSettings;
-pub use stats::{NodeStats, Percentiles};
+pub use stats::{NodeStats, Percentiles, RequestStats};
 pub use status::{MemberStatus, RingEntry, Status};
 
 /// Timeout for a stopping node's hand-over of its primaries, and the polling interval.

@@ -3,6 +3,7 @@
 //! A trait, so that a cluster of control planes can be tested in one process without keys and workers.
 
 use cluster::{Applied, ClusterMap, ClusterSettings, LastCopyPolicy, PartitionChange};
+use commands::latency::RequestsInfo;
 use net::io::{self, Connection};
 use node::stats::{BUCKETS, Counter};
 use node::{Coordinator, LinkPeer, Shared};
@@ -47,6 +48,10 @@ pub trait Plane: Send + Sync + 'static {
     fn hand_over_all(&self);
     /// Counters for the statistics.
     fn sample(&self) -> Sample;
+    /// The latency of requests so far, if it is measured.
+    fn requests(&self) -> Option<RequestsInfo> {
+        None
+    }
     /// This node's `on-last-copy-lost`.
     fn last_copy_policy(&self) -> LastCopyPolicy {
         LastCopyPolicy::Empty
@@ -243,6 +248,10 @@ impl Plane for NodePlane {
 
     fn older_copies_discarded(&self) -> u64 {
         self.shared.stats().total(Counter::OlderCopiesDiscarded)
+    }
+
+    fn requests(&self) -> Option<RequestsInfo> {
+        Some(self.shared.requests_info())
     }
 
     fn sample(&self) -> Sample {

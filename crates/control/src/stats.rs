@@ -2,6 +2,9 @@
 //!
 //! Peers are polled only while their metrics are being read, so an unwatched cluster exchanges none.
 
+mod requests;
+
+pub use self::requests::RequestStats;
 use node::stats::percentile_ns;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -44,7 +47,7 @@ pub struct NodeStats {
     pub keys: u64,
     /// Bytes of data held.
     pub memory_bytes: u64,
-    /// Latency of commands in the last second, in microseconds; 0 without commands.
+    /// Execution time of commands in the last second, in microseconds; 0 without commands.
     pub latency_us: Percentiles,
     /// Clients connected.
     pub connections: u64,
@@ -52,6 +55,8 @@ pub struct NodeStats {
     pub input_bytes_per_second: f64,
     /// Bytes per second that were sent to clients.
     pub output_bytes_per_second: f64,
+    /// Requests with their waits. Release 0.1.0 does not report them.
+    pub requests: Option<RequestStats>,
 }
 
 /// Two percentiles of a distribution.
@@ -61,6 +66,13 @@ pub struct Percentiles {
     pub p50: f64,
     /// The 99th percentile.
     pub p99: f64,
+}
+
+impl Percentiles {
+    fn of(buckets: &[u64]) -> Percentiles {
+        let micros = |share| percentile_ns(buckets, share) as f64 / 1_000.0;
+        Percentiles { p50: micros(0.5), p99: micros(0.99) }
+    }
 }
 
 /// The latest metrics of all nodes.
@@ -98,16 +110,19 @@ impl Board {
 pub(super) async fn run(core: Arc<Core>) {
     let mut ticks = interval(PERIOD);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut before = core.off_thread(|plane| plane.sample()).await;
+    let read = || core.off_thread(|plane| (plane.sample(), plane.requests()));
+    let (mut before, mut requests_before) = read().await;
     let mut at = core.clock.mono();
     loop {
         ticks.tick().await;
         let now = core.clock.mono();
-        let sample = core.off_thread(|plane| plane.sample()).await;
+        let (sample, requests_now) = read().await;
         let elapsed = now.since(at);
         if elapsed >= PERIOD / 2 {
-            core.board.0.lock().own = difference(&before, &sample, elapsed);
-            (before, at) = (sample, now);
+            let both = requests_before.as_ref().zip(requests_now.as_ref());
+            let requests = both.map(|(before, now)| requests::difference(before, now, elapsed));
+            core.board.0.lock().own = NodeStats { requests, ..difference(&before, &sample, elapsed) };
+            (before, requests_before, at) = (sample, requests_now, now);
         }
         if core.board.is_watched(now) {
             fetch(&core).await;
@@ -130,9 +145,12 @@ async fn fetch(core: &Arc<Core>) {
     }
 }
 
+/// Counters go back when they are reset.
+fn grown(then: u64, now: u64) -> u64 {
+    now.checked_sub(then).unwrap_or(now)
+}
+
 fn difference(before: &Sample, now: &Sample, elapsed: Duration) -> NodeStats {
-    // Counters go back when they are reset.
-    let grown = |then: u64, now: u64| now.checked_sub(then).unwrap_or(now);
     let ratio = |hits: u64, misses: u64| hits as f64 / (hits + misses) as f64;
     let (hits, misses) = (grown(before.hits, now.hits), grown(before.misses, now.misses));
     let hit_ratio = match (hits + misses, now.hits + now.misses) {
@@ -145,7 +163,6 @@ fn difference(before: &Sample, now: &Sample, elapsed: Duration) -> NodeStats {
     } else {
         now.latency.clone()
     };
-    let micros = |share| percentile_ns(&latency, share) as f64 / 1_000.0;
     let per_second = |then, now| grown(then, now) as f64 / elapsed.as_secs_f64();
     NodeStats {
         ops_per_second: per_second(before.commands, now.commands),
@@ -158,7 +175,8 @@ fn difference(before: &Sample, now: &Sample, elapsed: Duration) -> NodeStats {
         memory_max_bytes: Some(now.memory_max_bytes),
         keys: now.keys,
         memory_bytes: now.memory_bytes,
-        latency_us: Percentiles { p50: micros(0.5), p99: micros(0.99) },
+        latency_us: Percentiles::of(&latency),
+        requests: None,
         connections: now.connections,
     }
 }

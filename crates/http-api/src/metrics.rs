@@ -1,9 +1,9 @@
 //! `GET /metrics`: the node's metrics in Prometheus's text format 0.0.4.
 //!
 //! Every series has the label `node`. Counters restart from zero with the process and after
-//! `CONFIG RESETSTAT`; histograms of durations are of execution on this node's workers, without the wait for
-//! replicas.
+//! `CONFIG RESETSTAT`; a command's duration is its execution, and a request's includes its waits.
 
+mod requests;
 mod storage;
 mod stores;
 mod text;
@@ -34,6 +34,7 @@ pub(crate) fn response(server: &Server) -> Response<Body> {
     write_cache_leases(&mut text, &figures);
     write_operations(&mut text, &figures.commands);
     write_commands(&mut text, &figures.commands);
+    requests::write(&mut text, &figures.info.requests);
     write_cluster(&mut text, &figures);
     write_placement(&mut text, server);
     storage::write(&mut text, &figures);
@@ -183,7 +184,7 @@ fn write_routing(text: &mut Text, figures: &Figures) {
     text.one(
         "hypercache_indoubt_total",
         counter,
-        "Writes answered INDOUBT: executed but unconfirmed.",
+        "Writes answered INDOUBT: their outcome is unknown.",
         figures.in_doubt,
     );
     text.one(
@@ -281,7 +282,7 @@ fn write_operations(text: &mut Text, commands: &[CommandFigures]) {
             Kind::Histogram,
             &format!("Time to execute a {} command.", operation.to_uppercase()),
         );
-        write_histogram(text, &name, &[], figures);
+        write_histogram(text, &name, &[], &figures.buckets, figures.nanos);
     }
 }
 
@@ -307,24 +308,24 @@ fn write_commands(text: &mut Text, commands: &[CommandFigures]) {
     let name = "hypercache_command_duration_seconds";
     text.family(name, Kind::Histogram, "Time to execute a command, by command.");
     for command in commands {
-        write_histogram(text, name, &[("cmd", &command.name)], command);
+        write_histogram(text, name, &[("cmd", &command.name)], &command.buckets, command.nanos);
     }
 }
 
-fn write_histogram(text: &mut Text, name: &str, labels: &[(&str, &str)], command: &CommandFigures) {
+fn write_histogram(text: &mut Text, name: &str, labels: &[(&str, &str)], buckets: &[(u64, u64)], nanos: u64) {
     let bucket = format!("{name}_bucket");
     for log2 in BOUND_LOG2_MIN..=BOUND_LOG2_MAX {
         let bound_ns = 1u64 << log2;
-        let below = command.buckets.iter().take_while(|(bound, _)| *bound <= bound_ns);
+        let below = buckets.iter().take_while(|(bound, _)| *bound <= bound_ns);
         let le = (bound_ns as f64 / NANOS).to_string();
         let labels: Vec<_> = labels.iter().copied().chain([("le", &*le)]).collect();
         text.sample(&bucket, &labels, below.map(|(_, count)| count).sum());
     }
     // Counts come from other threads, one by one: the total is that of the buckets, so that they agree.
-    let total = command.buckets.iter().map(|(_, count)| count).sum();
+    let total = buckets.iter().map(|(_, count)| count).sum();
     let labels_inf: Vec<_> = labels.iter().copied().chain([("le", "+Inf")]).collect();
     text.sample(&bucket, &labels_inf, total);
-    text.sample_real(&format!("{name}_sum"), labels, command.nanos as f64 / NANOS);
+    text.sample_real(&format!("{name}_sum"), labels, nanos as f64 / NANOS);
     text.sample(&format!("{name}_count"), labels, total);
 }
 

@@ -37,8 +37,8 @@ pub mod control {
     pub use ::control::simulated;
     pub use ::control::{
         Addresses, ClusterEvent, Control, ControlError, DataLinks, Disk, DiskError, EVENTS_CHANNEL,
-        EVENTS_RECENT_MAX, LINK_PATH, MemberStatus, NodeStats, OlderCopies, Percentiles, Plane, RingEntry,
-        Sample, StartConfig, Status, disk, hex, refuse_copy,
+        EVENTS_RECENT_MAX, LINK_PATH, MemberStatus, NodeStats, OlderCopies, Percentiles, Plane, RequestStats,
+        RingEntry, Sample, StartConfig, Status, disk, hex, refuse_copy,
     };
 }
 

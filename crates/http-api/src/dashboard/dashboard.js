@@ -13,6 +13,7 @@
   const SVG = 'http://www.w3.org/2000/svg';
   const STATES = { up: ['good', '\u25cf', 'Up'], suspect: ['wait', '\u25d0', 'Suspect'], down: ['bad', '\u2715', 'Down'],
     leaving: ['wait', '\u2192', 'Leaving'] };
+  const PHASES = { execution: 'Execution', queue: 'Queue', node: 'Other node', lock: 'Lock', replica: 'Replica', disk: 'Disk' };
   const LEVELS = { error: ['bad', '\u2715 Error'], warning: ['wait', '\u25b2 Warning'], warn: ['wait', '\u25b2 Warning'] };
 
   const $ = (id) => document.getElementById(id);
@@ -61,16 +62,37 @@
   }
 
   // ---- figures ----
+  // Release 0.1.0 reports only execution times, and counts a request on the node of its client.
+  const latencies = (node) => (node.requests || node).latency_us || {};
+  const executed = (node) => (node.requests ? node.requests.executed_per_second : node.ops_per_second);
+  const total = (numbers) => numbers.filter(known).reduce((sum, number) => sum + number, 0);
+  // What all nodes report in one of their tables, under the name of a phase or of a peer.
+  const reported = (table, name) => Object.values(state.nodes).map((node) => node.requests && node.requests[table][name]).filter(known);
+  function phases() {
+    const spent = (phase) => total(reported('phases_us', phase));
+    const all = total(Object.keys(PHASES).map(spent));
+    $('phases').replaceChildren(...Object.entries(PHASES).map(([phase, title]) => {
+      const item = element('li'), meter = element('div', { class: 'meter', 'aria-hidden': 'true' }), bar = element('i');
+      bar.style.width = (all ? (spent(phase) / all) * 100 : 0) + '%';
+      meter.append(bar);
+      item.append(title + ' ', element('b', { id: 'phase-' + phase }, percent(spent(phase) / all)), meter);
+      return item;
+    }));
+    const delay = (name) => total(reported('delays_us', name));
+    const names = new Set(Object.values(state.nodes).flatMap((node) => Object.keys(node.requests ? node.requests.delays_us : {})));
+    const slow = [...names].sort((a, b) => delay(b) - delay(a));
+    $('delays').textContent = slow.length ? 'Delayed by 20 ms or more at ' + slow.join(', ') + '.' : 'No node delays requests.';
+  }
   function figures() {
     const nodes = Object.values(state.nodes);
     const sum = (field) => nodes.reduce((total, node) => total + (known(node[field]) ? node[field] : 0), 0);
-    const worst = (field) => Math.max(...nodes.map((node) => (node.latency_us || {})[field]).filter(known));
+    const worst = (field) => Math.max(...nodes.map((node) => latencies(node)[field]).filter(known));
     const ops = sum('ops_per_second');
     // A node without reads in the last second reports the ratio of all its reads so far.
     const weight = sum('lookups_per_second') ? 'lookups_per_second' : 'lookups';
     const ratio = nodes.reduce((hits, node) => hits + node.hit_ratio * (node[weight] || 0), 0) / sum(weight);
     remember('', ops);
-    for (const name in state.nodes) remember('/' + name, state.nodes[name].ops_per_second || 0);
+    for (const name in state.nodes) remember('/' + name, executed(state.nodes[name]) || 0);
     $('ops').textContent = count(ops);
     $('p99').textContent = latency(worst('p99'));
     $('p50').textContent = 'p50 ' + latency(worst('p50')) + ', slowest node';
@@ -79,6 +101,7 @@
     $('keys').textContent = count(sum('keys'));
     $('connections').textContent = count(sum('connections')) + ' client connections';
     memory();
+    phases();
     spark($('ops-spark'), state.history[''], 240, 48);
   }
   // A node of the first release reports only the size of its data, and no limit.
@@ -148,10 +171,11 @@
     const svg = shape('svg', { class: 'spark', viewBox: '0 0 72 22', preserveAspectRatio: 'none', 'aria-hidden': 'true' });
     spark(svg, state.history['/' + member.name], 72, 22);
     trend.append(svg);
-    const delays = figure.latency_us || {};
+    const delays = latencies(figure);
     const number = (text) => element('td', { class: 'number' }, text);
-    made.append(name, standing, addresses, number(count(figure.ops_per_second)), trend, number(latency(delays.p50)),
-      number(latency(delays.p99)), number(percent(figure.lookups === 0 ? null : figure.hit_ratio)), number(count(figure.keys)),
+    made.append(name, standing, addresses, number(count(executed(figure))), trend, number(latency(delays.p50)),
+      number(latency(delays.p99)), number(latency(Math.max(...reported('round_trips_us', member.name)))),
+      number(percent(figure.lookups === 0 ? null : figure.hit_ratio)), number(count(figure.keys)),
       number(bytes(used(figure))), number(count(figure.connections)));
     return made;
   }

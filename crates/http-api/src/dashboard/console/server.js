@@ -1,6 +1,6 @@
 // The slow log, the clients and the nodes.
 
-import { asBytes, asList, request } from "./api.js";
+import { asBytes, asList, asRecord, request } from "./api.js";
 import { join, textOf } from "./bytes.js";
 import { confirm } from "./dialog.js";
 import { button, empty, fill, h, notify, paged, table, toolbar } from "./dom.js";
@@ -34,12 +34,13 @@ const card = (title, controls, content) => [
 
 /** @param {Context} context */
 export async function slowLogView({ store, node, refresh }) {
-  const entries = asList(await store.call("SLOWLOG", "GET", SLOW_ENTRIES_MAX)).map(asList);
-  const rows = entries.map(([, time, micros, words, address, name]) => [
+  const entries = asList(await store.call("SLOWLOG", "GET", SLOW_ENTRIES_MAX, "WITHPHASES")).map(asList);
+  const rows = entries.map(([, time, micros, words, address, name, phases]) => [
     new Date(Number(time) * 1000).toLocaleString(),
     `${(Number(micros) / 1000).toFixed(2)} ms`,
     join(asList(words).map(asBytes)),
     `${textOf(address)} ${textOf(name)}`,
+    longestPhase(asRecord(phases)),
   ]);
   async function clear() {
     const reset = () => store.call("SLOWLOG", "RESET");
@@ -47,9 +48,16 @@ export async function slowLogView({ store, node, refresh }) {
       await refresh();
   }
   const content = rows.length
-    ? table({ Time: "tight", Duration: "number tight", Command: "data", Client: "" }, rows)
+    ? table({ Time: "tight", Duration: "number tight", Command: "data", Client: "", Mostly: "" }, rows)
     : empty("No command has taken longer than slowlog-log-slower-than.");
   return card(`Slow log of ${node}`, [button("Refresh", refresh), button("Clear", clear, "danger")], content);
+}
+
+/** @param {Record<string, string>} phases Of an entry of the slow log. */
+function longestPhase(phases) {
+  const names = ["execution", "node", "lock", "replica", "disk"];
+  const [longest] = names.sort((a, b) => Number(phases[b]) - Number(phases[a]));
+  return phases["slowest-node"] ? `${longest} (${phases["slowest-node"]})` : longest;
 }
 
 /** @param {Context} context @param {string} line Of CLIENT LIST. */
