@@ -151,8 +151,10 @@ impl Clients {
         let reply = match delivery {
             Delivery::Bytes(bytes) => bytes,
             Delivery::Unconfirmed { wrote } => unconfirmed(wrote).to_vec(),
+            // Left over from a blocking command's attempt that found nothing.
+            Delivery::Released(_) if caller.gates == 0 => return,
             Delivery::Released(_) => {
-                caller.gates = caller.gates.saturating_sub(1);
+                caller.gates -= 1;
                 if caller.gates > 0 {
                     return;
                 }
