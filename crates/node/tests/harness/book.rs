@@ -3,6 +3,7 @@
 use node::{Journal, Shared};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use stdx::{Epoch, PartitionId, Seq};
 
 /// What there is of one partition since it was last emptied or copied.
@@ -19,9 +20,19 @@ struct Page {
 pub(crate) struct Book {
     pages: Mutex<BTreeMap<PartitionId, Page>>,
     given: Mutex<u64>,
+    /// `appendfsync always`, and whether the disk is stuck.
+    pub(crate) awaits_sync: AtomicBool,
+    pub(crate) is_stuck: AtomicBool,
 }
 
 impl Book {
+    /// Tells the node that all is on disk, if it waits for that.
+    pub(crate) fn sync(&self, shared: &Shared) {
+        if self.confirms() && !self.is_stuck.load(Ordering::Relaxed) {
+            shared.journal_is_durable(self.position());
+        }
+    }
+
     /// Whether a crash now would leave a whole copy of the partition; `None` if nothing of it.
     pub(crate) fn is_whole(&self, partition: PartitionId) -> Option<bool> {
         self.pages.lock().get(&partition).map(|page| page.is_whole)
@@ -126,6 +137,6 @@ impl Journal for Book {
     }
 
     fn confirms(&self) -> bool {
-        false
+        self.awaits_sync.load(Ordering::Relaxed)
     }
 }

@@ -8,6 +8,7 @@
 mod book;
 pub(crate) mod client;
 mod control;
+pub(crate) mod http;
 mod net;
 mod platform;
 
@@ -221,7 +222,7 @@ impl Cluster {
         cluster.settle()
     }
 
-    fn settle(mut self) -> Cluster {
+    pub(crate) fn settle(mut self) -> Cluster {
         (self.control.plans, self.control.coordinates) = (true, true);
         self.until_settled();
         (self.control.plans, self.control.coordinates) = (false, false);
@@ -279,6 +280,9 @@ impl Cluster {
             .advance(Duration::from_nanos(20_000 + self.random.below(self.round_max.as_nanos() as u64)));
         self.own_clocks.iter().for_each(|own| own.advance(self.now().since(own.mono())));
         self.control_round();
+        for node in &self.nodes {
+            node.book.iter().for_each(|book| book.sync(&node.shared));
+        }
         for _ in 0..self.setup.nodes * self.setup.workers {
             let node = self.random.below(self.setup.nodes as u64) as usize;
             let worker = self.random.below(self.setup.workers as u64) as usize;
@@ -380,6 +384,7 @@ fn new_node(setup: &Setup, clock: &Clock, index: usize, book: Option<Arc<book::B
         redirects,
         replica_reads: setup.replica_reads,
         slowlog_slower_than_us,
+        slowlog_len_max: 10_000,
         large_request_bytes: 20_000,
         large_reply_bytes: 20_000,
         copy_delay: COPY_DELAY,
