@@ -168,25 +168,17 @@ impl Worker {
             }
             let args = Args::new(&argv);
             let command = step.command.or_else(|| commands::find(args).ok());
-            let (unsent, awaited) = (connection.unsent_bytes(), connection.in_flight + connection.deferred);
-            let (slot_map, started) = (self.env.slot_map_of(connection), self.env.now);
-            if let Next::Wait =
-                self.handle(conn_id, connection, args, command, &locations, step.span.end == input.len())
-            {
+            let slot_map = self.env.slot_map_of(connection);
+            let started = self.env.now;
+            let before = Replies::of(connection);
+            let is_last = step.span.end == input.len();
+            if let Next::Wait = self.handle(conn_id, connection, args, command, &locations, is_last) {
                 connection.stalled = true;
                 return false;
             }
             if let Some(command) = command {
-                let is_known = connection.in_flight + connection.deferred <= awaited;
-                let reply_bytes = is_known.then(|| connection.unsent_bytes().saturating_sub(unsent));
-                observe::sizes(
-                    &self.env,
-                    &connection.observed(),
-                    command,
-                    args,
-                    step.span.len(),
-                    reply_bytes,
-                );
+                let added = before.bytes_added(connection);
+                observe::sizes(&self.env, &connection.observed(), command, args, step.span.len(), added);
             }
             (*at, next) = (step.span.end, next + 1);
             connection.session.traffic.commands += 1;
@@ -213,16 +205,10 @@ impl Worker {
     ) -> Next {
         let mode = connection.session.reply_mode;
         self.blocking.refresh_user(&self.env, conn_id, connection);
-        if connection.closing {
+        if connection.closing || closes_for_http(connection, args) {
             return Next::Continue;
         }
-        // Cross-protocol scripting: an HTTP request sent by a web page (Redis's `securityWarningCommand`).
-        if args.is(0, "post") || args.is(0, "host:") {
-            let client = &connection.session.addr;
-            tracing::warn!(client, "an HTTP request on the port for Redis clients: closed");
-            (connection.killed, connection.closing) = (true, true);
-            return Next::Continue;
-        }
+
         let found =
             command.map_or_else(|| find_command(&self.env, args, connection.transaction.is_some()), Ok);
         let admitted = found.and_then(|command| {
@@ -517,5 +503,38 @@ fn follows_replies(command: &Command, connection: &Connection) -> bool {
         Run::Agree(_) => connection.in_flight > 0 && connection.transaction.is_none(),
         // Tokens of a pipelined WATCH that come later would outlive it.
         _ => command.has(Properties::RESETS_CONNECTION) && connection.watches_to_come > 0,
+    }
+}
+
+/// Closes a connection on which a web page has sent an HTTP request (Redis's `securityWarningCommand`).
+#[inline]
+fn closes_for_http(connection: &mut Connection, args: Args<'_>) -> bool {
+    let is_http = args.is(0, "post") || args.is(0, "host:");
+    if is_http {
+        let client = &connection.session.addr;
+        tracing::warn!(client, "an HTTP request on the port for Redis clients: closed");
+        (connection.killed, connection.closing) = (true, true);
+    }
+    is_http
+}
+
+/// A connection's replies before a command.
+struct Replies {
+    unsent_bytes: usize,
+    unknown: u32,
+}
+
+impl Replies {
+    fn of(connection: &Connection) -> Replies {
+        Replies {
+            unsent_bytes: connection.unsent_bytes(),
+            unknown: connection.in_flight + connection.deferred,
+        }
+    }
+
+    /// The size of that command's reply, if it is known by now.
+    fn bytes_added(&self, connection: &Connection) -> Option<usize> {
+        let now = Replies::of(connection);
+        (now.unknown <= self.unknown).then(|| now.unsent_bytes.saturating_sub(self.unsent_bytes))
     }
 }

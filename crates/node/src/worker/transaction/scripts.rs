@@ -211,14 +211,8 @@ impl TransactionRunner<'_> {
         {
             let next = self.env.planner(&mut attempt.rounds, command, Args::new(&marked), context).begin();
             let called = Called { argv: crate::base::Argv::copy_of(&marked), version: called.version };
-            return take_next(
-                self.env,
-                &mut self.queues.calls,
-                script,
-                attempt,
-                (command, called, first_slot),
-                next,
-            );
+            let call = (command, called, first_slot);
+            return take_next(self.env, &mut self.queues.calls, script, attempt, call, next);
         } else {
             self.env.planner(&mut attempt.rounds, command, args, context).begin()
         };
