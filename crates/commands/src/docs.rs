@@ -19,7 +19,7 @@ const NOTES: &[(Group, &str)] = &[
         "DELEX, DIGEST, INCREX and the conditions IFEQ, IFNE, IFDEQ and IFDNE of SET are those of Redis 8.8; \
         DELIFEQ is that of Valkey 9. A SET whose condition is not met answers with null.\n\n\
         CL.THROTTLE has the interface of the module redis-cell. It grants `count` tokens per `period` \
-        seconds, at most `max-burst` + 1 at once, and takes `quantity` of them (default 1; 0 only looks). \
+        seconds, at most `max-burst` + 1 at once, and takes `quantity` of them (default 1; 0 takes none). \
         The reply is five integers: 1 if refused and else 0, `max-burst` + 1, the tokens left, the seconds \
         until a retry (-1 if granted, or if `quantity` can never be), and the seconds until all tokens are \
         back. Seconds are rounded up. The first `CL.THROTTLE k 15 30 60` gives 0, 16, 15, -1, 2. The key is \
@@ -33,38 +33,39 @@ const NOTES: &[(Group, &str)] = &[
     ),
     (
         Group::Connection,
-        "CLIENT TRACKING works through any node for every key: a client is told of changes that others make through other nodes, \
-        and to drop what it may not have been told of ([how](design/0013-tracking.md)). REDIRECT names a connection of the same \
-        node.\n\n\
-        CLIENT LIST and CLIENT KILL take the filters of Valkey 9.1 and choose the connections of the asked \
-        node that match all of them. MAXAGE and IDLE are minimums in seconds. `CAPA r` matches clients that \
+        "CLIENT TRACKING works through any node for every key: a client gets invalidations for writes through any node, \
+        and must drop its entries if it may have missed one ([how](design/0013-tracking.md)). REDIRECT names a \
+        connection of any node.\n\n\
+        CLIENT LIST and CLIENT KILL take the filters of Valkey 9.1 and choose the connections of all nodes that match \
+        all of them. MAXAGE and IDLE are minimums in seconds. `CAPA r` matches clients that \
         sent `CLIENT CAPA redirect`, which has no other effect.",
     ),
     (
         Group::Hash,
-        "Deadlines of fields are those of Redis 7.4, with its replies, events (`hexpire`, `hpersist`, `hexpired`) and payloads of DUMP. \
-        A field is gone for readers from the millisecond of its deadline on, HLEN included; EXISTS and TYPE may see a hash that \
+        "Field TTLs are those of Redis 7.4, with its replies, events (`hexpire`, `hpersist`, `hexpired`) and payloads of DUMP. \
+        Reads, HLEN included, miss a field as soon as it expires; EXISTS and TYPE may see a hash that \
         has lost its last field for another tenth of a second.\n\n\
         HGETEX, HSETEX, HGETDEL and NOVALUES are those of Redis 8.8. HSETEX also takes Valkey's NX and XX, \
         which are conditions on the key.",
     ),
     (
         Group::Server,
-        "Without a subcommand, `HOTKEYS [COUNT count]` answers with the keys that clients of all nodes ask for most, each followed by its requests per \
-        second, from samples of a few thousand commands in a second. `hypercache top` shows them as long as you look. \
-        `BIGKEYS [PREFIXES] [COUNT count]` answers in the same way with the keys that take most memory and their bytes, or with what \
-        keys begin with, up to their first colon, and the bytes of all such keys together; no name stands for keys without a colon. Each \
-        node walks over its keys all the time, 6,400 of them in a second, and tells what its last whole walk has found.\n\n\
-        SWAPDB writes the keys of both databases anew, so that its cost is that of all of them; at most 512 MiB in each partition. What names a master or a replica (REPLICAOF, SYNC, \
-        FAILOVER and their like) or loads modules is refused. DEBUG has HELP, OBJECT and SLEEP, for those whom \
-        `enable-debug-command` allows it; SLEEP stops one of the node's threads, not all. MONITOR shows the commands of clients of the node that \
+        "Without a subcommand, `HOTKEYS [COUNT count]` answers with the cluster's most requested keys, each followed by its requests per \
+        second, from samples of a few thousand commands in a second. `hypercache top` shows them continuously. \
+        `BIGKEYS [PREFIXES] [COUNT count]` answers in the same way with the keys that take most memory and their bytes, \
+        or with key prefixes up to the first colon and their total bytes; the empty prefix stands for keys without a \
+        colon. Each node scans 6,400 of its keys a second, and reports its last complete scan.\n\n\
+        SWAPDB rewrites all keys of both databases, at most 512 MiB in each partition. Manual replication (REPLICAOF, \
+        FAILOVER and the like) and loading modules are refused. DEBUG has HELP, OBJECT and SLEEP, if \
+        `enable-debug-command` allows it; SLEEP stops one of the node's threads, not all. MONITOR shows the commands of \
+        clients of the node that \
         it is sent to, not of others.",
     ),
     (
         Group::Cluster,
-        "Members decide who owns which slots: what changes the map by hand in Redis is refused with an error that says what \
-        changes it here. CLUSTER NODES shows every node as a master; CLUSTER REPLICAS tells which nodes have copies of its \
-        slots. CLUSTER LINKS is empty, because gossip goes by UDP, and CLUSTER COUNT-FAILURE-REPORTS is 1 of a node that is \
+        "The cluster assigns slots itself: Redis's commands for moving them are refused with an error that names the \
+        alternative. CLUSTER NODES shows every node as a master; CLUSTER REPLICAS lists the nodes that replicate its \
+        slots. CLUSTER LINKS is empty, because gossip uses UDP, and CLUSTER COUNT-FAILURE-REPORTS is 1 for a node that is \
         suspected or down.",
     ),
     (
@@ -76,18 +77,19 @@ const NOTES: &[(Group, &str)] = &[
         also if it has written, and it leaves no trace.\n\n\
         The global `server` is another name for `redis`, as in Valkey. `os.clock()` returns the CPU seconds \
         of the node that runs the script. The flag `allow-key-locking` is accepted and changes nothing.\n\n\
-        What a script publishes reaches subscribers on every node; PUBLISH \
-        returns how many there are on the node where it runs. Every command is checked against the user who runs the script, \
+        What a script publishes reaches subscribers on every node; PUBLISH counts those of all nodes. Every command is \
+        checked against the user who runs the script, \
         wherever it runs; refusals are in the `ACL LOG` of the node that was asked.\n\n\
-        Libraries of functions, at most 4 MiB of them, are on every node, also on those that join or restart later. FUNCTION \
-        STATS tells what runs on the node that it is sent to. `no-cluster` functions run while there is one node; `allow-stale` and \
-        `allow-cross-slot-keys` change nothing, because no node serves stale data and slots do not matter within a node. So are \
-        scripts that SCRIPT LOAD brought, as long as one node runs; those of EVAL are forgotten by a restart, as in Redis.",
+        Libraries of functions, at most 4 MiB of them, are on every node, also on those that join or restart later. \
+        FUNCTION STATS shows what runs on the node that it is sent to. `no-cluster` functions run while there is one \
+        node; `allow-stale` and \
+        `allow-cross-slot-keys` change nothing, because no node serves stale data and slots do not matter within a node. \
+        A cached script is lost with the last node that has it.",
     ),
     (
         Group::Bitmap,
-        "No string gets longer than 512 MiB, not even by a field of BITFIELD that begins within and ends without; Redis lets \
-        it. The result of BITOP is stored as SET would, so that OBJECT ENCODING may call it `int` or `embstr`.",
+        "No string gets longer than 512 MiB, not even by a field of BITFIELD that crosses that limit, which Redis \
+        allows. The result of BITOP is stored as SET would, so that OBJECT ENCODING may call it `int` or `embstr`.",
     ),
     (
         Group::Transactions,
@@ -97,7 +99,7 @@ const NOTES: &[(Group, &str)] = &[
     ),
     (
         Group::HyperLogLog,
-        "Sketches are strings in Redis's format, byte for byte, and count what they count there: GET, SET and the like carry \
+        "Sketches are strings in Redis's format, byte for byte, and give the same counts: GET, SET and the like carry \
         them from one server to the other. PFCOUNT does not write the count into the sketch, as Redis does to cache it, and \
         uses one that it finds there. PFSELFTEST tests less than Redis's.",
     ),
@@ -105,15 +107,16 @@ const NOTES: &[(Group, &str)] = &[
     (
         Group::Bloom,
         "A filter takes at most 512 MiB and 1,024 sub-filters. SCANDUMP and LOADCHUNK have our own format \
-        ([bytes](formats/bloom.md)), as DUMP and RESTORE have: they do not exchange filters with RedisBloom, whose hash is \
-        another one. Pieces are loaded in the order in which they were dumped, and until the last one most commands answer \
+        ([bytes](formats/bloom.md)), as DUMP and RESTORE have: they do not exchange filters with RedisBloom, which uses \
+        another hash. Pieces are loaded in the order in which they were dumped, and until the last one most commands \
+        answer \
         that the filter is being loaded.",
     ),
     (
         Group::Cuckoo,
-        "Buckets have four places each and fingerprints the bits that the rate of false positives needs: BUCKETSIZE only \
-        decides this rate, the one that RedisBloom has with it (2/255 for each place), MAXITERATIONS is checked and has no \
-        effect, and `CF.INFO` tells what is. The capacity is not rounded to a power of two. A filter takes at most 512 MiB. \
+        "Buckets have four slots each and fingerprints the bits that the rate of false positives needs: BUCKETSIZE only \
+        decides this rate, the one that RedisBloom has with it (2/255 for each slot), MAXITERATIONS is checked and has no \
+        effect, and `CF.INFO` shows the actual values. The capacity is not rounded to a power of two. A filter takes at most 512 MiB. \
         The pieces of SCANDUMP are as with Bloom filters ([bytes](formats/cuckoo.md)).",
     ),
 ];
@@ -124,7 +127,7 @@ const HEADER: &str = "# Commands\n\n\
     introduced the command. What is in `[ ]` may be left out, `< | >` is a choice, and `...` repeats what is before it, a group in `{ }` as a \
     whole. *Runs* says where:\n\n\
     - **primary**: at the primary of its key;\n\
-    - **primaries**: its keys may belong to any nodes, and it is atomic all the same ([guarantees](guarantees.md));\n\
+    - **primaries**: its keys may belong to any nodes, and it is still atomic ([guarantees](guarantees.md));\n\
     - **cluster**: on every partition or node, the replies merged into one;\n\
     - **node**: on the node that the client is connected to.\n";
 
