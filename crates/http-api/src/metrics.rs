@@ -49,7 +49,8 @@ pub(crate) fn response(server: &Server) -> Response<Body> {
 }
 
 fn write_overview(text: &mut Text, server: &Server, figures: &Figures) {
-    let (memory, stats) = (&figures.info.memory, &figures.info.stats);
+    let memory = &figures.info.memory;
+    let stats = &figures.info.stats;
     let reads = stats.keyspace_hits + stats.keyspace_misses;
     let ratio = |part: u64, whole: u64| if whole == 0 { 0.0 } else { part as f64 / whole as f64 };
     let gauge = Kind::Gauge;
@@ -116,7 +117,8 @@ fn write_overview(text: &mut Text, server: &Server, figures: &Figures) {
 }
 
 fn write_traffic(text: &mut Text, figures: &Figures) {
-    let (clients, stats) = (&figures.info.clients, &figures.info.stats);
+    let clients = &figures.info.clients;
+    let stats = &figures.info.stats;
     let counter = Kind::Counter;
     text.one("hypercache_connections", Kind::Gauge, "RESP connections open now.", clients.connected);
     text.one(
@@ -168,7 +170,8 @@ fn write_traffic(text: &mut Text, figures: &Figures) {
 
 /// What becomes of commands whose keys belong to other nodes, or that wait for them.
 fn write_routing(text: &mut Text, figures: &Figures) {
-    let (own, counter) = (&figures.info.hypercache, Kind::Counter);
+    let own = &figures.info.hypercache;
+    let counter = Kind::Counter;
     text.one(
         "hypercache_forwarded_total",
         counter,
@@ -212,7 +215,8 @@ fn write_routing(text: &mut Text, figures: &Figures) {
 
 /// Requests that could not run as one step at one primary.
 fn write_transactions(text: &mut Text, figures: &Figures) {
-    let (own, counter) = (&figures.info.transactions, Kind::Counter);
+    let own = &figures.info.transactions;
+    let counter = Kind::Counter;
     for (name, kind, help, value) in [
         (
             "hypercache_transactions_total",
