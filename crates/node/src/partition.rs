@@ -10,6 +10,7 @@ mod change_times;
 mod commit_gate;
 pub(crate) mod data_meter;
 mod emptied;
+mod eviction;
 pub(crate) mod expiry;
 pub(crate) mod history;
 pub(crate) mod journal;

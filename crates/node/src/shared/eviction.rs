@@ -9,8 +9,6 @@
 use crate::partition::data_meter::{Policies, Pool};
 use crate::partition::{PartitionLocks, Role, State};
 use crate::shared::Shared;
-use commands::context::Touched;
-use commands::events::Event;
 use crossbeam_utils::CachePadded;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
@@ -21,7 +19,7 @@ use stdx::stores::Stores;
 use stdx::{DatabaseSet, Mono, PartitionId, Wall};
 use store::Partition;
 use store::evictable::{Group, Partitions};
-use store::eviction::{Evictor, Policy, Scope, Token};
+use store::eviction::{Evictor, Policy};
 
 /// Keys evicted in one batch. If usage is then near the limit, the rest is evicted between commands.
 const EVICTIONS_MAX: usize = 256;
@@ -121,6 +119,23 @@ impl Eviction {
             allowed_bytes: AtomicU64::new(u64::MAX),
         }
     }
+
+    /// Starts or stops reporting a partition's keys to the evictor, according to its role.
+    fn watch_by_role(&self, state: &mut State, id: PartitionId, evictors: &Evictors) {
+        let watched = self.is_on.load(Ordering::Acquire) && matches!(state.role, Role::Primary(_));
+        if watched {
+            let own = evictors.stores.iter().map(|(db, evictor)| (*db, evictor.access_clock()));
+            state.store.watch_each(id, evictors.node.access_clock(), own);
+        } else if state.watched {
+            state.store.watch(None);
+        }
+        state.watched = watched;
+        if !state.store.is_enrolled() {
+            let mut enrolling = self.enrolling.lock();
+            enrolling.push_back(id);
+            self.is_enrolling.store(true, Ordering::Release);
+        }
+    }
 }
 
 /// The partitions of a node in which keys may be evicted.
@@ -135,63 +150,6 @@ impl Partitions for Evictable<'_> {
         // Include partitions being handed over, or the evictor would take their keys for deleted.
         let mut state = self.0.get(id)?.state.lock();
         state.watched.then(|| f(&mut state.store))
-    }
-}
-
-impl State {
-    fn may_evict(&self) -> bool {
-        !self.is_handing_over && matches!(self.role, Role::Primary(_))
-    }
-
-    /// Removes the key of a token; false if it cannot be removed here and now.
-    fn evict(
-        &mut self,
-        (policy, token): (Policy, Token),
-        wall: Wall,
-        now: Mono,
-        events: Option<&mut Vec<Event>>,
-    ) -> bool {
-        if !self.may_evict() {
-            return false;
-        }
-        // Its TTL may have been removed since the evictor looked at it.
-        let has_deadline = || self.store.facts(token, wall).is_some_and(|facts| facts.expires);
-        if matches!(policy, Policy::Evict(Scope::Volatile, _)) && !has_deadline() {
-            return false;
-        }
-        let Some((key, hash)) = self.store.key_of(token) else { return false };
-        if self.branches.locks.is_locked(hash) {
-            return false;
-        }
-        let key = key.to_vec();
-        let effect = effect::Effect::Remove { db: token.db(), key: &key, cause: effect::Cause::Evicted };
-        self.store.apply(&effect, hash, wall);
-        if self.is_logged() {
-            self.record.push(&effect);
-        }
-        self.touched.push(Touched::by(&effect, hash));
-        self.conclude(now);
-        if let Some(events) = events {
-            events.push(Event::evicted(token.db(), &key));
-        }
-        true
-    }
-
-    /// Starts or stops reporting this partition's keys to the evictor, according to its role.
-    fn tell(&mut self, id: PartitionId, evictors: &Evictors, eviction: &Eviction) {
-        let watched = eviction.is_on.load(Ordering::Acquire) && matches!(self.role, Role::Primary(_));
-        if watched {
-            let own = evictors.stores.iter().map(|(db, evictor)| (*db, evictor.access_clock()));
-            self.store.watch_each(id, evictors.node.access_clock(), own);
-        } else if self.watched {
-            self.store.watch(None);
-        }
-        self.watched = watched;
-        if !self.store.is_enrolled() {
-            let mut enrolling = eviction.enrolling.lock();
-            enrolling.push_back(id);
-            eviction.is_enrolling.store(true, Ordering::Release);
-        }
     }
 }
 
@@ -251,7 +209,7 @@ impl Shared {
         for cell in self.cells().iter() {
             let mut state = cell.state.lock();
             state.set_policies(policies.clone());
-            state.tell(cell.id, evictors, &self.eviction);
+            self.eviction.watch_by_role(&mut state, cell.id, evictors);
         }
     }
 
@@ -273,7 +231,7 @@ impl Shared {
         if let Some(cell) = self.cells().get(id) {
             let mut state = cell.state.lock();
             if state.watched != (is_on && matches!(state.role, Role::Primary(_))) {
-                state.tell(id, &evictors, &self.eviction);
+                self.eviction.watch_by_role(&mut state, id, &evictors);
             }
         }
     }
@@ -457,7 +415,7 @@ impl Shared {
         };
         let mut state = cell.state.lock();
         let mut events = self.events().is_on().then(|| self.events.unpublished.lock());
-        if !state.evict((evictor.policy(), victim), wall, now, events.as_deref_mut()) {
+        if !state.evict(evictor.policy(), victim, wall, now, events.as_deref_mut()) {
             drop((state, events));
             evictor.give_back(victim);
             return Attempt::GivenBack;

@@ -1,0 +1,48 @@
+//! The removal of a key that an evictor has chosen. It is logged and replicated like any write.
+
+use crate::partition::{Role, State};
+use commands::context::Touched;
+use commands::events::Event;
+use stdx::{Mono, Wall};
+use store::eviction::{Policy, Scope, Token};
+
+impl State {
+    fn may_evict(&self) -> bool {
+        !self.is_handing_over && matches!(self.role, Role::Primary(_))
+    }
+
+    /// Removes the key of a token; false if it cannot be removed here and now.
+    pub(crate) fn evict(
+        &mut self,
+        policy: Policy,
+        token: Token,
+        wall: Wall,
+        now: Mono,
+        events: Option<&mut Vec<Event>>,
+    ) -> bool {
+        if !self.may_evict() {
+            return false;
+        }
+        // Its TTL may have been removed since the evictor looked at it.
+        let has_deadline = || self.store.facts(token, wall).is_some_and(|facts| facts.expires);
+        if matches!(policy, Policy::Evict(Scope::Volatile, _)) && !has_deadline() {
+            return false;
+        }
+        let Some((key, hash)) = self.store.key_of(token) else { return false };
+        if self.branches.locks.is_locked(hash) {
+            return false;
+        }
+        let key = key.to_vec();
+        let effect = effect::Effect::Remove { db: token.db(), key: &key, cause: effect::Cause::Evicted };
+        self.store.apply(&effect, hash, wall);
+        if self.is_logged() {
+            self.record.push(&effect);
+        }
+        self.touched.push(Touched::by(&effect, hash));
+        self.conclude(now);
+        if let Some(events) = events {
+            events.push(Event::evicted(token.db(), &key));
+        }
+        true
+    }
+}
