@@ -3,10 +3,12 @@
 //! An operation that has to wait has only taken some of its locks, and is run again. Partition mutexes are
 //! held for one operation at a time.
 
+mod copies;
 mod ending;
 mod reservations;
 mod time;
 
+use self::copies::CallWithCopies;
 use self::time::{StepTime, late};
 use crate::base::transaction_id::Mode;
 use crate::base::{ArgvIter, ReplyTo, SlabId, TransactionId};
@@ -17,11 +19,11 @@ use crate::partition::{ALL_KEYS, Blocker, LockedState, Refusal, State};
 use crate::shared::store_limits::Verdict;
 use crate::transaction::message::{Action, End, Header, Kind, Lateness, Refused, Response};
 use crate::transaction::multi::token_from;
-use crate::transaction::{Conflict, Operation, Scratch, operands};
+use crate::transaction::{Conflict, Operation};
 use crate::wire::backup::Begun;
 use crate::wire::{Route, Scope};
 use commands::table::{Blocking, lookup};
-use commands::{Access, Args, Command, Gather, Properties, Run, WriteCtx, cross_shard};
+use commands::{Args, Command, Gather, Properties, Run, WriteCtx, cross_shard};
 use protocol::Reply;
 use smallvec::SmallVec;
 use stdx::hash::hash64;
@@ -46,19 +48,6 @@ type Lock = (PartitionId, u64);
 struct Wanted<'a> {
     lock: Lock,
     key: Option<&'a [u8]>,
-}
-
-/// A command some of whose keys were fetched from other nodes.
-#[derive(Clone, Copy)]
-struct CallWithCopies<'a> {
-    command: &'a Command,
-    run: &'a Run,
-    args: Args<'a>,
-    version: protocol::Version,
-    /// Those keys, as effects.
-    copies: &'a [u8],
-    /// Their partitions.
-    foreign: &'a [PartitionId],
 }
 
 /// A step and its progress.
@@ -326,36 +315,6 @@ impl Executor<'_> {
                 }
             },
         )
-    }
-
-    fn run_with_copies(
-        &mut self,
-        call: CallWithCopies<'_>,
-        states: &mut [LockedState<'_>],
-        out: &mut Vec<u8>,
-    ) -> Option<()> {
-        let CallWithCopies { command, run, args, version, copies, foreign } = call;
-        let mut scratches = Scratch::filled(
-            foreign.iter().copied(),
-            copies,
-            self.cells.len(),
-            self.shared.hash_seed(),
-            self.wall,
-        )?;
-        scratches.iter_mut().for_each(|scratch| scratch.set_default_ttls(&self.routing.map));
-        // Own keys that have expired were removed under their locks, so an earlier time does not show them.
-        let now = scratches.iter().fold(self.wall, |now, scratch| scratch.time_before_expiry(now));
-        let wall = std::mem::replace(&mut self.wall, now);
-        let own = states.iter_mut().map(|(id, state)| access(*id, state, true));
-        let mut all: Vec<Access<'_>> = own.chain(scratches.iter_mut().map(Scratch::access)).collect();
-        all.sort_by_key(|access| access.id);
-        self.run((command, run), &mut all, &[], args, &mut Reply::new(out, version));
-        self.wall = wall;
-        if self.routing.orders_time() {
-            scratches.iter_mut().for_each(|scratch| scratch.mark_default_deadlines(now));
-        }
-        operands::append_effects(&scratches, out);
-        Some(())
     }
 
     /// Runs a command over all keys, in every partition of the step.

@@ -1,0 +1,54 @@
+//! Runs a command on this node's keys together with copies of the keys that other nodes hold.
+
+use crate::execute::{Executor, access};
+use crate::partition::LockedState;
+use crate::transaction::{Scratch, operands};
+use commands::{Access, Args, Command, Run};
+use protocol::Reply;
+use stdx::PartitionId;
+
+/// A command some of whose keys were fetched from other nodes.
+#[derive(Clone, Copy)]
+pub(super) struct CallWithCopies<'a> {
+    pub(super) command: &'a Command,
+    pub(super) run: &'a Run,
+    pub(super) args: Args<'a>,
+    pub(super) version: protocol::Version,
+    /// Those keys, as effects.
+    pub(super) copies: &'a [u8],
+    /// Their partitions.
+    pub(super) foreign: &'a [PartitionId],
+}
+
+impl Executor<'_> {
+    /// Appends the reply and the effects on the copies to `out`; `None` if the copies are corrupt.
+    pub(super) fn run_with_copies(
+        &mut self,
+        call: CallWithCopies<'_>,
+        states: &mut [LockedState<'_>],
+        out: &mut Vec<u8>,
+    ) -> Option<()> {
+        let CallWithCopies { command, run, args, version, copies, foreign } = call;
+        let mut scratches = Scratch::filled(
+            foreign.iter().copied(),
+            copies,
+            self.cells.len(),
+            self.shared.hash_seed(),
+            self.wall,
+        )?;
+        scratches.iter_mut().for_each(|scratch| scratch.set_default_ttls(&self.routing.map));
+        // Own keys that have expired were removed under their locks, so an earlier time does not show them.
+        let now = scratches.iter().fold(self.wall, |now, scratch| scratch.time_before_expiry(now));
+        let wall = std::mem::replace(&mut self.wall, now);
+        let own = states.iter_mut().map(|(id, state)| access(*id, state, true));
+        let mut all: Vec<Access<'_>> = own.chain(scratches.iter_mut().map(Scratch::access)).collect();
+        all.sort_by_key(|access| access.id);
+        self.run((command, run), &mut all, &[], args, &mut Reply::new(out, version));
+        self.wall = wall;
+        if self.routing.orders_time() {
+            scratches.iter_mut().for_each(|scratch| scratch.mark_default_deadlines(now));
+        }
+        operands::append_effects(&scratches, out);
+        Some(())
+    }
+}
