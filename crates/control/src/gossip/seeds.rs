@@ -77,7 +77,8 @@ impl SeedResolver {
     }
 
     /// Joins the addresses that a look-up found.
-    pub(super) fn take(&mut self, (index, found): Resolved, gossip: &mut Gossip, now: Mono) {
+    pub(super) fn take(&mut self, resolved: Resolved, gossip: &mut Gossip, now: Mono) {
+        let (index, found) = resolved;
         let seed = &mut self.seeds[index];
         seed.resolving = false;
         seed.resolve_at = now + seed.resolve_pause;

@@ -43,11 +43,11 @@ impl Links {
     pub(in super::super) fn greet<B>(&self, request: &mut Request<B>, map: &ClusterMap) -> Greeted {
         let (key, offer, version) = match self.examine(request.headers(), map) {
             Ok(examined) => examined,
-            Err(refusal) => return Greeted::Refused(refuse(refusal)),
+            Err((status, reason)) => return Greeted::Refused(refuse(status, &reason)),
         };
         let Ok(permit) = self.accepting.clone().try_acquire_owned() else {
-            let reason = "too many links are being opened".to_owned();
-            return Greeted::Refused(refuse((StatusCode::SERVICE_UNAVAILABLE, reason)));
+            let reason = "too many links are being opened";
+            return Greeted::Refused(refuse(StatusCode::SERVICE_UNAVAILABLE, reason));
         };
         let reply = Reply { version, incarnation: self.incarnation, nonce: nonce() };
         let mut response = Response::new(Full::default());
@@ -185,7 +185,7 @@ fn read_offer(headers: &HeaderMap) -> Result<(Offer, [u8; MAC_BYTES]), &'static 
     Ok((offer, proof))
 }
 
-fn refuse((status, reason): Refusal) -> Response<Full<Bytes>> {
+fn refuse(status: StatusCode, reason: &str) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::from(format!("{reason}\n")));
     *response.status_mut() = status;
     let headers = response.headers_mut();

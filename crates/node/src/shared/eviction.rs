@@ -312,7 +312,7 @@ impl Shared {
                 if count >= EVICTIONS_MAX {
                     break;
                 }
-                match self.evict_run((pool, limit), now, evicted) {
+                match self.evict_run(pool, limit, now, evicted) {
                     Attempt::Needless(room) => return room,
                     Attempt::Evicted(keys) => count += keys,
                     // If a transaction has locked all keys, going on only makes the oldest keys the newest.
@@ -374,7 +374,8 @@ impl Shared {
     /// Evicts a key, and with several workers a few more under the same lock.
     fn evict_run(
         &self,
-        (pool, limit): (Pool, u64),
+        pool: Pool,
+        limit: u64,
         now: Mono,
         evicted: &mut dyn FnMut(u8, Option<PartitionId>),
     ) -> Attempt {
@@ -391,7 +392,7 @@ impl Shared {
         while count == 0
             || (count < keys_max && self.room_in(pool, limit - limit / AHEAD_SHARE) == Room::None)
         {
-            match self.evict_one((evictor, databases), &cells, (now, wall), evicted) {
+            match self.evict_one(evictor, databases, &cells, now, wall, evicted) {
                 Attempt::Evicted(keys) => count += keys,
                 failure if count == 0 => return failure,
                 _ => break,
@@ -402,9 +403,11 @@ impl Shared {
 
     fn evict_one(
         &self,
-        (evictor, databases): (&mut Evictor, DatabaseSet),
+        evictor: &mut Evictor,
+        databases: DatabaseSet,
         cells: &PartitionLocks,
-        (now, wall): (Mono, Wall),
+        now: Mono,
+        wall: Wall,
         evicted: &mut dyn FnMut(u8, Option<PartitionId>),
     ) -> Attempt {
         let victim = evictor.next_victim(&mut Group::new(&mut Evictable(cells), wall).within(databases));

@@ -99,6 +99,7 @@ impl Executor<'_> {
 }
 
 /// The refusal of a step for which a lock comes too late.
-pub(super) fn late((partition, key): Lock, lateness: Lateness) -> Stop {
+pub(super) fn late(lock: Lock, lateness: Lateness) -> Stop {
+    let (partition, key) = lock;
     Stop::Refused(Refused::Late(Conflict { partition, key }, lateness))
 }

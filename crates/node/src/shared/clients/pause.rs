@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_that_crosses_an_unpause_pauses_nobody() {
+    fn a_report_that_crosses_an_unpause_pauses_no_client() {
         let (mut other, mut own) = (Pauses::default(), Pauses::default());
         other.begin(PauseScope::Cluster, at(100), Pause::Write, at(10));
         own.end(PauseScope::Cluster, at(12));
