@@ -385,7 +385,7 @@ impl Control {
     /// that no client waits or is left in doubt. Gives up after a timeout.
     pub async fn hand_over_all(&self) {
         let core = &self.core;
-        stop::announce_stop(&core);
+        stop::announce_stop(core);
         if core.raft.map().is_sole_member(core.me.node) || !core.plane.may_serve(core.clock.mono()) {
             return;
         }

@@ -78,7 +78,10 @@ async fn recall_drained(core: &Arc<Core>) {
                 core.events.warn(format!("{name} is no longer drained: no other node can take over"));
             }
             Err(obstacle) => {
-                tracing::warn!(obstacle = obstacle.to_string(), "{name} stays drained; no node can take over")
+                tracing::warn!(
+                    obstacle = obstacle.to_string(),
+                    "{name} stays drained; no node can take over"
+                );
             }
         }
     }

@@ -56,7 +56,7 @@ pub(super) async fn compare_last_copies(core: &Core, term: u64, member: &Member)
     if !map.is_alive(member.node) && copies.iter().all(|copy| copy.is_registered(&map)) {
         match core.raft.propose(MapCommand::Changes(changes)).await {
             Ok(_) => {
-                core.events.warn(format!("{finding}: they continue there, without writes that only it had"))
+                core.events.warn(format!("{finding}: they continue there, without writes that only it had"));
             }
             Err(error) => tracing::debug!(%error, "better copies are not adopted yet"),
         }

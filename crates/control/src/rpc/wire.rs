@@ -59,5 +59,5 @@ pub(in super::super) async fn answer(
 ) -> io::Result<Vec<u8>> {
     let frame = read_frame(&mut frame).await?.ok_or_else(|| malformed("an empty request"))?;
     let id = frame.id;
-    relay::serve(&core, asker, Request::decode(frame)?).await.encode(id)
+    relay::serve(core, asker, Request::decode(frame)?).await.encode(id)
 }

@@ -61,7 +61,7 @@ async fn only_builds_before_the_previous_release_are_told_how_to_upgrade() {
             match dialer.dial(target(http), DATA).await {
                 Ok(link) => assert_eq!((max, link.version), (13, Version::OLDEST)),
                 Err(error) => {
-                    assert!(max < 13 && error.to_string().contains("stop all nodes"), "{max}: {error}")
+                    assert!(max < 13 && error.to_string().contains("stop all nodes"), "{max}: {error}");
                 }
             }
         }
