@@ -32,24 +32,14 @@
 #![cfg(feature = "simulator")]
 
 mod bugs;
-mod busy;
-mod clients;
 mod conditions;
-mod connection;
 mod counters;
-mod faults;
-mod invariants;
-mod links;
 mod machine;
-mod message_queue;
-mod multi_key;
-mod outage;
 mod platform;
 mod raft_disk;
 mod run;
 mod scale;
 mod setup;
-mod skew;
 mod ttl_keys;
 mod world;
 

@@ -4,9 +4,9 @@
 //! process can be stopped or killed at any moment, follows its machine's clock, and is exactly reproducible.
 
 use crate::Setup;
-use crate::message_queue::{Outbox, QueueWire};
 use crate::platform::SimPlatform;
 use crate::raft_disk::RaftDisk;
+use crate::world::message_queue::{Outbox, QueueWire};
 use cluster::raft::RaftConfig;
 use config::Config;
 use control::simulated::Surroundings;

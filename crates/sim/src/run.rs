@@ -1,8 +1,8 @@
 //! One run: a cluster forms, faults strike while clients work, all is repaired, and nothing may be lost.
 
-use crate::clients::{Clients, name};
-use crate::outage::Backup;
 use crate::world::World;
+use crate::world::clients::{Clients, name};
+use crate::world::outage::Backup;
 use crate::{Bug, Report, Setup, counters, ttl_keys};
 use cluster::planner;
 use history::linear::{self, Verdict};

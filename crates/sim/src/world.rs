@@ -3,14 +3,25 @@
 //! Nothing here runs concurrently. A worker's turn, a control plane's next three milliseconds and the arrival
 //! of bytes happen one after the other, at times that the seed has chosen.
 
+mod busy;
+pub(crate) mod clients;
+mod connection;
+mod faults;
+mod invariants;
+mod links;
+pub(crate) mod message_queue;
+mod multi_key;
+pub(crate) mod outage;
+mod skew;
+
+use self::clients::Clients;
+use self::invariants::Witness;
+use self::links::Links;
+use self::message_queue::MessageQueue;
+use self::multi_key::MultiKeyClients;
 use crate::Setup;
-use crate::clients::Clients;
 use crate::conditions::NetworkConditions;
-use crate::invariants::Witness;
-use crate::links::Links;
 use crate::machine::{Machine, Standstill};
-use crate::message_queue::MessageQueue;
-use crate::multi_key::MultiKeyClients;
 use node::{Flush, SlabId, Worker};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -12,7 +12,7 @@ use harness::Result;
 use harness::cluster::{Cluster, NodeAddress, Options, resident_bytes};
 use harness::context::Context;
 use harness::report::Report;
-use harness::resp_client::{Reply, RespClient, decode};
+use harness::resp_client::{Reply, RespClient};
 use socket2::{Domain, Socket, Type};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
@@ -120,44 +120,6 @@ impl Findings {
             self.samples.push(format!("{why}; sent {} bytes: {}", case.bytes.len(), sent.escape_ascii()));
         }
     }
-}
-
-impl Expect {
-    /// Whether what came back is an allowed answer. After a reset a reply may have been lost on the way.
-    fn judge(self, answer: &[u8], reset: bool) -> std::result::Result<(), String> {
-        let shown = || answer[..answer.len().min(80)].escape_ascii().to_string();
-        match self {
-            Expect::Silence if answer.is_empty() => Ok(()),
-            Expect::Silence => Err(format!("an incomplete command was answered: {}", shown())),
-            Expect::ProtocolError(text) => {
-                let right = answer.starts_with(b"-ERR Protocol error: ")
-                    && answer.windows(text.len()).any(|window| window == text.as_bytes());
-                if right || (reset && answer.is_empty()) {
-                    Ok(())
-                } else {
-                    Err(format!("wanted {text:?}, got {}", shown()))
-                }
-            }
-            Expect::CommandError => match decode(answer) {
-                Ok(Some((Reply::Error(text), length)))
-                    if text.starts_with("ERR ") && length == answer.len() =>
-                {
-                    Ok(())
-                }
-                _ => Err(format!("wanted one -ERR reply, got {}", shown())),
-            },
-            Expect::Replies => well_formed(answer).map_err(|error| format!("{error} in {}", shown())),
-        }
-    }
-}
-
-/// Whether the bytes are whole replies, one after another.
-fn well_formed(mut answer: &[u8]) -> Result<()> {
-    while !answer.is_empty() {
-        let (_, length) = decode(answer)?.ok_or("a reply that is cut off")?;
-        answer = &answer[length..];
-    }
-    Ok(())
 }
 
 enum Answer {

@@ -1,6 +1,7 @@
 //! The inputs of the `malformed` scenario, each with the answers it allows.
 
-use harness::resp_client::encode;
+use harness::Result;
+use harness::resp_client::{Reply, decode, encode};
 use stdx::Random;
 
 const MEGABYTE: usize = 1024 * 1024;
@@ -20,6 +21,44 @@ pub(super) enum Expect {
     CommandError,
     /// Whatever comes must be whole replies.
     Replies,
+}
+
+impl Expect {
+    /// Whether what came back is an allowed answer. After a reset a reply may have been lost on the way.
+    pub(super) fn judge(self, answer: &[u8], reset: bool) -> std::result::Result<(), String> {
+        let shown = || answer[..answer.len().min(80)].escape_ascii().to_string();
+        match self {
+            Expect::Silence if answer.is_empty() => Ok(()),
+            Expect::Silence => Err(format!("an incomplete command was answered: {}", shown())),
+            Expect::ProtocolError(text) => {
+                let right = answer.starts_with(b"-ERR Protocol error: ")
+                    && answer.windows(text.len()).any(|window| window == text.as_bytes());
+                if right || (reset && answer.is_empty()) {
+                    Ok(())
+                } else {
+                    Err(format!("wanted {text:?}, got {}", shown()))
+                }
+            }
+            Expect::CommandError => match decode(answer) {
+                Ok(Some((Reply::Error(text), length)))
+                    if text.starts_with("ERR ") && length == answer.len() =>
+                {
+                    Ok(())
+                }
+                _ => Err(format!("wanted one -ERR reply, got {}", shown())),
+            },
+            Expect::Replies => well_formed(answer).map_err(|error| format!("{error} in {}", shown())),
+        }
+    }
+}
+
+/// Whether the bytes are whole replies, one after another.
+fn well_formed(mut answer: &[u8]) -> Result<()> {
+    while !answer.is_empty() {
+        let (_, length) = decode(answer)?.ok_or("a reply that is cut off")?;
+        answer = &answer[length..];
+    }
+    Ok(())
 }
 
 /// One input.

@@ -6,7 +6,7 @@
 //! A client knows only what it sees: a reply, an error, a broken connection, or nothing. Keys are used for a
 //! while and then replaced, so that the history of each is short enough to search.
 
-use crate::connection::Connection;
+use crate::world::connection::Connection;
 use crate::world::{Event, Place, World};
 use history::{Action, End, Entry, History, OPERATIONS_PER_KEY_MAX, Seen};
 use node::SlabId;

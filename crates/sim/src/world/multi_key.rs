@@ -5,8 +5,8 @@
 //! fault: all begin within one network delay, on the same keys, and send a few operations back to back.
 
 use crate::Setup;
-use crate::clients::PATIENCE;
-use crate::connection::Connection;
+use crate::world::clients::PATIENCE;
+use crate::world::connection::Connection;
 use crate::world::{Event, Place, World};
 use node::SlabId;
 use protocol::Value;
