@@ -188,7 +188,7 @@ impl Cluster {
         let node = &mut self.nodes[index];
         fs::remove_dir_all(&node.data)?;
         if !node.command.iter().any(|word| word == "--join") {
-            let other = self.gossip.get(index + 1).ok_or("nobody is left to be joined")?;
+            let other = self.gossip.get(index + 1).ok_or("no other node is left to join")?;
             node.command.extend(["--join".to_owned(), other.to_string()]);
         }
         Ok(())

@@ -111,7 +111,7 @@ impl Network {
         run("ip", &["-n", &self.host(host).namespace, "address", "flush", "dev", "eth0"])
     }
 
-    /// Runs `play` while a host has another interface, with a lower address that nobody reaches.
+    /// Runs `play` while a host has another interface, with a lower address that no other host reaches.
     pub fn with_second_interface(&self, host: usize, play: impl FnOnce() -> Result<()>) -> Result<()> {
         let name = self.host(host).namespace;
         run("ip", &["-n", &name, "link", "add", "eth1", "up", "type", "bridge"])?;

@@ -255,23 +255,23 @@ impl Running {
 
     /// Stops the server as a service manager would and restarts it on the same data. Returns the time from
     /// its start until it accepts writes.
-    /// Fails when it does not end, or is not up again within `patience`.
-    pub fn restart(&mut self, name: &str, patience: Duration) -> Result<Duration> {
+    /// Fails when it does not end, or is not up again within `timeout`.
+    pub fn restart(&mut self, name: &str, timeout: Duration) -> Result<Duration> {
         self.signal(Signal::TERM)?;
         let asked = Instant::now();
         while self.child.try_wait()?.is_none() {
-            if asked.elapsed() > patience {
+            if asked.elapsed() > timeout {
                 return Err(format!("{name} does not end").into());
             }
             sleep(PROBE_PAUSE);
         }
         let started = Instant::now();
         self.child = launch(&self.words, &self.dir)?;
-        self.wait_until_writable(name, patience)?;
+        self.wait_until_writable(name, timeout)?;
         Ok(started.elapsed())
     }
 
-    fn wait_until_writable(&mut self, name: &str, patience: Duration) -> Result<()> {
+    fn wait_until_writable(&mut self, name: &str, timeout: Duration) -> Result<()> {
         let started = Instant::now();
         loop {
             let refused = match self.probe() {
@@ -279,7 +279,7 @@ impl Running {
                 Err(error) => error,
             };
             let ended = self.child.try_wait()?;
-            if ended.is_some() || started.elapsed() > patience {
+            if ended.is_some() || started.elapsed() > timeout {
                 let log = fs::read_to_string(self.dir.join("log")).unwrap_or_default();
                 let tail: Vec<&str> = log.lines().rev().take(5).collect();
                 return Err(

@@ -21,7 +21,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "compare-logs-by-counter",
-        what: "a deposed primary goes on from where it was, whoever wrote it",
+        what: "a deposed primary goes on from where it was, whichever primary wrote it",
         seed: None,
     },
     Bug {

@@ -45,7 +45,7 @@ impl NetworkConditions {
     }
 
     /// Both directions work again.
-    pub(crate) fn mend(&mut self, a: usize, b: usize) {
+    pub(crate) fn repair(&mut self, a: usize, b: usize) {
         (self.cut[a][b], self.cut[b][a]) = (false, false);
     }
 }

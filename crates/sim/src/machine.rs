@@ -142,7 +142,7 @@ impl Machine {
     }
 
     /// Sets the machine's clock to what it shows at `now`.
-    pub(crate) fn tell_time(&self, now: Mono) -> Mono {
+    pub(crate) fn update_clock(&self, now: Mono) -> Mono {
         let local = self.local(now);
         self.clock.advance(local.since(self.clock.mono()));
         local
@@ -177,10 +177,10 @@ impl Machine {
     pub(crate) fn resume(&mut self, now: Mono) {
         let before = self.standstill.map(|(why, since)| (why, self.local(since)));
         if self.clock_stopped_at().is_some() {
-            self.anchor = (now, self.tell_time(now));
+            self.anchor = (now, self.update_clock(now));
         }
         self.standstill = None;
-        let local = self.tell_time(now);
+        let local = self.update_clock(now);
         if let (Some((Standstill::Suspended, since)), Some(process)) = (before, &mut self.process) {
             process.began.1 = process.began.1 + local.since(since);
         }
@@ -193,7 +193,7 @@ impl Machine {
 
     /// From now on the clock runs at `rate_ppm` parts per million of true time.
     pub(crate) fn set_rate(&mut self, rate_ppm: u64, now: Mono) {
-        self.anchor = (now, self.tell_time(now));
+        self.anchor = (now, self.update_clock(now));
         self.rate_ppm = rate_ppm;
     }
 
@@ -228,7 +228,7 @@ impl Machine {
     /// Starts a process, which finds what is on the disks.
     pub(crate) fn start(&mut self, setup: &Setup, outbox: &Outbox, now: Mono) {
         self.starts += 1;
-        let local = self.tell_time(now);
+        let local = self.update_clock(now);
         let config = NodeConfig {
             node: self.id,
             name: format!("node-{}", self.id),
@@ -240,7 +240,7 @@ impl Machine {
         let platform = Arc::new(platform(setup));
         let shared = Shared::new(config, self.clock.clone(), Arc::clone(&platform) as _, HASH_KEY);
         self.disk_before = self.disk.copy();
-        let (log, recovered) = if setup.keeps {
+        let (log, recovered) = if setup.is_persistent {
             let started = SimulatedLog::start(Arc::new(self.disk.clone()), &shared, self.id.0);
             let (log, recovered) = started.expect("a crash leaves nothing that cannot be read");
             (Some(log), recovered)
@@ -310,7 +310,7 @@ impl Machine {
             ("weight", "1"),
             ("raft-election-max-ms", &limit),
         ];
-        if setup.keeps {
+        if setup.is_persistent {
             flags.push(("appendonly", "yes"));
         }
         if setup.is_unattended {

@@ -42,7 +42,7 @@ impl Arguments {
     fn setup(&self, seed: u64) -> Setup {
         let mut usual = Setup::of_seed(seed, self.nodes);
         if self.is_outage_only {
-            usual = Setup { keeps: true, trouble: Duration::ZERO, has_slow_nodes: false, ..usual };
+            usual = Setup { is_persistent: true, fault_time: Duration::ZERO, has_slow_nodes: false, ..usual };
         }
         Setup {
             one_slot_share: self.one_slot_share.unwrap_or(usual.one_slot_share),
@@ -133,7 +133,7 @@ struct Total {
 }
 
 impl Total {
-    fn add(&mut self, report: &Report, with_chronicle: bool) {
+    fn add(&mut self, report: &Report, with_event_log: bool) {
         self.simulated += report.simulated;
         self.answered += report.answered;
         self.in_doubt += report.in_doubt;
@@ -146,8 +146,8 @@ impl Total {
         }
         if self.violated.len() < SHOWN_MAX {
             println!("seed {}:\n{}", report.seed, report.violations.join("\n"));
-            if with_chronicle {
-                println!("{}", report.chronicle.join("\n"));
+            if with_event_log {
+                println!("{}", report.event_log.join("\n"));
             }
         }
         self.violated.push(report.seed);
@@ -170,7 +170,7 @@ fn campaign(arguments: &Arguments) -> ExitCode {
                 report.violations.push("a second run of this seed went differently".to_owned());
             }
             if arguments.traces {
-                println!("{}", report.chronicle.join("\n"));
+                println!("{}", report.event_log.join("\n"));
             }
             total.lock().add(&report, arguments.seeds == 1 && !arguments.traces);
         }
@@ -215,7 +215,7 @@ fn hunt(bug: &Bug, arguments: &Arguments) -> bool {
             let line = violation.lines().next().unwrap_or_default();
             println!("{}: found by seed {seed}: {line}", bug.name);
             if arguments.seeds == 1 {
-                println!("{}\n{}", report.violations.join("\n"), report.chronicle.join("\n"));
+                println!("{}\n{}", report.violations.join("\n"), report.event_log.join("\n"));
             }
             return true;
         }

@@ -49,9 +49,9 @@ fn simulate(setup: Setup) -> Report {
     let mut world = World::new(setup);
     let started = world.now;
     if let Err(failure) = phases(&mut world) {
-        world.witness.violations.push(failure);
+        world.invariants.violations.push(failure);
     }
-    let mut violations = std::mem::take(&mut world.witness.violations);
+    let mut violations = std::mem::take(&mut world.invariants.violations);
     violations.append(&mut world.clients.unexpected);
     violations.extend(judge(&world.clients));
     let groups = world.multi_key.workloads.take_all(world.now);
@@ -60,7 +60,7 @@ fn simulate(setup: Setup) -> Report {
     found.extend(groups.iter().flat_map(KeyGroup::check));
     violations.extend(found.iter().map(Violation::to_string));
     if setup.traces {
-        add_operations(&mut world.chronicle, &world.clients, &groups);
+        add_operations(&mut world.event_log, &world.clients, &groups);
     }
     Report {
         seed: setup.seed,
@@ -75,7 +75,7 @@ fn simulate(setup: Setup) -> Report {
         faults: world.faults,
         crashes: world.crashes,
         violations,
-        chronicle: world.chronicle,
+        event_log: world.event_log,
     }
 }
 
@@ -85,7 +85,7 @@ fn phases(world: &mut World) -> Result<(), String> {
         start_in_any_order(world);
     }
     world.start_missing(first_nodes);
-    if !world.until(FORMS_WITHIN, |world| is_whole(world, first_nodes)) {
+    if !world.until(FORMS_WITHIN, |world| is_settled(world, first_nodes)) {
         return Err(format!("the cluster did not form: {}", state(world)));
     }
     world.begin_clients();
@@ -95,12 +95,12 @@ fn phases(world: &mut World) -> Result<(), String> {
     }
     let backups: Vec<Option<Backup>> = world.machines.iter().map(Backup::of).collect();
     world.begin_faults();
-    world.until(world.setup.trouble, |_| false);
+    world.until(world.setup.fault_time, |_| false);
     world.makes_faults = false;
-    world.calm();
+    world.repair_all();
     world.start_missing(usize::MAX);
     heal(world)?;
-    if world.setup.keeps {
+    if world.setup.is_persistent {
         world.outage(&backups)?;
         heal(world)?;
     }
@@ -112,7 +112,7 @@ fn phases(world: &mut World) -> Result<(), String> {
         return Err(format!("a key cannot be read: {}", state(world)));
     }
     // Keys go on expiring, so a removal may be on its way to a replica.
-    if !world.until(ANSWERS_WITHIN, |world| is_whole(world, world.setup.nodes)) {
+    if !world.until(ANSWERS_WITHIN, |world| is_settled(world, world.setup.nodes)) {
         return Err(format!("replicas do not catch up: {}", state(world)));
     }
     world.compare_copies();
@@ -124,19 +124,19 @@ fn phases(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// Lets the clients go on for a moment, then waits until they are done and the cluster is whole.
+/// Lets the clients go on for a moment, then waits until they are done and the cluster is healthy.
 fn heal(world: &mut World) -> Result<(), String> {
     world.until(AFTERMATH, |_| false);
     world.clients.are_idle = true;
     let nodes = world.setup.nodes;
-    let is_well = |world: &mut World| {
+    let is_healthy = |world: &mut World| {
         // A node that was leaving when the faults were repaired has exited since.
         world.start_missing(usize::MAX);
         world.forget_wiped();
-        world.clients.are_done() && world.multi_key.are_done() && is_whole(world, nodes)
+        world.clients.are_done() && world.multi_key.are_done() && is_settled(world, nodes)
     };
-    if !world.until(HEALS_WITHIN, is_well) {
-        return Err(format!("the cluster is not whole again: {}", state(world)));
+    if !world.until(HEALS_WITHIN, is_healthy) {
+        return Err(format!("the cluster did not recover: {}", state(world)));
     }
     Ok(())
 }
@@ -153,12 +153,12 @@ fn start_in_any_order(world: &mut World) {
         world.until(pause, |_| false);
     }
     world.until(Duration::from_millis(START_PAUSE_MS), |_| false);
-    world.calm();
+    world.repair_all();
 }
 
 /// Whether the cluster has `nodes` members, all know the newest map, and every replica is placed and in sync.
-fn is_whole(world: &mut World, nodes: usize) -> bool {
-    let map = std::sync::Arc::clone(&world.witness.newest);
+fn is_settled(world: &mut World, nodes: usize) -> bool {
+    let map = std::sync::Arc::clone(&world.invariants.newest);
     if map.members.len() != nodes || !planner::is_settled(&map) {
         return false;
     }
@@ -174,7 +174,7 @@ fn is_whole(world: &mut World, nodes: usize) -> bool {
 
 /// Describes the cluster's state, to explain why it is not healthy.
 fn state(world: &World) -> String {
-    let map = &world.witness.newest;
+    let map = &world.invariants.newest;
     let mut lines = format!("map {}, settled: {}\n", map.version, planner::is_settled(map));
     for machine in &world.machines {
         let member = map.member(machine.id).map(|member| (member.state, member.incarnation));
@@ -188,15 +188,15 @@ fn state(world: &World) -> String {
     lines
 }
 
-/// Merges all operations of clients into the chronicle, by the time when they were sent.
-fn add_operations(chronicle: &mut Vec<String>, clients: &Clients, groups: &[KeyGroup]) {
+/// Merges all operations of clients into the event log, by the time when they were sent.
+fn add_operations(event_log: &mut Vec<String>, clients: &Clients, groups: &[KeyGroup]) {
     for key in clients.history.keys() {
-        chronicle
+        event_log
             .extend(clients.history.of(key).iter().map(|operation| format!("{operation} on {}", name(key))));
     }
-    chronicle.extend(groups.iter().flat_map(KeyGroup::history).map(ToString::to_string));
+    event_log.extend(groups.iter().flat_map(KeyGroup::history).map(ToString::to_string));
     // Every line begins with its time, aligned to the right in ten columns.
-    chronicle.sort_by(|one, other| one.get(..10).cmp(&other.get(..10)));
+    event_log.sort_by(|one, other| one.get(..10).cmp(&other.get(..10)));
 }
 
 /// Checks the history of every key and returns the violations.

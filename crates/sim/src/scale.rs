@@ -46,7 +46,7 @@ pub fn scale(nodes: usize, seed: u64) -> Result<Scale, String> {
         copies: 2,
         workers: 1,
         clients: 0,
-        keeps: false,
+        is_persistent: false,
         is_unattended: false,
         ..Setup::of_seed(seed, 3)
     };
@@ -54,7 +54,7 @@ pub fn scale(nodes: usize, seed: u64) -> Result<Scale, String> {
     let began = world.now;
     (0..nodes).for_each(|node| world.start(node));
     if !world.until(FORMS_WITHIN, is_formed) {
-        return Err(format!("{} of {nodes} are members", world.witness.newest.members.len()));
+        return Err(format!("{} of {nodes} are members", world.invariants.newest.members.len()));
     }
     let formed = world.now.since(began);
     world.messages.sent = vec![0; nodes];
@@ -63,7 +63,7 @@ pub fn scale(nodes: usize, seed: u64) -> Result<Scale, String> {
     let per_second = |bytes: u64| bytes / REST.as_secs();
 
     let running = world.machines.iter().filter_map(|machine| machine.process.as_ref());
-    let leader = running.clone().position(|process| process.control.leads()).ok_or("nobody leads")?;
+    let leader = running.clone().position(|process| process.control.leads()).ok_or("there is no leader")?;
     let voters = world.machines[leader].process.as_ref().map(|process| process.control.raft_status().voters);
     let voters = voters.unwrap_or_default();
     let (mut dying, mut dying_voters) = (BTreeSet::new(), 0);
@@ -77,7 +77,7 @@ pub fn scale(nodes: usize, seed: u64) -> Result<Scale, String> {
         dying.insert(node);
     }
     let survives = |node: &stdx::NodeId| !dying.contains(&crate::machine::index_of(*node));
-    let map = Arc::clone(&world.witness.newest);
+    let map = Arc::clone(&world.invariants.newest);
     let left: BTreeSet<PartitionId> = map
         .iter()
         .filter(|(_, assignment)| assignment.in_sync.iter().any(survives))
@@ -108,7 +108,7 @@ pub fn scale(nodes: usize, seed: u64) -> Result<Scale, String> {
 
 /// Whether all nodes are members and know the newest map, in which every replica is in place.
 fn is_formed(world: &mut World) -> bool {
-    let map = Arc::clone(&world.witness.newest);
+    let map = Arc::clone(&world.invariants.newest);
     let mut running = world.machines.iter().filter_map(|machine| machine.process.as_ref());
     map.members.len() == world.setup.nodes
         && planner::is_settled(&map)

@@ -21,15 +21,15 @@ pub struct Setup {
     /// The number of further clients that only read.
     pub readers: usize,
     /// Longest client think time. With few writes, records of an earlier primary epoch may still fit the log.
-    pub thinks: Duration,
+    pub think_time_max: Duration,
     /// Keys in use at any time, counters apart.
     pub keys: usize,
     /// How long there are faults, in the simulation's time.
-    pub trouble: Duration,
+    pub fault_time: Duration,
     /// Longest a node waits for another to run a command.
     pub forward_timeout: Duration,
     /// Nodes keep what they have on disk, and acknowledge nothing before it is there.
-    pub keeps: bool,
+    pub is_persistent: bool,
     /// The run starts by killing a node while another is busy; later pauses may be long commands or suspends.
     pub has_slow_nodes: bool,
     /// Raft groups take a snapshot every few entries, and processes die at writes of their Raft logs.
@@ -43,7 +43,7 @@ pub struct Setup {
     pub skews_clocks: bool,
     /// Share of their key groups, from 0 to 1, whose keys have one hash tag and so one primary.
     pub one_slot_share: f64,
-    /// The chronicle lists every operation of every client too.
+    /// The event log lists every operation of every client too.
     pub traces: bool,
 }
 
@@ -61,11 +61,11 @@ impl Setup {
             copies: 2 + u8::from((drawn >> 24).is_multiple_of(3)),
             clients: 6,
             readers: if (more >> 56).is_multiple_of(4) { 2 } else { 0 },
-            thinks: Duration::from_millis(if (drawn >> 48).is_multiple_of(3) { 500 } else { 40 }),
+            think_time_max: Duration::from_millis(if (drawn >> 48).is_multiple_of(3) { 500 } else { 40 }),
             keys: 1 + (drawn >> 40) as usize % 6,
-            trouble: Duration::from_secs(5),
+            fault_time: Duration::from_secs(5),
             forward_timeout: Duration::from_millis(600),
-            keeps: (drawn >> 32).is_multiple_of(4),
+            is_persistent: (drawn >> 32).is_multiple_of(4),
             has_slow_nodes: more.is_multiple_of(3),
             crashes_in_raft: (more >> 16).is_multiple_of(3),
             sends_pieces: (more >> 32).is_multiple_of(4),
@@ -105,5 +105,5 @@ pub struct Report {
     /// The violations that were found.
     pub violations: Vec<String>,
     /// Faults, starts and changes of the map, in their order.
-    pub chronicle: Vec<String>,
+    pub event_log: Vec<String>,
 }

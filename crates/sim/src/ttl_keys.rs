@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_was_told_to_stay_stays() {
+    fn a_persisted_key_must_not_expire() {
         assert_eq!(decide(1, Some(7)), Ok(()));
         assert_eq!(decide(0, None), Ok(()));
         assert!(decide(1, None).is_err());

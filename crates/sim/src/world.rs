@@ -15,7 +15,7 @@ pub(crate) mod outage;
 mod skew;
 
 use self::clients::Clients;
-use self::invariants::Witness;
+use self::invariants::Invariants;
 use self::links::Links;
 use self::message_queue::MessageQueue;
 use self::multi_key::MultiKeyClients;
@@ -66,7 +66,7 @@ pub(crate) enum Event {
     Burst { repeats: bool },
     /// One of them sends what it has to send.
     MultiKeyClient(usize),
-    /// Something breaks, or is mended.
+    /// Something breaks, or is repaired.
     Fault,
 }
 
@@ -94,7 +94,7 @@ pub(crate) struct World {
     pub(crate) messages: MessageQueue,
     pub(crate) clients: Clients,
     pub(crate) multi_key: MultiKeyClients,
-    pub(crate) witness: Witness,
+    pub(crate) invariants: Invariants,
     pub(crate) faults: usize,
     pub(crate) crashes: usize,
     pub(crate) makes_faults: bool,
@@ -105,7 +105,7 @@ pub(crate) struct World {
     /// The old id of a node that lost its disk, which stays in the map until it is forgotten.
     pub(crate) wiped: Option<NodeId>,
     pub(crate) forgotten_at: Mono,
-    pub(crate) chronicle: Vec<String>,
+    pub(crate) event_log: Vec<String>,
     /// By their time, and by when they were planned.
     events: BTreeMap<(Mono, u64), Event>,
     planned: u64,
@@ -124,7 +124,7 @@ impl World {
             messages: MessageQueue::default(),
             clients: Clients::new(setup.clients + setup.readers, setup.keys),
             multi_key: MultiKeyClients::new(&setup),
-            witness: Witness::default(),
+            invariants: Invariants::default(),
             faults: 0,
             crashes: 0,
             makes_faults: false,
@@ -132,7 +132,7 @@ impl World {
             kills_next: false,
             wiped: None,
             forgotten_at: start,
-            chronicle: Vec::new(),
+            event_log: Vec::new(),
             events: BTreeMap::new(),
             planned: 0,
             setup,
@@ -141,9 +141,9 @@ impl World {
         world
     }
 
-    /// Adds a line to the chronicle, for debugging a violation.
-    pub(crate) fn tell(&mut self, what: &str) {
-        self.chronicle.push(format!("{:>10.3} {what}", self.now.0 as f64 / 1e6));
+    /// Adds a line to the event log, for debugging a violation.
+    pub(crate) fn log_event(&mut self, what: &str) {
+        self.event_log.push(format!("{:>10.3} {what}", self.now.0 as f64 / 1e6));
     }
 
     /// Schedules `event` at `at`, after any events already planned for that time.
@@ -200,7 +200,7 @@ impl World {
 
     /// The worker at `place`, if that process runs and is not stopped; its clock shows the present.
     pub(crate) fn worker(&mut self, place: Place) -> Option<&mut Worker> {
-        self.machines[place.node].tell_time(self.now);
+        self.machines[place.node].update_clock(self.now);
         let process = self.machines[place.node].awake()?;
         (process.incarnation == place.incarnation).then(|| &mut process.workers[place.worker])
     }
@@ -219,7 +219,7 @@ impl World {
         worker.end_turn();
         worker.receive_mail();
         let machine = &mut self.machines[place.node];
-        let local = machine.tell_time(self.now);
+        let local = machine.update_clock(self.now);
         let process = machine.process.as_mut().expect("it has just had a turn");
         let worker = &mut process.workers[place.worker];
         let mut wanted = Vec::new();
@@ -263,7 +263,7 @@ impl World {
     fn run_control(&mut self) {
         self.deliver_messages();
         for node in 0..self.machines.len() {
-            let local = self.machines[node].tell_time(self.now);
+            let local = self.machines[node].update_clock(self.now);
             let machine = &self.machines[node];
             let Some(process) = machine.process.as_ref().filter(|_| machine.runs_control()) else { continue };
             machine.raft_log.allow_crash(machine.raft_log.is_crash_planned() && self.is_safe_elsewhere(node));
@@ -287,7 +287,7 @@ impl World {
     pub(crate) fn start(&mut self, node: usize) {
         let outbox = std::sync::Arc::clone(&self.messages.outbox);
         self.machines[node].start(&self.setup, &outbox, self.now);
-        self.tell(&format!("node {node} starts"));
+        self.log_event(&format!("node {node} starts"));
         // A machine that has lost its disk has a new id. The former one would look like a node about to join.
         let running = || self.machines.iter().enumerate().filter(|(_, machine)| machine.process.is_some());
         for process in self.machines.iter().filter_map(|machine| machine.process.as_ref()) {
@@ -300,7 +300,7 @@ impl World {
         for worker in 0..workers {
             self.plan(self.now, Event::Turn { place: Place { node, worker, incarnation }, is_call: true });
         }
-        if self.setup.keeps {
+        if self.setup.is_persistent {
             self.plan(self.now, Event::Sync { node, incarnation });
         }
     }
@@ -308,7 +308,7 @@ impl World {
     /// A node's disk has done what was asked of it, and is asked for more.
     fn sync(&mut self, node: usize, incarnation: u64) {
         let machine = &mut self.machines[node];
-        machine.tell_time(self.now);
+        machine.update_clock(self.now);
         if machine.process.as_ref().is_none_or(|process| process.incarnation != incarnation) {
             return;
         }
@@ -323,7 +323,7 @@ impl World {
 
     /// A node's process is gone, and all that was in its memory.
     pub(crate) fn end_process(&mut self, node: usize) {
-        self.tell(&format!("the process of node {node} ends"));
+        self.log_event(&format!("the process of node {node} ends"));
         self.machines[node].crash(&mut self.random);
         self.lose_links(node);
         self.lose_clients(node);
@@ -332,7 +332,7 @@ impl World {
 
     /// Stops a node's workers. Some have just read the clock, and will then read what arrives meanwhile.
     pub(crate) fn pause(&mut self, node: usize, why: Standstill) {
-        self.machines[node].tell_time(self.now);
+        self.machines[node].update_clock(self.now);
         if let Some(process) = self.machines[node].awake() {
             for (worker, mid_turn) in process.workers.iter_mut().zip(&mut process.mid_turn) {
                 *mid_turn = self.random.chance(0.5);

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_is_taken_apart() {
+    fn a_row_is_parsed() {
         let reply =
             b"*10\r\n$3\r\nget\r\n:2\r\n*1\r\n+fast\r\n:1\r\n:1\r\n:1\r\n*1\r\n+@read\r\n*0\r\n*0\r\n*0\r\n";
         let value = Value::read(&mut &reply[..]).expect("valid");

@@ -233,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_of_one_place_are_as_near_and_no_others() {
+    fn only_members_at_one_position_count_as_equally_near() {
         let pair = |member: &str, score: &str| [member, score].map(|word| Value::Bulk(word.into())).to_vec();
         let near = |theirs: &str, ours: (&str, &str), are_distances| {
             are_as_near(&[pair("a", theirs)], &[pair(ours.0, ours.1)], are_distances)

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_go_and_counts_stay() {
+    fn times_are_masked_and_counts_are_kept() {
         let bulk = |text: &str| Value::Bulk(text.as_bytes().to_vec());
         let row = |idle, count| {
             Value::Array(vec![bulk("1-1"), bulk("alice"), Value::Integer(idle), Value::Integer(count)])

@@ -20,7 +20,7 @@ const JOIN: &str = "--join=seeds:7946";
 const BOOTSTRAP: &str = "--join=seeds:7946 --bootstrap-expect=3";
 const ORDERS: [[usize; 3]; 6] = [[2, 0, 1], [1, 2, 0], [0, 1, 2], [2, 1, 0], [0, 2, 1], [1, 0, 2]];
 const LOSS_PERCENT: u32 = 20;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Several times what nodes take to create a cluster.
 const WATCH: Duration = Duration::from_secs(2);
 
@@ -63,7 +63,7 @@ struct Hosts<'a> {
 impl Hosts<'_> {
     fn start(&mut self, host: usize, flags: &str) -> Result<()> {
         self.servers.insert(host, self.runtime.start(host, &spec(host, flags))?);
-        eventually(PATIENCE, || self.status(host)).map(drop)
+        eventually(TIMEOUT, || self.status(host)).map(drop)
     }
 
     /// `kill -9`; the host gets a new address.
@@ -100,7 +100,7 @@ impl Hosts<'_> {
     /// Waits for one settled cluster that knows every server at its present address; returns its id.
     fn settled(&self) -> Result<Value> {
         let servers: Vec<_> = self.servers.values().collect();
-        eventually(PATIENCE, || {
+        eventually(TIMEOUT, || {
             let status = one_cluster(&servers, PASSWORD)?;
             let is_known = |server: &&Process| {
                 items(&status["members"]).any(|member| member["gossip"] == format!("{}:7946", server.address))
@@ -140,7 +140,7 @@ fn bootstrap_under_loss(hosts: &mut Hosts<'_>) -> Result<()> {
         ensure(hosts.clusters()?.is_empty(), "fewer than three nodes have created a cluster")?;
         network.lose(&lossy)?;
         let mut seen = BTreeSet::new();
-        eventually(PATIENCE, || {
+        eventually(TIMEOUT, || {
             seen.extend(hosts.clusters()?);
             (0..3).try_for_each(|host| ensure(hosts.status(host)?["epoch"] != 0, "a node is in no cluster"))
         })?;
@@ -173,7 +173,7 @@ fn namesakes(hosts: &mut Hosts<'_>) -> Result<()> {
         hosts.runtime.wipe(host)?;
         hosts.seeds(&[0, 1, 2])?;
         hosts.start(host, BOOTSTRAP)?;
-        eventually(PATIENCE, || {
+        eventually(TIMEOUT, || {
             let answer = hosts.servers[&host].get("/readyz", PASSWORD)?;
             ensure(answer["ready"] == true, &answer.to_string())
         })?;
@@ -194,7 +194,7 @@ fn no_default_route(hosts: &mut Hosts<'_>) -> Result<()> {
     let host = 1;
     hosts.runtime.network.with_second_interface(host, || {
         let unsure = hosts.runtime.start(host, &spec(host, "--join=nobody:7946"))?;
-        eventually(PATIENCE, || {
+        eventually(TIMEOUT, || {
             ensure(unsure.log()?.contains("advertise-address"), "the directive is not named")
         })?;
         let address = unsure.address;
@@ -213,7 +213,7 @@ fn join_name(hosts: &mut Hosts<'_>) -> Result<()> {
     ensure(hosts.status(1)?["quorum"] == false, "joined a cluster that no name leads to")?;
     hosts.seeds(&[0, 1, 2])?;
     let id = hosts.settled()?;
-    eventually(PATIENCE, || {
+    eventually(TIMEOUT, || {
         ensure(items(&hosts.status(2)?["members"]).all(|member| member["voter"] == true), "not all vote")
     })?;
     // The two are down when the third moves, so they do not know its address.
@@ -246,7 +246,7 @@ fn memory_warning(hosts: &mut Hosts<'_>) -> Result<()> {
         [(limit, "", true), (limit, "--maxmemory=75%", false), (None, "", false)]
     {
         let server = hosts.runtime.start(0, &Spec { memory_limit, ..spec(0, flags) })?;
-        eventually(PATIENCE, || one_cluster(&[&server], PASSWORD))?;
+        eventually(TIMEOUT, || one_cluster(&[&server], PASSWORD))?;
         let log = server.log()?;
         ensure(log.contains("set maxmemory") == warns, &format!("{memory_limit:?} {flags}: {log}"))?;
     }

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 const PODS_MAX: usize = 5;
 const PASSWORD: &str = "p@ss: \"$(word)\"";
 const SECRETS: [&str; 2] = ["the first cluster secret", "the second cluster secret"];
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Writes that every step waits for, so that none passes without load.
 const WRITES_MIN: usize = 300;
 const ERRORS_SHOWN: usize = 5;
@@ -132,7 +132,7 @@ impl Release<'_> {
     fn check(&mut self, step: &str, members: usize) -> Result<()> {
         let name = format!("{}: {step}", self.name);
         let servers: Vec<_> = self.set.pods.values().map(|pod| &pod.server).collect();
-        eventually(PATIENCE, || {
+        eventually(TIMEOUT, || {
             let status = one_cluster(&servers, PASSWORD)?;
             let voters = items(&status["members"]).filter(|member| member["voter"] == true).count();
             if (items(&status["members"]).count(), voters) != (members, servers.len()) {

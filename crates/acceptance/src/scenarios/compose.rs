@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 const SECRET: &str = "both password and cluster secret";
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) fn run(context: &Context) -> Result<Report> {
     if let Some(skipped) = missing(context, &["Compose"]) {
@@ -38,7 +38,7 @@ fn up(runtime: &Runtime<'_>, services: &Value) -> Result<Report> {
         let service = &services[NODES[host]];
         let test = texts(&service["healthcheck"]["test"])?;
         let command = test.strip_prefix(&["CMD".to_owned()]).ok_or("the health check needs a shell")?;
-        Ok(runtime.exec(host, &spec(service)?, command)?.wait(PATIENCE)?.success())
+        Ok(runtime.exec(host, &spec(service)?, command)?.wait(TIMEOUT)?.success())
     };
     for (host, name) in NODES.into_iter().enumerate() {
         for secret in items(&services[name]["secrets"]) {
@@ -48,12 +48,12 @@ fn up(runtime: &Runtime<'_>, services: &Value) -> Result<Report> {
         names.push((name, servers[host].address));
         runtime.publish(&names)?;
         if host == 0 {
-            eventually(PATIENCE, || servers[0].get("/livez", SECRET))?;
+            eventually(TIMEOUT, || servers[0].get("/livez", SECRET))?;
             report.exactly("healthy nodes while one runs", is_healthy(0)?.into(), 0);
         }
     }
     let servers: Vec<_> = servers.iter().collect();
-    passes(&mut report, "one cluster", eventually(PATIENCE, || one_cluster(&servers, SECRET)));
+    passes(&mut report, "one cluster", eventually(TIMEOUT, || one_cluster(&servers, SECRET)));
     let healthy = (0..NODES.len()).map(|host| is_healthy(host).map(u64::from)).sum::<Result<u64>>()?;
     report.exactly("healthy nodes", healthy, NODES.len() as u64);
     Ok(report)

@@ -87,13 +87,13 @@ fn play_round(cluster: &Cluster, network: &Network, victim: usize) -> Result<See
         let writer = scope.spawn(|| change_all(other, &keys, &healed));
         sleep(ISOLATION);
         healed.store(true, SeqCst);
-        let mended = network.lose(&[]);
+        let repaired = network.lose(&[]);
         sleep(LOAD_AFTER);
         done.store(true, SeqCst);
         let last =
             readers.into_iter().filter_map(|reader| reader.join().expect("a reader does not panic")).max();
         let rewritten = writer.join().expect("a writer does not panic")?;
-        mended?;
+        repaired?;
         let last = last.ok_or("the node answered nothing even before")?;
         Ok(Seen { served: last.saturating_duration_since(isolated?), stale: stale.load(SeqCst), rewritten })
     })

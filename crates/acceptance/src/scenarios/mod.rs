@@ -149,7 +149,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "false-failovers",
-        what: "nobody is failed over while processors are busy and packets are lost",
+        what: "no node is failed over while processors are busy and packets are lost",
         run: false_failovers::run,
     },
     Scenario { name: "latency", what: "cross-node GET beside local GET", run: latency::run },

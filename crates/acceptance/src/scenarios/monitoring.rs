@@ -17,7 +17,7 @@ use std::path::Path;
 use std::process::{Child, Command};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const PASSWORD: &str = "scraper";
 const KEYS: usize = 100;
 
@@ -53,12 +53,12 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     let prometheus = Prometheus::start(&deploy, &cluster, dir.path())?;
     let mut report = Report::default();
     check_names(&cluster, &mut report)?;
-    eventually(PATIENCE, || prometheus.finds("count(rate(hypercache_up[1m])) == 3"))?;
+    eventually(TIMEOUT, || prometheus.finds("count(rate(hypercache_up[1m])) == 3"))?;
     let hold = |fact| prometheus.finds(&format!("count({fact}) == 3"));
     passes(
         &mut report,
         "series have the right values",
-        eventually(PATIENCE, || FACTS.iter().try_for_each(hold)),
+        eventually(TIMEOUT, || FACTS.iter().try_for_each(hold)),
     );
     check_rules(&deploy, &prometheus, &mut report)?;
     check_board(&deploy, &prometheus, &mut report)?;
@@ -71,7 +71,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     );
     cluster.nodes[1..].iter_mut().try_for_each(|node| node.kill())?;
     for alert in ["HyperCacheNodeDown", "HyperCacheNoQuorum"] {
-        let pending = eventually(PATIENCE, || prometheus.finds(&format!("ALERTS{{alertname='{alert}'}}")));
+        let pending = eventually(TIMEOUT, || prometheus.finds(&format!("ALERTS{{alertname='{alert}'}}")));
         passes(&mut report, &format!("two nodes killed: {alert}"), pending);
     }
     Ok(report)
@@ -81,9 +81,9 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
 fn exercise(context: &Context, cluster: &Cluster, dir: &Path) -> Result<()> {
     let nodes = cluster.addresses();
     for node in &nodes {
-        RespClient::connect(node.resp, PATIENCE)?.command(&["SAVE"])?;
+        RespClient::connect(node.resp, TIMEOUT)?.command(&["SAVE"])?;
     }
-    let mut client = RespClient::connect(nodes[0].resp, PATIENCE)?;
+    let mut client = RespClient::connect(nodes[0].resp, TIMEOUT)?;
     for key in (0..KEYS).map(|number| number.to_string()) {
         client.command(&["SET", &key, "value"])?;
         client.command(&["GET", &key])?;
@@ -95,7 +95,7 @@ fn exercise(context: &Context, cluster: &Cluster, dir: &Path) -> Result<()> {
 }
 
 fn check_names(cluster: &Cluster, report: &mut Report) -> Result<()> {
-    let mut client = HttpClient::new(cluster.nodes[0].address.http, PATIENCE).with_password(PASSWORD);
+    let mut client = HttpClient::new(cluster.nodes[0].address.http, TIMEOUT).with_password(PASSWORD);
     let metrics = String::from_utf8(client.request("GET", "/metrics", b"")?.body)?;
     let checked = output(Command::new("promtool").args(["check", "metrics"]), &metrics);
     let complaints = checked.unwrap_or_else(|printed| printed.to_string());
@@ -174,8 +174,7 @@ impl Prometheus {
     }
 
     fn get(&self, path: &str) -> Result<Value> {
-        let reply =
-            HttpClient::new(self.address, PATIENCE).request("GET", &format!("/api/v1/{path}"), b"")?;
+        let reply = HttpClient::new(self.address, TIMEOUT).request("GET", &format!("/api/v1/{path}"), b"")?;
         let mut answer = reply.json()?;
         if reply.status == 200 { Ok(answer["data"].take()) } else { Err(answer.to_string().into()) }
     }

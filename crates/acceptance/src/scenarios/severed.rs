@@ -37,7 +37,7 @@ fn play(context: &Context, network: &Network) -> Result<Report> {
     let mut random = Random::seeded(context.seed);
     let (mut served_again, mut written) = (Vec::new(), 0);
     for round in 0..rounds {
-        let leader = cluster.nodes[0].status()?.leader.ok_or("nobody leads")?;
+        let leader = cluster.nodes[0].status()?.leader.ok_or("there is no leader")?;
         let leader =
             cluster.nodes.iter().position(|node| node.address.name == leader).ok_or("a stranger leads")?;
         let behind_leader = if round % 2 == 0 { 2 * random.below(2) as usize } else { 1 };

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 const NODES: usize = 3;
 const CLIENTS: usize = 1_000;
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The lease and the patience of a client that lives, in milliseconds.
+/// The lease and the timeout of a client that lives, in milliseconds.
 const LONG_MS: &str = "50000";
 const LOAD_TIME: Duration = Duration::from_millis(200);
 /// The lease of the holder that dies.
@@ -41,7 +41,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         get(&mut holder, &key, &LEASE.as_millis().to_string())?.ok_or("the first client got no token")?;
         drop(holder);
         let loads = stampede(&mut clients, &key)?;
-        let waited = loads.first().ok_or("nobody loaded the value")?.duration_since(asked_at);
+        let waited = loads.first().ok_or("no client loaded the value")?.duration_since(asked_at);
         (most_loads, shortest, longest) =
             (most_loads.max(loads.len()), shortest.min(waited), longest.max(waited));
     }

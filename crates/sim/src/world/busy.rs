@@ -17,7 +17,7 @@ impl World {
         let killed = (busy + 1 + self.random.below(nodes as u64 - 1) as usize) % nodes;
         let [before, after] = [BUSY_MAX - AFTER_KILL_MAX, AFTER_KILL_MAX]
             .map(|max| Duration::from_nanos(self.random.below(max.as_nanos() as u64)));
-        self.tell(&format!("node {busy} is busy"));
+        self.log_event(&format!("node {busy} is busy"));
         self.pause(busy, Standstill::Busy);
         self.until(before, |_| false);
         self.end_process(killed);

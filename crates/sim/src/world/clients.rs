@@ -31,13 +31,13 @@ const TTL_KEYS_KNOWN_MAX: usize = 20;
 /// Share of reads that begin a transaction.
 const TRANSACTIONS: f64 = 0.08;
 /// How long a client waits for replies, and how often it checks whether it can write.
-pub(crate) const PATIENCE: Duration = Duration::from_millis(2_500);
+pub(crate) const TIMEOUT: Duration = Duration::from_millis(2_500);
 const LOOKS_AGAIN: Duration = Duration::from_millis(5);
 /// The number of slow clients, and their longest think time.
 const SLOW_CLIENTS: usize = 2;
 const THINKS_SLOWLY_MAX: Duration = Duration::from_millis(1_500);
 /// The longest think time of a reader, which is also how long it waits for a reply.
-const READER_PATIENCE: Duration = Duration::from_millis(15);
+const READER_TIMEOUT: Duration = Duration::from_millis(15);
 
 /// What a reply belongs to.
 #[derive(Clone, Copy)]
@@ -193,18 +193,18 @@ impl World {
         let session = &self.clients.sessions[number];
         let (mut next, is_reader) = (LOOKS_AGAIN, number >= self.setup.clients + SLOW_CLIENTS);
         if !session.waits_for.is_empty() {
-            if self.now.since(session.asked_at) > if is_reader { READER_PATIENCE } else { PATIENCE } {
+            if self.now.since(session.asked_at) > if is_reader { READER_TIMEOUT } else { TIMEOUT } {
                 self.hang_up(number);
             }
         } else if self.clients.are_idle {
             return;
         } else if is_reader {
             self.read_anywhere(number);
-            next = Duration::from_nanos(self.random.below(READER_PATIENCE.as_nanos() as u64));
+            next = Duration::from_nanos(self.random.below(READER_TIMEOUT.as_nanos() as u64));
         } else {
             self.ask(number);
             let is_slow = number >= self.setup.clients;
-            let longest = if is_slow { THINKS_SLOWLY_MAX } else { self.setup.thinks };
+            let longest = if is_slow { THINKS_SLOWLY_MAX } else { self.setup.think_time_max };
             next = Duration::from_nanos(self.random.below(longest.as_nanos() as u64));
         }
         self.write(number);

@@ -13,7 +13,7 @@ use stdx::Wall;
 /// Time between faults at most.
 const PAUSE_MAX: Duration = Duration::from_millis(600);
 /// A replica that has been healthy for this long will not be dropped for an earlier fault.
-const WELL_AFTER: Duration = Duration::from_millis(1_800);
+const HEALTHY_AFTER: Duration = Duration::from_millis(1_800);
 /// Voters that a Raft group needs to survive the loss of one.
 const VOTERS: usize = 3;
 /// Interval between attempts to make the cluster forget a node.
@@ -36,7 +36,7 @@ enum Fault {
     /// A node is cut off from all others.
     Isolate,
     /// One direction between two nodes is cut.
-    Deafen,
+    CutOneWay,
     /// Both directions between two nodes are cut.
     Sever,
     /// The network splits into two groups.
@@ -68,27 +68,27 @@ enum Fault {
     /// A node that is down is started.
     Start,
     /// The network is repaired and all processes resume.
-    Calm,
+    RepairAll,
 }
 
 /// Fault mixes; a fault's weight is how often it is listed. A narrow mix explores its faults more deeply.
-const SEASONS: &[&[Fault]] = {
+const MIXES: &[&[Fault]] = {
     use Fault::{
-        Blackout, Break, Calm, Deafen, Delay, Isolate, Jump, Kill, KillShort, Leave, Lose, Sever, Slow,
-        Split, Start, Stop, StopShort, Wipe,
+        Blackout, Break, CutOneWay, Delay, Isolate, Jump, Kill, KillShort, Leave, Lose, RepairAll, Sever,
+        Slow, Split, Start, Stop, StopShort, Wipe,
     };
     &[
         &[
-            Isolate, Deafen, Sever, Split, Break, Slow, Lose, Stop, StopShort, Kill, Kill, KillShort, Wipe,
-            Leave, Start, Start, Calm, Calm,
+            Isolate, CutOneWay, Sever, Split, Break, Slow, Lose, Stop, StopShort, Kill, Kill, KillShort,
+            Wipe, Leave, Start, Start, RepairAll, RepairAll,
         ],
         &[
-            Isolate, Isolate, Isolate, Delay, Delay, Deafen, Deafen, Sever, Split, Break, Slow, Lose, Stop,
-            Jump, Start, Calm, Calm, Calm,
+            Isolate, Isolate, Isolate, Delay, Delay, CutOneWay, CutOneWay, Sever, Split, Break, Slow, Lose,
+            Stop, Jump, Start, RepairAll, RepairAll, RepairAll,
         ],
         &[
             StopShort, Kill, Kill, KillShort, Wipe, Blackout, Start, Start, Start, Start, Break, Slow, Jump,
-            Leave, Calm,
+            Leave, RepairAll,
         ],
     ]
 };
@@ -111,9 +111,9 @@ impl World {
         }
         self.faults += 1;
         let (a, b) = (self.any_node(), self.any_node());
-        let season = SEASONS[(self.setup.seed % SEASONS.len() as u64) as usize];
-        let fault = season[self.random.below(season.len() as u64) as usize];
-        self.tell(&format!("{fault:?} {a} {b}"));
+        let mix = MIXES[(self.setup.seed % MIXES.len() as u64) as usize];
+        let fault = mix[self.random.below(mix.len() as u64) as usize];
+        self.log_event(&format!("{fault:?} {a} {b}"));
         match fault {
             Fault::Isolate => {
                 let late = (0..self.machines.len()).find(|node| !self.conditions.lateness(*node).is_zero());
@@ -124,7 +124,7 @@ impl World {
                 self.trouble(a);
                 self.conditions.delay(a, Duration::from_millis(late));
             }
-            Fault::Deafen => self.cut(a, b),
+            Fault::CutOneWay => self.cut(a, b),
             Fault::Sever => {
                 self.cut(a, b);
                 self.cut(b, a);
@@ -147,7 +147,9 @@ impl World {
             Fault::Kill => self.kill(a),
             Fault::KillShort => self.kills_next = true,
             Fault::Wipe => self.wipe(a),
-            Fault::Blackout if self.setup.keeps => (0..self.machines.len()).for_each(|node| self.kill(node)),
+            Fault::Blackout if self.setup.is_persistent => {
+                (0..self.machines.len()).for_each(|node| self.kill(node))
+            }
             Fault::Blackout => {}
             Fault::Leave => self.leave(a),
             Fault::Start => {
@@ -155,7 +157,7 @@ impl World {
                 self.start_missing(1);
                 self.plan_raft_crash(missing.unwrap_or(a));
             }
-            Fault::Calm => self.calm(),
+            Fault::RepairAll => self.repair_all(),
         }
         self.forget_wiped();
         let pause = Duration::from_nanos(self.random.below(PAUSE_MAX.as_nanos() as u64));
@@ -210,7 +212,7 @@ impl World {
         if self.machines[node].awake().is_some() {
             self.trouble(node);
             let why = if self.setup.has_slow_nodes { KINDS[self.random.below(3) as usize] } else { KINDS[0] };
-            self.tell(&format!("node {node}: {why:?}"));
+            self.log_event(&format!("node {node}: {why:?}"));
             self.pause(node, why);
         }
     }
@@ -231,7 +233,8 @@ impl World {
         let mut running = self.machines.iter().filter_map(|machine| machine.process.as_ref());
         let has_voters = running.all(|process| process.control.raft_status().voters.len() >= VOTERS);
         // With fewer than three voters, losing a disk could lose the quorum for good.
-        let may = has_voters && !self.is_changing() && self.wiped.is_none() && self.has_well_heirs(node);
+        let may =
+            has_voters && !self.is_changing() && self.wiped.is_none() && self.has_healthy_replicas(node);
         if self.machines[node].process.is_some() && may {
             self.trouble(node);
             self.crashes += 1;
@@ -246,7 +249,7 @@ impl World {
         let Some(id) = self.wiped.filter(|id| self.machines.iter().all(|machine| machine.id != *id)) else {
             return;
         };
-        let map = &self.witness.newest;
+        let map = &self.invariants.newest;
         let Some(member) = map.member(id).filter(|member| !member.is_alive()) else { return };
         if self.setup.is_unattended || self.now.since(self.forgotten_at) < FORGETS_AGAIN {
             return;
@@ -264,39 +267,39 @@ impl World {
     }
 
     pub(crate) fn is_safe_elsewhere(&self, node: usize) -> bool {
-        if !self.setup.keeps {
-            return self.has_well_heirs(node);
+        if !self.setup.is_persistent {
+            return self.has_healthy_replicas(node);
         }
         // After a disk loss, another failure is one too many until the map reflects the loss.
-        let map = &self.witness.newest;
+        let map = &self.invariants.newest;
         !map.assignments.iter().flat_map(|assignment| &assignment.in_sync).any(|other| self.is_gone(*other))
     }
 
     /// Whether the data that the map expects on a node was lost with its process or its disk.
     fn is_gone(&self, node: stdx::NodeId) -> bool {
         let process = self.machines[crate::machine::index_of(node)].process.as_ref();
-        let registered = self.witness.newest.member(node).map(|member| member.incarnation);
-        (!self.setup.keeps || self.wiped == Some(node))
+        let registered = self.invariants.newest.member(node).map(|member| member.incarnation);
+        (!self.setup.is_persistent || self.wiped == Some(node))
             && process.map(|process| process.incarnation) != registered
     }
 
     /// Whether everything that a node holds has another healthy in-sync replica, even after any pending map
     /// change that was decided before an earlier failure.
-    fn has_well_heirs(&self, node: usize) -> bool {
-        let was_well =
-            |machine: &Machine| machine.troubled_at.is_none_or(|at| self.now.since(at) >= WELL_AFTER);
-        let is_first = self.machines.iter().all(|machine| machine.process.is_some() && was_well(machine));
+    fn has_healthy_replicas(&self, node: usize) -> bool {
+        let was_healthy =
+            |machine: &Machine| machine.troubled_at.is_none_or(|at| self.now.since(at) >= HEALTHY_AFTER);
+        let is_first = self.machines.iter().all(|machine| machine.process.is_some() && was_healthy(machine));
         if self.is_changing() && !is_first {
             return false;
         }
-        let map = &self.witness.newest;
-        let is_well = |node: &stdx::NodeId| {
+        let map = &self.invariants.newest;
+        let is_healthy = |node: &stdx::NodeId| {
             let other = crate::machine::index_of(*node);
             let machine = &self.machines[other];
             let registered = map.member(*node).map(|member| member.incarnation);
             let runs =
                 machine.process.as_ref().is_some_and(|process| Some(process.incarnation) == registered);
-            runs && was_well(machine)
+            runs && was_healthy(machine)
                 && machine.id == *node
                 && self.conditions.lateness(other).is_zero()
                 && !machine.is_paused()
@@ -305,7 +308,7 @@ impl World {
         let me = self.machines[node].id;
         map.assignments.iter().all(|assignment| {
             let mut others = assignment.in_sync.iter().filter(|other| **other != me);
-            !assignment.in_sync.contains(&me) || others.any(&is_well)
+            !assignment.in_sync.contains(&me) || others.any(&is_healthy)
         })
     }
 
@@ -324,7 +327,7 @@ impl World {
 
     /// Makes a node leave the cluster, if enough others stay.
     fn leave(&mut self, node: usize) {
-        let serving = self.witness.newest.members.values().filter(|member| member.is_alive()).count();
+        let serving = self.invariants.newest.members.values().filter(|member| member.is_alive()).count();
         let Some(process) = self.machines[node].awake().filter(|_| serving > 3) else { return };
         let control = process.control.clone();
         process.leave_requests.push(process.runtime.spawn(async move {
@@ -334,13 +337,13 @@ impl World {
     }
 
     /// Resumes all stopped processes and repairs the network.
-    pub(crate) fn calm(&mut self) {
+    pub(crate) fn repair_all(&mut self) {
         (self.stops_next, self.kills_next) = (None, false);
         for a in 0..self.machines.len() {
             for b in 0..self.machines.len() {
                 if self.is_apart(a, b) {
                     self.trouble(a);
-                    self.conditions.mend(a, b);
+                    self.conditions.repair(a, b);
                 }
             }
             self.machines[a].raft_log.plan_crash(None);
@@ -378,27 +381,27 @@ mod tests {
     const LONG: Duration = Duration::from_secs(60);
 
     #[test]
-    fn who_leaves_stays_until_its_data_is_elsewhere() {
+    fn a_leaving_node_stays_until_its_data_is_elsewhere() {
         let nodes = 4;
         let mut world = World::new(Setup { nodes, clients: 0, ..Setup::of_seed(1, nodes) });
         (0..nodes).for_each(|node| world.start(node));
         let is_formed = |world: &mut World| {
-            let map = &world.witness.newest;
+            let map = &world.invariants.newest;
             map.members.len() == nodes && planner::is_settled(map)
         };
         assert!(world.until(LONG, is_formed), "it forms");
         let leaver = nodes - 1;
         let id = world.machines[leaver].id;
         world.leave(leaver);
-        let leaves = |world: &mut World| world.witness.newest.members[&id].state == MemberState::Leaving;
+        let leaves = |world: &mut World| world.invariants.newest.members[&id].state == MemberState::Leaving;
         assert!(world.until(LONG, leaves), "it begins to leave");
         for other in 0..leaver {
             world.cut(leaver, other);
             world.cut(other, leaver);
         }
         let has_left = |world: &mut World| world.machines[leaver].process.is_none();
-        assert!(!world.until(LONG, has_left), "it cannot know that anybody has its data");
-        world.calm();
+        assert!(!world.until(LONG, has_left), "it cannot know that another node has its data");
+        world.repair_all();
         assert!(world.until(LONG, has_left), "now it can");
     }
 }

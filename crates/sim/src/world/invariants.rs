@@ -21,7 +21,7 @@ const KEPT_MAX: usize = 5;
 
 /// Remembers what has been seen.
 #[derive(Default)]
-pub(crate) struct Witness {
+pub(crate) struct Invariants {
     /// The newest map that any node has applied.
     pub(crate) newest: Arc<ClusterMap>,
     /// What each node had applied when it was looked at last.
@@ -32,7 +32,7 @@ pub(crate) struct Witness {
     pub(crate) violations: Vec<String>,
 }
 
-impl Witness {
+impl Invariants {
     fn report(&mut self, violation: String) {
         if self.violations.len() < KEPT_MAX && !self.violations.contains(&violation) {
             self.violations.push(violation);
@@ -79,28 +79,28 @@ impl Witness {
 impl World {
     /// Looks at all nodes.
     pub(crate) fn observe(&mut self) {
-        let known = Arc::clone(&self.witness.newest);
+        let known = Arc::clone(&self.invariants.newest);
         for (node, machine) in self.machines.iter().enumerate() {
             if let Some(process) = &machine.process {
-                self.witness.see_map(node, &process.control.map());
+                self.invariants.see_map(node, &process.control.map());
             }
         }
-        if self.witness.newest.version != known.version {
-            let changes = changes(&known, &self.witness.newest);
-            self.tell(&changes);
+        if self.invariants.newest.version != known.version {
+            let changes = changes(&known, &self.invariants.newest);
+            self.log_event(&changes);
         }
         // A run without clients only measures time.
-        if self.setup.clients == 0 || self.now.since(self.witness.looked_at) < LOOKS {
+        if self.setup.clients == 0 || self.now.since(self.invariants.looked_at) < LOOKS {
             return;
         }
-        self.witness.looked_at = self.now;
+        self.invariants.looked_at = self.now;
         let mut served: BTreeMap<PartitionId, (usize, Epoch)> = BTreeMap::new();
         for node in 0..self.machines.len() {
-            self.machines[node].tell_time(self.now);
+            self.machines[node].update_clock(self.now);
             let Some(process) = &self.machines[node].process else { continue };
             for (partition, reign) in process.shared.serves_now() {
                 if let Some((other, theirs)) = served.insert(partition, (node, reign)) {
-                    self.witness.report(format!(
+                    self.invariants.report(format!(
                         "partition {partition} is served by node {other} in reign {theirs} and by node {node} in {reign}"
                     ));
                 }
@@ -110,7 +110,7 @@ impl World {
 
     /// Compares the replicas of every partition, once the cluster is quiet.
     pub(crate) fn compare_copies(&mut self) {
-        let map = Arc::clone(&self.witness.newest);
+        let map = Arc::clone(&self.invariants.newest);
         for (partition, assignment) in map.iter() {
             let mut copies = Vec::new();
             for node in &assignment.in_sync {
@@ -125,7 +125,7 @@ impl World {
                     let different = here.iter().filter(|effect| !there.contains(effect));
                     let different =
                         different.chain(there.iter().filter(|effect| !here.contains(effect))).next();
-                    self.witness
+                    self.invariants
                         .report(format!("nodes {a} and {b} differ in partition {partition}: {different:?}"));
                 }
             }

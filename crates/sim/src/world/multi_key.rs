@@ -5,7 +5,7 @@
 //! fault: all begin within one network delay, on the same keys, and send a few operations back to back.
 
 use crate::Setup;
-use crate::world::clients::PATIENCE;
+use crate::world::clients::TIMEOUT;
 use crate::world::connection::Connection;
 use crate::world::{Event, Place, World};
 use node::SlabId;
@@ -145,7 +145,7 @@ impl World {
                 continue;
             }
             let reconnects = is_free && (session.connection.is_none() || self.random.chance(RECONNECTS));
-            if reconnects || !is_free && self.now.since(session.sent_at) > PATIENCE {
+            if reconnects || !is_free && self.now.since(session.sent_at) > TIMEOUT {
                 self.disconnect(number);
                 self.multi_key.sessions[number].connection = self.connect_anywhere();
             }

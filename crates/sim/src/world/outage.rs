@@ -112,7 +112,7 @@ impl World {
         self.begin_clients();
         self.plan(self.now, Event::Burst { repeats: true });
         self.until(LOAD, |_| false);
-        self.tell(&format!("outage: {ending:?} {order:?}, then the disk of node {victim} is {harm:?}"));
+        self.log_event(&format!("outage: {ending:?} {order:?}, then the disk of node {victim} is {harm:?}"));
         self.end_all(ending, &order)?;
 
         let machine = &mut self.machines[victim];
@@ -161,7 +161,7 @@ impl World {
     }
 
     fn terminate(&mut self, node: usize) {
-        self.tell(&format!("node {node} is told to stop"));
+        self.log_event(&format!("node {node} is told to stop"));
         if let Some(process) = &self.machines[node].process {
             process.terminate();
         }

@@ -18,7 +18,7 @@ const BASE: Wall = Wall(1_800_000_000_000);
 impl World {
     /// Runs that part up to the repair of its faults. The cluster must be healthy, and all clients idle.
     pub(crate) fn run_with_skewed_clocks(&mut self) {
-        self.tell("the clocks are skewed");
+        self.log_event("the clocks are skewed");
         (0..self.machines.len()).for_each(|node| self.skew(node));
         self.multi_key.runs_timed = true;
         self.plan(self.now, Event::Burst { repeats: true });
@@ -26,21 +26,21 @@ impl World {
         self.until(TROUBLE, |_| false);
         (self.makes_faults, self.multi_key.runs_timed) = (false, false);
         self.multi_key.skews += 1;
-        self.calm();
+        self.repair_all();
         self.start_missing(usize::MAX);
     }
 
     /// Sets a clock forward or back, so that it stays within the bound of the others.
     pub(crate) fn skew(&mut self, node: usize) {
         let wall = Wall(BASE.0 + self.now.as_millis() + self.random.below(SKEW_MS_MAX));
-        self.machines[node].tell_time(self.now);
+        self.machines[node].update_clock(self.now);
         self.machines[node].set_wall(|_| wall);
         self.multi_key.skews += 1;
     }
 
     /// The present, for the time workload.
     pub(crate) fn moment(&self) -> Moment {
-        let changes = self.faults as u64 + self.multi_key.skews + self.witness.newest.version.0;
+        let changes = self.faults as u64 + self.multi_key.skews + self.invariants.newest.version.0;
         // A stopped process may go on with the time that it read before.
         let is_stopped = self.machines.iter().any(crate::machine::Machine::is_paused);
         Moment { now: self.now, disturbances: if is_stopped { !self.now.0 } else { changes } }

@@ -1,7 +1,7 @@
 //! The Debian package, with the systemd unit and its user.
 
 use super::contents::normalise_modes;
-use super::installed::{self, PATIENCE, Server};
+use super::installed::{self, Server, TIMEOUT};
 use super::{Contents, Format, VERSION, expect};
 use crate::Result;
 use crate::command::{command, run, run_command};
@@ -99,7 +99,7 @@ fn check_service(root: &Path) -> Result<()> {
         return Err("the data must not belong to root, nor the configuration be open to others".to_owned());
     }
     let socket = at(&address, UnixDatagram::bind(&address))?;
-    at(&address, chown(&address, Some(owner.uid()), None).and(socket.set_read_timeout(Some(PATIENCE))))?;
+    at(&address, chown(&address, Some(owner.uid()), None).and(socket.set_read_timeout(Some(TIMEOUT))))?;
     let await_state = |state: &str| loop {
         let mut message = [0; 1024];
         let len = socket.recv(&mut message).map_err(|error| format!("waiting for {state}: {error}"))?;

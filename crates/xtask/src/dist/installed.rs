@@ -10,7 +10,7 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 /// Longest wait for a server.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Enough keys to outweigh what else a server allocates.
@@ -88,7 +88,7 @@ impl Server {
     pub(super) fn ask(&self, command: &str) -> Result<String> {
         let exchange = || -> io::Result<String> {
             let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port))?;
-            stream.set_read_timeout(Some(PATIENCE))?;
+            stream.set_read_timeout(Some(TIMEOUT))?;
             stream.write_all(format!("{command}\r\n").as_bytes())?;
             let (mut reader, mut line) = (BufReader::new(stream), String::new());
             reader.read_line(&mut line)?;
@@ -135,11 +135,11 @@ impl Drop for Server {
 }
 
 fn wait_for<T>(what: &str, mut poll: impl FnMut() -> io::Result<Option<T>>) -> Result<T> {
-    for _ in 0..PATIENCE.as_millis() / PAUSE.as_millis() {
+    for _ in 0..TIMEOUT.as_millis() / PAUSE.as_millis() {
         match poll().map_err(|error| format!("waiting for {what}: {error}"))? {
             Some(value) => return Ok(value),
             None => std::thread::sleep(PAUSE),
         }
     }
-    Err(format!("waited {PATIENCE:?} for {what}"))
+    Err(format!("waited {TIMEOUT:?} for {what}"))
 }

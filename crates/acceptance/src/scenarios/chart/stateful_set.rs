@@ -1,6 +1,6 @@
 //! The controller of a StatefulSet with `podManagementPolicy: Parallel`, and its headless service.
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use super::load::Load;
 use super::manifests::Manifests;
 use super::pod::Pod;
@@ -66,7 +66,7 @@ impl<'a> StatefulSet<'a> {
             self.pods.insert(ordinal, Pod::start(self.runtime, &self.manifests, place, &self.load)?);
             self.publish()?;
         }
-        eventually(PATIENCE, || match self.pods.iter().find(|(_, pod)| !pod.was_ready()) {
+        eventually(TIMEOUT, || match self.pods.iter().find(|(_, pod)| !pod.was_ready()) {
             Some((ordinal, _)) => Err(format!("pod {ordinal} is not ready").into()),
             None => Ok(()),
         })

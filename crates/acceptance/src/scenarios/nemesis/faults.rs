@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_on_top_is_about_another_node_and_forgets_nothing() {
+    fn a_second_fault_hits_another_node_and_erases_no_data() {
         let mut random = Random::seeded(1);
         for _ in 0..200 {
             let trouble = Trouble::new(Fault::Kill, 3, &mut random);
