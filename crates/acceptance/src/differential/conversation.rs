@@ -177,7 +177,7 @@ impl Conversation<'_> {
         if reply != ok {
             return Ok(Some(format!("their payload: {reply}")));
         }
-        let unequal = compare_key((self.redis, &copy), (self.link, &copy), judge, rules)?;
+        let unequal = compare_key(self.redis, self.link, &copy, judge, rules)?;
         let delete: Words = vec![b"DEL".to_vec(), copy.clone()];
         self.redis.ask(&delete)?;
         self.link.ask(&delete)?;

@@ -180,7 +180,15 @@ impl Run<'_> {
                     break;
                 }
                 self.counts.compared += 1;
-                compare(side, self.redis, line, from + index, (theirs, ours), (self.rules, self.counts))?;
+                compare(
+                    side,
+                    self.redis,
+                    line,
+                    from + index,
+                    Replies { theirs, ours },
+                    self.rules,
+                    self.counts,
+                )?;
             }
         }
         Ok(())
@@ -199,7 +207,7 @@ impl Run<'_> {
             if let Some(found) = found {
                 let asked = words(&[&found.asked]);
                 let why = "contents after the program".to_owned();
-                return Err(different(side, None, &asked, (&found.theirs, &found.ours), why));
+                return Err(different(side, None, &asked, &found.theirs, &found.ours, why));
             }
         }
         Ok(())
@@ -216,7 +224,7 @@ impl Run<'_> {
             if let Some((channel, events)) = found.map_err(|error| broken(side, None, &[], &error))? {
                 let first = events.iter().flatten().next().map(Value::to_string).unwrap_or_default();
                 let [theirs, ours] = events.map(Value::Array);
-                return Err(different(side, None, &words(&[&first]), (&theirs, &ours), channel));
+                return Err(different(side, None, &words(&[&first]), &theirs, &ours, channel));
             }
         }
         Ok(())
@@ -259,13 +267,20 @@ fn receive(link: &mut Link, count: usize) -> std::result::Result<Vec<Value>, (us
     Ok(replies)
 }
 
+/// What the reference server and ours answered to one command.
+struct Replies<'a> {
+    theirs: &'a Value,
+    ours: &'a Value,
+}
+
 fn compare(
     side: &mut Side<'_>,
     redis: &mut Party,
     line: &Line,
     at: usize,
-    (theirs, ours): (&Value, &Value),
-    (rules, counts): (&mut Rules, &mut Counts),
+    Replies { theirs, ours }: Replies<'_>,
+    rules: &mut Rules,
+    counts: &mut Counts,
 ) -> std::result::Result<(), Stop> {
     if ours.error().is_some_and(|error| UNAVAILABLE.iter().any(|word| error.starts_with(word.as_bytes()))) {
         counts.interrupted += 1;
@@ -288,7 +303,7 @@ fn compare(
             side.is_alike = false;
             Ok(())
         }
-        Verdict::Differs(why) => Err(different(side, Some(at), &line.words, (theirs, ours), why)),
+        Verdict::Differs(why) => Err(different(side, Some(at), &line.words, theirs, ours, why)),
     }
 }
 
@@ -296,7 +311,8 @@ fn different(
     side: &Side<'_>,
     line: Option<usize>,
     words: &Words,
-    (theirs, ours): (&Value, &Value),
+    theirs: &Value,
+    ours: &Value,
     why: String,
 ) -> Stop {
     let name =

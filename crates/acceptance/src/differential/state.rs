@@ -44,20 +44,21 @@ fn one(name: &str, word: &[u8]) -> Words {
     vec![name.as_bytes().to_vec(), word.to_vec()]
 }
 
-/// Compares one key in two servers; the key may have another name in each.
+/// Compares one key in two servers.
 pub(super) fn compare_key(
-    (redis, their_key): (&mut Link, &[u8]),
-    (ours, our_key): (&mut Link, &[u8]),
+    redis: &mut Link,
+    ours: &mut Link,
+    key: &[u8],
     judge: &Judge,
     rules: &mut Rules,
 ) -> Result<Option<Unequal>> {
-    let kinds = (redis.ask(&one("TYPE", their_key))?, ours.ask(&one("TYPE", our_key))?);
+    let kinds = (redis.ask(&one("TYPE", key))?, ours.ask(&one("TYPE", key))?);
     if kinds.0 != kinds.1 {
         return Ok(Some(Unequal { asked: "TYPE".to_owned(), theirs: kinds.0, ours: kinds.1 }));
     }
     let kind = kinds.0.bytes().unwrap_or_default().to_vec();
-    let words = reading(&kind, their_key);
-    let (theirs, ours) = (redis.ask(&words)?, ours.ask(&reading(&kind, our_key))?);
+    let words = reading(&kind, key);
+    let (theirs, ours) = (redis.ask(&words)?, ours.ask(&reading(&kind, key))?);
     Ok(unequal(&words, theirs, ours, judge, rules))
 }
 

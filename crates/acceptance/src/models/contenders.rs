@@ -87,7 +87,8 @@ impl Contenders {
     /// One contender: works on random keys of those that are open through one node until told to stop.
     pub(crate) fn contend_until(
         &self,
-        (session, node): (usize, &NodeAddress),
+        session: usize,
+        node: &NodeAddress,
         stop: &AtomicBool,
         pace: Duration,
         mut random: Random,
@@ -102,7 +103,7 @@ impl Contenders {
                 sleep(RETRY_PAUSE);
             }
             if let Some(over) = self.end(&key, entry, end) {
-                self.decide(over, (session, node), &mut client);
+                self.decide(over, session, node, &mut client);
             }
             sleep(pace);
         }
@@ -112,7 +113,7 @@ impl Contenders {
     pub(crate) fn decide_all(&self, node: &NodeAddress) {
         let left = std::mem::take(&mut *lock(&self.contests));
         let mut client = None;
-        left.into_iter().for_each(|contest| self.decide(contest, (0, node), &mut client));
+        left.into_iter().for_each(|contest| self.decide(contest, 0, node, &mut client));
     }
 
     fn begin(&self, session: usize, action: Action, random: &mut Random) -> (String, usize) {
@@ -169,7 +170,8 @@ impl Contenders {
     fn decide(
         &self,
         mut contest: Contest,
-        (session, node): (usize, &NodeAddress),
+        session: usize,
+        node: &NodeAddress,
         client: &mut Option<RespClient>,
     ) {
         let begun = self.now();

@@ -37,9 +37,9 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     RespClient::connect(nodes[0].resp, ANSWER_TIMEOUT)?.command(&["ACL", "SETUSER", "default", "-debug"])?;
     let mut report = Report::default();
     let reports: Vec<Result<Report>> = thread::scope(|scope| {
-        let start = |(number, framework)| {
+        let start = |(number, &(name, file, interpreter))| {
             let nodes = &nodes;
-            scope.spawn(move || run_one(context, framework, nodes, number))
+            scope.spawn(move || run_one(context, name, file, interpreter, nodes, number))
         };
         let running: Vec<_> = FRAMEWORKS.iter().enumerate().map(start).collect();
         running.into_iter().map(|thread| thread.join().expect("a run does not panic")).collect()
@@ -52,7 +52,9 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
 
 fn run_one(
     context: &Context,
-    (name, file, interpreter): &(&str, &str, &str),
+    name: &str,
+    file: &str,
+    interpreter: &str,
     nodes: &[NodeAddress],
     number: usize,
 ) -> Result<Report> {

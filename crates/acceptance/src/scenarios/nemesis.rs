@@ -86,7 +86,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
             if is_counted { operations.div_ceil((rounds * counted).max(1)) } else { 1 };
         let load = Load { registers, contenders, multi_key, operations_per_round };
         let played =
-            network.at_clients(|| play(context, (&network, nodes), rounds, &load, &mut random, &mut seen));
+            network.at_clients(|| play(context, &network, nodes, rounds, &load, &mut random, &mut seen));
         judge(&mut report, nodes, &load.registers, played);
         judge_order(&mut report, nodes, &load.contenders);
         let judged = load.multi_key.judge(&mut report, nodes, &context.artefacts())?;
@@ -168,7 +168,8 @@ fn judge_order(report: &mut Report, nodes: usize, contenders: &Contenders) {
 /// All rounds on one cluster, under load; the longest time until it healed.
 fn play(
     context: &Context,
-    (network, nodes): (&Network, usize),
+    network: &Network,
+    nodes: usize,
     rounds: u64,
     Load { registers, contenders, multi_key, operations_per_round }: &Load,
     random: &mut Random,
@@ -195,7 +196,7 @@ fn play(
         for session in 0..CONTENDERS {
             let (random, stop, node) =
                 (Random::seeded(random.next_u64()), &stop, &addresses[session % addresses.len()]);
-            scope.spawn(move || contenders.contend_until((session, node), stop, PACE, random));
+            scope.spawn(move || contenders.contend_until(session, node, stop, PACE, random));
         }
         for number in 0..multi_key::CLIENTS {
             let (random, stop, nodes) = (Random::seeded(!(context.seed + number as u64)), &stop, &addresses);

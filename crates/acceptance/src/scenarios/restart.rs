@@ -32,9 +32,9 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     report.note(format!("seed {}", context.seed));
     let always = |nodes| persistent(nodes, "always");
     let alone = context.rounds(200, 8);
-    kills(context, &mut report, &mut random, ("one node", always(1), alone))?;
+    kills(context, &mut report, &mut random, "one node", always(1), alone)?;
     let together = context.rounds(20, 2);
-    kills(context, &mut report, &mut random, ("three nodes at once", always(3), together))?;
+    kills(context, &mut report, &mut random, "three nodes at once", always(3), together)?;
     everysec(context, &mut report, &mut random)?;
     Ok(report)
 }
@@ -52,7 +52,9 @@ fn kills(
     context: &Context,
     report: &mut Report,
     random: &mut Random,
-    (title, options, rounds): (&str, Options, u64),
+    title: &str,
+    options: Options,
+    rounds: u64,
 ) -> Result<()> {
     let size = options.nodes;
     let mut cluster = Cluster::formed(&context.binary, &options)?;

@@ -33,7 +33,8 @@ impl Pod {
     pub(super) fn start(
         runtime: &Runtime<'_>,
         manifests: &Manifests,
-        (ordinal, address): (usize, Ipv4Addr),
+        ordinal: usize,
+        address: Ipv4Addr,
         load: &Arc<Load>,
     ) -> Result<Pod> {
         let (spec, resp) = (manifests.spec(ordinal, address)?, (address, manifests.port("resp")?).into());

@@ -62,8 +62,9 @@ impl<'a> StatefulSet<'a> {
                 self.runtime.wipe(ordinal)?;
             }
             self.mount(ordinal)?;
-            let place = (ordinal, self.runtime.network.renumber(ordinal)?);
-            self.pods.insert(ordinal, Pod::start(self.runtime, &self.manifests, place, &self.load)?);
+            let address = self.runtime.network.renumber(ordinal)?;
+            self.pods
+                .insert(ordinal, Pod::start(self.runtime, &self.manifests, ordinal, address, &self.load)?);
             self.publish()?;
         }
         eventually(TIMEOUT, || match self.pods.iter().find(|(_, pod)| !pod.was_ready()) {
