@@ -50,7 +50,6 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     }
     drop(cluster);
     discovery::run(context, &mut report)?;
-    report.skip("go-redis: its module is in none of the package registries that tests may use");
     Ok(report)
 }
 
