@@ -3,6 +3,7 @@
 use crate::Result;
 use std::fs;
 use std::path::{Path, PathBuf};
+use tempfile::TempDir;
 
 /// Adds a path to the error of an operation on it.
 pub(crate) fn at<T>(path: &Path, outcome: std::io::Result<T>) -> Result<T> {
@@ -43,28 +44,6 @@ pub(crate) fn list(dir: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// A new directory outside the checkout, removed when dropped.
-pub(crate) struct TempDir(PathBuf);
-
-impl TempDir {
-    pub(crate) fn new(purpose: &str) -> Result<TempDir> {
-        let dir = std::env::temp_dir().join(format!("hypercache-{purpose}-{}", std::process::id()));
-        at(&dir, fs::create_dir(&dir))?;
-        Ok(TempDir(dir))
-    }
-}
-
-impl std::ops::Deref for TempDir {
-    type Target = Path;
-
-    fn deref(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        if let Err(error) = at(self, fs::remove_dir_all(&self.0)) {
-            eprintln!("not removed: {error}");
-        }
-    }
+pub(crate) fn temp_dir(purpose: &str) -> Result<TempDir> {
+    at(&std::env::temp_dir(), TempDir::with_prefix(format!("hypercache-{purpose}-")))
 }

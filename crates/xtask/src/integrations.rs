@@ -3,11 +3,12 @@
 
 use crate::artifacts::Build;
 use crate::command::{command, on_path, run, run_command};
-use crate::files::{TempDir, at, copy, list, text, write};
+use crate::files::{at, copy, list, temp_dir, text, write};
 use crate::summary::Summary;
 use crate::{Result, tools};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use tempfile::TempDir;
 
 const NEXTJS: &str = "integrations/nextjs";
 const PYTHON: &str = "integrations/python";
@@ -25,8 +26,9 @@ pub(crate) fn lint_steps(root: &Path, summary: &mut Summary) {
     summary.step("eslint", || run_node_tool(root, root, "eslint", &eslint));
     summary.step("ruff", || run(root, &tools::ruff(root)?, &["check", "--no-cache"]));
     summary.step("tsc: console", || run_node_tool(root, root, "tsc", &["--project", "tests/dashboard"]));
-    summary
-        .step("tsc: Next.js adapter", || run_node_tool(root, &nextjs_sources(root)?, "tsc", &["--noEmit"]));
+    summary.step("tsc: Next.js adapter", || {
+        run_node_tool(root, nextjs_sources(root)?.path(), "tsc", &["--noEmit"])
+    });
     summary.step("mypy", || {
         let cache = format!("--cache-dir={}", text(&root.join("target/mypy")));
         let mypy = ["-m", "mypy", "--strict", &cache, "src", "tests/signatures.py"];
@@ -65,31 +67,33 @@ pub(crate) fn test_steps(root: &Path, server: &str, full: bool, summary: &mut Su
 
 fn test_python(root: &Path, server: &str) -> Result<()> {
     let python = tools::adapter_python(root)?;
-    let dir = TempDir::new("python")?;
+    let temporary = temp_dir("python")?;
+    let dir = temporary.path();
     let pip = |arguments: &[&str]| {
-        run(&dir, &python, &[&["-m", "pip"], arguments, &["--quiet", "--no-index", "--no-deps"]].concat())
+        run(dir, &python, &[&["-m", "pip"], arguments, &["--quiet", "--no-index", "--no-deps"]].concat())
     };
     pip(&["wheel", "--no-build-isolation", &text(&root.join(PYTHON))])?;
-    pip(&["install", "--target", "installed", &text(&built(&dir, "whl")?)])?;
+    pip(&["install", "--target", "installed", &text(&built(dir, "whl")?)])?;
     let mut tests = with_cluster(root, server, &root.join(PYTHON).join("tests"));
     run_command(tests.env("PYTHONPATH", dir.join("installed")).args([&python, "-m", "unittest"])).map(drop)
 }
 
 fn test_nextjs(root: &Path, server: &str, full: bool) -> Result<()> {
     let sources = nextjs_sources(root)?;
-    run(&sources, "npm", &["pack", "--loglevel=error"])?;
-    let dir = TempDir::new("nextjs-tests")?;
-    copy_tree(&root.join(NEXTJS).join("tests"), &dir)?;
+    run(sources.path(), "npm", &["pack", "--loglevel=error"])?;
+    let temporary = temp_dir("nextjs-tests")?;
+    let dir = temporary.path();
+    copy_tree(&root.join(NEXTJS).join("tests"), dir)?;
     write(&dir.join("package.json"), "{}")?;
-    let tarball = text(&built(&sources, "tgz")?);
+    let tarball = text(&built(sources.path(), "tgz")?);
     let install = ["install", "--no-audit", "--no-fund", "--prefer-offline", &tarball, tools::NODE_REDIS];
-    run(&dir, "npm", &[&install[..], if full { tools::NEXT_PACKAGES } else { &[] }].concat())?;
+    run(dir, "npm", &[&install[..], if full { tools::NEXT_PACKAGES } else { &[] }].concat())?;
     let test =
-        |file| run_command(with_cluster(root, server, &dir).args(["node", "--test-reporter=spec", file]));
+        |file| run_command(with_cluster(root, server, dir).args(["node", "--test-reporter=spec", file]));
     test("handlers.test.mjs")?;
     if full {
         let check = ["--strict", "--noEmit", "--skipLibCheck", "--module", "nodenext", "--types", "node"];
-        run_node_tool(root, &dir, "tsc", &[&check[..], &["interfaces.mts"]].concat())?;
+        run_node_tool(root, dir, "tsc", &[&check[..], &["interfaces.mts"]].concat())?;
         test("next.test.mjs")?;
     }
     Ok(())
@@ -97,12 +101,13 @@ fn test_nextjs(root: &Path, server: &str, full: bool) -> Result<()> {
 
 /// A copy of the package with the pinned tools as its dependencies, so that the checkout stays clean.
 fn nextjs_sources(root: &Path) -> Result<TempDir> {
-    let dir = TempDir::new("nextjs")?;
+    let temporary = temp_dir("nextjs")?;
+    let dir = temporary.path();
     for name in ["package.json", "tsconfig.json", "README.md", "src"] {
         copy_tree(&root.join(NEXTJS).join(name), &dir.join(name))?;
     }
-    at(&dir, std::os::unix::fs::symlink(tools::node_checkers(root)?, dir.join("node_modules")))?;
-    Ok(dir)
+    at(dir, std::os::unix::fs::symlink(tools::node_checkers(root)?, dir.join("node_modules")))?;
+    Ok(temporary)
 }
 
 fn run_node_tool(root: &Path, dir: &Path, name: &str, arguments: &[&str]) -> Result<()> {

@@ -3,7 +3,7 @@
 use crate::Result;
 use crate::command::{cargo_program, command, run, run_command};
 use crate::dist::installed;
-use crate::files::{self, TempDir, at, text};
+use crate::files::{self, at, temp_dir, text};
 use crate::registries::{from_conda, from_pypi};
 use crate::summary::Summary;
 use std::path::{Path, PathBuf};
@@ -55,8 +55,9 @@ fn macos(root: &Path) -> Result<()> {
         files::write(&zig.join("sdk").join(name), declarations)?;
     }
     run(&zig, "chmod", &["+x", "macos-cc"])?;
-    let outside = TempDir::new("macos")?;
-    let mut cargo = plain_cargo(&text(&rust.join("cargo")), &outside, &root.join("target/macos"));
+    let temporary = temp_dir("macos")?;
+    let outside = temporary.path();
+    let mut cargo = plain_cargo(&text(&rust.join("cargo")), outside, &root.join("target/macos"));
     cargo.env("RUSTC", rust.join("rustc")).env("RUSTFLAGS", "-D warnings");
     cargo
         .env(format!("CC_{MACOS_TARGET}"), zig.join("macos-cc"))
@@ -67,19 +68,21 @@ fn macos(root: &Path) -> Result<()> {
 
 /// `cargo install --git` of the last commit gives a server that runs and counts its memory right.
 fn install(root: &Path) -> Result<()> {
-    let prefix = TempDir::new("install")?;
+    let temporary = temp_dir("install")?;
+    let prefix = temporary.path();
     let (commit, url) = (commit(root)?, format!("file://{}", root.display()));
-    let mut cargo = plain_cargo(&cargo_program(), &prefix, &target_of(root, &commit)?);
+    let mut cargo = plain_cargo(&cargo_program(), prefix, &target_of(root, &commit)?);
     cargo.args(["install", "--locked", "--debug", "--git", &url, "--rev", &commit, "hypercache"]);
-    run_command(cargo.arg("--root").arg(&*prefix))?;
-    installed::check_demo(&prefix)?;
-    installed::check_memory(&prefix)
+    run_command(cargo.arg("--root").arg(prefix))?;
+    installed::check_demo(prefix)?;
+    installed::check_memory(prefix)
 }
 
 /// Every crate builds from its own archive. Cargo refuses uncommitted changes.
 fn package(root: &Path) -> Result<()> {
-    let outside = TempDir::new("package")?;
-    let mut cargo = plain_cargo(&cargo_program(), &outside, &target_of(root, &commit(root)?)?);
+    let temporary = temp_dir("package")?;
+    let outside = temporary.path();
+    let mut cargo = plain_cargo(&cargo_program(), outside, &target_of(root, &commit(root)?)?);
     cargo.args(["package", "--workspace", "--locked", "--manifest-path"]).arg(root.join("Cargo.toml"));
     run_command(&mut cargo).map(drop)
 }

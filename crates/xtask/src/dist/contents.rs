@@ -2,9 +2,10 @@
 
 use crate::Result;
 use crate::command::{cargo_output, command, run, run_command};
-use crate::files::{self, TempDir, at, text};
+use crate::files::{self, at, temp_dir, text};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use tempfile::TempDir;
 
 /// Files of the checkout, and where each goes.
 const COPIED: &[(&str, &str)] = &[
@@ -36,20 +37,21 @@ pub(super) struct Contents {
 
 impl Contents {
     pub(super) fn gather(root: &Path, binary: &Path) -> Result<Contents> {
-        let prefix = TempDir::new("contents")?;
+        let temporary = temp_dir("contents")?;
+        let prefix = temporary.path();
         let (server, link) = (prefix.join("bin/hypercache"), prefix.join("bin/multi-node-demo"));
         files::copy(binary, &server)?;
         at(&link, std::os::unix::fs::symlink("hypercache", &link))?;
-        let ask = |arguments: &[&str]| run_command(command(&prefix, &text(&server)).args(arguments));
+        let ask = |arguments: &[&str]| run_command(command(prefix, &text(&server)).args(arguments));
         super::expect(
             "the binary's version",
             &ask(&["--version"])?,
             &format!("hypercache {}", super::VERSION),
         )?;
         // Symbols stay, for backtraces and profilers.
-        run(&prefix, "strip", &["--strip-debug", "bin/hypercache"])?;
+        run(prefix, "strip", &["--strip-debug", "bin/hypercache"])?;
         ask(&["man", "share/man/man1"])?;
-        run(&prefix, "gzip", &["-9", "--no-name", "--recursive", "share/man"])?;
+        run(prefix, "gzip", &["-9", "--no-name", "--recursive", "share/man"])?;
         for (shell, path) in COMPLETIONS {
             files::write(&prefix.join(path), &ask(&["completions", shell])?)?;
         }
@@ -57,8 +59,8 @@ impl Contents {
             files::copy(&root.join(from), &prefix.join(to))?;
         }
         files::write(&prefix.join(OTHER_LICENCES), &other_licences(root)?)?;
-        normalise_modes(&prefix)?;
-        Ok(Contents { prefix, packaging: root.join("packaging") })
+        normalise_modes(prefix)?;
+        Ok(Contents { prefix: temporary, packaging: root.join("packaging") })
     }
 }
 

@@ -5,7 +5,7 @@ use super::installed::{self, Server, TIMEOUT};
 use super::{Contents, Format, VERSION, expect};
 use crate::Result;
 use crate::command::{command, run, run_command};
-use crate::files::{self, TempDir, at, text};
+use crate::files::{self, at, temp_dir, text};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::CommandExt;
@@ -23,10 +23,11 @@ const DATA: &str = "var/lib/hypercache";
 const UNIT: &str = "usr/lib/systemd/system/hypercache.service";
 
 fn build(contents: &Contents, out: &Path) -> Result<PathBuf> {
-    let dir = TempDir::new("deb")?;
+    let temporary = temp_dir("deb")?;
+    let dir = temporary.path();
     let tree = dir.join("debian/hypercache");
     files::copy(&contents.packaging.join("hypercache.toml"), &tree.join(CONFIG))?;
-    run(&tree, "cp", &["-R", &text(&contents.prefix), "usr"])?;
+    run(&tree, "cp", &["-R", &text(contents.prefix.path()), "usr"])?;
     run(&tree, "cp", &["-R", &text(&contents.packaging.join("deb")), "DEBIAN"])?;
     run(&tree.join("usr/share/zsh"), "mv", &["site-functions", "vendor-completions"])?;
     let sums = run_command(command(&tree, "find").args(["usr", "-type", "f", "-exec", "md5sum", "{}", "+"]))?;
@@ -35,8 +36,8 @@ fn build(contents: &Contents, out: &Path) -> Result<PathBuf> {
     // dpkg-shlibdeps expects to run in a source package.
     files::write(&dir.join("debian/control"), "Source: hypercache\n")?;
     let libraries =
-        run_command(command(&dir, "dpkg-shlibdeps").arg("-O").arg(tree.join("usr/bin/hypercache")))?;
-    let architecture = run_command(command(&dir, "dpkg").arg("--print-architecture"))?;
+        run_command(command(dir, "dpkg-shlibdeps").arg("-O").arg(tree.join("usr/bin/hypercache")))?;
+    let architecture = run_command(command(dir, "dpkg").arg("--print-architecture"))?;
     let size = run_command(command(&tree, "du").args(["-sk", "--apparent-size"]))?;
     // In Debian's order a pre-release is marked by a tilde.
     let version = VERSION.replacen('-', "~", 1);
@@ -55,19 +56,20 @@ fn build(contents: &Contents, out: &Path) -> Result<PathBuf> {
 
 /// Installs, upgrades and purges the package in a root directory of its own. That takes root.
 fn check(file: &Path) -> Result<()> {
-    let root = TempDir::new("deb-root")?;
+    let temporary = temp_dir("deb-root")?;
+    let root = temporary.path();
     files::write(&root.join("var/lib/dpkg/status"), "")?;
-    normalise_modes(&root)?;
+    normalise_modes(root)?;
     let (own_root, log) =
         (format!("--root={}", root.display()), format!("--log={}/dpkg.log", root.display()));
     // Minimal systems tell dpkg to leave documentation out.
     let options = [own_root.as_str(), &log, "--force-depends,script-chrootless", "--path-include=*"];
-    let dpkg = |action: &[&str]| run(&root, "dpkg", &[&options[..], action].concat());
+    let dpkg = |action: &[&str]| run(root, "dpkg", &[&options[..], action].concat());
     dpkg(&["--install", &text(file)])?;
     installed::check_companions(&root.join("usr"))?;
     installed::check_demo(&root.join("usr"))?;
-    check_unit(&root)?;
-    check_service(&root)?;
+    check_unit(root)?;
+    check_service(root)?;
 
     let changed = files::read(&root.join(CONFIG))?;
     dpkg(&["--install", &text(file)])?;

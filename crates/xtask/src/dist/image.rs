@@ -5,7 +5,7 @@ use super::installed::Server;
 use super::{Contents, Format, VERSION, dns, expect, stem};
 use crate::Result;
 use crate::command::{command, run, run_command};
-use crate::files::{self, TempDir, text};
+use crate::files::{self, temp_dir, text};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -26,11 +26,12 @@ fn buildah(dir: &Path, arguments: &[&str]) -> Command {
 }
 
 fn build(contents: &Contents, out: &Path) -> Result<PathBuf> {
-    let dir = TempDir::new("image")?;
+    let temporary = temp_dir("image")?;
+    let dir = temporary.path();
     let (context, sources) = (dir.join("context"), contents.packaging.join("image"));
     let root = context.join("root");
     for path in ["bin/hypercache", LICENCE, OTHER_LICENCES] {
-        files::copy(&contents.prefix.join(path), &root.join("usr").join(path))?;
+        files::copy(&contents.prefix.path().join(path), &root.join("usr").join(path))?;
     }
     let libraries = libraries_of(&root.join("usr/bin/hypercache"))?;
     for path in libraries.iter().map(String::as_str).chain(LIBRARY_LICENCES.iter().copied()) {
@@ -47,16 +48,16 @@ fn build(contents: &Contents, out: &Path) -> Result<PathBuf> {
     let (name, version) = (format!("hypercache:{VERSION}"), format!("--build-arg=VERSION={VERSION}"));
     let recipe = text(&sources.join("Containerfile"));
     run_command(&mut buildah(
-        &dir,
+        dir,
         &["build", "--isolation=chroot", &version, "-t", &name, "-f", &recipe, "context"],
     ))?;
     let file = out.join(format!("{}.oci.tar", stem()));
     run_command(&mut buildah(
-        &dir,
+        dir,
         &["push", "--quiet", &name, &format!("oci-archive:{}:{name}", file.display())],
     ))?;
     // Without root, only buildah can remove the files of other users.
-    run_command(&mut buildah(&dir, &["rmi", &name]))?;
+    run_command(&mut buildah(dir, &["rmi", &name]))?;
     Ok(file)
 }
 
@@ -73,18 +74,19 @@ fn libraries_of(program: &Path) -> Result<Vec<String>> {
 /// Checks what the Helm chart and the Compose file rely on. That takes root.
 fn check(file: &Path) -> Result<()> {
     const SETTINGS: &str = "{{with .OCIv1.Config}}{{.Entrypoint}} {{.Cmd}} {{.User}} {{.WorkingDir}}{{end}}";
-    let dir = TempDir::new("container")?;
-    let output = |arguments: &[&str]| run_command(&mut buildah(&dir, arguments));
+    let temporary = temp_dir("container")?;
+    let dir = temporary.path();
+    let output = |arguments: &[&str]| run_command(&mut buildah(dir, arguments));
     output(&["from", "--quiet", "--name=node", &format!("oci-archive:{}", file.display())])?;
     let settings = output(&["inspect", "--format", SETTINGS, "node"])?;
     expect("the image's settings", &settings, "[/usr/bin/hypercache] [server] 65532:65532 /data")?;
 
     let resolver = dir.join("resolv.conf");
     files::write(&resolver, &format!("nameserver {}\nsearch {}\n", dns::start()?, dns::DOMAIN))?;
-    run(&dir, "chmod", &["644", "resolv.conf"])?;
+    run(dir, "chmod", &["644", "resolv.conf"])?;
     let volume = format!("--volume={}:/etc/resolv.conf:ro", resolver.display());
     let inside = |arguments: &[&str]| {
-        let mut run = buildah(&dir, &["run", "--isolation=chroot", &volume, "node", "--", "hypercache"]);
+        let mut run = buildah(dir, &["run", "--isolation=chroot", &volume, "node", "--", "hypercache"]);
         run.args(arguments);
         run
     };
@@ -105,6 +107,6 @@ fn check(file: &Path) -> Result<()> {
 
     let data = Path::new(output(&["mount", "node"])?.trim()).join("data");
     let written = files::list(&data)?.pop().ok_or("the server wrote nothing to /data")?;
-    let owner = run_command(command(&dir, "stat").arg("--format=%u:%g").arg(written))?;
+    let owner = run_command(command(dir, "stat").arg("--format=%u:%g").arg(written))?;
     expect("the owner of the node's files", &owner, "65532:65532")
 }

@@ -2,7 +2,7 @@
 
 use crate::Result;
 use crate::command::{command, run, run_command};
-use crate::files::{TempDir, text};
+use crate::files::{temp_dir, text};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::Path;
@@ -39,10 +39,11 @@ pub(super) fn check_companions(prefix: &Path) -> Result<()> {
 
 /// `used_memory` grows as the resident memory does, for keys whose records have 40 bytes: no multiple of 16.
 pub(crate) fn check_memory(prefix: &Path) -> Result<()> {
-    let dir = TempDir::new("memory")?;
-    let server = Server::start(command(&dir, &program(prefix)).args(["server", "--disable-thp=yes"]))?;
+    let temporary = temp_dir("memory")?;
+    let dir = temporary.path();
+    let server = Server::start(command(dir, &program(prefix)).args(["server", "--disable-thp=yes"]))?;
     let memory_with = |keys: u32| -> Result<[f64; 2]> {
-        let mut bench = command(&dir, &program(prefix));
+        let mut bench = command(dir, &program(prefix));
         bench.args(["bench", &format!("--port={}", server.port), &format!("--keys={keys}"), "--populate"]);
         run_command(bench.args([
             "--key-size=16",
