@@ -34,7 +34,7 @@ jobs:
       - name: Put conda on the path
         run: echo "$CONDA/condabin" >> "$GITHUB_PATH"
       - run: sudo apt-get update -q && sudo apt-get install -q -y valgrind
-      - run: cargo xtask ci
+      - run: cargo xtask ci --pinned
       - run: cargo clean && cargo xtask check-release
 
   packages:

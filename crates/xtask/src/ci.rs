@@ -3,6 +3,7 @@
 use crate::artifacts::{Build, Executable};
 use crate::command::{cargo, cargo_output, output_of, run};
 use crate::summary::Summary;
+use crate::toolchain::Toolchain;
 use crate::{Result, dist, frameworks, instructions, integrations, released, runner, tidy, tools};
 use std::path::Path;
 
@@ -66,6 +67,7 @@ const INSTRUCTIONS: &str = "instructions per request";
 #[derive(Clone, Copy, Default)]
 struct Options {
     full: bool,
+    pinned: bool,
     without_miri: bool,
     without_instructions: bool,
 }
@@ -76,6 +78,7 @@ impl Options {
         for argument in arguments {
             match argument.as_str() {
                 "--full" => options.full = true,
+                "--pinned" => options.pinned = true,
                 "--without-miri" => options.without_miri = true,
                 "--without-instructions" => options.without_instructions = true,
                 unknown => return Err(format!("unknown option {unknown}")),
@@ -85,11 +88,50 @@ impl Options {
     }
 }
 
+/// The checks whose outcome depends on the compiler.
+struct CompilerChecks {
+    denies_warnings: bool,
+    counts_instructions: bool,
+}
+
+impl CompilerChecks {
+    /// Lists those that it leaves out as skipped.
+    fn choose(
+        options: Options,
+        in_use: &Toolchain,
+        pinned: &Toolchain,
+        summary: &mut Summary,
+    ) -> Result<CompilerChecks> {
+        let mismatch = format!("the pinned compiler is {pinned}, and this is {in_use}");
+        if options.pinned && in_use != pinned {
+            return Err(mismatch);
+        }
+        let denies_warnings = in_use.release == pinned.release;
+        if !denies_warnings {
+            summary.skip("warnings as errors", &mismatch);
+        }
+        let counts_instructions = in_use == pinned && !options.without_instructions;
+        if !counts_instructions {
+            summary.skip(
+                INSTRUCTIONS,
+                if options.without_instructions { "left out, as asked" } else { &mismatch },
+            );
+        }
+        Ok(CompilerChecks { denies_warnings, counts_instructions })
+    }
+}
+
 /// Format, house rules and lints, then [`test`] and the instruction counts. Without `--full` a failure skips
 /// the long builds.
 pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
     let options = Options::parse(arguments)?;
     let mut summary = Summary::default();
+    let checks = CompilerChecks::choose(
+        options,
+        &Toolchain::in_use(root)?,
+        &instructions::pinned_toolchain(root)?,
+        &mut summary,
+    )?;
     summary.step("format", || cargo(root, &["fmt", "--all", "--check"]));
     summary.step("tidy", || tidy::tidy(root));
     integrations::lint_steps(root, &mut summary);
@@ -98,12 +140,15 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
     summary.step("Upstash's SDKs are installed", || crate::web_clients::install_sdks(root));
     summary.step("Valkey is installed", || tools::install_from_conda(root, &tools::VALKEY));
     summary.step("Schemathesis is installed", || tools::install_schemathesis(root));
-    if !options.without_instructions {
+    if checks.counts_instructions {
         summary.step("valgrind is installed", || instructions::install_valgrind(root));
     }
     let goes_on = |summary: &Summary| options.full || summary.failed().is_empty();
     if goes_on(&summary) {
-        let clippy = ["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
+        let mut clippy = vec!["clippy", "--workspace", "--all-targets", "--locked"];
+        if checks.denies_warnings {
+            clippy.extend(["--", "-D", "warnings"]);
+        }
         summary.step("clippy", || cargo(root, &clippy));
     }
     if goes_on(&summary) {
@@ -112,9 +157,9 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
         let profile: Vec<&str> = profile.iter().map(String::as_str).collect();
         std::thread::scope(|scope| {
             // It needs an optimised build, which gets the time in which tests wait for their servers.
-            let count = (!options.without_instructions).then(|| scope.spawn(|| instructions::count(root)));
+            let count = checks.counts_instructions.then(|| scope.spawn(|| instructions::count(root)));
             run_tests(root, options, &profile, &mut summary);
-            let Some(count) = count else { return summary.skip(INSTRUCTIONS, "left out, as asked") };
+            let Some(count) = count else { return };
             summary.step(INSTRUCTIONS, || {
                 let counts = count.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
                 instructions::check(root, &counts?)
@@ -298,6 +343,26 @@ pub(crate) fn deny(root: &Path) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_another_compiler_relaxes_the_checks_and_pinned_refuses_it() {
+        let choose = |in_use, pinned| {
+            let toolchain = |line| Toolchain::parse(line).expect(line);
+            let options = Options { pinned, ..Options::default() };
+            let checks = CompilerChecks::choose(
+                options,
+                &toolchain(in_use),
+                &toolchain("rustc 1 x86"),
+                &mut Summary::default(),
+            );
+            checks.ok().map(|checks| (checks.denies_warnings, checks.counts_instructions))
+        };
+        assert_eq!(choose("rustc 1 x86", false), Some((true, true)));
+        assert_eq!(choose("rustc 1 x86", true), Some((true, true)));
+        assert_eq!(choose("rustc 1 arm", false), Some((true, false)));
+        assert_eq!(choose("rustc 2 x86", false), Some((false, false)));
+        assert_eq!(choose("rustc 2 x86", true), None);
+    }
 
     #[test]
     fn the_full_tier_has_every_listed_scenario_that_is_not_excepted() {

@@ -4,7 +4,8 @@
 //! the baseline names both, and a comparison with any other fails.
 
 use crate::artifacts::Build;
-use crate::command::{cargo_program, command, on_path, output_of, run_command};
+use crate::command::{cargo_program, command, on_path, run_command};
+use crate::toolchain::Toolchain;
 use crate::{Result, tools};
 use std::fs;
 use std::path::Path;
@@ -20,7 +21,7 @@ const PLAIN_GLIBC: &str =
 /// Instructions per request of each case, and what they were compiled with.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Counts {
-    toolchain: String,
+    toolchain: Toolchain,
     cases: Vec<(String, f64)>,
 }
 
@@ -62,9 +63,17 @@ fn build(root: &Path) -> Result<Build> {
 
 /// Fails if a case takes too many instructions, or cannot be compared.
 pub(crate) fn check(root: &Path, counts: &Counts) -> Result<()> {
+    counts.compare(&baseline(root)?)
+}
+
+/// The compiler that the baseline was recorded with.
+pub(crate) fn pinned_toolchain(root: &Path) -> Result<Toolchain> {
+    Ok(baseline(root)?.toolchain)
+}
+
+fn baseline(root: &Path) -> Result<Counts> {
     let text = fs::read_to_string(root.join(BASELINE)).map_err(|error| format!("{BASELINE}: {error}"))?;
-    let baseline = Counts::parse(&text).ok_or(format!("{BASELINE} is malformed; `{RECORD}` writes it"))?;
-    counts.compare(&baseline)
+    Counts::parse(&text).ok_or(format!("{BASELINE} is malformed; `{RECORD}` writes it"))
 }
 
 /// Builds the program and counts its cases, at the lowest priority, so that other steps can run meanwhile.
@@ -73,7 +82,7 @@ pub(crate) fn count(root: &Path) -> Result<Counts> {
     let program = build.program("instructions")?;
     let names = run_command(&mut command(root, program))?;
     let cases = names.lines().map(|name| Ok((name.to_owned(), count_case(root, program, name)?)));
-    Ok(Counts { toolchain: toolchain(root)?, cases: cases.collect::<Result<_>>()? })
+    Ok(Counts { toolchain: Toolchain::in_use(root)?, cases: cases.collect::<Result<_>>()? })
 }
 
 /// The profile stays beside the program, for `callgrind_annotate`.
@@ -94,17 +103,10 @@ fn positive(text: &str) -> Option<f64> {
     text.trim().parse().ok().filter(|number: &f64| number.is_finite() && *number > 0.0)
 }
 
-fn toolchain(root: &Path) -> Result<String> {
-    let about = output_of(root, "rustc", &["-vV"]).ok_or("rustc -vV fails")?;
-    let field = |name| about.lines().find_map(|line| line.strip_prefix(name));
-    let (release, host) = field("release: ").zip(field("host: ")).ok_or("rustc -vV names no release")?;
-    Ok(format!("rustc {release} {host}"))
-}
-
 impl Counts {
     fn parse(text: &str) -> Option<Counts> {
         let mut lines = text.lines().filter(|line| !line.starts_with('#'));
-        let toolchain = lines.next()?.to_owned();
+        let toolchain = Toolchain::parse(lines.next()?)?;
         let case = |line: &str| {
             let (name, count) = line.split_once(' ')?;
             Some((name.to_owned(), positive(count)?))
@@ -135,8 +137,7 @@ impl Counts {
         }
         if self.toolchain != baseline.toolchain {
             return Err(format!(
-                "the baseline is for {}, not {}: run `{RECORD}` on the commit before your change, \
-                 or give `ci` the option --without-instructions",
+                "the baseline is for {}, not {}: run `{RECORD}` on the commit before your change",
                 baseline.toolchain, self.toolchain
             ));
         }
@@ -158,19 +159,23 @@ mod tests {
 
     #[test]
     fn one_case_above_three_percent_fails_whatever_the_others_gain() {
-        let baseline = counts("rustc 1\nget 1000\nset 1000");
-        assert_eq!(counts("rustc 1\nget 500\nset 1030").compare(&baseline), Ok(()));
-        let error = counts("rustc 1\nget 500\nset 1031").compare(&baseline).expect_err("3.1% more");
+        let baseline = counts("rustc 1 x86\nget 1000\nset 1000");
+        assert_eq!(counts("rustc 1 x86\nget 500\nset 1030").compare(&baseline), Ok(()));
+        let error = counts("rustc 1 x86\nget 500\nset 1031").compare(&baseline).expect_err("3.1% more");
         assert!(error.contains(": set +3.1%;"), "{error}");
     }
 
     #[test]
     fn what_cannot_be_compared_does_not_pass() {
-        let baseline = counts("rustc 1\nget 1000");
-        for other in ["rustc 2\nget 1000", "rustc 1", "rustc 1\nset 1000", "rustc 1\nget 1000\nset 1"] {
+        let baseline = counts("rustc 1 x86\nget 1000");
+        for other in
+            ["rustc 2 x86\nget 1000", "rustc 1 x86", "rustc 1 x86\nset 1000", "rustc 1 x86\nget 1000\nset 1"]
+        {
             assert!(counts(other).compare(&baseline).is_err(), "{other}");
         }
-        for malformed in ["", "rustc 1\nget", "rustc 1\nget 0", "rustc 1\nget NaN", "rustc 1\nget inf"] {
+        for malformed in
+            ["", "rustc 1 x86\nget", "rustc 1 x86\nget 0", "rustc 1 x86\nget NaN", "rustc 1 x86\nget inf"]
+        {
             assert_eq!(Counts::parse(malformed), None, "{malformed}");
         }
         assert_eq!(counts(&baseline.text()), baseline);

@@ -23,6 +23,7 @@ mod released;
 mod runner;
 mod summary;
 mod tidy;
+mod toolchain;
 mod tools;
 mod web_clients;
 
@@ -37,8 +38,9 @@ const EXIT_USAGE: u8 = 2;
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
-  ci [--full] [--without-miri] [--without-instructions]
+  ci [--full] [--pinned] [--without-miri] [--without-instructions]
                              format, tidy, lint, clippy, test, instructions: what continuous integration runs
+                             only the pinned compiler counts instructions and fails on warnings; --pinned refuses any other
   test                       unit and integration tests, 50 simulated clusters, the adapters and the core scenarios; needs no root
   test --full [--without-miri]
                              also 500 clusters, the other scenarios, dist --check, each bench once, the fuzz targets' check, deny, Miri
@@ -53,7 +55,7 @@ usage: cargo xtask COMMAND
   dist [tarball] [deb] [image] [--binary PATH] [--check]
                              packages in target/dist; --check installs and runs each, which takes root
   check-release [workflow] [macos] [install] [package]
-                             lint the release workflow; from scratch: type-check for macOS, cargo install --git, cargo package
+                             lint the workflows; from scratch: type-check for macOS, cargo install --git, cargo package
   accept [NAME...|all] [--short] [--rounds N] [--operations N] [--seed N]
                              acceptance runs against real processes; all of them without a name
   bench latency|http|lua|memory

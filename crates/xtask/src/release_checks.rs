@@ -41,7 +41,7 @@ pub(crate) fn check_release(root: &Path, names: &[String]) -> Result<()> {
 
 fn workflow(root: &Path) -> Result<()> {
     let actionlint = from_conda(root, "actionlint", ACTIONLINT)?.join("bin/actionlint");
-    run(root, &text(&actionlint), &[".github/workflows/release.yml"])
+    run(root, &text(&actionlint), &[])
 }
 
 /// Type-checks the server for macOS and compiles its C parts. Linking would take Apple's SDK.

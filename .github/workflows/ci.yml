@@ -1,0 +1,50 @@
+# Runs `cargo xtask ci` with the pinned compiler, which counts instructions and allows no warning, and with the latest one.
+name: ci
+
+on:
+  push:
+    branches: ["**"]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - toolchain: 1.95.0
+            options: --pinned
+          - toolchain: stable
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    env:
+      RUSTUP_TOOLCHAIN: ${{ matrix.toolchain }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - name: Put conda on the path
+        run: echo "$CONDA/condabin" >> "$GITHUB_PATH"
+      - run: sudo apt-get update -q && sudo apt-get install -q -y valgrind
+      - run: .ci/run ${{ matrix.options }}
+
+  # The README's first command.
+  demo:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    env:
+      RUSTUP_TOOLCHAIN: stable
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: cargo run --release -- demo --once
