@@ -14,7 +14,7 @@ pub struct Context {
     pub rounds: Option<u64>,
     /// Overrides a scenario's number of operations or cases.
     pub operations: Option<u64>,
-    /// The families of commands that `differential` covers; all if empty.
+    /// The families of commands that `differential` or `redis-tests` covers; all if empty.
     pub families: Vec<String>,
     /// The seed of all random choices. It is printed, so that a run can be repeated.
     pub seed: u64,

@@ -2,7 +2,7 @@
 
 use crate::artifacts::Build;
 use crate::command::{cargo, run};
-use crate::{Result, frameworks, fuzz, redis_tests, released, tools, web_clients};
+use crate::{Result, frameworks, fuzz, released, tools, web_clients};
 use std::path::Path;
 
 /// Debian's packages for `bench peers`, and a file of each.
@@ -133,9 +133,6 @@ pub(crate) fn campaign(root: &Path, arguments: &[String]) -> Result<()> {
     }
     if !CAMPAIGNS.contains(&name.as_str()) {
         return Err(format!("no campaign named {name:?}"));
-    }
-    if name == "redis-tests" {
-        redis_tests::install(root)?;
     }
     accept(root, &with_name(name, rest))
 }

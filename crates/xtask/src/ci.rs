@@ -23,7 +23,7 @@ const CORE_SCENARIOS: &[&str] = &[
 
 /// `--full` runs every scenario but these. The first three measure speed ratios, so on a busy machine they
 /// would fail spuriously. The others are campaigns.
-const NOT_IN_TESTS: &[&str] = &["latency", "http", "lua", "migration", "false-failovers", "redis-tests"];
+const NOT_IN_TESTS: &[&str] = &["latency", "http", "lua", "migration", "false-failovers"];
 
 /// Clusters that are simulated, each with faults of its own.
 const SIMULATED: &str = "50";

@@ -48,6 +48,7 @@ const FRAMEWORKS: &[(&str, Source)] = &[
     ("Valkey", Source::Conda(&VALKEY)),
     ("Schemathesis", Source::Tool(install_schemathesis)),
     ("hiredis", Source::Debian("/usr/include/hiredis/hiredis.h", "libhiredis-dev")),
+    ("redis-tests", Source::Tool(crate::redis_tests::install)),
     ("Helm", Source::Conda(&HELM)),
     ("kubernetes-validate", Source::Python(&["kubernetes-validate==1.37.0"])),
     ("Compose", Source::Conda(&COMPOSE)),

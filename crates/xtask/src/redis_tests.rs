@@ -13,12 +13,12 @@ const KEYRING: &str = "debian-archive-keyring";
 
 /// Puts them under `.tools/redis-tests`, unless they are there.
 pub(crate) fn install(root: &Path) -> Result<()> {
+    if !on_path("tclsh") {
+        install_debian_packages(root, &["tcl"])?;
+    }
     let dir = tools_dir(root).join("redis-tests");
     if dir.join("tests").is_dir() {
         return Ok(());
-    }
-    if !on_path("tclsh") {
-        install_debian_packages(root, &["tcl"])?;
     }
     let lists = dir.join("lists");
     fs::create_dir_all(&lists).map_err(|error| format!("{}: {error}", lists.display()))?;

@@ -58,7 +58,7 @@ pub(super) fn compare_key(
     }
     let kind = kinds.0.bytes().unwrap_or_default().to_vec();
     let words = reading(&kind, key);
-    let (theirs, ours) = (redis.ask(&words)?, ours.ask(&reading(&kind, key))?);
+    let (theirs, ours) = (redis.ask(&words)?, ours.ask(&words)?);
     Ok(unequal(&words, theirs, ours, judge, rules))
 }
 
