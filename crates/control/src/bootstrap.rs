@@ -130,4 +130,12 @@ mod tests {
         assert!(!vote.grant(NodeId(2), start + VOTE_LASTS));
         assert!(vote.grant(NodeId(2), start + VOTE_LASTS * 2));
     }
+
+    #[test]
+    fn planted_bugs_are_caught() {
+        assert!(stdx::planted::fails_with(
+            "vote-for-two-founders",
+            a_vote_binds_for_a_while_from_the_last_request
+        ));
+    }
 }

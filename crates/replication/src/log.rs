@@ -275,4 +275,10 @@ mod tests {
             assert!(log.bytes.capacity() < 200_000, "room is given back");
         }
     }
+
+    #[test]
+    fn planted_bugs_are_caught() {
+        assert!(stdx::planted::fails_with("compare-logs-by-counter", continues_only_from_its_own_history));
+        assert!(stdx::planted::fails_with("keep-what-was-not-agreed", continues_only_from_its_own_history));
+    }
 }

@@ -531,3 +531,8 @@ fn a_follower_is_told_once_that_it_need_not_keep_a_large_record() {
     }
     assert_eq!(follower.into_parts().0.bytes(), 0);
 }
+
+#[test]
+fn planted_bugs_are_caught() {
+    assert!(stdx::planted::fails_with("skip-the-fence", rule_2_another_primary_epoch_is_refused));
+}

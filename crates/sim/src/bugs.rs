@@ -1,5 +1,5 @@
-//! Bugs planted in production code, switched on by name. Each breaks one rule of the design, and the
-//! simulator must find each: one that has never found anything proves nothing.
+//! Bugs planted in production code, switched on by name. Each breaks one rule of the design. A checker
+//! that has never found anything proves nothing, so `tests/planted.rs` requires that each is caught.
 
 /// A planted bug and the rule that it breaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -8,321 +8,193 @@ pub struct Bug {
     pub name: &'static str,
     /// What goes wrong.
     pub what: &'static str,
-    /// A seed that finds it, for the short test; without one it takes a campaign.
-    pub seed: Option<u64>,
 }
 
-/// All planted bugs.
+/// The planted bugs that the simulator can search for.
 pub const BUGS: &[Bug] = &[
-    Bug {
-        name: "skip-the-fence",
-        what: "a replica takes records of a primary whose primary epoch is over",
-        seed: None,
-    },
+    Bug { name: "skip-the-fence", what: "a replica takes records of a primary whose primary epoch is over" },
     Bug {
         name: "compare-logs-by-counter",
         what: "a deposed primary goes on from where it was, whichever primary wrote it",
-        seed: None,
     },
-    Bug {
-        name: "acknowledge-before-replicas",
-        what: "a write is confirmed without its replicas",
-        seed: Some(19),
-    },
-    Bug {
-        name: "drop-the-replica-late",
-        what: "a lost replica is not waited for before the map drops it",
-        seed: None,
-    },
-    Bug { name: "read-uncommitted", what: "a read shows what may still be lost", seed: Some(18) },
-    Bug { name: "serve-without-lease", what: "a node serves although its lease is over", seed: Some(0) },
-    Bug { name: "vote-for-two-founders", what: "two nodes each create a cluster", seed: Some(77) },
-    Bug { name: "count-the-lease-from-receipt", what: "a lease counts from its arrival", seed: None },
-    Bug { name: "grant-without-quorum", what: "a leader without a quorum grants leases", seed: None },
-    Bug {
-        name: "fail-over-at-once",
-        what: "a node is failed over while its lease may still hold",
-        seed: Some(4),
-    },
-    Bug { name: "promote-a-learner", what: "a copy that is not whole takes over", seed: Some(13) },
-    Bug { name: "keep-the-old-membership", what: "a node without its memory keeps its roles", seed: Some(0) },
-    Bug {
-        name: "delete-the-source-early",
-        what: "a partition is emptied before its hand-over is agreed",
-        seed: Some(0),
-    },
-    Bug { name: "forget-the-deleted", what: "a copy keeps what was deleted meanwhile", seed: None },
+    Bug { name: "acknowledge-before-replicas", what: "a write is confirmed without its replicas" },
+    Bug { name: "drop-the-replica-late", what: "a lost replica is not waited for before the map drops it" },
+    Bug { name: "read-uncommitted", what: "a read shows what may still be lost" },
+    Bug { name: "serve-without-lease", what: "a node serves although its lease is over" },
+    Bug { name: "vote-for-two-founders", what: "two nodes each create a cluster" },
+    Bug { name: "count-the-lease-from-receipt", what: "a lease counts from its arrival" },
+    Bug { name: "grant-without-quorum", what: "a leader without a quorum grants leases" },
+    Bug { name: "fail-over-at-once", what: "a node is failed over while its lease may still hold" },
+    Bug { name: "promote-a-learner", what: "a copy that is not whole takes over" },
+    Bug { name: "keep-the-old-membership", what: "a node without its memory keeps its roles" },
+    Bug { name: "delete-the-source-early", what: "a partition is emptied before its hand-over is agreed" },
+    Bug { name: "forget-the-deleted", what: "a copy keeps what was deleted meanwhile" },
     Bug {
         name: "deny-what-is-in-doubt",
         what: "a forwarded write is called not executed although it may have been",
-        seed: None,
     },
-    Bug {
-        name: "retry-what-is-in-doubt",
-        what: "a forwarded write whose answer was lost is sent again",
-        seed: None,
-    },
+    Bug { name: "retry-what-is-in-doubt", what: "a forwarded write whose answer was lost is sent again" },
     Bug {
         name: "forget-what-was-watched",
         what: "a transaction is executed although its keys have a new primary since they were watched",
-        seed: None,
     },
     Bug {
         name: "acknowledge-before-the-disk",
         what: "a write is confirmed before it is on the primary's own disk",
-        seed: None,
     },
-    Bug {
-        name: "confirm-before-the-disk",
-        what: "a replica confirms what is not on its disk yet",
-        seed: None,
-    },
+    Bug { name: "confirm-before-the-disk", what: "a replica confirms what is not on its disk yet" },
     Bug {
         name: "forget-earlier-leases",
         what: "a new leader does not wait for the leases of the one before",
-        seed: None,
     },
     Bug {
         name: "serve-by-an-old-map",
         what: "a lease counts before the map is there that it was given under",
-        seed: None,
     },
-    Bug {
-        name: "check-the-lease-first",
-        what: "a lease is not looked at again once a command has run",
-        seed: None,
-    },
-    Bug {
-        name: "fail-over-to-the-silent",
-        what: "partitions go to a node that may have lost its memory",
-        seed: None,
-    },
-    Bug { name: "void-the-last-copy", what: "the only copy is given up when its node is down", seed: None },
+    Bug { name: "check-the-lease-first", what: "a lease is not looked at again once a command has run" },
+    Bug { name: "fail-over-to-the-silent", what: "partitions go to a node that may have lost its memory" },
+    Bug { name: "void-the-last-copy", what: "the only copy is given up when its node is down" },
     Bug {
         name: "change-without-comparing",
         what: "a change of a partition is made whatever has happened since it was proposed",
-        seed: None,
     },
-    Bug { name: "assume-it-failed", what: "a hand-over whose answer was lost counts as refused", seed: None },
-    Bug {
-        name: "serve-during-a-hand-over",
-        what: "a partition is written to while it is handed over",
-        seed: None,
-    },
+    Bug { name: "assume-it-failed", what: "a hand-over whose answer was lost counts as refused" },
+    Bug { name: "serve-during-a-hand-over", what: "a partition is written to while it is handed over" },
     Bug {
         name: "truncate-by-watermark",
         what: "a deposed primary says that it holds no more than it knows to be committed",
-        seed: None,
     },
     Bug {
         name: "keep-what-was-not-agreed",
         what: "a deposed primary keeps what it has beyond the end of its successor's log",
-        seed: None,
     },
     Bug {
         name: "reuse-the-id-of-a-wiped-voter",
         what: "a voter that has lost its disk votes under its old id",
-        seed: None,
     },
     Bug {
         name: "attach-by-an-old-map",
         what: "a replica is taken for whole by what it held before it was removed and added again",
-        seed: None,
     },
     Bug {
         name: "drop-without-lease",
         what: "a primary that was not there has the replicas dropped that it misses",
-        seed: None,
     },
     Bug {
         name: "decide-without-quorum",
         what: "a leader that is cut off fails the others over as soon as it is back",
-        seed: None,
     },
-    Bug {
-        name: "expire-at-the-replica",
-        what: "a replica removes expired keys by its own clock",
-        seed: None,
-    },
-    Bug {
-        name: "release-before-commit",
-        what: "a participant unlocks its keys when it prepares",
-        seed: Some(2),
-    },
+    Bug { name: "expire-at-the-replica", what: "a replica removes expired keys by its own clock" },
+    Bug { name: "release-before-commit", what: "a participant unlocks its keys when it prepares" },
     Bug {
         name: "forget-a-prepare-at-failover",
         what: "a new primary does not take over prepared transactions",
-        seed: Some(14),
     },
     Bug {
         name: "recover-without-locks",
         what: "a new primary serves keys of transactions that are undecided",
-        seed: Some(18),
     },
-    Bug {
-        name: "skip-the-watch",
-        what: "a transaction runs although a watched key has changed",
-        seed: Some(2),
-    },
+    Bug { name: "skip-the-watch", what: "a transaction runs although a watched key has changed" },
     Bug {
         name: "skip-validation",
         what: "a read of several nodes gives up its locks at once, without the round that validates them",
-        seed: Some(9),
     },
     Bug {
         name: "trust-an-unlocked-read",
         what: "a read of several nodes counts although its keys have just changed",
-        seed: Some(35),
     },
-    Bug { name: "read-through-locks", what: "a read of several nodes ignores locks", seed: Some(6) },
-    Bug {
-        name: "run-a-command-through-locks",
-        what: "a command outside of transactions ignores locks",
-        seed: Some(5),
-    },
+    Bug { name: "read-through-locks", what: "a read of several nodes ignores locks" },
+    Bug { name: "run-a-command-through-locks", what: "a command outside of transactions ignores locks" },
     Bug {
         name: "share-an-exclusive-lock",
         what: "a transaction writes a key that another has locked for reading",
-        seed: Some(1),
     },
-    Bug {
-        name: "abort-without-undo",
-        what: "an attempt that fails leaves its changes behind",
-        seed: Some(1),
-    },
+    Bug { name: "abort-without-undo", what: "an attempt that fails leaves its changes behind" },
     Bug {
         name: "abort-what-is-in-doubt",
         what: "a coordinator starts again although all participants may have prepared",
-        seed: Some(19),
     },
     Bug {
         name: "abort-a-prepare-alone",
         what: "a participant aborts a prepared transaction without asking the others",
-        seed: Some(11),
     },
-    Bug {
-        name: "commit-without-all-votes",
-        what: "a participant commits although others have not answered",
-        seed: Some(14),
-    },
+    Bug { name: "commit-without-all-votes", what: "a participant commits although others have not answered" },
     Bug {
         name: "commit-without-prepare",
         what: "a primary logs a write to several partitions without a prepare",
-        seed: Some(44),
     },
-    Bug {
-        name: "acknowledge-an-unconfirmed-prepare",
-        what: "a prepare counts before the replicas have it",
-        seed: Some(22),
-    },
-    Bug {
-        name: "forget-the-outcome-at-once",
-        what: "a participant keeps no record that it has committed",
-        seed: Some(5),
-    },
-    Bug {
-        name: "prepare-behind-the-fence",
-        what: "a participant prepares what it has promised not to",
-        seed: None,
-    },
+    Bug { name: "acknowledge-an-unconfirmed-prepare", what: "a prepare counts before the replicas have it" },
+    Bug { name: "forget-the-outcome-at-once", what: "a participant keeps no record that it has committed" },
+    Bug { name: "prepare-behind-the-fence", what: "a participant prepares what it has promised not to" },
     Bug {
         name: "copy-what-is-not-committed",
         what: "a copy of a partition has changes of open transactions",
-        seed: Some(38),
     },
-    Bug {
-        name: "drop-the-slow-replica",
-        what: "the only replica is dropped because it is busy",
-        seed: Some(14),
-    },
+    Bug { name: "drop-the-slow-replica", what: "the only replica is dropped because it is busy" },
     Bug {
         name: "purge-before-the-snapshot",
         what: "the Raft log is purged on disk before the snapshot that covers it is stored",
-        seed: Some(6),
     },
     Bug {
         name: "stop-the-clock-in-suspend",
         what: "a lease does not run out while its machine is suspended",
-        seed: Some(14),
     },
     Bug {
         name: "fill-despite-an-invalidated-tag",
         what: "a fill is accepted although one of its tags was invalidated since its token",
-        seed: Some(2),
     },
     Bug {
         name: "keep-the-token-of-a-missing-key",
         what: "a delete that finds no key leaves its cache lease",
-        seed: Some(3),
     },
-    Bug {
-        name: "keep-the-tokens-of-a-prefix",
-        what: "DELPREFIX leaves the cache leases of its keys",
-        seed: Some(3),
-    },
+    Bug { name: "keep-the-tokens-of-a-prefix", what: "DELPREFIX leaves the cache leases of its keys" },
     Bug {
         name: "invalidate-without-replicas",
         what: "an invalidation of tags or of a prefix is not replicated",
-        seed: Some(2),
     },
     Bug {
         name: "read-without-a-read-lease",
         what: "a replica answers reads although its read lease is over",
-        seed: Some(523),
     },
-    Bug {
-        name: "read-unconfirmed-at-a-replica",
-        what: "a replica shows what another copy may lack",
-        seed: Some(61),
-    },
+    Bug { name: "read-unconfirmed-at-a-replica", what: "a replica shows what another copy may lack" },
     Bug {
         name: "read-past-a-prepare",
         what: "a replica answers for keys that a prepared transaction writes",
-        seed: Some(6),
     },
     Bug {
         name: "overtake-at-the-replica",
         what: "a replica answers a read ahead of its connection's forwarded write",
-        seed: Some(10),
     },
     Bug {
         name: "trust-the-shorter-log",
         what: "after a total outage the copies of a partition are not compared",
-        seed: Some(40),
     },
     Bug {
         name: "leave-all-to-the-last-to-stop",
         what: "a node leaves the in-sync sets although its stop ends the quorum",
-        seed: Some(4),
     },
     Bug {
         name: "elect-the-first-to-return",
         what: "a voter whose Raft log is an old copy helps to elect a leader that lacks entries",
-        seed: Some(1_931),
     },
     Bug {
         name: "take-the-coordinators-time",
         what: "a script takes TIME from its coordinator's clock, before it has its locks",
-        seed: Some(6),
     },
     Bug {
         name: "forget-the-time-at-failover",
         what: "a new primary gives a TIME before those of its predecessor's scripts",
-        seed: None,
     },
     Bug {
         name: "lock-a-key-too-late",
         what: "a transaction goes on with a key that has expired or changed after its time",
-        seed: None,
     },
     Bug {
         name: "keep-the-time-while-waiting",
         what: "a transaction keeps its time however long it waits for a lock",
-        seed: None,
     },
     Bug {
         name: "keep-a-key-that-was-seen-expired",
         what: "a command finds a key expired and leaves it for an earlier clock to find",
-        seed: None,
     },
 ];

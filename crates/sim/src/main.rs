@@ -18,7 +18,7 @@ use workload::{Anomaly, Figures};
 static ALLOCATOR: Mimalloc = Mimalloc;
 
 const USAGE: &str = "usage: simulate [--seeds N] [--seed S | --trace S] [--nodes N] [--bug NAME|all]  \
-     [--one-slot PERCENT] [--only outage] | --scale N [--seed S]";
+     [--variation N] [--one-slot PERCENT] [--only outage] | --scale N [--seed S]";
 /// Violations that are printed in full.
 const SHOWN_MAX: usize = 3;
 /// One in this many seeds runs twice, to check the determinism that debugging a violation depends on.
@@ -28,6 +28,7 @@ const REPEATED_EVERY: u64 = 20;
 struct Arguments {
     seeds: u64,
     seed: u64,
+    variation: u64,
     nodes: usize,
     bugs: Vec<Bug>,
     /// Nodes of one large cluster, a third of which dies.
@@ -47,6 +48,7 @@ impl Arguments {
         Setup {
             one_slot_share: self.one_slot_share.unwrap_or(usual.one_slot_share),
             traces: self.traces,
+            variation: self.variation,
             ..usual
         }
     }
@@ -80,6 +82,7 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
         match name.as_str() {
             "--seeds" => arguments.seeds = number()?,
             "--seed" => arguments.seed = number()?,
+            "--variation" => arguments.variation = number()?,
             "--trace" => (arguments.seed, arguments.seeds, arguments.traces) = (number()?, 1, true),
             "--one-slot" => arguments.one_slot_share = Some(number()?.min(100) as f64 / 100.0),
             "--only" if value == "outage" => arguments.is_outage_only = true,

@@ -8,6 +8,8 @@ use std::time::Duration;
 pub struct Setup {
     /// Everything that happens follows from it.
     pub seed: u64,
+    /// Varies the delays and the sequence of faults, and keeps the seed's kinds of faults and its outage.
+    pub variation: u64,
     /// Machines, at least 3. Some of them join during the run.
     pub nodes: usize,
     /// Workers of each node.
@@ -55,6 +57,7 @@ impl Setup {
         let spread = (nodes.max(3) - 3) as u64 + 1;
         Setup {
             seed,
+            variation: 0,
             nodes: 3 + (drawn % spread) as usize,
             workers: 1 + (drawn >> 16) as usize % 2,
             partitions: 8,

@@ -116,7 +116,7 @@ impl World {
         let start = Mono(1_000_000_000);
         let mut world = World {
             now: start,
-            random: Random::seeded(setup.seed),
+            random: Random::seeded(setup.seed ^ setup.variation.rotate_left(32)),
             trace: Trace::default(),
             machines: (0..setup.nodes).map(|index| Machine::new(index, start)).collect(),
             conditions: NetworkConditions::fair(setup.nodes),

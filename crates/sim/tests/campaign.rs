@@ -1,13 +1,11 @@
-//! The simulator in short: no seed violates anything, and planted bugs are found.
+//! The simulator in short: no seed violates anything.
 
-use sim::{BUGS, Setup, run, run_with};
+use sim::{Setup, run};
 
 /// Seeds of the short pass.
 const SEEDS: u64 = 12;
 /// Machines at most.
 const NODES: usize = 5;
-/// Seeds within which a planted bug has to be found, from the one on that is known to find it.
-const SEEDS_PER_BUG: u64 = 20;
 /// Seeds within which every multi-key command has to succeed once.
 const COVERAGE_SEEDS_MAX: u64 = 100;
 
@@ -35,15 +33,6 @@ fn no_write_is_lost_and_no_read_is_stale() {
         answered > 100 * SEEDS as usize && crashes > SEEDS as usize / 2,
         "{answered} answers, {crashes} crashes"
     );
-}
-
-#[test]
-fn planted_bugs_are_found() {
-    for (bug, seed) in BUGS.iter().filter_map(|bug| Some((bug, bug.seed?))) {
-        let finds = |seed: &u64| !run_with(Setup::of_seed(*seed, NODES), Some(bug)).violations.is_empty();
-        let found = (seed..seed + SEEDS_PER_BUG).find(finds);
-        assert!(found.is_some(), "{}: not found", bug.name);
-    }
 }
 
 /// A command that is never generated, or only with arguments that it refuses, is not checked.

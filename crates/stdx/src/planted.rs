@@ -27,3 +27,13 @@ pub fn planted(name: &str) -> bool {
 pub fn plant(name: Option<&'static str>) {
     PLANTED.set(name);
 }
+
+/// Whether `test` panics while this bug is enabled.
+#[cfg(feature = "planted-bugs")]
+#[must_use]
+pub fn fails_with(bug: &'static str, test: fn()) -> bool {
+    plant(Some(bug));
+    let outcome = std::panic::catch_unwind(test);
+    plant(None);
+    outcome.is_err()
+}

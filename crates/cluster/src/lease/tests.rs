@@ -222,3 +222,13 @@ fn two_nodes_never_serve_one_partition() {
     let caught = (0..200).filter(|seed| history(*seed, false).is_err()).count();
     assert!(caught > 20, "a leader that does not wait must be caught: {caught}");
 }
+
+#[test]
+fn planted_bugs_are_caught() {
+    assert!(stdx::planted::fails_with("grant-without-quorum", grants_end_a_lease_after_the_quorum_spoke));
+    assert!(stdx::planted::fails_with("forget-earlier-leases", a_new_leader_waits_for_grants_it_never_saw));
+    assert!(stdx::planted::fails_with(
+        "serve-by-an-old-map",
+        the_holder_counts_from_sending_and_waits_for_the_map
+    ));
+}

@@ -12,6 +12,8 @@ pub(crate) mod http;
 mod net;
 mod platform;
 
+pub(crate) use stdx::planted::fails_with;
+
 use cluster::map::{ClusterMap, MapCommand, Member, MemberState};
 use cluster::planner;
 use node::{Coordinator, Limits, NodeConfig, ProposalAnswer, Shared, Worker};
@@ -133,14 +135,6 @@ pub(crate) struct Cluster {
     pub(crate) clients: Vec<client::Client>,
     pub(crate) net: net::Net,
     pub(crate) control: control::Control,
-}
-
-/// Whether a test fails when the nodes make a planted mistake.
-pub(crate) fn fails_with(bug: &'static str, test: fn()) -> bool {
-    stdx::planted::plant(Some(bug));
-    let outcome = std::panic::catch_unwind(test);
-    stdx::planted::plant(None);
-    outcome.is_err()
 }
 
 /// The member that node number `index` (from 0) registers as.

@@ -280,3 +280,27 @@ fn a_replica_that_lags_does_not_count_for_min_replicas() {
     test();
     assert!(crate::harness::fails_with("count-a-lagging-replica", test));
 }
+
+#[test]
+fn rule_10_a_replica_applies_a_persist_that_arrives_after_the_deadline() {
+    let (mut cluster, key, replica) = with_key(Setup::default());
+    let client = cluster.connect(0);
+    cluster.check(client, &format!("SET {key} v PX 100"), "OK");
+    cluster.net.stall(0, replica, true);
+    cluster.send(client, &format!("PERSIST {key}"));
+    cluster.run(Duration::from_millis(200));
+    cluster.net.stall(0, replica, false);
+    assert_eq!(text(&cluster.wait(client)), "(1)");
+    cluster.nodes[0].paused = true;
+    cluster.fail_over(0);
+    let reader = cluster.connect(replica);
+    cluster.check(reader, &format!("GET {key}"), "\"v\"");
+}
+
+#[test]
+fn planted_bugs_are_caught() {
+    assert!(stdx::planted::fails_with(
+        "expire-at-the-replica",
+        rule_10_a_replica_applies_a_persist_that_arrives_after_the_deadline
+    ));
+}

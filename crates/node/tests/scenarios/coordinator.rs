@@ -236,3 +236,50 @@ fn rule_8_the_epoch_is_raised_after_a_lost_answer() {
         cluster.check(client, &format!("GET {key}"), "\"v\"");
     }
 }
+
+#[test]
+fn a_primary_that_was_paused_gives_its_replicas_time_to_confirm() {
+    let mut cluster = Cluster::settled(Setup { copies: 3, ..Setup::default() });
+    let key = cluster.key_on(0, "k");
+    let client = cluster.connect(0);
+    cluster.control.coordinates = true;
+    cluster.control.proposed.clear();
+    cluster.net.stall(0, 1, true);
+    cluster.send(client, &format!("SET {key} v"));
+    cluster.run(Duration::from_millis(100));
+    cluster.nodes[0].paused = true;
+    cluster.run(Duration::from_secs(2));
+    cluster.nodes[0].paused = false;
+    cluster.run(Duration::from_millis(500));
+    assert!(!proposed(&cluster).contains(&PartitionOp::DropInSync(id(1))));
+}
+
+/// It will drop its copy when it learns of its removal, so what it holds until then must not count.
+#[test]
+fn a_replica_that_has_missed_its_removal_is_not_promoted() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let key = cluster.key_on(0, "k");
+    let replica = cluster.replicas_of(&key)[0];
+    cluster.nodes[replica].isolated = true;
+    cluster.change(&key, PartitionOp::DropInSync(id(replica)));
+    cluster.run(Duration::from_millis(20));
+    cluster.change(&key, PartitionOp::AddLearner(id(replica)));
+    cluster.control.coordinates = true;
+    cluster.run(Duration::from_millis(500));
+    assert_eq!(role(&cluster, replica, &key), Role::Learner);
+    cluster.nodes[replica].isolated = false;
+    cluster.until("it is promoted", |cluster| role(cluster, replica, &key) == Role::InSync);
+}
+
+#[test]
+fn planted_bugs_are_caught() {
+    assert!(stdx::planted::fails_with("assume-it-failed", rule_8_the_epoch_is_raised_after_a_lost_answer));
+    assert!(stdx::planted::fails_with(
+        "drop-without-lease",
+        a_primary_that_was_paused_gives_its_replicas_time_to_confirm
+    ));
+    assert!(stdx::planted::fails_with(
+        "attach-by-an-old-map",
+        a_replica_that_has_missed_its_removal_is_not_promoted
+    ));
+}

@@ -106,3 +106,11 @@ fn rule_4_a_pause_is_noticed_for_forwarded_requests() {
         }
     }
 }
+
+#[test]
+fn planted_bugs_are_caught() {
+    assert!(stdx::planted::fails_with(
+        "check-the-lease-first",
+        rule_4_a_pause_between_the_value_and_the_reply_is_noticed
+    ));
+}

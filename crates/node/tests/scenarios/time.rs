@@ -178,3 +178,15 @@ fn scripts_use_no_new_message_while_a_node_of_the_former_release_may_take_part()
     let book = cluster.nodes[0].book.as_ref().expect("it keeps");
     assert_ne!(book.last_transaction(cluster.partition_of(&near)), Some(effect::SCRIPT_TIME_ID));
 }
+
+#[test]
+fn planted_bugs_are_caught() {
+    assert!(stdx::planted::fails_with(
+        "forget-the-time-at-failover",
+        rule_21_time_does_not_go_back_with_a_new_primary_unless_a_clock_was_wrong
+    ));
+    assert!(stdx::planted::fails_with(
+        "keep-the-time-while-waiting",
+        rule_21_a_ttl_counts_from_after_the_wait_for_a_lock
+    ));
+}

@@ -404,4 +404,30 @@ mod tests {
         world.repair_all();
         assert!(world.until(LONG, has_left), "now it can");
     }
+
+    #[test]
+    fn a_leader_that_was_cut_off_fails_over_no_healthy_node() {
+        let nodes = 3;
+        for seed in 0..2 {
+            let mut world = World::new(Setup { nodes, clients: 0, ..Setup::of_seed(seed, nodes) });
+            world.start_missing(nodes);
+            world.until(Duration::from_secs(5), |_| false);
+            assert_eq!(world.invariants.newest.members.len(), nodes);
+            (0..nodes).for_each(|node| world.isolate(node));
+            // A proposal would stay in the leader's log, and could be committed after the repair.
+            assert!(!world.until(Duration::from_secs(5), |world| world.is_changing()), "seed {seed}");
+            world.repair_all();
+            let is_any_down =
+                |world: &mut World| world.invariants.newest.members.values().any(|member| !member.is_alive());
+            assert!(!world.until(Duration::from_secs(3), is_any_down), "seed {seed}: {:#?}", world.event_log);
+        }
+    }
+
+    #[test]
+    fn planted_bugs_are_caught() {
+        assert!(stdx::planted::fails_with(
+            "decide-without-quorum",
+            a_leader_that_was_cut_off_fails_over_no_healthy_node
+        ));
+    }
 }

@@ -327,3 +327,11 @@ fn no_member_is_failed_over_while_the_quorum_is_stopping() {
     let seen = run(&mut leader_term, &map, (3_000, 3_100), false, false);
     assert_eq!(seen, [(3_000, Action::NodesDown(vec![(OTHER, 1)]))], "the stop is no longer announced");
 }
+
+#[test]
+fn planted_bugs_are_caught() {
+    assert!(stdx::planted::fails_with(
+        "fail-over-to-the-silent",
+        nothing_is_given_to_a_member_that_is_silent_too
+    ));
+}

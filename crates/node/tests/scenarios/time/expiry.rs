@@ -104,3 +104,12 @@ fn rule_21_no_key_expires_within_a_script() {
         assert_eq!(text(&cluster.wait(script)), "(0)");
     }
 }
+
+#[test]
+fn planted_bugs_are_caught() {
+    assert!(stdx::planted::fails_with("lock-a-key-too-late", rule_21_no_key_expires_within_a_script));
+    assert!(stdx::planted::fails_with(
+        "keep-a-key-that-was-seen-expired",
+        rule_10_a_key_that_was_seen_expired_stays_so_when_the_clock_goes_back
+    ));
+}
