@@ -56,7 +56,7 @@ jobs:
       - uses: actions/upload-artifact@v5
         with:
           name: ${{ matrix.runner }}
-          path: target/dist/hypercache*
+          path: target/packages/hypercache*
           if-no-files-found: error
 
   # Nothing is published for macOS, so this job reports and does not hold up a release.

@@ -29,7 +29,7 @@ impl Context {
     pub fn parse(arguments: &[String]) -> Result<(Vec<String>, Context)> {
         let root = repository_root();
         let mut context = Context {
-            binary: root.join("target/release/hypercache"),
+            binary: root.join("target/dist/hypercache"),
             short: false,
             rounds: None,
             operations: None,

@@ -1,4 +1,4 @@
-//! Builds the server and the acceptance program in release and runs the latter.
+//! Builds and runs scenarios, benches and campaigns.
 
 use crate::artifacts::Build;
 use crate::command::{cargo, run};
@@ -50,14 +50,16 @@ pub(crate) fn accept(root: &Path, arguments: &[String]) -> Result<()> {
     if arguments.iter().any(|name| ["all", "upgrade"].contains(name)) {
         released::install(root)?;
     }
-    cargo(root, &["build", "--release", "--locked", "--bin", "hypercache", "--bin", "acceptance"])?;
-    let program = root.join("target/release/acceptance").display().to_string();
-    run(root, &program, &arguments)
+    if !arguments.contains(&"--binary") {
+        cargo(root, &["build", "--profile=dist", "--locked", "--bin", "hypercache"])?;
+    }
+    let build = Build::run(root, &["--release", "--package", "acceptance"])?;
+    run(root, build.program("acceptance")?, &arguments)
 }
 
-/// Optimised, but not at link time, which takes longer than most campaigns.
+/// With the profile of tests, which is a little optimised and checks debug assertions.
 fn simulate(root: &Path, arguments: &[String]) -> Result<()> {
-    let build = Build::run(root, &["--profile", "quick", "--package", "sim", "--features", "simulator"])?;
+    let build = Build::run(root, &["--package", "sim", "--features", "simulator"])?;
     run(root, build.program("simulate")?, &arguments.iter().map(String::as_str).collect::<Vec<_>>())
 }
 

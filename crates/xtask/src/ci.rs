@@ -266,9 +266,9 @@ fn test_executables(root: &Path, build: &Build, summary: &mut Summary) {
     summary.step("unit and integration tests", || runner::run_all(&tests, &path, &arguments));
 }
 
-/// Tests the server as users build it: optimised, and without debug assertions or test features.
+/// Tests the server as it is packaged: optimised, and without debug assertions or test features.
 fn all_scenarios(root: &Path, build: &Build, summary: &mut Summary) {
-    let optimised = || Build::run(root, &["--release", "--bin", "hypercache"]);
+    let optimised = || Build::run(root, &["--profile=dist", "--bin", "hypercache"]);
     let Some(server) = summary.step("optimised server", optimised) else { return };
     summary.step("packages", || {
         dist::dist(root, &["--check", "--binary", server.program("hypercache")?].map(str::to_owned))
@@ -298,12 +298,13 @@ fn scenarios(root: &Path, driver: &Build, server: &Build, names: &[&str]) -> Res
     run(root, driver.program("acceptance")?, &[names, &options].concat())
 }
 
-/// A plain `cargo build` or `cargo run` unifies the non-test features of all workspace packages.
+/// `cargo build --workspace` unifies the non-test features of all packages.
 fn check_server_features(root: &Path) -> Result<()> {
-    let tree = ["tree", "--locked", "--edges", "normal", "--prefix", "none", "--format", "{p} {f}"];
+    let tree =
+        ["tree", "--workspace", "--locked", "--edges", "normal", "--prefix", "none", "--format", "{p} {f}"];
     let tree = cargo_output(root, &tree)?;
     match tree.lines().find(|line| line.split([' ', ',']).any(|word| TEST_FEATURES.contains(&word))) {
-        Some(line) => Err(format!("`cargo run --release` would build {line}")),
+        Some(line) => Err(format!("`cargo build --workspace` would build {line}")),
         None => Ok(()),
     }
 }

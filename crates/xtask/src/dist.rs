@@ -1,4 +1,4 @@
-//! `cargo xtask dist`: one server binary as a tarball, a Debian package and an OCI image, in `target/dist`.
+//! `cargo xtask dist`: one server binary as a tarball, a Debian package and an OCI image, in `target/packages`.
 
 mod contents;
 mod deb;
@@ -54,10 +54,12 @@ pub(crate) fn dist(root: &Path, arguments: &[String]) -> Result<()> {
     }
     let binary = match binary {
         Some(binary) => binary,
-        None => Build::run(root, &["--release", "--bin", "hypercache"])?.program("hypercache")?.to_owned(),
+        None => {
+            Build::run(root, &["--profile=dist", "--bin", "hypercache"])?.program("hypercache")?.to_owned()
+        }
     };
     let contents = Contents::gather(root, Path::new(&binary))?;
-    let out = root.join("target/dist");
+    let out = root.join("target/packages");
     if out.exists() {
         at(&out, std::fs::remove_dir_all(&out))?;
     }
@@ -83,4 +85,23 @@ fn stem() -> String {
 /// Fails unless what was seen is what was expected.
 fn expect(what: &str, seen: &str, expected: &str) -> Result<()> {
     if seen.trim() == expected { Ok(()) } else { Err(format!("{what}: {seen:?} instead of {expected:?}")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn packages_inherit_no_lower_optimisation_from_release() {
+        let manifest = files::read(&crate::root().join("Cargo.toml")).expect("the workspace has a manifest");
+        let levels = |profile: &str| -> Vec<(&str, &str)> {
+            let (_, rest) = manifest.split_once(&format!("[profile.{profile}.package]")).expect(profile);
+            let table = rest.lines().take_while(|line| !line.starts_with('['));
+            table.filter_map(|line| line.split_once(".opt-level = ")).collect()
+        };
+        assert!(!levels("release").is_empty());
+        for (package, _) in levels("release") {
+            assert!(levels("dist").contains(&(package, "3")), "{package}");
+        }
+    }
 }

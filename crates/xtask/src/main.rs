@@ -53,7 +53,7 @@ usage: cargo xtask COMMAND
   deny                       licences, bans, sources, and advisories where their database can be fetched
   setup                      only install what test --full needs
   dist [tarball] [deb] [image] [--binary PATH] [--check]
-                             packages in target/dist; --check installs and runs each, which takes root
+                             packages in target/packages; --check installs and runs each, which takes root
   check-release [workflow] [macos] [install] [package]
                              lint the workflows; from scratch: type-check for macOS, cargo install --git, cargo package
   accept [NAME...|all] [--short] [--rounds N] [--operations N] [--seed N]
