@@ -148,7 +148,9 @@ fn hello(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
             return reply.error("NOPROTO unsupported protocol version");
         }
     }
-    let (mut credentials, mut name, mut at) = (None, None, 2);
+    let mut credentials = None;
+    let mut name = None;
+    let mut at = 2;
     while at < args.len() {
         let more = args.len() - 1 - at;
         if args.is(at, "AUTH") && more >= 2 {
@@ -220,7 +222,8 @@ fn authenticate(ctx: &mut SessionCtx<'_>, args: Args<'_>, name: &[u8], password:
     }
     let context = if ctx.session.in_multi { LogContext::Multi } else { LogContext::Toplevel };
     let client = list::line(&ctx.session.describe(ctx.host.mono())).trim_end().to_owned();
-    let (object, user) = (args.name().to_vec(), name.to_vec());
+    let object = args.name().to_vec();
+    let user = name.to_vec();
     ctx.host.refused(Refused { reason: Reason::Auth, object, user, context, client });
     false
 }
@@ -243,7 +246,8 @@ pub(crate) fn ping(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'
 
 /// `SELECT index|name`.
 fn select(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let (stores, name) = (ctx.host.stores(), args.at(1));
+    let stores = ctx.host.stores();
+    let name = args.at(1);
     if is_store_name(name) {
         let store = match stores.named(name) {
             Some(store) => store,

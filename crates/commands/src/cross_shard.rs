@@ -154,7 +154,8 @@ pub fn transfer(command: &Command, args: Args<'_>) -> Option<Result<Transfer, Co
 /// Returns the value of the key in argument 1, unless its size exceeds argument 2 (a little-endian `u64`).
 pub fn fetch(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let bytes_max = args.get(2).and_then(|arg| arg.try_into().ok()).map_or(0, u64::from_le_bytes);
-    let (db, mut record) = (ctx.db, RecordBuilder::new());
+    let db = ctx.db;
+    let mut record = RecordBuilder::new();
     match ctx.get(args.at(1)) {
         Some(entry) if entry.memory_bytes() > bytes_max => {
             return reply.integer(i64::try_from(entry.memory_bytes()).unwrap_or(i64::MAX));

@@ -98,7 +98,8 @@ impl Dialect {
 
     /// The arguments as all nodes understand them; `None` if their command no longer has this name.
     pub fn translate<'v, 'a>(&self, argv: &'v [&'a [u8]]) -> Option<Cow<'v, [&'a [u8]]>> {
-        let (name, mut argv) = (*argv.first()?, Cow::Borrowed(argv));
+        let name = *argv.first()?;
+        let mut argv = Cow::Borrowed(argv);
         let own = self.own_name(name)?;
         if !std::ptr::eq(own, name) {
             argv.to_mut()[0] = own;

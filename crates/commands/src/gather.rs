@@ -45,7 +45,8 @@ impl Gather {
     /// sampling, so every key is equally likely.
     pub fn chooses(&mut self, keys: i64) -> bool {
         self.sum = self.sum.saturating_add(keys);
-        let (weight, total) = (u64::try_from(keys).unwrap_or(0), u64::try_from(self.sum).unwrap_or(0));
+        let weight = u64::try_from(keys).unwrap_or(0);
+        let total = u64::try_from(self.sum).unwrap_or(0);
         self.items.is_empty() || self.random.below(total) < weight
     }
 

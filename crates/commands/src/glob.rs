@@ -73,7 +73,8 @@ fn match_class(class: &[u8], byte: u8, fold: impl Fn(u8) -> u8) -> Option<&[u8]>
             }
             [b']', rest @ ..] => break rest,
             [first, b'-', last, rest @ ..] => {
-                let (low, high) = (fold(*first.min(last)), fold(*first.max(last)));
+                let low = fold(*first.min(last));
+                let high = fold(*first.max(last));
                 found |= (low..=high).contains(&byte);
                 rest
             }

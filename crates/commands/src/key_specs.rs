@@ -117,7 +117,8 @@ impl KeySpec {
         match self.find {
             Find::Range { last, step } => (first, range_end(last, argc), step as usize),
             Find::Counted { step } => {
-                let (count, step) = (arg(first).and_then(leading_number), step as usize);
+                let count = arg(first).and_then(leading_number);
+                let step = step as usize;
                 // The range ends with its last key. If keys are missing, the handler reports the error.
                 let span = count.and_then(|count| count.checked_mul(step));
                 let end = span.and_then(|span| span.saturating_sub(step - 1).checked_add(first + 1));

@@ -208,7 +208,8 @@ fn echo(arg: &[u8], bytes_max: usize) -> String {
 /// The error for a name that is no command.
 #[cold]
 pub fn unknown_command(args: Args<'_>) -> FindError {
-    let (mut listed, mut bytes) = (String::new(), 0);
+    let mut listed = String::new();
+    let mut bytes = 0;
     for arg in args.iter().skip(1) {
         if bytes >= ECHO_BYTES_MAX {
             break;

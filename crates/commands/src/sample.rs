@@ -28,7 +28,8 @@ pub(crate) fn count_of(arg: &[u8]) -> Outcome<i64> {
 
 /// `count [option]` from argument 2 on: the count, and whether the option, which doubles the reply, is given.
 pub(crate) fn count_and_option(args: Args<'_>, option: &str) -> Outcome<(i64, bool)> {
-    let (count, has_option) = (count_of(args.at(2))?, args.is(3, option));
+    let count = count_of(args.at(2))?;
+    let has_option = args.is(3, option);
     if args.len() > 4 || (args.len() == 4 && !has_option) {
         return Err(CommandError::Syntax);
     }
@@ -76,7 +77,8 @@ impl Sample {
             Sample::Repeated(count) => (0..count).filter_map(|_| one(random)).collect(),
             Sample::All => all.collect(),
             Sample::Few(count) => {
-                let (mut seen, mut drawn) = (HashSet::with_capacity(count), Vec::with_capacity(count));
+                let mut seen = HashSet::with_capacity(count);
+                let mut drawn = Vec::with_capacity(count);
                 while drawn.len() < count {
                     drawn.extend(one(random).filter(|element| seen.insert(name(element))));
                 }

@@ -115,8 +115,12 @@ fn role(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
 /// `SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE] [SAFE] [FAILOVER]` or `SHUTDOWN ABORT`. A shutdown that begins has
 /// no reply: the connection ends.
 fn shutdown(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let (mut mode, mut abort) = (ShutdownMode::default(), false);
-    let (mut save, mut nosave, mut safe, mut failover) = (false, false, false, false);
+    let mut mode = ShutdownMode::default();
+    let mut abort = false;
+    let mut save = false;
+    let mut nosave = false;
+    let mut safe = false;
+    let mut failover = false;
     for at in 1..args.len() {
         if args.is(at, "nosave") {
             nosave = true;

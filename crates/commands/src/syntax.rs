@@ -59,7 +59,8 @@ pub(crate) fn write_arguments(command: &Command, reply: &mut Reply<'_>) {
     let arguments = arguments_of(command);
     reply.bulk(b"arguments");
     reply.array(arguments.len());
-    let (mut keys, specs) = (0, command.keys.specs().len());
+    let mut keys = 0;
+    let specs = command.keys.specs().len();
     arguments.iter().for_each(|argument| write(argument, &mut keys, specs, reply));
 }
 

@@ -144,7 +144,8 @@ fn check_invalidation(args: Args<'_>) -> Result<(), String> {
 
 fn invalidate(ctx: &mut WriteCtx<'_>, args: Args<'_>, gather: &mut Gather) {
     let Ok((tags, stale_ms)) = parse_invalidation(args) else { return };
-    let (db, stale_until) = (ctx.db, (stale_ms > 0).then_some(Wall(ctx.now.0.saturating_add(stale_ms))));
+    let db = ctx.db;
+    let stale_until = (stale_ms > 0).then_some(Wall(ctx.now.0.saturating_add(stale_ms)));
     ctx.void_tokens_of_tags(tags);
     for tag in tags {
         ctx.probe(Probed::Tag(tag), gather);

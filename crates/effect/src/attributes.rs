@@ -70,7 +70,9 @@ impl<'a> Attributes<'a> {
     }
 
     pub(crate) fn read(reader: &mut Reader<'a>) -> Result<Attributes<'a>, Corrupt> {
-        let (stale_ms, content_type, tags) = (reader.varint()?, reader.bytes()?, Elements::read(reader)?);
+        let stale_ms = reader.varint()?;
+        let content_type = reader.bytes()?;
+        let tags = Elements::read(reader)?;
         if tags.len() > TAGS_MAX {
             return Err(reader.corrupt("too many tags"));
         }

@@ -305,7 +305,8 @@ fn decode_of_filter<'a>(reader: &mut Reader<'a>, tag: u8, db: u8) -> Result<Effe
 fn decode_of_collection<'a>(reader: &mut Reader<'a>, tag: u8, db: u8) -> Result<Effect<'a>, Corrupt> {
     if tag == SPLICE_LIST {
         let (revision, index, removed) = (reader.varint()?, reader.varint()?, reader.varint()?);
-        let (key, elements) = (reader.bytes()?, Elements::read(reader)?);
+        let key = reader.bytes()?;
+        let elements = Elements::read(reader)?;
         return Ok(Effect::SpliceList { db, key, revision, index, removed, elements });
     }
     if matches!(tag, EXPIRE_FIELDS | PERSIST_FIELDS) {
@@ -321,7 +322,8 @@ fn decode_of_collection<'a>(reader: &mut Reader<'a>, tag: u8, db: u8) -> Result<
     }
     let kind = Kind::from_number(reader.byte()?).ok_or_else(|| reader.corrupt("no such kind"))?;
     let expire_at = if tag == SET_COLLECTION_EXPIRING { Some(Wall(reader.varint()?)) } else { None };
-    let (key, elements) = (reader.bytes()?, Elements::read(reader)?);
+    let key = reader.bytes()?;
+    let elements = Elements::read(reader)?;
     Ok(match tag {
         PUT_ELEMENTS => Effect::PutElements { db, key, kind, elements },
         DROP_ELEMENTS => Effect::DropElements { db, key, kind, elements },

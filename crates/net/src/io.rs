@@ -323,7 +323,8 @@ fn choose(settings: Settings) -> io::Result<(Selectors, Vec<Inbox>)> {
 }
 
 fn polls(threads: usize, backend: Backend) -> io::Result<(Selectors, Vec<Inbox>)> {
-    let (mut polls, mut inboxes) = (Vec::new(), Vec::new());
+    let mut polls = Vec::new();
+    let mut inboxes = Vec::new();
     for _ in 0..threads {
         let poll = mio::Poll::new()?;
         inboxes.push(Inbox::new(Waker::Poll(mio::Waker::new(poll.registry(), poll::WAKE)?)));

@@ -86,7 +86,8 @@ impl Tls {
             match accepted {
                 // Up to `maxclients` handshakes; a client beyond that limit gets its error afterwards.
                 Ok((stream, _)) if self.handshakes() <= self.directives.maxclients() => {
-                    let (handshakes, hand_over) = (Shaking::one_more(&self), Arc::clone(&hand_over));
+                    let handshakes = Shaking::one_more(&self);
+                    let hand_over = Arc::clone(&hand_over);
                     tokio::spawn(async move {
                         let shaken = handshakes.0.shake(stream).await;
                         if let Err(error) = shaken.and_then(|stream| hand_over(stream)) {

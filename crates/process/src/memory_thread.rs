@@ -84,7 +84,8 @@ fn wait_a_period(
         return sleeps(PERIOD);
     }
     (0..LOOKS_PER_PERIOD).all(|_| {
-        let (resident, excess) = (resident_bytes(), limit / EXCESS_SHARE);
+        let resident = resident_bytes();
+        let excess = limit / EXCESS_SHARE;
         release_large_blocks(resident > limit - excess);
         *least_resident = resident.min(*least_resident);
         let is_wanted = IS_PURGE_WANTED.swap(false, Ordering::Relaxed);

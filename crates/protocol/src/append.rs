@@ -41,7 +41,8 @@ const fn headers() -> [[u8; HEADER_ROOM_BYTES]; SHORT_BYTES_MAX + 1] {
     let mut headers = [[0; HEADER_ROOM_BYTES]; SHORT_BYTES_MAX + 1];
     let mut len = 0;
     while len <= SHORT_BYTES_MAX {
-        let (tens, ones) = (b'0' + len as u8 / 10, b'0' + len as u8 % 10);
+        let tens = b'0' + len as u8 / 10;
+        let ones = b'0' + len as u8 % 10;
         headers[len] = if len < 10 {
             [b'$', ones, b'\r', b'\n', 0, 0, 0, 0]
         } else {

@@ -49,7 +49,9 @@ fn parse_hexadecimal(text: &[u8]) -> Option<f64> {
         Some(text) => std::str::from_utf8(text).ok()?.parse().ok()?,
         None => 0,
     };
-    let (mut value, mut digits, mut after_point) = (0_u64, 0, false);
+    let mut value = 0_u64;
+    let mut digits = 0;
+    let mut after_point = false;
     for byte in mantissa {
         if *byte == b'.' && !after_point {
             after_point = true;

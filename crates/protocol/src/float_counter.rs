@@ -154,8 +154,10 @@ fn format_extended(number: Extended, out: &mut Vec<u8>) {
         out.extend(number.is_negative().then_some(b'-'));
         return format_integer(significand, exponent.unsigned_abs(), out);
     }
-    let (scaled, divisor) = (significand * HUMAN_UNIT, 1u128 << exponent.unsigned_abs().min(127));
-    let (units, rest) = (scaled / divisor, scaled % divisor);
+    let scaled = significand * HUMAN_UNIT;
+    let divisor = 1u128 << exponent.unsigned_abs().min(127);
+    let units = scaled / divisor;
+    let rest = scaled % divisor;
     let rounds_up = rest > divisor / 2 || (rest == divisor / 2 && units % 2 == 1);
     let units = (units + u128::from(rounds_up)).cast_signed();
     format_units(if number.is_negative() { -units } else { units }, out);
@@ -166,7 +168,8 @@ fn format_integer(significand: u128, mut exponent: u32, out: &mut Vec<u8>) {
     // Groups of 17 digits, lowest first.
     let mut groups = vec![significand % HUMAN_UNIT, significand / HUMAN_UNIT];
     while exponent > 0 {
-        let (shift, mut carry) = (exponent.min(HUMAN_UNIT.ilog2()), 0);
+        let shift = exponent.min(HUMAN_UNIT.ilog2());
+        let mut carry = 0;
         for group in &mut groups {
             let shifted = (*group << shift) + carry;
             (*group, carry) = (shifted % HUMAN_UNIT, shifted / HUMAN_UNIT);
@@ -224,7 +227,8 @@ fn exact_units(text: &[u8]) -> Option<i128> {
 
 fn format_units(units: i128, out: &mut Vec<u8>) {
     let sign = if units < 0 { "-" } else { "" };
-    let (whole, fraction) = (units.unsigned_abs() / HUMAN_UNIT, units.unsigned_abs() % HUMAN_UNIT);
+    let whole = units.unsigned_abs() / HUMAN_UNIT;
+    let fraction = units.unsigned_abs() % HUMAN_UNIT;
     write!(out, "{sign}{whole}.{fraction:0HUMAN_DECIMALS$}").expect("a vector takes any bytes");
     trim_fraction(out);
 }

@@ -149,7 +149,8 @@ impl Parser {
     #[inline]
     fn simple_bulks(&mut self, buf: &[u8], spans: &mut [Span], limits: &Limits) -> usize {
         let end_max = buf.len().min(COMMAND_BYTES_MAX);
-        let (mut position, mut found) = (self.position, 0);
+        let mut position = self.position;
+        let mut found = 0;
         // Keys of a command often have one length, so cache the last length line: its first bytes, the length
         // and the data offset. Any valid line will do as the initial value.
         let mut last = (*b"$0\r\n", 0, 4);

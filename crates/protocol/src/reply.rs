@@ -338,7 +338,8 @@ impl<'a> Reply<'a> {
         match number {
             0..10 => self.raw(&[kind, b'0' + number as u8, b'\r', b'\n']),
             10..100 => {
-                let (tens, ones) = (number as u8 / 10, number as u8 % 10);
+                let tens = number as u8 / 10;
+                let ones = number as u8 % 10;
                 self.raw(&[kind, b'0' + tens, b'0' + ones, b'\r', b'\n']);
             }
             _ => self.long_header(kind, number),

@@ -64,12 +64,14 @@ impl Shape {
     /// The shape of the command that was parsed from the start of `buf`; `None` if it has none.
     pub fn of(args: &Args, buf: &[u8]) -> Option<Shape> {
         let name = args.first_span()?;
-        let (words, head_len) = (args.len(), name.end());
+        let words = args.len();
+        let head_len = name.end();
         if buf.first() != Some(&b'*') || !(2..=SHAPE_WORDS_MAX).contains(&words) || head_len > HEAD_BYTES_MAX
         {
             return None;
         }
-        let (mut head, front_len) = ([0; FRONT_BYTES], head_len.min(FRONT_BYTES));
+        let mut head = [0; FRONT_BYTES];
+        let front_len = head_len.min(FRONT_BYTES);
         head.get_mut(..front_len)?.copy_from_slice(buf.get(..front_len)?);
         let mask = u128::MAX >> (8 * (FRONT_BYTES - front_len));
         let back = *buf.get(..head_len)?.last_chunk()?;
@@ -136,7 +138,8 @@ fn bulk(buf: &[u8], position: usize, limits: &Limits) -> Option<(Span, usize)> {
 #[inline(always)]
 fn after(span: Span, buf: &[u8]) -> Option<Span> {
     let position = span.end() + TERMINATOR_BYTES;
-    let (line, digit) = (buf.get(position..)?, |byte: u8| usize::from(byte & 0xf));
+    let line = buf.get(position..)?;
+    let digit = |byte: u8| usize::from(byte & 0xf);
     let (len, offset) = match *line.first_chunk::<4>()? {
         [_, ones, b'\r', _] => (digit(ones), 4),
         [_, tens, ones, b'\r'] => (digit(tens) * 10 + digit(ones), 5),
@@ -155,7 +158,8 @@ impl ShapedArgs {
     ) -> Option<&'r [&'a [u8]]> {
         let (start, len) = (usize::from(self.name.0), usize::from(self.name.1));
         *room.first_chunk_mut()? = [buf.get(start..start + len)?, self.second.of(buf)?, self.third.of(buf)?];
-        let (argv, mut span) = (room.get_mut(..usize::from(self.len))?, self.third);
+        let argv = room.get_mut(..usize::from(self.len))?;
+        let mut span = self.third;
         for arg in argv.get_mut(3..).unwrap_or_default() {
             span = after(span, buf)?;
             *arg = span.of(buf)?;

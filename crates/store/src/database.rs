@@ -105,7 +105,8 @@ impl Database {
 
     /// Memory of the records, with their tags, their slots and their tickets in the expiry index.
     pub(crate) fn data_bytes(&self) -> u64 {
-        let (slot, ticket) = (crate::segment::SLOT_BYTES as u64, crate::deadlines::TICKET_BYTES as u64);
+        let slot = crate::segment::SLOT_BYTES as u64;
+        let ticket = crate::deadlines::TICKET_BYTES as u64;
         let labels = self.labels().filter(|_| self.table.len() > 0).map_or(0, Labels::bytes);
         (self.record_bytes + labels) as u64 + self.table.len() * slot + self.deadlines.len() * ticket
     }
@@ -125,7 +126,8 @@ impl Database {
             self.insert(at.mark(), KeyRecord::new(key, value, expire_at, Access::begun(now)));
             return None;
         };
-        let (deadline, expired_at) = (record.due_at(), record.expire_at());
+        let deadline = record.due_at();
+        let expired_at = record.expire_at();
         record.set_access(record.access().at(now));
         let former = record.set(value, expire_at);
         if let Some(former) = &former {
@@ -168,7 +170,8 @@ impl Database {
             self.insert(at.mark(), record);
             return None;
         };
-        let (deadline, expired_at) = (record.due_at(), record.expire_at());
+        let deadline = record.due_at();
+        let expired_at = record.expire_at();
         let new = make(record.access().at(now));
         let expire_at = new.expire_at();
         self.filters.add_record(&new);
@@ -202,7 +205,8 @@ impl Database {
             }
             return;
         };
-        let (bytes, due) = (record.bytes(), next_field_deadline(record));
+        let bytes = record.bytes();
+        let due = next_field_deadline(record);
         record.set_access(record.access().at(now));
         key_record::change_collection(record, kind, change, self.hash_seed, remains);
         self.field_deadlines.change(key, due, next_field_deadline(record));
@@ -236,7 +240,8 @@ impl Database {
         change: impl FnOnce(&mut KeyRecord) -> T,
     ) -> Option<T> {
         let record = self.table.find_mut(at, key)?;
-        let (bytes, due) = (record.bytes(), next_field_deadline(record));
+        let bytes = record.bytes();
+        let due = next_field_deadline(record);
         self.filters.remove_record(record);
         let changed = change(record);
         self.filters.add_record(record);
@@ -248,7 +253,8 @@ impl Database {
     /// Changes a key's expiry time; a missing key stays missing.
     pub(crate) fn expire_at(&mut self, at: Locator, key: &[u8], to: Option<Wall>) {
         let Some(record) = self.table.find_mut(at, key) else { return };
-        let (bytes, deadline) = (record.bytes(), record.due_at());
+        let bytes = record.bytes();
+        let deadline = record.due_at();
         let from = record.expire_at();
         record.set_default_ttl(false);
         record.set_expire_at(to);

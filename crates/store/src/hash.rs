@@ -68,7 +68,8 @@ impl<'a> HashRef<'a> {
     /// As `iter`, but a small hash has the same order on every node: one that TTLs have put into a table,
     /// whose order depends on a seed, is sorted.
     pub(crate) fn iter_in_fixed_order(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
-        let (mut rest, mut sorted) = (self.iter().fuse(), Vec::new());
+        let mut rest = self.iter().fuse();
+        let mut sorted = Vec::new();
         if self.members().is_some() && self.len() <= PACKED_FIELDS_MAX {
             sorted.extend(&mut rest);
             sorted.sort_unstable();

@@ -182,7 +182,8 @@ impl Document {
     }
 
     pub(crate) fn roll_back(&mut self, undo: &JsonUndo, remains: &mut Vec<Remains>) {
-        let (revision, JsonUndo { path, index, removed, part }) = (self.revision, undo);
+        let revision = self.revision;
+        let JsonUndo { path, index, removed, part } = undo;
         self.apply(JsonSplice { revision, path, index: *index, removed: *removed, part }, remains);
         self.revision = revision.wrapping_sub(1);
     }

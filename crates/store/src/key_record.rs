@@ -159,7 +159,8 @@ pub(crate) fn change_collection(
         return;
     }
     // A large record keeps the vector itself, spare capacity included.
-    let (stored, spare) = (record.stored(), if record.is_large() { 0 } else { SPARE_BYTES });
+    let stored = record.stored();
+    let spare = if record.is_large() { 0 } else { SPARE_BYTES };
     let mut packed = Vec::with_capacity(stored.len() + spare);
     packed.extend_from_slice(stored);
     if change_packed(kind, &mut packed, change) {

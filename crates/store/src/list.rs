@@ -295,7 +295,8 @@ impl List {
         if count == 0 {
             return;
         }
-        let (mut left, mut dropped) = (count, Dropped::default());
+        let mut left = count;
+        let mut dropped = Dropped::default();
         let (mut place, within) = self.locate(index);
         if within > 0 && left > 0 {
             left -= self.remove_in(place, within, left, &mut dropped.chunks);

@@ -56,7 +56,8 @@ pub(crate) fn find_pair<'a>(run: &'a [u8], wanted: &[u8]) -> Option<(Entry<'a>, 
 /// Replaces `range` by `len` bytes, which the caller has to fill.
 #[inline]
 pub(crate) fn resize_range(bytes: &mut Vec<u8>, range: std::ops::Range<usize>, len: usize) -> &mut [u8] {
-    let (old, new) = (bytes.len(), bytes.len() - range.len() + len);
+    let old = bytes.len();
+    let new = bytes.len() - range.len() + len;
     bytes.resize(old.max(new), 0);
     bytes.copy_within(range.end..old, range.start + len);
     bytes.truncate(new);

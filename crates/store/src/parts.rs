@@ -96,7 +96,8 @@ fn copy_members(
     bytes_max: usize,
     out: &mut RecordBuilder,
 ) -> Option<From> {
-    let (mut elements, mut deadlines) = (ElementsBuilder::new(), Vec::new());
+    let mut elements = ElementsBuilder::new();
+    let mut deadlines = Vec::new();
     let next = members.walk(from, bytes_max, &mut |member, bytes| match kind {
         Kind::Set => elements.push(member),
         Kind::SortedSet => {
@@ -138,7 +139,8 @@ fn copy_list(
     let (id, of) = from;
     let known = list.copies().len_of(id).filter(|_| of == OF_LIST);
     let (id, start) = known.map_or_else(|| (list.copies().begin(), 0), |len| (id, len));
-    let (mut part, mut bytes) = (Vec::new(), 0);
+    let mut part = Vec::new();
+    let mut bytes = 0;
     for element in ListRef::large(list).iter_from(start) {
         if bytes >= bytes_max.max(1) {
             break;
@@ -151,12 +153,14 @@ fn copy_list(
     list.copies().set(id, (!is_last).then_some(end));
     let Key { db, key, expire_at, .. } = *key;
     if known.is_some() {
-        let (revision, elements) = (list.revision() | PART, Elements::words(&part));
+        let revision = list.revision() | PART;
+        let elements = Elements::words(&part);
         out.push(&Effect::SpliceList { db, key, revision, index: is_last.into(), removed: 0, elements });
     } else {
         let revision = (list.revision() | if is_last { 0 } else { PART }).to_le_bytes();
         part.insert(0, &revision);
-        let (kind, elements) = (Kind::List, Elements::words(&part));
+        let kind = Kind::List;
+        let elements = Elements::words(&part);
         out.push(&Effect::SetCollection { db, key, kind, elements, expire_at });
     }
     (!is_last).then_some((id, OF_LIST))
@@ -175,7 +179,8 @@ fn copy_stream(
     if is_new {
         let mut elements = ElementsBuilder::new();
         Stream::new().push_whole(&mut elements);
-        let (kind, elements) = (Kind::Stream, elements.elements());
+        let kind = Kind::Stream;
+        let elements = elements.elements();
         out.push(&Effect::SetCollection { db, key, kind, elements, expire_at });
     }
     let mut push = |change: StreamChange<'_>| out.push(&Effect::ChangeStream { db, key, change });
@@ -183,7 +188,8 @@ fn copy_stream(
         |last| StreamChange::SetId { last, added: stream.entries_added(), deleted: stream.max_deleted_id() };
     push(ids(start.previous().unwrap_or_default()));
     let before = |next: Option<StreamId>| next.and_then(StreamId::previous).unwrap_or(StreamId::MAX);
-    let (mut bytes, mut next) = (0, stream.end_of_references(start, bytes_max / size_of::<Delivery>()));
+    let mut bytes = 0;
+    let mut next = stream.end_of_references(start, bytes_max / size_of::<Delivery>());
     for entry in stream.range(start, before(next)) {
         if bytes >= bytes_max.max(1) {
             next = Some(entry.id());

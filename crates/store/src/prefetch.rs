@@ -10,7 +10,8 @@ const OBJECT_BYTES_MAX: usize = 8 * LINE_BYTES;
 #[inline(always)]
 pub(crate) fn prefetch_lines<T: ?Sized>(object: &T) {
     let start = std::ptr::from_ref(object).cast::<u8>();
-    let (len, mut offset) = (size_of_val(object).min(OBJECT_BYTES_MAX), 0);
+    let len = size_of_val(object).min(OBJECT_BYTES_MAX);
+    let mut offset = 0;
     while offset < len {
         prefetch_address(start.wrapping_add(offset));
         offset += LINE_BYTES;

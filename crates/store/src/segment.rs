@@ -309,7 +309,8 @@ impl<O: Payload> Segment<O> {
         mover.array(&mut self.slots);
         // A position is a slot and the tag seen there: a large value may shift while it is being relocated.
         mover.walk(|mover, position| {
-            let (mut slot, tag) = ((*position >> TAG_BITS) as usize, *position as u16);
+            let mut slot = (*position >> TAG_BITS) as usize;
+            let tag = *position as u16;
             let has_tag = |slot: &usize| self.record_if_any(*slot).is_some_and(|it| it.tag() == tag);
             if mover.is_resuming() && !has_tag(&slot) {
                 slot = (0..self.slots()).find(has_tag).unwrap_or(slot);

@@ -216,7 +216,8 @@ pub(crate) fn drop_packed(packed: &mut Vec<u8>, member: &[u8]) {
     }
     let integers = Integers::of(packed);
     if let Some(Ok(place)) = parse_integer(member).map(|number| integers.search(number)) {
-        let (at, width) = (1 + place * integers.width, integers.width);
+        let at = 1 + place * integers.width;
+        let width = integers.width;
         packed.drain(at..at + width);
     }
 }
@@ -257,7 +258,8 @@ impl<'a> Integers<'a> {
 
     /// Where the number stands, or where it would.
     fn search(&self, number: i64) -> Result<usize, usize> {
-        let (mut low, mut high) = (0, self.len());
+        let mut low = 0;
+        let mut high = self.len();
         while low < high {
             let middle = low.midpoint(high);
             match self.at(middle).cmp(&number) {

@@ -261,7 +261,8 @@ impl Stream {
         self.len += 1;
         self.newest = Some(id);
         if let Some(mut last) = self.blocks.last_entry() {
-            let (first, block) = (*last.key(), last.get_mut());
+            let first = *last.key();
+            let block = last.get_mut();
             self.block_bytes -= block.heap_bytes();
             let has_room = block.has_room(fields);
             if has_room {

@@ -105,7 +105,8 @@ impl Tombstones {
     /// The newest tombstone on a prefix of `key`. Each step finds the greatest prefix up to what is left of
     /// the key, and cuts that to what both have in common; so unrelated tombstones cost one descent.
     fn newest(&self, key: &[u8], as_of: u64) -> Option<Tombstone> {
-        let (mut end, mut newest) = (Bound::Included(key), None);
+        let mut end = Bound::Included(key);
+        let mut newest = None;
         while let Some((prefix, all)) = self.by_prefix.range::<[u8], _>((Bound::Unbounded, end)).next_back() {
             let common = prefix.iter().zip(key).take_while(|(a, b)| a == b).count();
             end = if common == prefix.len() {

@@ -68,7 +68,8 @@ pub fn check_command(user: &User, db: u8, command: &Command, args: Args<'_>) -> 
 }
 
 fn check(user: &User, db: u8, command: &Command, args: Args<'_>) -> Result<(), Denial> {
-    let (keys, channels) = (keys_of(command, args), channels_of(command, args));
+    let keys = keys_of(command, args);
+    let channels = channels_of(command, args);
     let mut worst = (Reason::Command, 0);
     for selector in user.all_selectors() {
         match selector.check(db, command, args, &keys, &channels) {
@@ -204,7 +205,8 @@ impl Denial {
 
     /// What `ACL DRYRUN` answers.
     pub fn explain(&self, user: &User) -> String {
-        let (name, object) = (String::from_utf8_lossy(user.name()), String::from_utf8_lossy(&self.object));
+        let name = String::from_utf8_lossy(user.name());
+        let object = String::from_utf8_lossy(&self.object);
         match self.reason {
             Reason::Command | Reason::Auth => {
                 format!("User {name} has no permissions to run the '{}' command", self.command)

@@ -84,7 +84,8 @@ impl Permitted {
 
     /// `+container|subcommand`, or `+command|first-argument`.
     fn part(&mut self, name: &[u8], bar: usize) -> Result<(), RuleError> {
-        let (of, part) = (name.get(..bar).unwrap_or_default(), name.get(bar + 1..).unwrap_or_default());
+        let of = name.get(..bar).unwrap_or_default();
+        let part = name.get(bar + 1..).unwrap_or_default();
         let command = table::lookup(of).ok_or(RuleError::Unknown)?;
         if command.name.contains('|') {
             return Err(RuleError::OfSubcommand);

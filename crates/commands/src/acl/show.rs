@@ -115,7 +115,8 @@ pub(super) fn log(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_
         Some(Some(count)) => count,
         Some(None) => return reply.error(NOT_AN_INTEGER),
     };
-    let (count, now) = (usize::try_from(count).unwrap_or(0), ctx.host.wall());
+    let count = usize::try_from(count).unwrap_or(0);
+    let now = ctx.host.wall();
     ctx.host.acl_log(&mut |log| log.write(count, now, reply));
 }
 

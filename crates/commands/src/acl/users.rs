@@ -100,7 +100,8 @@ impl Users {
 
     /// Parses an ACL file, called `path` in errors. All errors are reported together, in Redis's wording.
     pub fn from_file(path: &str, text: &[u8], all_channels: bool) -> Result<Users, String> {
-        let (mut users, mut errors) = (Users::default(), String::new());
+        let mut users = Users::default();
+        let mut errors = String::new();
         let mut seen = std::collections::BTreeSet::new();
         for (number, line) in (1..).zip(text.split(|&byte| byte == b'\n')) {
             let line = line.trim_ascii();
@@ -159,7 +160,9 @@ fn file_line(path: &str, number: usize, line: &[u8], all_channels: bool) -> Resu
     }
     let rules = merge_selectors(rules)
         .map_err(|_| format!("{path}:{number}: Unmatched parenthesis in selector definition."))?;
-    let (mut user, mut errors, mut has_other) = (User::new(name, all_channels), String::new(), false);
+    let mut user = User::new(name, all_channels);
+    let mut errors = String::new();
+    let mut has_other = false;
     for rule in &rules {
         match user.apply(rule.trim_ascii(), all_channels) {
             Ok(()) => {}

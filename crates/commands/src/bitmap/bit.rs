@@ -38,7 +38,8 @@ const BAD_BIT: CommandError = CommandError::Other("bit is not an integer or out 
 
 /// Sets a bit and returns its old value.
 fn set_bit(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
-    let (db, key) = (ctx.db, args.at(1));
+    let db = ctx.db;
+    let key = args.at(1);
     let offset = bit_offset(args.at(2))?;
     let on = match protocol::parse_i64(args.at(3)) {
         Some(0) => false,

@@ -93,7 +93,8 @@ fn store_combined(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
         )));
     }
     // The mask is applied last: the union of the later sources or, for ONE, the bits seen more than once.
-    let (mut result, mut mask) = (Vec::new(), Vec::new());
+    let mut result = Vec::new();
+    let mut mask = Vec::new();
     for (index, key) in sources.iter().enumerate() {
         let mut text = [0; INTEGER_TEXT_BYTES_MAX];
         let entry = ctx.read(key);

@@ -58,7 +58,8 @@ impl Unit {
             Unit::Bit => (bytes as i64 * 8, 1),
         };
         let from_end = |index: i64| if index < 0 { index + total } else { index }.max(0);
-        let (start, end) = (from_end(start), from_end(end).min(total - 1));
+        let start = from_end(start);
+        let end = from_end(end).min(total - 1);
         (start <= end).then(|| start as u64 * bits..(end as u64 + 1) * bits)
     }
 }

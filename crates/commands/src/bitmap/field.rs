@@ -99,7 +99,8 @@ impl Operation {
 
 /// Reads all subcommands.
 fn parse(args: Args<'_>) -> Outcome<Vec<Operation>> {
-    let (mut operations, mut overflow) = (Vec::new(), Overflow::default());
+    let mut operations = Vec::new();
+    let mut overflow = Overflow::default();
     let mut rest = args.tail(2);
     while let Some((name, after)) = rest.split_first() {
         let is = |wanted: &[u8]| name.eq_ignore_ascii_case(wanted);
@@ -169,7 +170,8 @@ fn read_fields(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
 }
 
 fn run_all(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
-    let (key, operations) = (args.at(1), parse(args)?);
+    let key = args.at(1);
+    let operations = parse(args)?;
     let entry = if operations.iter().any(|it| it.writes()) { ctx.get(key) } else { ctx.read(key) };
     let exists = match entry {
         Some(entry) => string_of(&entry).map(|_| true)?,

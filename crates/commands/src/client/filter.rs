@@ -48,7 +48,8 @@ impl<'a> Filter<'a> {
         args: Args<'a>,
         purpose: Purpose,
     ) -> Result<Filter<'a>, String> {
-        let (mut filter, mut skips_me) = (Filter::default(), purpose == Purpose::Kill);
+        let mut filter = Filter::default();
+        let mut skips_me = purpose == Purpose::Kill;
         let (mut at, mut unknown) = (2, SYNTAX_ERROR);
         while let Some(option) = args.get(at) {
             let option = String::from_utf8_lossy(option).to_ascii_uppercase();
@@ -74,7 +75,8 @@ impl<'a> Filter<'a> {
     /// Takes the numbers that `args` begins with, and returns how many there are.
     fn add_ids(&mut self, args: &[&[u8]], excludes: bool, purpose: Purpose) -> Result<usize, &'static str> {
         let ids: Vec<i64> = args.iter().map_while(|arg| parse_i64(arg)).collect();
-        let (count, least) = (ids.len(), ids.iter().min().copied());
+        let count = ids.len();
+        let least = ids.iter().min().copied();
         match (excludes, purpose, least) {
             (false, Purpose::List, None) => return Err(INVALID_ID),
             (false, Purpose::List, Some(_)) => self.ids.extend(ids),
@@ -134,7 +136,8 @@ fn condition<'a>(
             Box::new(move |client| kind == Some(client.kind))
         }
         "DB" => {
-            let (db, databases) = (integer(option, value)?, ctx.host.dialect().databases());
+            let db = integer(option, value)?;
+            let databases = ctx.host.dialect().databases();
             if !(0..i64::from(databases)).contains(&db) {
                 return Err(format!("ERR {option} number should be between 0 and {}", databases - 1));
             }

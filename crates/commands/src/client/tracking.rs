@@ -192,7 +192,8 @@ fn overlap(a: &[u8], b: &[u8]) -> bool {
 
 /// `CLIENT TRACKING ON|OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]`.
 pub(super) fn tracking(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let (mut options, mut redirect_node) = (Options::default(), None);
+    let mut options = Options::default();
+    let mut redirect_node = None;
     let parsed = options.parse(args);
     // As in Redis, an unknown target is reported before the errors of later options.
     if let Some(id) = options.redirect.filter(|id| !is_local(ctx, *id)) {

@@ -134,7 +134,8 @@ impl Service {
     }
 
     fn describe_master(&self, name: String) -> Option<Fields> {
-        let (mut fields, others) = (self.describe(self.master()?, name, "master"), self.others().count());
+        let mut fields = self.describe(self.master()?, name, "master");
+        let others = self.others().count();
         fields.extend([
             ("role-reported", "master".to_owned()),
             ("config-epoch", self.view.epoch.to_string()),

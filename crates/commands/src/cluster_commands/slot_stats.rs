@@ -43,7 +43,9 @@ fn parse_order(args: Args<'_>) -> Outcome<(bool, usize)> {
     if !args.is(3, "KEY-COUNT") {
         return Err(CommandError::Other("Unrecognized sort metric for ORDERBY."));
     }
-    let (mut is_ascending, mut limit, mut argv) = (None, None, args.tail(4).iter());
+    let mut is_ascending = None;
+    let mut limit = None;
+    let mut argv = args.tail(4).iter();
     while let Some(arg) = argv.next() {
         let is_repeated = match &arg.to_ascii_uppercase()[..] {
             order @ (b"ASC" | b"DESC") => is_ascending.replace(order == b"ASC").is_some(),

@@ -58,7 +58,8 @@ impl WriteCtx<'_> {
     pub(crate) fn redeem_token(&mut self, key: &[u8], token: Option<u64>, tags: &[&[u8]]) -> bool {
         let (access, at) = self.set.of(key);
         let tags: Vec<u64> = tags.iter().map(|tag| access.store.hash(tag)).collect();
-        let (leases, place) = (&mut access.store.cache_leases, (self.db, at.hash()));
+        let leases = &mut access.store.cache_leases;
+        let place = (self.db, at.hash());
         let was_held = leases.is_held(place, self.now);
         let is_accepted = leases.redeem(place, token, tags.into_iter(), self.now);
         if !is_accepted && was_held && !leases.is_held(place, self.now) {

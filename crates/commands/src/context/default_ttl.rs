@@ -13,7 +13,8 @@ impl Access<'_> {
     #[cold]
     #[inline(never)]
     pub(super) fn emit_with_default_ttl(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) {
-        let (db, mut effect) = (effect.db(), *effect);
+        let db = effect.db();
+        let mut effect = *effect;
         if let Effect::SetString { expire_at, .. }
         | Effect::SetCollection { expire_at, .. }
         | Effect::SetFilter { expire_at, .. } = &mut effect

@@ -80,7 +80,8 @@ fn type_of(ctx: &WriteCtx<'_>, db: u8, key: &[u8]) -> Option<&'static str> {
 
 /// Adds `new`, `overwritten` and `type_changed`.
 fn with_key_events(events: &[Event], types: &Types<'_>, ctx: &WriteCtx<'_>) -> Vec<Event> {
-    let (mut all, mut written) = (Vec::new(), BTreeSet::new());
+    let mut all = Vec::new();
+    let mut written = BTreeSet::new();
     for event in events {
         let key = (event.db, &event.key[..]);
         let named = |name, class| Event::new(event.db, &event.key, name, class);

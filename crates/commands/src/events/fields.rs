@@ -19,7 +19,8 @@ pub(super) fn messages(event: &Event, wanted: Events, visit: &mut dyn FnMut(&[u8
     if event.fields.is_empty() || !wanted.has_any(Events::FIELD_CHANNELS) {
         return;
     }
-    let (name, key) = (event.name.as_bytes(), &event.key[..]);
+    let name = event.name.as_bytes();
+    let key = &event.key[..];
     let channel = |kind: &str, rest: &[u8]| [format!("__{kind}@{}__:", event.db).as_bytes(), rest].concat();
     let counted = |bytes: &[u8]| [format!("{}:", bytes.len()).as_bytes(), bytes].concat();
     let list = event.fields.iter().map(|field| counted(field)).collect::<Vec<_>>().join(&b',');

@@ -62,7 +62,8 @@ fn exists(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn mexists(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let (filter, items) = (whole(ctx, args.at(1)), args.tail(2));
+    let filter = whole(ctx, args.at(1));
+    let items = args.tail(2);
     reply.array(items.len());
     for item in items {
         reply.boolean(filter.is_some_and(|filter| filter.contains(item)));

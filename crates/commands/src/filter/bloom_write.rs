@@ -158,7 +158,9 @@ struct Insert<'a> {
 impl<'a> Insert<'a> {
     fn parse(args: Args<'a>) -> Outcome<Insert<'a>> {
         let arity = CommandError::Arity("bf.insert");
-        let (mut making, mut may_create, mut index) = (Making::default(), true, 2);
+        let mut making = Making::default();
+        let mut may_create = true;
+        let mut index = 2;
         while !args.is(index, "ITEMS") {
             let value = args.get(index + 1).ok_or(arity.clone());
             index += 1;

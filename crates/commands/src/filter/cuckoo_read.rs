@@ -82,7 +82,8 @@ fn info(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 
 fn describe(ctx: &mut ReadCtx<'_>, key: &[u8], reply: &mut Reply<'_>) -> Outcome<()> {
     let Filter::Cuckoo(filter) = existing(ctx, key, FilterKind::Cuckoo)? else { return Ok(()) };
-    let (stats, config) = (filter.stats(), filter.config());
+    let stats = filter.stats();
+    let config = filter.config();
     let lines = [
         ("Size", (size_of::<Filter>() + stats.memory_bytes) as u64),
         ("Number of buckets", u64::from(config.buckets())),

@@ -105,7 +105,8 @@ pub(crate) struct Adding {
 pub(crate) fn add(ctx: &mut WriteCtx<'_>, key: &[u8], items: &[&[u8]], how: Adding) -> Vec<Added> {
     let outcomes = ctx.change_filter(key, |filter| {
         let mut outcomes = Vec::with_capacity(items.len());
-        let (revision, mut hashes) = (filter.filter().revision(), Vec::new());
+        let revision = filter.filter().revision();
+        let mut hashes = Vec::new();
         for item in items {
             let hash = how.kind.hash(item);
             let added = filter.add(hash, how.only_absent);

@@ -33,7 +33,9 @@ const PAST_THE_END: u64 = u64::MAX;
 
 /// For each slot, the least positive number whose digits hash to it.
 static TAGS: LazyLock<Vec<u32>> = LazyLock::new(|| {
-    let (mut tags, mut missing, mut number) = (vec![0; usize::from(SLOTS)], SLOTS, 0u32);
+    let mut tags = vec![0; usize::from(SLOTS)];
+    let mut missing = SLOTS;
+    let mut number = 0u32;
     while missing > 0 {
         number += 1;
         let tag = &mut tags[usize::from(slot_of(number.to_string().as_bytes()).0)];
@@ -93,7 +95,8 @@ fn slot_of_pattern(pattern: &[u8]) -> Option<Slot> {
 
 /// `CLUSTERSCAN cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]`.
 pub(super) fn parse(args: Args<'_>, partitions: u16) -> Outcome<ScanRequest> {
-    let (mut asked, mut others) = (None, Vec::new());
+    let mut asked = None;
+    let mut others = Vec::new();
     for option in args.tail(2).chunks(2) {
         match option {
             [name, value] if name.eq_ignore_ascii_case(b"slot") => {

@@ -157,7 +157,8 @@ fn restore(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn restore_value(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
-    let (key, now) = (args.at(1), ctx.now);
+    let key = args.at(1);
+    let now = ctx.now;
     let options = Options::parse(args)?;
     let exists = ctx.peek(key).is_some();
     if exists && !options.replace {

@@ -145,7 +145,9 @@ fn deadline_of(arg: &[u8], unit: Unit, now: Wall, command: &'static str) -> Outc
 
 fn set_deadline(ctx: &mut WriteCtx<'_>, args: Args<'_>, unit: Unit, command: &'static str) -> Outcome<i64> {
     let conditions = Conditions::parse(args)?;
-    let (db, now, key) = (ctx.db, ctx.now, args.at(1));
+    let db = ctx.db;
+    let now = ctx.now;
+    let key = args.at(1);
     let deadline = deadline_of(args.at(2), unit, now, command)?;
     let Some(entry) = ctx.get(key) else {
         ctx.remove_stale(key);
@@ -164,7 +166,8 @@ fn set_deadline(ctx: &mut WriteCtx<'_>, args: Args<'_>, unit: Unit, command: &'s
 }
 
 fn persist(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let (db, key) = (ctx.db, args.at(1));
+    let db = ctx.db;
+    let key = args.at(1);
     let had_deadline = ctx.get(key).is_some_and(|entry| entry.expire_at().is_some());
     if had_deadline {
         ctx.emit(Effect::ExpireAt { db, key, at: None });

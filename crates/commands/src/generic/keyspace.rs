@@ -106,7 +106,9 @@ fn flush_arguments(args: Args<'_>) -> Result<(), String> {
 }
 
 fn keys(ctx: &mut WriteCtx<'_>, args: Args<'_>, gather: &mut Gather) {
-    let (db, now, pattern) = (ctx.db, ctx.now, args.at(1));
+    let db = ctx.db;
+    let now = ctx.now;
+    let pattern = args.at(1);
     let all = pattern == b"*";
     ctx.only().visit_all(db, now, &mut |key, _| {
         if all || glob::matches(pattern, key) {

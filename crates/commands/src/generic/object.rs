@@ -136,7 +136,8 @@ fn freq(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn idletime(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let (now, is_lfu) = (ctx.now, ctx.policy.counts_frequency());
+    let now = ctx.now;
+    let is_lfu = ctx.policy.counts_frequency();
     match ctx.inspect_quietly(args.at(2)) {
         None => reply.null(),
         Some(_) if is_lfu => reply.error(IDLE_TIME_NOT_TRACKED),

@@ -153,7 +153,8 @@ pub(crate) fn destination_of_copy(args: Args<'_>) -> Option<u8> {
 
 fn copy_key(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
     let (from, to) = (args.at(1), args.at(2));
-    let (mut replace, mut db) = (false, ctx.db);
+    let mut replace = false;
+    let mut db = ctx.db;
     let mut argv = args.tail(3).iter();
     while let Some(arg) = argv.next() {
         if arg.eq_ignore_ascii_case(b"replace") {
@@ -178,7 +179,9 @@ fn copy_key(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
 }
 
 fn move_to(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
-    let (from, key, to) = (ctx.db, args.at(1), database(args.at(2))?);
+    let from = ctx.db;
+    let key = args.at(1);
+    let to = database(args.at(2))?;
     if from == to {
         return Err(CommandError::SameObject);
     }

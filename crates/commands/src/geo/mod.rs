@@ -76,6 +76,7 @@ fn reply_position(reply: &mut Reply<'_>, position: Position) {
 /// Writes a distance, rounded as Redis's `fixedpoint_d2string` does.
 fn reply_distance(reply: &mut Reply<'_>, distance: f64) {
     let units = (distance * DISTANCE_UNIT).round_ties_even() as i64;
-    let (whole, decimals) = (units / DISTANCE_UNIT as i64, units % DISTANCE_UNIT as i64);
+    let whole = units / DISTANCE_UNIT as i64;
+    let decimals = units % DISTANCE_UNIT as i64;
     reply.bulk(format!("{whole}.{decimals:0DISTANCE_DECIMALS$}").as_bytes());
 }

@@ -57,7 +57,8 @@ const READ: Command = Command {
 };
 
 fn add_positions(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
-    let (mut conditions, mut with_changed) = (Conditions::default(), false);
+    let mut conditions = Conditions::default();
+    let mut with_changed = false;
     let mut argv = args.tail(2);
     while let Some((arg, rest)) = argv.split_first() {
         if arg.eq_ignore_ascii_case(b"nx") {

@@ -124,7 +124,9 @@ pub(super) fn deadline_of(arg: &[u8], unit: Unit, now: Wall, command: &'static s
 
 /// The condition and `FIELDS count field ...`, in any order.
 fn parse_options<'a>(mut argv: &'a [&'a [u8]]) -> Outcome<(Condition, &'a [&'a [u8]])> {
-    let (mut condition, mut fields, mut is_ambiguous) = (None, None, false);
+    let mut condition = None;
+    let mut fields = None;
+    let mut is_ambiguous = false;
     while let Some((arg, rest)) = argv.split_first() {
         argv = rest;
         if let Some(next) = Condition::parse(arg) {
@@ -154,12 +156,14 @@ fn set_deadlines(
     unit: Unit,
     command: &'static str,
 ) -> Outcome<Vec<i64>> {
-    let (now, key) = (ctx.now, args.at(1));
+    let now = ctx.now;
+    let key = args.at(1);
     let hash = hash_of(ctx.get(key))?;
     let at = deadline_of(args.at(2), unit, now, command)?;
     let (condition, fields) = parse_options(args.tail(3))?;
     let is_past = at <= now;
-    let (mut changed, mut outcomes) = (HashSet::new(), Vec::with_capacity(fields.len()));
+    let mut changed = HashSet::new();
+    let mut outcomes = Vec::with_capacity(fields.len());
     for field in fields {
         // A field that is named twice sees the result of its first mention.
         let is_changed = changed.contains(field);

@@ -79,7 +79,8 @@ impl<'a> Request<'a> {
     fn parse(args: Args<'a>, sets: bool, now: Wall) -> Outcome<Request<'a>> {
         let (command, ttl_flag, flag_means) =
             if sets { ("hsetex", "KEEPTTL", Ttl::Keep) } else { ("hgetex", "PERSIST", Ttl::Clear) };
-        let (mut request, mut at) = (Request::default(), 2);
+        let mut request = Request::default();
+        let mut at = 2;
         while let Some(arg) = args.get(at) {
             let is = |option: &str| arg.eq_ignore_ascii_case(option.as_bytes());
             let unit = Unit::from_option(arg);
@@ -137,7 +138,8 @@ pub(super) fn counted<'a>(
 }
 
 fn hgetex(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
-    let (key, now) = (args.at(1), ctx.now);
+    let key = args.at(1);
+    let now = ctx.now;
     let hash = hash_of(ctx.get(key))?;
     let Request { ttl, fields, .. } = Request::parse(args, false, now)?;
     let at = if let Some(Ttl::Until(at)) = ttl { Some(at) } else { None };
@@ -182,12 +184,14 @@ fn take_fields(ctx: &mut WriteCtx<'_>, key: &[u8], fields: &[&[u8]], reply: &mut
 
 /// Sets all fields or none; whether it has set them.
 fn hsetex(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
-    let (key, request) = (args.at(1), Request::parse(args, true, ctx.now)?);
+    let key = args.at(1);
+    let request = Request::parse(args, true, ctx.now)?;
     let hash = hash_of(ctx.get(key))?;
     let names: SmallVec<[&[u8]; 4]> = request.fields.iter().step_by(2).copied().collect();
     let has = |field: &[u8]| hash.is_some_and(|hash| hash.get(field).is_some());
     // A hash whose fields have all expired may still be stored.
-    let (is_stored, len) = (hash.is_some(), hash.map_or(0, |hash| hash.len()));
+    let is_stored = hash.is_some();
+    let len = hash.map_or(0, |hash| hash.len());
     if request.key_exists.is_some_and(|wanted| wanted != (len > 0))
         || request.fields_exist.is_some_and(|wanted| names.iter().any(|field| has(field) != wanted))
     {

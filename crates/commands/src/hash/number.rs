@@ -36,7 +36,9 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
-    let (key, field, by) = (args.at(1), args.at(2), integer(args.at(3))?);
+    let key = args.at(1);
+    let field = args.at(2);
+    let by = integer(args.at(3))?;
     let hash = hash_of(ctx.get(key))?;
     let (value, deadline) = match hash.and_then(|hash| Some((hash.get(field)?, hash.deadline(field)))) {
         None => (0, None),

@@ -70,12 +70,14 @@ fn hmset(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 
 /// Sets all fields; how many of them are new.
 fn set_fields(ctx: &mut WriteCtx<'_>, args: Args<'_>, command: &'static str) -> Outcome<i64> {
-    let (key, pairs) = (args.at(1), args.tail(2));
+    let key = args.at(1);
+    let pairs = args.tail(2);
     if !pairs.len().is_multiple_of(2) {
         return Err(CommandError::Arity(command));
     }
     let hash = hash_of(ctx.get(key))?;
-    let (exists, is_new) = (hash.is_some(), |field: &[u8]| hash.is_none_or(|hash| hash.get(field).is_none()));
+    let exists = hash.is_some();
+    let is_new = |field: &[u8]| hash.is_none_or(|hash| hash.get(field).is_none());
     let created = match pairs {
         [field, _] => usize::from(is_new(field)),
         _ => distinct(pairs.iter().step_by(2).copied().filter(|field| is_new(field))).len(),
@@ -99,7 +101,8 @@ fn delete_fields(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let key = args.at(1);
     let Some(hash) = hash_of(ctx.get(key))? else { return Ok(0) };
     let fields = args.tail(2).iter().copied().filter(|field| hash.get(field).is_some());
-    let (fields, len) = (distinct(fields), hash.len());
+    let fields = distinct(fields);
+    let len = hash.len();
     if !fields.is_empty() {
         ctx.drop_elements(key, Kind::Hash, &fields, len);
     }

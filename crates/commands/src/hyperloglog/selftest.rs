@@ -34,7 +34,8 @@ fn registers_keep_values(random: &mut Random) -> Result<(), String> {
 
 fn estimates_are_close(seed: u64) -> Result<(), String> {
     let failed = |_| "TESTFAILED sketch corrupted".to_owned();
-    let (mut sketch, mut dense) = (Sketch::new(), Sketch::new());
+    let mut sketch = Sketch::new();
+    let mut dense = Sketch::new();
     dense.make_dense().map_err(failed)?;
     let mut checkpoint = 1;
     for number in 1..=ELEMENTS {

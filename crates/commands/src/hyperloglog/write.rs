@@ -44,7 +44,8 @@ const BLOCK_BYTES: usize = 32;
 
 /// Adds the elements; whether anything has changed.
 fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
-    let (key, elements) = (args.at(1), args.tail(2));
+    let key = args.at(1);
+    let elements = args.tail(2);
     let former = match ctx.get(key) {
         None => None,
         Some(entry) => {
@@ -75,7 +76,9 @@ fn pfmerge(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn merge(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
-    let (mut union, mut dense, mut former) = (Union::new(), false, None);
+    let mut union = Union::new();
+    let mut dense = false;
+    let mut former = None;
     for (index, key) in args.tail(1).iter().enumerate() {
         let Some(entry) = ctx.read(key) else { continue };
         let mut scratch = [0; INTEGER_TEXT_BYTES_MAX];
@@ -104,7 +107,8 @@ pub(super) struct Former {
 
 /// Stores `sketch` at `key` and keeps the TTL. Always a write, even if nothing differs.
 pub(super) fn store(ctx: &mut WriteCtx<'_>, key: &[u8], former: Option<&Former>, sketch: &Sketch) {
-    let (db, new) = (ctx.db, sketch.as_bytes());
+    let db = ctx.db;
+    let new = sketch.as_bytes();
     let Some(former) = former else {
         ctx.bury_expired(key);
         // A splice rather than a set, so that OBJECT ENCODING says `raw` however short the sketch is.

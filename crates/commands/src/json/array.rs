@@ -61,7 +61,8 @@ pub(super) fn nearest(index: i64, len: usize) -> usize {
 
 /// Appends if there is no index.
 fn insert(ctx: &mut WriteCtx<'_>, args: Args<'_>, index: Option<i64>, reply: &mut Reply<'_>) -> Outcome<()> {
-    let (path, values) = (Path::parse(args.at(2))?, args.tail(3 + usize::from(index.is_some())));
+    let path = Path::parse(args.at(2))?;
+    let values = args.tail(3 + usize::from(index.is_some()));
     let mut builder = Builder::default();
     builder.begin_array()?;
     for value in values {
@@ -83,7 +84,8 @@ fn pop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome
     if args.len() > 4 {
         return Err(CommandError::Syntax);
     }
-    let (path, index) = (Path::parse(args.get(2).unwrap_or(b"."))?, args.get(3).map_or(Ok(-1), integer)?);
+    let path = Path::parse(args.get(2).unwrap_or(b"."))?;
+    let index = args.get(3).map_or(Ok(-1), integer)?;
     let mut output_bytes = 0;
     let results = change_each(ctx, args.at(1), &path, |plan, found| {
         let Json::Array(elements) = found.value else { return Ok(None) };
@@ -101,7 +103,9 @@ fn pop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome
 }
 
 fn trim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
-    let (path, start, stop) = (Path::parse(args.at(2))?, integer(args.at(3))?, integer(args.at(4))?);
+    let path = Path::parse(args.at(2))?;
+    let start = integer(args.at(3))?;
+    let stop = integer(args.at(4))?;
     let results = change_each(ctx, args.at(1), &path, |plan, found| {
         let Json::Array(elements) = found.value else { return Ok(None) };
         let len = plan.work.count(elements)?;

@@ -70,7 +70,9 @@ impl Format {
 }
 
 fn get(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
-    let (mut writer, mut paths, work) = (Writer::default(), Vec::new(), &mut Work::default());
+    let mut writer = Writer::default();
+    let mut paths = Vec::new();
+    let work = &mut Work::default();
     let mut format = Format::String;
     let mut rest = args.tail(2).iter();
     while let Some(arg) = rest.next() {
@@ -163,8 +165,11 @@ impl Expander<'_> {
 }
 
 fn get_many(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
-    let (keys, path) = (&args.as_slice()[1..args.len() - 1], Path::parse(args.at(args.len() - 1))?);
-    let (mut writer, start, work) = (Writer::default(), reply.len(), &mut Work::default());
+    let keys = &args.as_slice()[1..args.len() - 1];
+    let path = Path::parse(args.at(args.len() - 1))?;
+    let mut writer = Writer::default();
+    let start = reply.len();
+    let work = &mut Work::default();
     reply.array(keys.len());
     for key in keys {
         // As in MGET, a key of another type reads as null.

@@ -108,7 +108,9 @@ impl<'a, 'p> Query<'a, 'p> {
         reply: &mut Reply<'_>,
         read: impl Fn(&mut Reply<'_>, Json<'_>, &mut Work) -> Outcome<bool>,
     ) -> Outcome<()> {
-        let (path, start, work) = (self.path, reply.len(), &mut Work::default());
+        let path = self.path;
+        let start = reply.len();
+        let work = &mut Work::default();
         let values = root.map(|root| path.select(root, work)).transpose()?;
         match (values.as_deref(), path.is_legacy(), self.no_key) {
             (None, false, Some(error)) => return Err(error(path)),
@@ -209,14 +211,16 @@ fn array_index(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
     if args.len() > 6 {
         return Err(CommandError::Arity("json.arrindex"));
     }
-    let (path, wanted) = (Path::parse(args.at(2))?, text::parse(args.at(3))?);
+    let path = Path::parse(args.at(2))?;
+    let wanted = text::parse(args.at(3))?;
     let (start, stop) = (args.get(4).map_or(Ok(0), integer)?, args.get(5).map_or(Ok(0), integer)?);
     let root = root_of(ctx.get(args.at(1)))?.ok_or_else(|| path.missing())?;
     let query = Query { wrong_type: |_, found| wrong_value("array", found), ..Query::of(&path) };
     query.answer(Some(root), reply, |reply, value, work| {
         let Json::Array(elements) = value else { return Ok(false) };
         let len = work.count(elements)?;
-        let (start, end) = (nearest(start, len), if stop == 0 { len } else { bound(stop, len) });
+        let start = nearest(start, len);
+        let end = if stop == 0 { len } else { bound(stop, len) };
         for (position, (_, element)) in (start..end).zip(elements.iter_from(start)) {
             if equal(element, Json::of(&wanted), Numbers::ByType, work)? {
                 reply_len(reply, position);

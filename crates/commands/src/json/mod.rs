@@ -97,7 +97,8 @@ fn change_each<T>(
     path: &Path<'_>,
     mut change: impl for<'a> FnMut(&mut Plan<'a, '_>, &Match<'a>) -> Outcome<Option<T>>,
 ) -> Outcome<Vec<Option<T>>> {
-    let (root, work) = (root_of(ctx.get(key))?.ok_or(NO_KEY)?, &mut Work::default());
+    let root = root_of(ctx.get(key))?.ok_or(NO_KEY)?;
+    let work = &mut Work::default();
     let matches = path.locate(root, work)?;
     let mut plan = Plan::new(key, Some(root), work);
     let results = matches.iter().map(|found| change(&mut plan, found)).collect::<Outcome<_>>()?;

@@ -168,13 +168,15 @@ impl Changes {
 
     /// Makes the changes. The key keeps its TTL and attributes, even with a new root.
     pub(super) fn emit(&self, ctx: &mut WriteCtx<'_>, key: &[u8]) {
-        let (db, entry) = (ctx.db, ctx.peek(key));
+        let db = ctx.db;
+        let entry = ctx.peek(key);
         let revision = match (&self.whole, entry.map(|entry| entry.value())) {
             (None, Some(ValueRef::Json(document))) => document.revision(),
             _ => 0,
         };
         if let Some(packed) = &self.whole {
-            let (words, expire_at) = (new_whole(packed), entry.and_then(|entry| entry.expire_at()));
+            let words = new_whole(packed);
+            let expire_at = entry.and_then(|entry| entry.expire_at());
             let elements = Elements::words(&words);
             let attributes = entry.and_then(|entry| ctx.attributes_of(key, entry));
             ctx.emit_keeping_ttl(

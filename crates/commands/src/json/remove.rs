@@ -34,7 +34,9 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn delete(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
-    let (key, path, work) = (args.at(1), last_path(args, 2)?, &mut Work::default());
+    let key = args.at(1);
+    let path = last_path(args, 2)?;
+    let work = &mut Work::default();
     let Some(root) = root_of(ctx.get(key))? else { return Ok(0) };
     if path.is_root() {
         ctx.remove(key);
@@ -48,7 +50,9 @@ fn delete(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
 }
 
 fn clear(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
-    let (key, path, work) = (args.at(1), last_path(args, 2)?, &mut Work::default());
+    let key = args.at(1);
+    let path = last_path(args, 2)?;
+    let work = &mut Work::default();
     let root = root_of(ctx.get(key))?.ok_or(NO_KEY)?;
     let mut plan = Plan::new(key, Some(root), work);
     for found in path.locate(root, plan.work)? {

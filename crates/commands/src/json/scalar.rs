@@ -57,7 +57,8 @@ fn calculate(
     Operation { exact, inexact }: Operation,
     reply: &mut Reply<'_>,
 ) -> Outcome<()> {
-    let (path, packed) = (Path::parse(args.at(2))?, text::parse(args.at(3))?);
+    let path = Path::parse(args.at(2))?;
+    let packed = text::parse(args.at(3))?;
     let operand = Json::of(&packed);
     let float = as_float(operand).ok_or(CommandError::Other("bad input number"))?;
     let results = change_each(ctx, args.at(1), &path, |plan, found| {
@@ -71,7 +72,8 @@ fn calculate(
         };
         plan.replace(found, result).map(|()| Some(result))
     })?;
-    let (mut all, mut writer) = (results.iter().map(|it| it.unwrap_or(Json::Null)), Writer::default());
+    let mut all = results.iter().map(|it| it.unwrap_or(Json::Null));
+    let mut writer = Writer::default();
     if reply.version() == Version::Resp3 {
         reply.array(results.len());
         all.for_each(|result| write_resp(reply, result));

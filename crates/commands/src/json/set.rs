@@ -57,7 +57,9 @@ fn reply_done(outcome: Outcome<bool>, reply: &mut Reply<'_>) {
 }
 
 fn set(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
-    let (key, mut condition, mut at) = (args.at(1), Condition::Always, 4);
+    let key = args.at(1);
+    let mut condition = Condition::Always;
+    let mut at = 4;
     while at < args.len() {
         match condition {
             Condition::Always if args.is(at, "NX") => condition = Condition::IfMissing,
@@ -67,8 +69,10 @@ fn set(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
         }
         at += 1;
     }
-    let (root, work) = (root_of(ctx.get(key))?, &mut Work::default());
-    let (path, value) = (Path::parse(args.at(2))?, text::parse(args.at(3))?);
+    let root = root_of(ctx.get(key))?;
+    let work = &mut Work::default();
+    let path = Path::parse(args.at(2))?;
+    let value = text::parse(args.at(3))?;
     let mut plan = Plan::new(key, root, work);
     let is_set = plan_set(&mut plan, &path, Json::of(&value), condition)?;
     plan.finish()?.emit(ctx, key);
@@ -118,7 +122,9 @@ struct Assignment<'a> {
 /// Does what JSON.SET would do for each triple in turn, or nothing if one fails.
 fn set_many(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
     let (triples, []) = args.tail(1).as_chunks() else { return Err(CommandError::Arity("json.mset")) };
-    let (mut assignments, mut planned, work) = (Vec::new(), Vec::new(), &mut Work::default());
+    let mut assignments = Vec::new();
+    let mut planned = Vec::new();
+    let work = &mut Work::default();
     for (index, [key, path, value]) in triples.iter().enumerate() {
         assignments.push(Assignment {
             index,
@@ -168,10 +174,12 @@ fn are_independent(of_key: &[Assignment<'_>]) -> bool {
 }
 
 fn merge(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
-    let (key, work) = (args.at(1), &mut Work::default());
+    let key = args.at(1);
+    let work = &mut Work::default();
     let hash_seed = ctx.random(key).next_u64();
     let root = root_of(ctx.get(key))?;
-    let (path, packed) = (Path::parse(args.at(2))?, text::parse(args.at(3))?);
+    let path = Path::parse(args.at(2))?;
+    let packed = text::parse(args.at(3))?;
     let patch = Json::of(&packed);
     let mut matches = root.map_or(Ok(Vec::new()), |root| path.locate(root, work))?;
     matches.sort_by(|left, right| left.at.cmp(&right.at));

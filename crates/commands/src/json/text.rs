@@ -20,7 +20,8 @@ pub(super) fn check_output(bytes: usize) -> Outcome<()> {
 
 /// The packed value of a text, for [`Json::of`].
 pub fn parse(text: &[u8]) -> Result<Vec<u8>, CommandError> {
-    let (mut parser, mut builder) = (serde_json::Deserializer::from_slice(text), Builder::default());
+    let mut parser = serde_json::Deserializer::from_slice(text);
+    let mut builder = Builder::default();
     // The builder has the limit, which is one level above the parser's own.
     parser.disable_recursion_limit();
     let parsed = Packer(&mut builder).deserialize(&mut parser).and_then(|()| parser.end());

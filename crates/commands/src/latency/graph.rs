@@ -13,7 +13,8 @@ const TOPS: [char; 3] = ['_', 'o', '#'];
 /// Heading and picture.
 pub(super) fn render(event: &LatencyEvent, now: Wall) -> String {
     let values = event.samples.iter().map(|(_, ms)| *ms);
-    let (low, high) = (values.clone().min().unwrap_or(0), values.max().unwrap_or(0));
+    let low = values.clone().min().unwrap_or(0);
+    let high = values.max().unwrap_or(0);
     let mut text = format!(
         "{} - high {high} ms, low {low} ms (all time high {} ms)\n{}\n",
         event.name,

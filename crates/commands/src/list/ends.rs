@@ -192,7 +192,8 @@ pub(super) fn pop_first(ctx: &mut WriteCtx<'_>, argv: &[&[u8]], reply: &mut Repl
     let PopFirst { keys, end, count } = PopFirst::parse(argv, End::parse)?;
     for key in keys {
         let Some(list) = list_of(ctx.get(key))? else { continue };
-        let (mut found, count) = (Found::of(&list), count.min(list.len()));
+        let mut found = Found::of(&list);
+        let count = count.min(list.len());
         reply.array(2);
         reply.bulk(key);
         reply.array(count);

@@ -87,9 +87,11 @@ fn insert(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
 }
 
 fn remove(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
-    let (count, key) = (integer(args.at(2))?, args.at(1));
+    let count = integer(args.at(2))?;
+    let key = args.at(1);
     let Some(list) = list_of(ctx.get(key))? else { return Ok(0) };
-    let (mut found, runs) = (Found::of(&list), runs_of(&list, count, args.at(3)));
+    let mut found = Found::of(&list);
+    let runs = runs_of(&list, count, args.at(3));
     let removed: usize = runs.iter().map(|(_, len)| len).sum();
     if removed == found.len {
         ctx.remove(key);
@@ -135,7 +137,9 @@ fn ltrim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn trim(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
-    let (start, end, key) = (integer(args.at(2))?, integer(args.at(3))?, args.at(1));
+    let start = integer(args.at(2))?;
+    let end = integer(args.at(3))?;
+    let key = args.at(1);
     let Some(list) = list_of(ctx.get(key))? else { return Ok(()) };
     let mut found = Found::of(&list);
     let kept = range(start, end, found.len);

@@ -85,7 +85,9 @@ impl Found {
         if self.revision == 0 {
             ctx.bury_expired(key);
         }
-        let (db, revision, elements) = (ctx.db, self.revision, Elements::words(argv));
+        let db = ctx.db;
+        let revision = self.revision;
+        let elements = Elements::words(argv);
         self.len = self.len - removed + argv.len();
         self.revision += 1;
         if self.len == 0 {

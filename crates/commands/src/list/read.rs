@@ -163,7 +163,8 @@ fn not_negative(arg: &[u8], error: &'static str) -> Outcome<u64> {
 }
 
 fn reply_positions(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
-    let (search, element) = (Search::parse(args)?, args.at(2));
+    let search = Search::parse(args)?;
+    let element = args.at(2);
     let Some(list) = list_of(ctx.get(args.at(1)))? else {
         match search.count {
             None => reply.null(),
@@ -172,7 +173,8 @@ fn reply_positions(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>)
         return Ok(());
     };
     if search.count.is_some() {
-        let (begin, mut found) = (reply.array_begin(), 0);
+        let begin = reply.array_begin();
+        let mut found = 0;
         search.run(&list, element, &mut |place| {
             reply.integer(place as i64);
             found += 1;

@@ -78,7 +78,8 @@ pub(super) fn move_element(
         End::Left => list.iter().next(),
         End::Right => list.iter_back_from(usize::MAX).next(),
     };
-    let (element, mut taken) = (element.unwrap_or_default().to_vec(), Found::of(&list));
+    let element = element.unwrap_or_default().to_vec();
+    let mut taken = Found::of(&list);
     if source == destination {
         rotate(ctx, source, taken, from, to, &element);
     } else {

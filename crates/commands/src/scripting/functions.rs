@@ -196,7 +196,8 @@ fn dump(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
 
 /// `FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]`.
 fn list(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let (mut with_code, mut pattern) = (false, None);
+    let mut with_code = false;
+    let mut pattern = None;
     let mut argv = args.tail(2).iter();
     while let Some(arg) = argv.next() {
         if !with_code && arg.eq_ignore_ascii_case(b"withcode") {

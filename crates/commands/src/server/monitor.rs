@@ -37,7 +37,8 @@ pub fn allows(command: &Command) -> bool {
 
 /// The line for a command: time, client and arguments, with secrets redacted.
 pub fn line(now: Wall, db: u8, addr: &str, args: Args<'_>) -> Vec<u8> {
-    let (seconds, micros) = (now.0 / 1_000, now.0 % 1_000 * 1_000);
+    let seconds = now.0 / 1_000;
+    let micros = now.0 % 1_000 * 1_000;
     let mut line = format!("+{seconds}.{micros:06} [{db} {addr}]").into_bytes();
     let command = crate::find(args).ok();
     for (at, arg) in args.iter().enumerate() {

@@ -132,7 +132,8 @@ fn store(ctx: &mut WriteCtx<'_>, args: Args<'_>, operation: Operation) -> Outcom
     for key in keys {
         set_of(ctx.read(key))?;
     }
-    let (mut elements, mut count) = (ElementsBuilder::new(), 0);
+    let mut elements = ElementsBuilder::new();
+    let mut count = 0;
     combine(keys, |key| ctx.peek(key), operation, &mut |member| {
         elements.push(member);
         count += 1;

@@ -56,7 +56,8 @@ fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let key = args.at(1);
     let set = set_of(ctx.get(key))?;
     let is_new = |member: &&[u8]| set.is_none_or(|set| !set.contains(member));
-    let (members, exists) = (distinct(args.tail(2).iter().copied().filter(is_new)), set.is_some());
+    let members = distinct(args.tail(2).iter().copied().filter(is_new));
+    let exists = set.is_some();
     if !members.is_empty() {
         ctx.put_elements(key, Kind::Set, exists, &members);
     }
@@ -79,7 +80,8 @@ fn move_member(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
     let Some(source) = ctx.get(from) else { return Ok(false) };
     let source = set_of(Some(source))?.map(|set| (set.contains(member), set.len()));
     let target = set_of(ctx.get(to))?;
-    let (exists, is_there) = (target.is_some(), target.is_some_and(|set| set.contains(member)));
+    let exists = target.is_some();
+    let is_there = target.is_some_and(|set| set.contains(member));
     match source {
         Some((true, len)) if from != to => {
             ctx.drop_elements(from, Kind::Set, &[member], len);

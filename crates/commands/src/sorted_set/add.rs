@@ -163,7 +163,8 @@ fn increment(
     conditions: Conditions,
 ) -> Outcome<Option<f64>> {
     let set = sorted_set_of(ctx.get(key))?;
-    let (exists, current) = (set.is_some(), set.and_then(|set| set.score(member)));
+    let exists = set.is_some();
+    let current = set.and_then(|set| set.score(member));
     if current.is_some() && conditions.only_new {
         return Ok(None);
     }

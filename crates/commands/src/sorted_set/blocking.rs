@@ -86,7 +86,8 @@ fn bzpopmax(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 fn pop_one(ctx: &mut WriteCtx<'_>, args: Args<'_>, end: End, reply: &mut Reply<'_>) -> Outcome<()> {
     for key in args.iter().take(args.len() - 1).skip(1) {
         let Some(set) = sorted_set_of(ctx.get(key))? else { continue };
-        let (popped, len) = (popped(set, end, 1), set.len());
+        let popped = popped(set, end, 1);
+        let len = set.len();
         take(ctx, key, &popped, len)?;
         reply.array(3);
         reply.bulk(key);

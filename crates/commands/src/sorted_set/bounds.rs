@@ -132,7 +132,8 @@ impl<'a> MemberBound<'a> {
 fn window(first: i64, last: i64, len: usize) -> Range<usize> {
     let signed_len = i64::try_from(len).unwrap_or(i64::MAX);
     let from_start = |place: i64| if place < 0 { place + signed_len } else { place };
-    let (first, last) = (from_start(first).max(0), from_start(last).min(signed_len - 1));
+    let first = from_start(first).max(0);
+    let last = from_start(last).min(signed_len - 1);
     if first > last {
         return 0..0;
     }

@@ -109,7 +109,8 @@ impl<'a> Request<'a> {
     fn parse(argv: &'a [&'a [u8]], fixed: Fixed) -> Outcome<Request<'a>> {
         let [first, last, options @ ..] = argv else { return Err(CommandError::Syntax) };
         let Fixed { mut by, mut reverse, store } = fixed;
-        let (mut limit, mut with_scores) = (NO_LIMIT, false);
+        let mut limit = NO_LIMIT;
+        let mut with_scores = false;
         let mut options = options.iter();
         while let Some(option) = options.next() {
             let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
@@ -128,7 +129,8 @@ impl<'a> Request<'a> {
                 return Err(CommandError::Syntax);
             }
         }
-        let (by, reverse) = (by.unwrap_or(By::Rank), reverse.unwrap_or(false));
+        let by = by.unwrap_or(By::Rank);
+        let reverse = reverse.unwrap_or(false);
         if limit.1 != NO_LIMIT.1 && by == By::Rank {
             return Err(CommandError::Other(
                 "syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",

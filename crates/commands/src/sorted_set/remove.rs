@@ -125,7 +125,8 @@ fn zremrangebylex(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>)
 
 fn remove_range(ctx: &mut WriteCtx<'_>, key: &[u8], selection: Selection<'_>) -> Outcome<i64> {
     let Some(set) = sorted_set_of(ctx.get(key))? else { return Ok(0) };
-    let (ranks, len) = (selection.resolve(set, false), set.len());
+    let ranks = selection.resolve(set, false);
+    let len = set.len();
     if ranks.len() == len {
         // Nothing is left: the members need not be named.
         ctx.remove(key);
@@ -212,7 +213,8 @@ pub(super) fn pop_from_first(ctx: &mut WriteCtx<'_>, argv: &[&[u8]], reply: &mut
     let PopFirst { keys, end, count } = PopFirst::parse(argv, parse_end)?;
     for key in keys {
         let Some(set) = sorted_set_of(ctx.get(key))? else { continue };
-        let (popped, len) = (popped(set, end, count), set.len());
+        let popped = popped(set, end, count);
+        let len = set.len();
         take(ctx, key, &popped, len)?;
         reply.array(2);
         reply.bulk(key);

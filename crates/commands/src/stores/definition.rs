@@ -88,7 +88,9 @@ pub(super) fn name(word: &[u8]) -> Result<String, String> {
 }
 
 fn options(words: &[&[u8]]) -> Result<(Option<u8>, Vec<StoreRule>), String> {
-    let (mut db, mut rules, mut seen) = (None, Vec::new(), Vec::new());
+    let mut db = None;
+    let mut rules = Vec::new();
+    let mut seen = Vec::new();
     for pair in words.chunks(2) {
         let option = shown(pair[0]).to_string().to_ascii_uppercase();
         let given = pair.get(1).copied().unwrap_or_default();

@@ -13,7 +13,8 @@ pub(super) fn info(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'
     if ctx.host.ask_nodes(Question::StoreFigures(store.db)).answers().is_none() {
         return;
     }
-    let (rules, figures) = (&store.rules, ctx.host.store_figures(store.db).named());
+    let rules = &store.rules;
+    let figures = ctx.host.store_figures(store.db).named();
     let policy = Policy::of_store(rules).map(|it| it.name().to_owned());
     let policy = policy.unwrap_or_else(|| ctx.host.info().memory.maxmemory_policy);
     reply.map(7 + figures.len());

@@ -88,8 +88,11 @@ impl Options {
     fn parse(args: Args<'_>, now: Wall) -> Outcome<Options> {
         let idle_min = idle_min(args, "Invalid min-idle-time argument for XCLAIM")?;
         let ids: Vec<StreamId> = args.tail(5).iter().map_while(|arg| ids::exact(arg).ok()).collect();
-        let (mut at, mut count, mut last) = (None, None, StreamId::MIN);
-        let (mut forces, mut only_ids) = (false, false);
+        let mut at = None;
+        let mut count = None;
+        let mut last = StreamId::MIN;
+        let mut forces = false;
+        let mut only_ids = false;
         let mut argv = args.tail(5 + ids.len()).iter().copied();
         let number = |arg, error| protocol::parse_i64(arg).ok_or(CommandError::Other(error));
         while let Some(arg) = argv.next() {
@@ -131,10 +134,14 @@ fn idle_min(args: Args<'_>, error: &'static str) -> Outcome<i64> {
 }
 
 fn claim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
-    let (now, key, name, consumer) = (ctx.now, args.at(1), args.at(2), args.at(3));
+    let now = ctx.now;
+    let key = args.at(1);
+    let name = args.at(2);
+    let consumer = args.at(3);
     let (stream, group) = group_of(ctx.read(key), key, name)?;
     let options = Options::parse(args, now)?;
-    let (last, read) = (group.last_id(), group.entries_read());
+    let last = group.last_id();
+    let read = group.entries_read();
     let active = group.consumer(consumer).and_then(store::Consumer::active);
     let claim = claim_each(stream, group, &options, now, reply);
     if options.last > last {
@@ -148,8 +155,10 @@ fn claim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outco
 fn claim_each(stream: &Stream, group: &Group, options: &Options, now: Wall, reply: &mut Reply<'_>) -> Claim {
     let mut claim = Claim::default();
     // Claimed ids with their positions, and deleted ids; trees, as there may be very many.
-    let (mut places, mut gone) = (BTreeMap::<StreamId, usize>::new(), BTreeSet::new());
-    let (begin, mut len) = (reply.array_begin(), 0);
+    let mut places = BTreeMap::<StreamId, usize>::new();
+    let mut gone = BTreeSet::new();
+    let begin = reply.array_begin();
+    let mut len = 0;
     for id in &options.ids {
         let pending = group.pending(*id);
         let Some(entry) = stream.get(*id) else {
@@ -194,10 +203,14 @@ fn claim_each(stream: &Stream, group: &Group, options: &Options, now: Wall, repl
 }
 
 fn claim_next(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
-    let (now, key, name, consumer) = (ctx.now, args.at(1), args.at(2), args.at(3));
+    let now = ctx.now;
+    let key = args.at(1);
+    let name = args.at(2);
+    let consumer = args.at(3);
     let idle_min = idle_min(args, "Invalid min-idle-time argument for XAUTOCLAIM")?;
     let start = ids::interval_start(args.at(5))?;
-    let (mut count, mut only_ids) = (COUNT_DEFAULT, false);
+    let mut count = COUNT_DEFAULT;
+    let mut only_ids = false;
     let mut argv = args.tail(6).iter().peekable();
     while let Some(arg) = argv.next() {
         if arg.eq_ignore_ascii_case(b"count") && argv.peek().is_some() {
@@ -239,7 +252,8 @@ fn claim_some(
     only_ids: bool,
     now: Wall,
 ) -> (Claim, StreamId) {
-    let (mut claim, mut left) = (Claim::default(), count);
+    let mut claim = Claim::default();
+    let mut left = count;
     let mut attempts = count.saturating_mul(ATTEMPTS_FACTOR);
     let mut pending = group.pending_range(start..=StreamId::MAX);
     while attempts > 0

@@ -53,8 +53,10 @@ fn xsetid(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn set_id(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
-    let (key, last) = (args.at(1), ids::exact(args.at(2))?);
-    let (mut added, mut deleted) = (None, StreamId::MIN);
+    let key = args.at(1);
+    let last = ids::exact(args.at(2))?;
+    let mut added = None;
+    let mut deleted = StreamId::MIN;
     let mut options = args.tail(3).chunks_exact(2);
     for option in &mut options {
         if option[0].eq_ignore_ascii_case(b"entriesadded") {

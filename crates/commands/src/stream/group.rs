@@ -147,7 +147,8 @@ fn create_group(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
         b"$" => stream.map_or(StreamId::MIN, Stream::last_id),
         arg => ids::exact(arg)?,
     };
-    let (read, is_missing) = (options.read_of(stream), stream.is_none());
+    let read = options.read_of(stream);
+    let is_missing = stream.is_none();
     match stream {
         Some(stream) if stream.group(group).is_some() => {
             return Err(CommandError::Bare("BUSYGROUP Consumer Group name already exists"));
@@ -194,7 +195,10 @@ fn destroy_group(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
 }
 
 fn add_consumer(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
-    let (now, key, group, consumer) = (ctx.now, args.at(2), args.at(3), args.at(4));
+    let now = ctx.now;
+    let key = args.at(2);
+    let group = args.at(3);
+    let consumer = args.at(4);
     let stream = stream_of(ctx.get(key))?;
     let is_new = group_of(stream, args)?.consumer(consumer).is_none();
     if is_new {

@@ -59,7 +59,9 @@ impl Message<'_> {
 
     /// Records that it has made this entry.
     pub(super) fn record(&self, ctx: &mut WriteCtx<'_>, key: &[u8], id: StreamId) -> Outcome<()> {
-        let (producer, iid, producers) = (self.producer, &*self.iid, producers_of(ctx, key)?);
+        let producer = self.producer;
+        let iid = &*self.iid;
+        let producers = producers_of(ctx, key)?;
         let mut state = producers.state();
         if let Some(oldest) = producers.displaced_by(producer, iid).map(<[u8]>::to_vec) {
             change(ctx, key, StreamChange::RemoveIid { producer, iid: &oldest });
@@ -75,7 +77,8 @@ impl Message<'_> {
 /// so that a message is still recognised after its stream has moved from there.
 pub fn iid_of(fields: &[&[u8]]) -> Vec<u8> {
     let halves = |hash: u128| [hash as u64, (hash >> 64) as u64];
-    let (mut sums, mut parity) = ([0u64; 2], 0);
+    let mut sums = [0u64; 2];
+    let mut parity = 0;
     for pair in fields.chunks_exact(2) {
         let mut hasher = Xxh3Default::new();
         [pair[0], &(pair[0].len() as u64).to_le_bytes(), pair[1]].iter().for_each(|part| hasher.update(part));
@@ -116,7 +119,8 @@ fn configure(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
     if args.len() == 2 {
         return Err(CommandError::Other("At least one parameter must be specified"));
     }
-    let (mut seconds, mut iids) = (None, None);
+    let mut seconds = None;
+    let mut iids = None;
     for pair in args.tail(2).chunks(2) {
         let [option, value] = pair else { return Err(CommandError::Syntax) };
         let known = [
@@ -145,7 +149,9 @@ fn configure(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
 }
 
 fn record(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
-    let (now, key, id) = (ctx.now, args.at(1), ids::exact(args.at(4))?);
+    let now = ctx.now;
+    let key = args.at(1);
+    let id = ids::exact(args.at(4))?;
     let producer = non_empty(args.at(2), "producer ID must be non-empty")?;
     let message = Message { producer, iid: non_empty(args.at(3), "idempotent ID must be non-empty")?.into() };
     let stream = stream_of(ctx.get(key))?.ok_or(CommandError::NoSuchKey)?;

@@ -67,7 +67,9 @@ fn existing<'c>(ctx: &'c mut ReadCtx<'_>, key: &[u8]) -> Outcome<&'c Stream> {
 }
 
 fn reply_consumers(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
-    let (now, key, name) = (ctx.now, args.at(2), args.at(3));
+    let now = ctx.now;
+    let key = args.at(2);
+    let name = args.at(3);
     let group = existing(ctx, key)?.group(name).ok_or_else(|| no_such_group(key, name))?;
     reply.array(group.consumers_len());
     for (name, consumer) in group.consumers() {
@@ -123,7 +125,8 @@ fn stream(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn reply_stream(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
-    let (now, stream) = (ctx.now, existing(ctx, args.at(2))?);
+    let now = ctx.now;
+    let stream = existing(ctx, args.at(2))?;
     let syntax = || subcommand_syntax("XINFO", args.at(1));
     let count = match args.tail(3) {
         [] => {
@@ -166,7 +169,8 @@ fn reply_head(reply: &mut Reply<'_>, stream: &Stream, now: Wall) {
     field(reply, "entries-added", stream.entries_added());
     reply.bulk(b"recorded-first-entry-id");
     reply_id(reply, stream.oldest_id().unwrap_or_default());
-    let (state, (producers, iids)) = (stream.producers().state(), stream.producers().tracked(now));
+    let state = stream.producers().state();
+    let (producers, iids) = stream.producers().tracked(now);
     field(reply, "idmp-duration", state.limits.seconds);
     field(reply, "idmp-maxsize", state.limits.iids);
     field(reply, "pids-tracked", producers as u64);
@@ -205,7 +209,8 @@ fn reply_full(reply: &mut Reply<'_>, stream: &Stream, now: Wall, count: usize) {
         field(reply, "pel-count", group.pending_len() as u64);
         field(reply, "nacked-count", group.released().len() as u64);
         reply.bulk(b"pending");
-        let (begin, mut len) = (reply.array_begin(), 0);
+        let begin = reply.array_begin();
+        let mut len = 0;
         for (id, pending) in group.pending_range(StreamId::MIN..=StreamId::MAX).take(count) {
             reply.array(4);
             reply_id(reply, id);
@@ -230,7 +235,8 @@ fn reply_consumer(reply: &mut Reply<'_>, group: &Group, name: &[u8], consumer: &
     reply.integer(consumer.active().map_or(-1, |at| at.0.cast_signed()));
     field(reply, "pel-count", consumer.pending_len() as u64);
     reply.bulk(b"pending");
-    let (begin, mut len) = (reply.array_begin(), 0);
+    let begin = reply.array_begin();
+    let mut len = 0;
     let ids = consumer.pending_range(StreamId::MIN..=StreamId::MAX);
     for (id, pending) in ids.filter_map(|id| Some((id, group.pending(id)?))).take(count) {
         reply.array(3);

@@ -17,7 +17,8 @@ pub(super) fn read_through(stream: &Stream, read: Option<u64>, last: StreamId, i
 
 /// How many entries of the stream the group has not read yet.
 pub(super) fn lag(stream: &Stream, group: &Group) -> Option<i64> {
-    let (last, deleted) = (group.last_id(), stream.max_deleted_id());
+    let last = group.last_id();
+    let deleted = stream.max_deleted_id();
     let Some(first) = stream.oldest_id() else { return Some(0) };
     if last < first && deleted < first {
         return Some(stream.len().cast_signed());
@@ -36,7 +37,9 @@ fn is_whole_from(stream: &Stream, id: StreamId) -> bool {
 
 /// How many entries were ever added up to this id, if that can be determined.
 pub(crate) fn place_of(stream: &Stream, id: StreamId) -> Option<u64> {
-    let (added, len, last) = (stream.entries_added(), stream.len(), stream.last_id());
+    let added = stream.entries_added();
+    let len = stream.len();
+    let last = stream.last_id();
     if added == 0 {
         return Some(0);
     }

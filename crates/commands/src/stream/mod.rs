@@ -53,7 +53,8 @@ fn change(ctx: &mut WriteCtx<'_>, key: &[u8], change: StreamChange<'_>) {
 /// Writes an id.
 fn reply_id(reply: &mut Reply<'_>, id: StreamId) {
     const DIGITS_MAX: usize = 20;
-    let (mut text, mut end) = ([b'-'; 2 * DIGITS_MAX + 1], 0);
+    let mut text = [b'-'; 2 * DIGITS_MAX + 1];
+    let mut end = 0;
     for number in [id.ms, id.seq] {
         let mut digits = itoa::Buffer::new();
         let digits = digits.format(number).as_bytes();
@@ -85,7 +86,8 @@ fn reply_entries<'s>(
     entries: impl Iterator<Item = StreamEntry<'s>>,
     count: usize,
 ) -> usize {
-    let (begin, mut len) = (reply.array_begin(), 0);
+    let begin = reply.array_begin();
+    let mut len = 0;
     for entry in entries.take(count) {
         reply_entry(reply, &entry);
         len += 1;

@@ -68,7 +68,8 @@ struct Filter<'a> {
 impl<'a> Filter<'a> {
     /// Reads `[IDLE min-idle-time] start end count [consumer]`.
     fn parse(args: Args<'a>) -> Outcome<Filter<'a>> {
-        let (mut argv, mut idle_min) = (args.tail(3), 0);
+        let mut argv = args.tail(3);
+        let mut idle_min = 0;
         if let [arg, idle, rest @ ..] = argv
             && arg.eq_ignore_ascii_case(b"idle")
         {
@@ -77,7 +78,8 @@ impl<'a> Filter<'a> {
         }
         let [start, end, count, consumer @ ..] = argv else { return Err(CommandError::Syntax) };
         let count = integer(count)?.max(0) as usize;
-        let (start, end) = (ids::interval_start(start)?, ids::interval_end(end)?);
+        let start = ids::interval_start(start)?;
+        let end = ids::interval_end(end)?;
         Ok(Filter { idle_min, start, end, count, consumer: consumer.first().copied() })
     }
 }
@@ -88,7 +90,9 @@ fn reply_pending(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -
         6..=9 => Some(Filter::parse(args)?),
         _ => return Err(CommandError::Syntax),
     };
-    let (now, key, name) = (ctx.now, args.at(1), args.at(2));
+    let now = ctx.now;
+    let key = args.at(1);
+    let name = args.at(2);
     let (_, group) = group_of(ctx.get(key), key, name)?;
     match filter {
         None => reply_summary(group, reply),
@@ -108,7 +112,8 @@ fn reply_summary(group: &Group, reply: &mut Reply<'_>) {
     };
     reply_id(reply, first);
     reply_id(reply, pending.next_back().unwrap_or(first));
-    let (begin, mut len) = (reply.array_begin(), 0);
+    let begin = reply.array_begin();
+    let mut len = 0;
     for (name, consumer) in group.consumers().filter(|(_, consumer)| consumer.pending_len() > 0) {
         reply.array(2);
         reply.bulk(name);
@@ -120,7 +125,8 @@ fn reply_summary(group: &Group, reply: &mut Reply<'_>) {
 
 fn reply_list(group: &Group, filter: &Filter<'_>, now: Wall, reply: &mut Reply<'_>) {
     let range = filter.start..=filter.end;
-    let (begin, mut len) = (reply.array_begin(), 0);
+    let begin = reply.array_begin();
+    let mut len = 0;
     let mut list = |(id, pending): (StreamId, &Pending)| {
         let idle = idle_of(pending, now);
         if filter.idle_min == 0 || idle.is_none_or(|idle| idle >= filter.idle_min) {

@@ -52,7 +52,8 @@ fn xlen(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 
 fn reply_range(ctx: &mut ReadCtx<'_>, args: Args<'_>, is_back: bool, reply: &mut Reply<'_>) -> Outcome<()> {
     let (start_at, end_at) = if is_back { (3, 2) } else { (2, 3) };
-    let (start, end) = (ids::interval_start(args.at(start_at))?, ids::interval_end(args.at(end_at))?);
+    let start = ids::interval_start(args.at(start_at))?;
+    let end = ids::interval_end(args.at(end_at))?;
     let mut count = None;
     let mut options = args.tail(4).chunks_exact(2);
     for option in &mut options {

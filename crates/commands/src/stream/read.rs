@@ -91,8 +91,12 @@ struct Request<'a> {
 
 impl<'a> Request<'a> {
     fn parse(args: Args<'a>, of_group: bool) -> Outcome<Request<'a>> {
-        let (mut count, mut block, mut no_ack, mut group) = (0, None, false, None);
-        let (mut streams, mut claim) = (None, None);
+        let mut count = 0;
+        let mut block = None;
+        let mut no_ack = false;
+        let mut group = None;
+        let mut streams = None;
+        let mut claim = None;
         let mut at = 1;
         while let Some(arg) = args.get(at) {
             let more = args.len() - at - 1;
@@ -328,7 +332,8 @@ fn checked(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn read_group(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
-    let (request, now) = (Request::parse(args, true)?, ctx.now);
+    let request = Request::parse(args, true)?;
+    let now = ctx.now;
     let from = request.streams().map(|(key, id)| From::checked(ctx.read(key), key, request.group, id));
     let from = from.collect::<Outcome<Vec<From>>>()?;
     let mut streams = Streams::begin(reply);
@@ -346,7 +351,8 @@ fn read_group(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
             From::New => None,
         };
         let consumer = group.consumer(request.consumer);
-        let (is_known, active) = (consumer.is_some(), consumer.and_then(Consumer::active));
+        let is_known = consumer.is_some();
+        let active = consumer.and_then(Consumer::active);
         match read {
             Some(read) => read.apply(ctx, key, &request, active),
             // A blocked client retries repeatedly: an attempt that finds nothing must not wake others.
@@ -384,14 +390,17 @@ impl Read {
 
 /// Writes the entries that CLAIM takes over, and then those that the group was not given yet.
 fn deliver(stream: &Stream, group: &Group, request: &Request<'_>, now: Wall, reply: &mut Reply<'_>) -> Read {
-    let (mut delivered, begin) = (Read::default(), reply.array_begin());
+    let mut delivered = Read::default();
+    let begin = reply.array_begin();
     if let Some(idle_min) = request.claim {
         for (entry, pending) in stream.claimable(group, idle_min, now).take(request.count) {
             reply_with_history(reply, &entry, now.0.saturating_sub(pending.at().0), pending.count());
             delivered.deliveries.push(Delivery { id: entry.id(), at: now, count: one_more(pending.count()) });
         }
     }
-    let (mut last, mut read, mut len) = (group.last_id(), group.entries_read(), delivered.deliveries.len());
+    let mut last = group.last_id();
+    let mut read = group.entries_read();
+    let mut len = delivered.deliveries.len();
     let new = last.next().into_iter().flat_map(|start| stream.range(start, StreamId::MAX));
     for entry in new.take(request.count - len) {
         match request.claim {
@@ -432,7 +441,8 @@ fn redeliver(
     let start = after.next().unwrap_or(StreamId::MAX);
     let ids = group.consumer(request.consumer).into_iter();
     let ids = ids.flat_map(|consumer| consumer.pending_range(start..=StreamId::MAX)).take(request.count);
-    let (begin, mut len) = (reply.array_begin(), 0);
+    let begin = reply.array_begin();
+    let mut len = 0;
     for (id, pending) in ids.filter_map(|id| Some((id, group.pending(id)?))) {
         len += 1;
         if let Some(entry) = stream.get(id) {

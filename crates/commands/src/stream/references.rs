@@ -64,7 +64,8 @@ impl References {
 
 /// Reads `[KEEPREF | DELREF | ACKED] IDS count id ...` in any order.
 fn parse<'a>(mut argv: &'a [&'a [u8]]) -> Outcome<(References, &'a [&'a [u8]])> {
-    let (mut references, mut ids) = (None, None);
+    let mut references = None;
+    let mut ids = None;
     while let [arg, rest @ ..] = argv {
         argv = match (References::from_option(arg), rest) {
             (Some(option), _) if references.is_none() => {
@@ -100,7 +101,9 @@ fn delete(
         reply_numbers(reply, &vec![NOT_FOUND; listed.len()]);
         return Ok(());
     };
-    let (mut seen, mut deleted, mut outcomes) = (BTreeSet::new(), Vec::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut deleted = Vec::new();
+    let mut outcomes = Vec::new();
     for arg in listed {
         let id = ids::exact(arg)?;
         let is_due = group.is_none_or(|group| group.pending(id).is_some()) && seen.insert(id);
@@ -191,7 +194,9 @@ pub(super) fn trim_acked(ctx: &mut WriteCtx<'_>, key: &[u8], trim: Trim, limit: 
     if stream.range(StreamId::MIN, through).nth(ids.len()).is_none() {
         change(ctx, key, StreamChange::Trim { through });
     } else {
-        let (last, added, deleted) = (stream.last_id(), stream.entries_added(), stream.max_deleted_id());
+        let last = stream.last_id();
+        let added = stream.entries_added();
+        let deleted = stream.max_deleted_id();
         change(ctx, key, StreamChange::Delete { ids: Items::new(&ids) });
         // A trim does not raise the greatest deleted id, even if it leaves a gap.
         change(ctx, key, StreamChange::SetId { last, added, deleted });

@@ -42,7 +42,9 @@ impl Request {
             [("silent", Count::Decrement), ("fail", Count::Keep), ("fatal", Count::Set(DELIVERIES_MAX))];
         let mode = modes.into_iter().find(|(name, _)| args.is(3, name));
         let (_, mut count) = mode.ok_or(CommandError::Other("mode must be SILENT, FAIL, or FATAL"))?;
-        let (mut argv, mut listed, mut forces) = (args.tail(4), None, false);
+        let mut argv = args.tail(4);
+        let mut listed = None;
+        let mut forces = false;
         while let [option, rest @ ..] = argv {
             argv = match rest {
                 [len, rest @ ..] if option.eq_ignore_ascii_case(b"ids") => {
@@ -78,7 +80,8 @@ fn release(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let request = Request::parse(args)?;
     let first_rank = group.released().next_back().map_or(0, |last| last.rank + 1);
     // An id that is given twice is released twice.
-    let (mut releases, mut counts) = (Vec::new(), BTreeMap::<StreamId, u64>::new());
+    let mut releases = Vec::new();
+    let mut counts = BTreeMap::<StreamId, u64>::new();
     for id in request.ids {
         let former = match counts.get(&id).copied().or_else(|| group.pending(id).map(Pending::count)) {
             Some(count) => count,

@@ -191,7 +191,8 @@ impl<'a> Options<'a> {
 }
 
 fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
-    let (key, options) = (args.at(1), Options::parse(args, true)?);
+    let key = args.at(1);
+    let options = Options::parse(args, true)?;
     let (id, id_at) = options.id.ok_or(CommandError::Arity("xadd"))?;
     let fields = args.tail(id_at + 1);
     if fields.is_empty() || fields.len() % 2 == 1 {
@@ -260,7 +261,8 @@ fn next_id(id: NewId, stream: Option<&Stream>, now: u64) -> Outcome<StreamId> {
 
 fn xtrim(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = Options::parse(args, false).and_then(|options| {
-        let (key, now) = (args.at(1), ctx.now);
+        let key = args.at(1);
+        let now = ctx.now;
         if let Some(expiry) = idempotence::expiry(stream_of(ctx.get(key))?, now) {
             change(ctx, key, expiry);
         }

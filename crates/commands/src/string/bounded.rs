@@ -132,7 +132,8 @@ impl<'a> Options<'a> {
 }
 
 fn increx(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
-    let (key, options) = (args.at(1), Options::parse(args)?);
+    let key = args.at(1);
+    let options = Options::parse(args)?;
     match options.increment.unwrap_or(Increment::Integer(1)) {
         Increment::Integer(by) => {
             let numbers = add_integer(ctx, key, by, &options)?;
@@ -189,7 +190,8 @@ fn add_float(
         sum if sum <= lower => lower,
         _ => upper,
     };
-    let (value, applied) = (text_of(new)?, text_of(new + -old)?);
+    let value = text_of(new)?;
+    let applied = text_of(new + -old)?;
     options.store(ctx, key, &value, deadline);
     Ok([value, applied])
 }

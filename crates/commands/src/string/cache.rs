@@ -119,7 +119,8 @@ pub(crate) fn wants_token(args: Args<'_>) -> bool {
 
 /// Writes no reply if there is no value and another client is loading it.
 fn get(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
-    let (key, Options { lease_ms, early_ms, .. }) = (args.at(1), Options::parse(args)?);
+    let key = args.at(1);
+    let Options { lease_ms, early_ms, .. } = Options::parse(args)?;
     let soon = ctx.now.0.saturating_add(early_ms);
     let mut needs_fill = true;
     if let Some(entry) = ctx.get(key) {
@@ -165,7 +166,8 @@ fn parse_token(arg: &[u8]) -> Option<u64> {
 }
 
 fn fill(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
-    let (mut attributes, mut expire_at) = (AttributeOptions::default(), None);
+    let mut attributes = AttributeOptions::default();
+    let mut expire_at = None;
     let mut argv = args.tail(4).iter();
     while let Some(arg) = argv.next() {
         if !attributes.parse(arg, &mut argv)? {

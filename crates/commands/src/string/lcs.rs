@@ -65,7 +65,8 @@ fn compare(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outc
     if options.length_only {
         reply.integer(i64::from(table.at(a.len(), b.len())));
     } else if options.ranges {
-        let (matches, length) = (table.trace(&a, &b).1, table.at(a.len(), b.len()));
+        let matches = table.trace(&a, &b).1;
+        let length = table.at(a.len(), b.len());
         reply_ranges(&matches, length, &options, reply);
     } else {
         reply.bulk(&table.trace(&a, &b).0);

@@ -109,7 +109,9 @@ fn strlen(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn overwrite(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
-    let (db, key, bytes) = (ctx.db, args.at(1), args.at(3));
+    let db = ctx.db;
+    let key = args.at(1);
+    let bytes = args.at(3);
     let offset =
         u64::try_from(integer(args.at(2))?).map_err(|_| CommandError::Other("offset is out of range"))?;
     let length = length_of(ctx, key)?;

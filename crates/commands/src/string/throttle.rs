@@ -41,7 +41,8 @@ fn throttle(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<[i64; 5]> {
     let capacity = amount(args.at(2), 0, "max-burst")? + 1;
     let (count, period) = (amount(args.at(3), 1, "count")?, amount(args.at(4), 1, "period")?);
     let quantity = args.get(5).map_or(Ok(1), |arg| amount(arg, 0, "quantity"))?;
-    let (key, now) = (args.at(1), u128::from(ctx.now.0) * MILLISECOND_NS);
+    let key = args.at(1);
+    let now = u128::from(ctx.now.0) * MILLISECOND_NS;
     let interval = period * SECOND_NS / count;
     if interval == 0 {
         return Err(CommandError::Other("the rate must be at most 1000000000 per second"));

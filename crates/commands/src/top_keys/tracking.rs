@@ -218,7 +218,8 @@ pub fn is_summed(field: &[u8]) -> bool {
 
 fn get(host: &mut dyn Host, _: Args<'_>, reply: &mut Reply<'_>) {
     let Some(mut report) = host.hot_key_report() else { return reply.null() };
-    let (totals, options) = (totals(&report), &report.options);
+    let totals = totals(&report);
+    let options = &report.options;
     reply.array(1);
     reply.map(totals.len() + 1 + usize::from(options.by_time) + usize::from(options.by_bytes));
     for (name, value) in totals {

@@ -435,7 +435,9 @@ impl Loop {
         if !std::mem::take(&mut socket.ready) {
             return;
         }
-        let (place, received, ended) = (socket.place, std::mem::take(&mut socket.received), socket.ended);
+        let place = socket.place;
+        let received = std::mem::take(&mut socket.received);
+        let ended = socket.ended;
         self.core.run(place, received);
         if ended {
             self.write(index);

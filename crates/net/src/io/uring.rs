@@ -508,7 +508,8 @@ impl Loop {
         if std::mem::replace(&mut socket.closed, true) {
             return Ok(());
         }
-        let (place, token) = (socket.place, socket.token(index));
+        let place = socket.place;
+        let token = socket.token(index);
         if let (Some(session), Sending::No) = (&mut socket.session, socket.sending) {
             say(&socket.stream, &session.end());
         }

@@ -32,10 +32,12 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>, N: for<'a> FormatFields<'a> + 'stat
         mut out: Writer<'_>,
         event: &Event<'_>,
     ) -> fmt::Result {
-        let (level, mut time) = (*event.metadata().level(), String::new());
+        let level = *event.metadata().level();
+        let mut time = String::new();
         SystemTime.format_time(&mut Writer::new(&mut time))?;
         if self.format == Format::Json {
-            let (level, node) = (level.as_str().to_ascii_lowercase(), Value::from(self.node.as_str()));
+            let level = level.as_str().to_ascii_lowercase();
+            let node = Value::from(self.node.as_str());
             let mut fields = JsonFields(String::new());
             event.record(&mut fields);
             return writeln!(out, r#"{{"time":"{time}","level":"{level}","node":{node}{}}}"#, fields.0);

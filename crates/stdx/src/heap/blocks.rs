@@ -185,7 +185,8 @@ impl Blocks {
     /// The first hole of a list has no valid link back, which spares a cache miss when it is taken.
     #[inline]
     fn unlink(&mut self, hole: u32) {
-        let (bin, next) = (bin_of(self.hole_size(hole)), self.word(hole + NEXT));
+        let bin = bin_of(self.hole_size(hole));
+        let next = self.word(hole + NEXT);
         if self.heads[bin] == hole {
             self.heads[bin] = next;
             if next == NONE {
@@ -251,7 +252,9 @@ impl Blocks {
     /// Verifies tags, holes and lists against the sizes of the blocks in use, by their places.
     #[cfg(all(test, not(miri)))]
     pub(super) fn check(&self, mut sizes: std::collections::BTreeMap<u32, u32>) {
-        let (mut at, mut is_after_hole, mut holes) = (0, false, std::collections::BTreeSet::new());
+        let mut at = 0;
+        let mut is_after_hole = false;
+        let mut holes = std::collections::BTreeSet::new();
         while at < self.top {
             let tag = self.tag(at);
             if let Some(size) = sizes.remove(&at) {

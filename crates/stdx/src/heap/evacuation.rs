@@ -51,7 +51,8 @@ impl Evacuation {
         let mut sparse: Vec<_> = spans.iter().filter_map(|span| Some((span, if_sparse(span)?))).collect();
         sparse.sort_by_key(|(_, (live, holes))| (live << u16::BITS) / holes);
         let budget = sparse.iter().map(|(_, (_, holes))| holes).sum::<u64>() / COPIED_SHARE;
-        let (mut spans, mut copied) = (Vec::new(), 0);
+        let mut spans = Vec::new();
+        let mut copied = 0;
         for (span, (live, holes)) in sparse {
             if copied > budget {
                 break;

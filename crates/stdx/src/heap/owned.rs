@@ -65,7 +65,8 @@ impl Buffer {
 
     /// Changes the capacity, but not to less than the length.
     pub fn set_capacity(&mut self, capacity: usize) {
-        let (former, capacity) = (self.capacity(), capacity.max(self.len()));
+        let former = self.capacity();
+        let capacity = capacity.max(self.len());
         if capacity == former {
             return;
         }
@@ -83,7 +84,8 @@ impl Buffer {
     /// # Panics
     /// If the bytes end beyond the capacity.
     pub fn write_at(&mut self, offset: usize, bytes: &[u8]) {
-        let (len, end) = (self.len(), offset.saturating_add(bytes.len()));
+        let len = self.len();
+        let end = offset.saturating_add(bytes.len());
         assert!(end <= self.capacity(), "the caller makes room");
         // SAFETY: all up to `end` is within the block, which `bytes` cannot overlap while it is borrowed.
         unsafe {

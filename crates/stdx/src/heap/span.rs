@@ -187,8 +187,8 @@ impl Span {
     /// Gives the pages above the top back to the system.
     pub(super) fn purge(&self) {
         let spare = || {
-            let (kept, limit) =
-                (self.top.load(Relaxed).next_multiple_of(STEP_BYTES), self.limit.load(Relaxed));
+            let kept = self.top.load(Relaxed).next_multiple_of(STEP_BYTES);
+            let limit = self.limit.load(Relaxed);
             (limit >= kept + PURGED_BYTES_MIN || (kept == 0 && limit > 0)).then_some(kept..limit)
         };
         if spare().is_none() && self.deferred.load(Relaxed) == 0 {
@@ -271,7 +271,8 @@ impl Locked<'_> {
         let span = self.0;
         // SAFETY: as the caller promises.
         unsafe { self.blocks().free(offset - TAG_BYTES as u32, size) };
-        let (live, freed) = (span.live.load(Relaxed) - size, span.freed_since_offer.load(Relaxed) + size);
+        let live = span.live.load(Relaxed) - size;
+        let freed = span.freed_since_offer.load(Relaxed) + size;
         span.live.store(live, Relaxed);
         span.top.store(self.blocks().top(), Relaxed);
         span.freed_since_offer.store(freed, Relaxed);
@@ -295,7 +296,8 @@ impl Locked<'_> {
 
     #[cold]
     fn offer(&mut self) {
-        let (span, top) = (self.0, self.blocks().top());
+        let span = self.0;
+        let top = self.blocks().top();
         if top == 0 {
             span.is_evacuating.store(false, Relaxed);
         }

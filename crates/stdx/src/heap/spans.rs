@@ -68,7 +68,8 @@ impl Spans {
     }
 
     pub(super) fn around(&self, address: usize) -> Option<&'static Span> {
-        let (offset, regions) = (address % REGION_BYTES, self.len.load(Acquire).div_ceil(REGION_SPANS));
+        let offset = address % REGION_BYTES;
+        let regions = self.len.load(Acquire).div_ceil(REGION_SPANS);
         let region =
             self.regions[..regions].iter().position(|it| it.load(Relaxed).addr() == address - offset)?;
         self.get(region * REGION_SPANS + (offset / SPAN_BYTES).checked_sub(1)?)
@@ -84,7 +85,8 @@ impl Spans {
 
     #[cold]
     fn search(&self, cursor: &Cursor, size: u32) -> Option<(&'static Span, NonNull<u8>)> {
-        let (next, len) = (cursor.searched.get(), self.len.load(Acquire));
+        let next = cursor.searched.get();
+        let len = self.len.load(Acquire);
         (next..len).chain(0..next).take(SEARCHED_MAX).find_map(|index| {
             cursor.searched.set(index + 1);
             let span = self.get(index).filter(|span| span.take_offer(size))?;

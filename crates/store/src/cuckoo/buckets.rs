@@ -101,7 +101,8 @@ impl Buckets {
     /// The four fingerprints of a bucket.
     #[inline]
     pub(super) fn lanes(&self, bucket: u32) -> [u32; SLOTS] {
-        let (word, mask) = (self.word(bucket), (1u128 << self.bits) - 1);
+        let word = self.word(bucket);
+        let mask = (1u128 << self.bits) - 1;
         std::array::from_fn(|slot| ((word >> (slot as u32 * self.bits)) & mask) as u32)
     }
 

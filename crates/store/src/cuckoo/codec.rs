@@ -42,7 +42,8 @@ impl CuckooFilter {
         let parts = std::iter::once(header.as_slice()).chain(self.sub_filters.iter().map(SubFilter::data));
         let mut begin = 0;
         for part in parts {
-            let (from, to) = (offset.max(begin), end.min(begin + part.len()));
+            let from = offset.max(begin);
+            let to = end.min(begin + part.len());
             if from < to {
                 out.extend_from_slice(&part[from - begin..to - begin]);
             }

@@ -73,7 +73,8 @@ impl Database {
     /// A key's expiry time and stale window as the sweep will leave them.
     #[inline]
     pub(crate) fn lifetime(&self, record: &KeyRecord) -> (Option<Wall>, u64) {
-        let (expire_at, stale_ms) = (record.expire_at(), record.stale_ms());
+        let expire_at = record.expire_at();
+        let stale_ms = record.stale_ms();
         let Some(until) = self.invalidation_of(record, LATEST) else { return (expire_at, stale_ms) };
         (Some(INVALIDATED), expire_at.map_or(until.0, |at| at.0.saturating_add(stale_ms).min(until.0)))
     }
@@ -192,7 +193,8 @@ impl Database {
         let ids = link(labels);
         record.label_ids().for_each(|id| labels.unlink(id, at.mark()));
         self.labels.take_if(|labels| labels.is_empty());
-        let (bytes, from) = (record.bytes(), record.due_at());
+        let bytes = record.bytes();
+        let from = record.due_at();
         record.set_attributes(&ids, stale_ms, has_default_ttl);
         self.record_bytes = self.record_bytes - bytes + record.bytes();
         let to = record.due_at();

@@ -157,12 +157,14 @@ impl Chunks {
     /// Merges a sparse chunk into its predecessor. Skips a queue's last chunk: its `Queue` is not known here.
     fn join(&mut self, index: u32) {
         let Some(chunk) = self.chunk(index) else { return };
-        let (former, len) = (chunk.former, usize::from(chunk.end - chunk.start));
+        let former = chunk.former;
+        let len = usize::from(chunk.end - chunk.start);
         let Some(before) = self.chunk(former) else { return };
         if chunk.next == NONE || usize::from(before.end) + len > CHUNK_TOKENS {
             return;
         }
-        let (tokens, start) = (chunk.tokens, usize::from(chunk.start));
+        let tokens = chunk.tokens;
+        let start = usize::from(chunk.start);
         let before = self.chunk_mut(former).expect("looked at above");
         let end = usize::from(before.end);
         before.tokens[end..end + len].copy_from_slice(&tokens[start..start + len]);

@@ -82,8 +82,8 @@ impl Dead {
 
     /// All keys of a database are gone.
     pub(crate) fn flush(&mut self, token: Token) {
-        let (generations, at) =
-            (self.generations.entry(token.db()).or_default(), usize::from(token.partition().0));
+        let generations = self.generations.entry(token.db()).or_default();
+        let at = usize::from(token.partition().0);
         if at >= generations.len() {
             generations.resize(at + 1, 0);
         }

@@ -185,7 +185,8 @@ impl Container {
             return Some(());
         }
         let chunk = self.chunks.get_mut(at)?;
-        let (packed_len, memory_bytes) = (chunk.packed_len(), chunk.memory_bytes());
+        let packed_len = chunk.packed_len();
+        let memory_bytes = chunk.memory_bytes();
         chunk.node.as_mut()?.splice(path, edit, remains)?;
         self.body_len = self.body_len - packed_len + chunk.packed_len();
         self.chunk_bytes = self.chunk_bytes - memory_bytes + chunk.memory_bytes();
@@ -199,8 +200,10 @@ impl Container {
 
     /// Replaces whole entries within one run.
     fn replace_bytes(&mut self, at: usize, span: Range<usize>, new: &[u8], remains: &mut Vec<Remains>) {
-        let (code, chunk) = (self.code, &mut self.chunks[at]);
-        let (old, old_len) = (&chunk.bytes[span.clone()], chunk.bytes.len());
+        let code = self.code;
+        let chunk = &mut self.chunks[at];
+        let old = &chunk.bytes[span.clone()];
+        let old_len = chunk.bytes.len();
         let run = [&chunk.bytes[..span.start], new, &chunk.bytes[span.end..]].concat();
         if run.len() > RUN_BYTES_MAX || run.len() < RUN_BYTES_MIN.min(old_len) {
             return self.merge_and_replace(at..at + 1, run, remains);
@@ -236,8 +239,8 @@ impl Container {
     fn replace_chunks(&mut self, range: Range<usize>, run: &[u8], remains: &mut Vec<Remains>) {
         let start = self.start_of(range.start);
         let new = self.chunks_of(run, start);
-        let (removed, added) =
-            (self.start_of(range.end) - start, new.last().map_or(0, |last| last.end as usize - start));
+        let removed = self.start_of(range.end) - start;
+        let added = new.last().map_or(0, |last| last.end as usize - start);
         let placed = range.start..range.start + new.len();
         self.body_len += new.iter().map(Chunk::packed_len).sum::<usize>();
         self.chunk_bytes += new.iter().map(Chunk::memory_bytes).sum::<usize>();
@@ -269,7 +272,9 @@ impl Container {
 
     /// Cuts a run, whose first entry will be at position `start`, into chunks.
     fn chunks_of(&self, run: &[u8], start: usize) -> Vec<Chunk> {
-        let (mut chunks, mut end, mut open) = (Vec::new(), start as u32, 0..0);
+        let mut chunks = Vec::new();
+        let mut end = start as u32;
+        let mut open = 0..0;
         let chunk = |bytes: &[u8], end, node| Chunk { end, id: 0, bytes: bytes.into(), node };
         for entry in self.run(run) {
             let is_full =

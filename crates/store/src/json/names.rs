@@ -45,7 +45,8 @@ impl Names {
 
     /// The bits of a name that its slot holds, and its probe sequence.
     fn probe(&self, name: &[u8]) -> (u32, impl Iterator<Item = usize> + use<>) {
-        let (hash, slots) = (hash64(self.hash_seed, name), self.slots.len());
+        let hash = hash64(self.hash_seed, name);
+        let slots = self.slots.len();
         let home = (((hash >> 32) * slots as u64) >> 32) as usize;
         (hash as u32 & 0xff, (home..slots).chain(0..home))
     }

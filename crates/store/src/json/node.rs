@@ -29,7 +29,8 @@ impl<'a> Edit<'a> {
     /// `None` if the splice is for another revision, or would leave an invalid document.
     pub(super) fn of(splice: JsonSplice<'a>, revision: u64) -> Option<Edit<'a>> {
         let levels = DEPTH_MAX.checked_sub(splice.path.len())?;
-        let ((part, _), index) = (packed::split(splice.part)?, splice.index as usize);
+        let (part, _) = packed::split(splice.part)?;
+        let index = splice.index as usize;
         let edit = Edit { code: part.code, range: index..index + splice.removed as usize, body: part.body };
         (splice.revision == revision && packed::is_valid(splice.part, levels)).then_some(edit)
     }

@@ -40,7 +40,8 @@ pub(super) struct Item<'a> {
 #[inline]
 pub(super) fn split(bytes: &[u8]) -> Option<(Item<'_>, &[u8])> {
     let (first, mut rest) = bytes.split_first()?;
-    let (code, mut number) = (first >> 5, usize::from(*first) & LONG);
+    let code = first >> 5;
+    let mut number = usize::from(*first) & LONG;
     if number == LONG {
         (number, rest) = split_varint(rest)?;
         number = number.checked_add(LONG)?;

@@ -193,7 +193,8 @@ impl<'a> Entries<'a> {
 
     /// A packed value of the same type with these entries, for a splice. An array ignores the names.
     pub fn part<'b>(self, entries: impl IntoIterator<Item = (&'b [u8], Json<'b>)>) -> Vec<u8> {
-        let (code, mut body) = (self.head().0, Vec::new());
+        let code = self.head().0;
+        let mut body = Vec::new();
         for (name, value) in entries {
             if code == OBJECT {
                 Json::String(name).pack(&mut body);

@@ -43,7 +43,8 @@ impl Marks {
             Marks::Inline(len, marks) => (&marks[..usize::from(*len)], &[][..]),
             Marks::Leaves(it) => (&[][..], &it.leaves[it.leaf_of(first)..]),
         };
-        let (all, mut last) = (inline.iter().chain(leaves.iter().flatten()).copied(), None);
+        let all = inline.iter().chain(leaves.iter().flatten()).copied();
+        let mut last = None;
         all.filter(move |mark| *mark >= first && last.replace(*mark) != Some(*mark))
     }
 

@@ -123,7 +123,8 @@ impl Chunk {
             End::Front => entry::first(entries)?,
             End::Back => entry::last(entries)?,
         };
-        let (listpack_bytes, removed) = (listpack::element_bytes(element), entries.len() - rest.len());
+        let listpack_bytes = listpack::element_bytes(element);
+        let removed = entries.len() - rest.len();
         if self.count == 1 || self.is_idle(rest.len()) {
             return None;
         }
@@ -146,7 +147,8 @@ impl Chunk {
     pub(super) fn replace(&mut self, index: usize, element: &[u8]) -> bool {
         let start = self.offset_of(index);
         let Some((former, behind)) = entry::first(&self.entries()[start..]) else { return false };
-        let (listpack_bytes, end) = (listpack::element_bytes(former), self.len() - behind.len());
+        let listpack_bytes = listpack::element_bytes(former);
+        let end = self.len() - behind.len();
         if self.len() - (end - start) + entry::entry_len(element.len()) > CHUNK_BYTES_MAX {
             return false;
         }
@@ -160,7 +162,8 @@ impl Chunk {
     /// Removes `count` elements from `index` on, which it has.
     pub(super) fn remove(&mut self, index: usize, count: usize) {
         let start = self.offset_of(index);
-        let (mut rest, mut listpack_bytes) = (&self.entries()[start..], 0);
+        let mut rest = &self.entries()[start..];
+        let mut listpack_bytes = 0;
         for _ in 0..count {
             let (element, behind) = entry::first(rest).expect("a chunk has as many entries as it counts");
             listpack_bytes += listpack::element_bytes(element);
@@ -251,7 +254,8 @@ impl Chunk {
         if self.start as usize + needed > self.bytes.capacity() {
             self.move_to(self.capacity_for(needed), false);
         }
-        let (first, old) = (self.start as usize, self.bytes.len());
+        let first = self.start as usize;
+        let old = self.bytes.len();
         self.bytes.resize(old.max(first + needed), 0);
         self.bytes.copy_within(first + end..old, first + start + len);
         self.bytes.truncate(first + needed);
@@ -268,7 +272,8 @@ impl Chunk {
 
     /// Moves the entries to the front, or with `room_at_front` to the back, of an allocation of this size.
     fn move_to(&mut self, capacity: usize, room_at_front: bool) {
-        let (len, start) = (self.len(), self.start as usize);
+        let len = self.len();
+        let start = self.start as usize;
         let new_start = if room_at_front { capacity - len } else { 0 };
         if capacity == self.bytes.capacity() {
             self.bytes.resize(start.max(new_start) + len, 0);

@@ -31,7 +31,8 @@ pub(crate) fn splice_packed(
     removed: usize,
     elements: Elements<'_>,
 ) -> bool {
-    let (revision, old) = (packed_revision(packed), packed.len().max(REVISION_BYTES));
+    let revision = packed_revision(packed);
+    let old = packed.len().max(REVISION_BYTES);
     let entries = entries(packed);
     let (start, skipped) = skip(entries, index);
     let (cut, cut_count) = skip(&entries[start..], removed);

@@ -204,7 +204,9 @@ pub(super) struct Ends<'a> {
 
 impl<'a> Ends<'a> {
     fn new(entries: &'a [u8], index: usize) -> Ends<'a> {
-        let (mut starts, mut left, mut rest) = ([0; PACKED_ENTRIES_MAX], 0, entries);
+        let mut starts = [0; PACKED_ENTRIES_MAX];
+        let mut left = 0;
+        let mut rest = entries;
         while left <= index
             && let Some(start) = starts.get_mut(left)
             && let Some((_, behind)) = split_bytes(rest)

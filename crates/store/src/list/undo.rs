@@ -33,7 +33,8 @@ impl List {
             self.iter_from(index).take(count).for_each(|element| removed.push(element));
         }
         let List { revision, is_quicklist, is_part, .. } = *self;
-        let (kept, copies) = (self.len() - count, self.copies.clone());
+        let kept = self.len() - count;
+        let copies = self.copies.clone();
         Some(ListUndo { index, removed, kept, revision, is_quicklist, is_part, copies })
     }
 

@@ -91,7 +91,8 @@ impl EvictionHooks {
     /// Counts a use, and returns what to record in the entry.
     #[inline]
     pub(crate) fn use_at(&self, seconds: u32) -> Moment {
-        let (uses, spill) = (self.uses.get().wrapping_add(1), self.access_clock.spill());
+        let uses = self.uses.get().wrapping_add(1);
+        let spill = self.access_clock.spill();
         self.uses.set(uses);
         if uses & (spill - 1) == 0 {
             self.access_clock.count(spill);
@@ -141,7 +142,8 @@ impl Partition {
         common: &Arc<AccessClock>,
         own: impl Iterator<Item = (u8, &'a Arc<AccessClock>)>,
     ) {
-        let (mut before, mut after) = (self.hooks.own.take().unwrap_or_default().0, BTreeMap::new());
+        let mut before = self.hooks.own.take().unwrap_or_default().0;
+        let mut after = BTreeMap::new();
         for (db, clock) in own {
             if !before.contains_key(&db) {
                 self.note_flush(db);

@@ -42,7 +42,9 @@ impl Partition {
     /// Settles about `budget` invalidated keys, which [`Partition::expired`] then finds. The keys of a tag
     /// are indexed; those of a prefix are searched for only with `may_search`. No undo log may hold changes.
     pub fn sweep(&mut self, budget: usize, may_search: bool, now: Wall) -> Swept {
-        let (mut swept, used, turn) = (Swept::default(), self.used_databases(), self.expiry_turn);
+        let mut swept = Swept::default();
+        let used = self.used_databases();
+        let turn = self.expiry_turn;
         for db in used.clone().filter(|db| *db >= turn).chain(used.filter(|db| *db < turn)) {
             while swept.work < budget && self.sweep_tag(db, budget, now, &mut swept).is_some() {}
             while may_search && swept.work < budget && self.sweep_table(db, budget, now, &mut swept).is_some()
@@ -76,7 +78,8 @@ impl Partition {
     fn sweep_table(&mut self, db: u8, budget: usize, now: Wall, swept: &mut Swept) -> Option<()> {
         let database = self.database(db)?;
         let tombstones = database.tombstones()?;
-        let (mut keys, mut examined) = (Vec::new(), 0);
+        let mut keys = Vec::new();
+        let mut examined = 0;
         let next = database.table().walk(tombstones.position()..POSITIONS, |record| {
             match tombstones.cover(record.key(), LATEST) {
                 true => keys.push(record.key().to_vec()),

@@ -36,7 +36,8 @@ impl Partition {
     /// the effect to log.
     pub fn put_large(&mut self, db: u8, key: &[u8], at: Locator, moved: Moved, now: Wall) {
         let Moved(mut record) = moved;
-        let (encoding, expire_at) = (record.encoding(), record.expire_at());
+        let encoding = record.encoding();
+        let expire_at = record.expire_at();
         let Some(large) = record.as_large_mut() else { return };
         let mut value = std::mem::replace(&mut large.value, LargeValue::Bytes(Buffer::default()));
         if let LargeValue::Object(Object::Collection(collection)) = &mut value

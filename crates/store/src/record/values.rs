@@ -207,8 +207,10 @@ impl<O: Payload> Record<O> {
     /// A copy of a record that [is packed](Record::is_packed), without its attributes.
     pub(crate) fn copy_packed(&self) -> Record<O> {
         debug_assert!(self.is_packed());
-        let (key, encoding, expire_at, access) =
-            (self.key(), self.encoding(), self.expire_at(), self.access());
+        let key = self.key();
+        let encoding = self.encoding();
+        let expire_at = self.expire_at();
+        let access = self.access();
         let Some(Large { value: LargeValue::Bytes(packed), .. }) = self.as_large() else {
             return Record::packed(key, encoding, self.stored(), expire_at, access);
         };

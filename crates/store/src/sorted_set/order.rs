@@ -105,7 +105,8 @@ impl Order {
 
     /// Points to the copy of an element instead of the original, which must still be readable.
     pub(super) fn repoint(&mut self, copy: Alias) {
-        let (score, member) = (score_of(copy.record()), copy.record().key());
+        let score = score_of(copy.record());
+        let member = copy.record().key();
         let mut branch = &mut self.root;
         loop {
             match branch {
@@ -129,7 +130,8 @@ impl Order {
     /// How many elements stand before the first for which `is_before` is false, given its score as well. It
     /// is true for those before that one and for none behind it.
     pub(super) fn partition_point(&self, is_before: impl Fn(f64, &Alias) -> bool) -> usize {
-        let (mut branch, mut rank) = (&self.root, 0);
+        let mut branch = &self.root;
+        let mut rank = 0;
         loop {
             match branch {
                 Branch::Leaf(leaf) => {
@@ -151,7 +153,8 @@ impl Order {
 
     /// The leaf with the element of a rank, and its place there; nothing beyond the last.
     pub(super) fn leaf_at(&self, rank: usize) -> (&[Alias], usize) {
-        let (mut branch, mut rest) = (&self.root, rank);
+        let mut branch = &self.root;
+        let mut rest = rank;
         loop {
             match branch {
                 Branch::Leaf(leaf) => return (leaf, rest),
@@ -173,7 +176,8 @@ impl Branch {
     /// Adds an element; what was split off to make room for it.
     fn insert(&mut self, alias: Alias, bytes: &mut Bytes) -> Option<Branch> {
         let record = alias.record();
-        let (score, member) = (score_of(record), record.key());
+        let score = score_of(record);
+        let member = record.key();
         match self {
             Branch::Leaf(leaf) => {
                 let place = search(leaf, |here| compare_alias(here, score, member).is_lt());
@@ -271,12 +275,14 @@ impl Child {
 /// Hardly any element is cached, so a binary search would take one miss after another. The next candidates
 /// are prefetched together instead, so a leaf costs about two stalls.
 fn search(leaf: &[Alias], is_before: impl Fn(&Alias) -> bool) -> usize {
-    let (mut start, mut end) = (0, leaf.len());
+    let mut start = 0;
+    let mut end = leaf.len();
     while end - start > ASKED_MAX {
         let step = (end - start).div_ceil(ASKED_MAX);
         let places = || (start + step..end).step_by(step);
         places().for_each(|place| leaf[place].record().prefetch());
-        let (mut low, mut high) = (0, places().len());
+        let mut low = 0;
+        let mut high = places().len();
         while low < high {
             let middle = low.midpoint(high);
             if is_before(&leaf[start + step * (middle + 1)]) { low = middle + 1 } else { high = middle }

@@ -70,7 +70,8 @@ impl Block {
         let names: usize = fields.pairs().map(|(field, _)| element_bytes(field)).sum();
         // The counts of entries and of those that were removed, that of the fields, and an end.
         let numbers = 3 * integer_bytes(0) + integer_bytes((fields.len() / 2) as i64);
-        let (head_len, listpack_bytes) = (bytes.len() as u32, (FRAME_BYTES + numbers + names) as u32);
+        let head_len = bytes.len() as u32;
+        let listpack_bytes = (FRAME_BYTES + numbers + names) as u32;
         let mut block = Block { bytes, head_len, count: 0, added: 0, listpack_bytes, last: id };
         block.push(id, id, fields);
         block
@@ -153,7 +154,8 @@ impl Block {
     /// Removes all entries up to this id; how many there were.
     pub(super) fn remove_through(&mut self, first: StreamId, id: StreamId) -> usize {
         let mut entries = self.entries(first);
-        let (mut removed, mut end) = (0, self.head_len as usize);
+        let mut removed = 0;
+        let mut end = self.head_len as usize;
         while let Some(entry) = entries.next()
             && entry.id() <= id
         {
@@ -218,7 +220,9 @@ impl Block {
 
     fn before_bytes(&self, range: Range<usize>) -> BlockUndo {
         let Block { count, added, listpack_bytes, last, .. } = *self;
-        let (at, behind, capacity) = (range.start, self.bytes.len() - range.end, self.bytes.capacity());
+        let at = range.start;
+        let behind = self.bytes.len() - range.end;
+        let capacity = self.bytes.capacity();
         BlockUndo {
             at,
             entries: self.bytes[range].into(),

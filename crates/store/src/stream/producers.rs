@@ -200,7 +200,8 @@ impl Producers {
             }
         };
         self.bytes += IID_BYTES + iid.len();
-        let (producer, iid) = (self.by_name.entry(Arc::clone(&name)).or_default(), Name::from(iid));
+        let producer = self.by_name.entry(Arc::clone(&name)).or_default();
+        let iid = Name::from(iid);
         self.sequence += 1;
         producer.by_iid.insert(Arc::clone(&iid), Recorded { id, sequence: self.sequence });
         producer.by_sequence.insert(self.sequence, Arc::clone(&iid));

@@ -60,7 +60,8 @@ impl Stream {
     /// What a trim would remove, whole blocks only if it is approximate, and not more than `limit` entries in
     /// whole blocks; `None` if nothing.
     pub fn trimmed(&self, trim: Trim, is_approximate: bool, limit: Option<u64>) -> Option<Trimmed> {
-        let (mut count, mut last) = (0, None);
+        let mut count = 0;
+        let mut last = None;
         let kept = |count: u64, trim| match trim {
             Trim::Length(len) => self.len - count <= len,
             Trim::Before(_) => false,

@@ -69,7 +69,8 @@ impl Stream {
                 next()?;
             }
         }
-        let (mut rest, mut sorted) = (Stream::new(), ElementsBuilder::new());
+        let mut rest = Stream::new();
+        let mut sorted = ElementsBuilder::new();
         rest.put_groups(groups, &mut elements)?;
         rest.put_appendix(elements)?;
         rest.push_groups(Order::Id, &mut sorted);
@@ -85,7 +86,8 @@ impl Stream {
                 batches.entry((0, name)).or_default();
             }
             out.push(name);
-            let (last, read) = (group.last_id(), group.entries_read().unwrap_or(NONE));
+            let last = group.last_id();
+            let read = group.entries_read().unwrap_or(NONE);
             push(out, &[last.ms, last.seq, read, batches.len() as u64]);
             for ((_, name), deliveries) in batches {
                 let consumer = group.consumer(name).expect("pending entries go with their consumer");
@@ -116,7 +118,8 @@ impl Stream {
         if groups.is_empty() && producers.is_initial() {
             return;
         }
-        let (Idempotence { limits, added, duplicates }, iids) = (producers.state(), producers.iids_len());
+        let Idempotence { limits, added, duplicates } = producers.state();
+        let iids = producers.iids_len();
         push(out, &[limits.seconds, limits.iids, added, duplicates, iids as u64, groups.len() as u64]);
         for (id, producer, iid) in self.iids(StreamId::MIN..=StreamId::MAX, order) {
             out.push(producer);
@@ -138,7 +141,8 @@ impl Stream {
         for (group, state) in self.groups() {
             visit(StreamChange::PutGroup { group, last: state.last_id(), read: state.entries_read() });
             for (consumer, figures) in state.consumers() {
-                let (seen, active) = (figures.seen(), figures.active());
+                let seen = figures.seen();
+                let active = figures.active();
                 visit(StreamChange::PutConsumer { group, consumer, seen, active });
             }
         }
@@ -211,7 +215,8 @@ impl Stream {
             for _ in 0..consumers {
                 let consumer = elements.next()?;
                 let [seen, active, pending] = numbers(elements.next()?)?;
-                let (seen, active) = (Wall(seen), Some(Wall(active)).filter(|at| at.0 != NONE));
+                let seen = Wall(seen);
+                let active = Some(Wall(active)).filter(|at| at.0 != NONE);
                 self.change_group(StreamChange::PutConsumer { group, consumer, seen, active });
                 for _ in 0..pending {
                     let [ms, seq, at, count] = numbers(elements.next()?)?;
@@ -230,11 +235,14 @@ impl Stream {
         let limits = IdempotenceLimits { seconds, iids: iids_max };
         self.change_producers(StreamChange::SetIdempotence(Idempotence { limits, added, duplicates }));
         for _ in 0..iids {
-            let (producer, iid, [ms, seq]) = (elements.next()?, elements.next()?, numbers(elements.next()?)?);
+            let producer = elements.next()?;
+            let iid = elements.next()?;
+            let [ms, seq] = numbers(elements.next()?)?;
             self.change_producers(StreamChange::PutIid { producer, iid, id: StreamId { ms, seq } });
         }
         for _ in 0..groups {
-            let (group, [released]) = (elements.next()?, numbers(elements.next()?)?);
+            let group = elements.next()?;
+            let [released] = numbers(elements.next()?)?;
             for _ in 0..released {
                 let [ms, seq, rank, count] = numbers(elements.next()?)?;
                 let releases = [Release { id: StreamId { ms, seq }, rank, count }];
@@ -257,7 +265,8 @@ fn batches(
         all.sort_by_key(|(_, pending)| (pending.at(), pending.sequence()));
     }
     let mut batches: BTreeMap<_, Vec<Delivery>> = BTreeMap::new();
-    let (mut pass, mut previous) = (0, None);
+    let mut pass = 0;
+    let mut previous = None;
     for (id, pending) in all {
         let (at, Some(consumer)) = (pending.at(), pending.consumer()) else { continue };
         pass = match previous.replace((at, consumer)) {

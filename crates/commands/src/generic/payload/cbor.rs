@@ -14,7 +14,8 @@ const TAG_BF16: u64 = 0x1_0000;
 
 /// The packed value of a CBOR item.
 pub fn parse_cbor(bytes: &[u8]) -> Result<Vec<u8>, CommandError> {
-    let (mut reader, mut builder) = (Reader(bytes), Builder::default());
+    let mut reader = Reader(bytes);
+    let mut builder = Builder::default();
     item(header(&mut reader)?, &mut reader, &mut builder)?;
     if reader.0.is_empty() { Ok(builder.finish()) } else { Err(INVALID) }
 }

@@ -121,7 +121,8 @@ fn expiring(code: u8, reader: &mut Reader<'_>) -> Option<Vec<Vec<u8>>> {
     }
     let mut run = listpack(&reader.string()?)?.into_iter();
     while let Some(field) = run.next() {
-        let (value, deadline) = (run.next()?, protocol::parse_i64(&run.next()?)?);
+        let value = run.next()?;
+        let deadline = protocol::parse_i64(&run.next()?)?;
         strings.extend([u64::try_from(deadline).ok()?.to_le_bytes().to_vec(), field, value]);
     }
     Some(strings)

@@ -25,7 +25,8 @@ pub fn restore_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, &'static str> {
         PayloadError::VersionOrChecksum => "DUMP payload version or checksum are wrong",
         PayloadError::Format => "can not read data type",
     })?;
-    let (mut reader, mut libraries) = (Reader(body), Vec::new());
+    let mut reader = Reader(body);
+    let mut libraries = Vec::new();
     while let Some(code) = reader.byte() {
         match code {
             LIBRARY => libraries.push(reader.string().ok_or("Failed loading library code")?),

@@ -21,7 +21,8 @@ const ITEMS_END: u8 = 0;
 
 /// The payload of a document; `None` if it is larger than a stored one can be.
 pub(super) fn dump(root: Json<'_>) -> Option<Vec<u8>> {
-    let (text, mut out) = (text::compact(root).ok()?, vec![MODULE]);
+    let text = text::compact(root).ok()?;
+    let mut out = vec![MODULE];
     encode_length(NAME << VERSION_BITS | VERSION_WRITTEN, &mut out);
     out.push(ITEM_STRING);
     encode_length(text.len(), &mut out);

@@ -35,7 +35,8 @@ impl Writer {
     }
 
     pub(super) fn integer(&mut self, number: i64) {
-        let (start, bytes) = (self.bytes.len(), number.to_le_bytes());
+        let start = self.bytes.len();
+        let bytes = number.to_le_bytes();
         match number {
             0..=0x7f => self.bytes.push(number as u8),
             -0x1000..=0xfff => {

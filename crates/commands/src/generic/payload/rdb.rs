@@ -285,7 +285,8 @@ impl<R: BufRead> RdbReader<R> {
         if extent::pass_value(code, &mut self.input).is_none() {
             return Err(self.damaged_value());
         }
-        let (db, key) = (self.db, self.key.as_slice());
+        let db = self.db;
+        let key = self.key.as_slice();
         if !self.input.is_kept {
             let why = format!("its value takes more than {BULK_BYTES_MAX} bytes");
             return Ok(Record::Unreadable { db, key, why });

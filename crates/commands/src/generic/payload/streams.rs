@@ -65,10 +65,12 @@ fn code_of(stream: &Stream) -> u8 {
 
 /// The payload of a stream.
 pub fn dump_stream(stream: &Stream) -> Vec<u8> {
-    let (mut blocks, mut count) = (Vec::new(), 0);
+    let mut blocks = Vec::new();
+    let mut count = 0;
     let mut entries = stream.range(StreamId::MIN, StreamId::MAX).peekable();
     while entries.peek().is_some() {
-        let (mut block, mut bytes) = (Vec::new(), 0);
+        let mut block = Vec::new();
+        let mut bytes = 0;
         while block.len() < BLOCK_ENTRIES_MAX
             && let Some(entry) =
                 entries.next_if(|entry| bytes == 0 || bytes + bytes_of(entry) < BLOCK_BYTES_MAX)
@@ -206,8 +208,10 @@ fn read_stream(code: u8, reader: &mut Reader<'_>) -> Option<Scratch> {
         let first = id_of(reader.string()?.as_slice())?;
         entries += read_block(first, &listpack(&reader.string()?)?, &mut scratch)?;
     }
-    let (len, last) = (reader.length()? as u64, read_id(reader)?);
-    let (mut added, mut deleted) = (len, StreamId::MIN);
+    let len = reader.length()? as u64;
+    let last = read_id(reader)?;
+    let mut added = len;
+    let mut deleted = StreamId::MIN;
     if code != STREAM {
         read_id(reader)?;
         (deleted, added) = (read_id(reader)?, reader.length()? as u64);
@@ -233,7 +237,8 @@ fn read_producers(reader: &mut Reader<'_>, scratch: &mut Scratch) -> Option<()> 
     for _ in 0..reader.length()? {
         let producer = reader.string()?;
         for _ in 0..reader.length()? {
-            let (iid, id) = (reader.string()?, read_id(reader)?);
+            let iid = reader.string()?;
+            let id = read_id(reader)?;
             scratch.change(StreamChange::PutIid { producer: &producer, iid: &iid, id });
         }
     }
@@ -278,7 +283,8 @@ fn read_block(first: StreamId, pieces: &[Vec<u8>], scratch: &mut Scratch) -> Opt
 }
 
 fn read_group(code: u8, reader: &mut Reader<'_>, scratch: &mut Scratch) -> Option<()> {
-    let (group, last) = (reader.string()?, read_id(reader)?);
+    let group = reader.string()?;
+    let last = read_id(reader)?;
     let read = match code {
         // Redis before 7.0 did not store this count.
         STREAM => place_of(scratch.stream()?, last),
@@ -288,12 +294,15 @@ fn read_group(code: u8, reader: &mut Reader<'_>, scratch: &mut Scratch) -> Optio
     let mut pending = BTreeMap::new();
     for _ in 0..reader.length()? {
         let id = id_of(reader.take(16)?)?;
-        let (at, count) = (Wall(u64::from_le_bytes(reader.array()?)), reader.length()? as u64);
+        let at = Wall(u64::from_le_bytes(reader.array()?));
+        let count = reader.length()? as u64;
         pending.insert(id, Delivery { id, at, count });
     }
-    let (mut consumers, mut delivered) = (Vec::new(), Vec::new());
+    let mut consumers = Vec::new();
+    let mut delivered = Vec::new();
     for _ in 0..reader.length()? {
-        let (consumer, seen) = (reader.string()?, u64::from_le_bytes(reader.array()?));
+        let consumer = reader.string()?;
+        let seen = u64::from_le_bytes(reader.array()?);
         let active = if code >= STREAM_3 { u64::from_le_bytes(reader.array()?) } else { seen };
         let active = Some(Wall(active)).filter(|at| at.0 != NONE);
         scratch.change(StreamChange::PutConsumer {
@@ -345,7 +354,9 @@ impl Scratch {
 
     /// The stream that these elements are.
     fn of(elements: Elements<'_>) -> Scratch {
-        let (mut partition, key, kind) = (Partition::new(0), SCRATCH_KEY, Kind::Stream);
+        let mut partition = Partition::new(0);
+        let key = SCRATCH_KEY;
+        let kind = Kind::Stream;
         let made = Effect::SetCollection { db: 0, key, kind, elements, expire_at: None };
         partition.apply(&made, partition.hash(key), Wall(0));
         Scratch(partition)

@@ -27,7 +27,8 @@ impl<'a> Pattern<'a> {
             return Pattern::Element;
         }
         let Some(star) = arg.iter().position(|byte| *byte == b'*') else { return Pattern::Nothing };
-        let (prefix, rest) = (&arg[..star], &arg[star + 1..]);
+        let prefix = &arg[..star];
+        let rest = &arg[star + 1..];
         let arrow = rest.windows(ARROW.len()).position(|pair| pair == ARROW);
         // An arrow at the end is a part of the key's name.
         match arrow.filter(|at| at + ARROW.len() < rest.len()) {

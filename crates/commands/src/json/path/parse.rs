@@ -31,7 +31,8 @@ pub(super) fn path(text: &str) -> Outcome<Vec<Segment<'_>>> {
             "path limit exceeded: a path has at most {PATH_BYTES_MAX} bytes"
         )));
     }
-    let (mut parser, mut segments) = (Parser { len: text.len(), rest: text, nesting: 0 }, Vec::new());
+    let mut parser = Parser { len: text.len(), rest: text, nesting: 0 };
+    let mut segments = Vec::new();
     if text == "." || !is_legacy(text) {
         parser.rest = &text[1..];
     } else if !text.starts_with('.') {

@@ -64,7 +64,8 @@ fn compile(pattern: &[u8], work: &mut Work) -> Outcome<Option<Box<Compiled>>> {
     work.spend(simulation.get_nfa().memory_usage())?;
     let config = DFA::config().unicode_word_boundary(true).minimum_cache_clear_count(Some(0));
     let lazy = DFA::builder().configure(config).build_from_nfa(simulation.get_nfa().clone()).ok();
-    let (lazy_cache, cache) = (lazy.as_ref().map(DFA::create_cache), simulation.create_cache());
+    let lazy_cache = lazy.as_ref().map(DFA::create_cache);
+    let cache = simulation.create_cache();
     Ok(Some(Box::new(Compiled { lazy: lazy.zip(lazy_cache), simulation: (simulation, cache) })))
 }
 

@@ -58,7 +58,8 @@ impl Aio {
         }
         let mut aio = Aio(context);
         aio.wait(&mut [])?;
-        let ((near, far), mut byte) = (UnixStream::pair()?, [0]);
+        let (near, far) = UnixStream::pair()?;
+        let mut byte = [0];
         far.set_nonblocking(true)?;
         aio.write([(near.as_fd(), &[1][..])].into_iter());
         aio.read([(far.as_fd(), &mut byte[..])].into_iter());
@@ -90,7 +91,8 @@ impl Aio {
         parts: impl Iterator<Item = (BorrowedFd<'a>, usize, usize)>,
     ) -> Moved {
         let mut requests = [Request::default(); BATCH_MAX];
-        let (mut list, mut count) = ([std::ptr::null_mut(); BATCH_MAX], 0);
+        let mut list = [std::ptr::null_mut(); BATCH_MAX];
+        let mut count = 0;
         for (request, (socket, address, len)) in requests.iter_mut().zip(parts) {
             (request.data, request.opcode, request.fd) = (count as u64, opcode, socket.as_raw_fd());
             (request.buffer, request.len) = (address as u64, len as u64);
@@ -113,7 +115,8 @@ impl Aio {
     /// Waits until `room` is filled with completions.
     fn wait(&mut self, mut room: &mut [Completion]) -> io::Result<()> {
         loop {
-            let (len, for_ever) = (room.len(), std::ptr::null::<libc::timespec>());
+            let len = room.len();
+            let for_ever = std::ptr::null::<libc::timespec>();
             // SAFETY: at most `len` completions are written (io_getevents(2)).
             let got = unsafe {
                 libc::syscall(libc::SYS_io_getevents, self.0, len, len, room.as_mut_ptr(), for_ever)

@@ -25,7 +25,8 @@ impl Loop {
                 indexes.iter().for_each(|index| self.read(*index, false));
                 continue;
             };
-            let (mut scratch, room) = (std::mem::take(&mut self.scratch), READ_BYTES / indexes.len());
+            let mut scratch = std::mem::take(&mut self.scratch);
+            let room = READ_BYTES / indexes.len();
             let streams = indexes.iter().map_while(|index| Some(self.sockets.get(*index)?.stream.as_fd()));
             let moved = aio.read(streams.zip(scratch.chunks_mut(room)));
             for ((index, bytes), len) in indexes.iter().zip(scratch.chunks(room)).zip(moved) {

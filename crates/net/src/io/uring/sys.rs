@@ -364,7 +364,8 @@ impl Ring {
     }
 
     fn completed(&mut self, entry: &cqueue::Entry) -> Option<Completion> {
-        let (data, more) = (entry.user_data(), cqueue::more(entry.flags()));
+        let data = entry.user_data();
+        let more = cqueue::more(entry.flags());
         let kind = data >> KIND_SHIFT;
         if !more && kind != IGNORED {
             self.under_way -= 1;

@@ -76,7 +76,8 @@ impl Part<'_> {
             ZSET_2 => "ZADD",
             _ => return Some(vec![b"APPEND".to_vec(), self.key.to_vec(), self.encoded.to_vec()]),
         };
-        let (mut words, mut reader) = (vec![name.into(), self.key.to_vec()], Reader(self.encoded));
+        let mut words = vec![name.into(), self.key.to_vec()];
+        let mut reader = Reader(self.encoded);
         while !reader.0.is_empty() {
             let element = reader.string()?;
             if self.code == ZSET_2 {
@@ -91,10 +92,12 @@ impl Part<'_> {
 impl<R: BufRead> RdbReader<R> {
     /// The next part of a value. If the value began at `begun` in this record and ends in it, the whole key.
     pub(super) fn part(&mut self, value: Unfinished, begun: Option<usize>) -> Result<Record<'_>, RdbError> {
-        let (Unfinished { code, expire_at, .. }, start) = (value, self.input.record.len());
+        let Unfinished { code, expire_at, .. } = value;
+        let start = self.input.record.len();
         let Some(left) = self.pass_part(value) else { return Err(self.damaged_value()) };
         self.unfinished = (left > 0).then_some(Unfinished { left, ..value });
-        let (db, key) = (self.db, self.key.as_slice());
+        let db = self.db;
+        let key = self.key.as_slice();
         let from = |start: usize| self.input.record.get(start..).unwrap_or_default();
         Ok(match begun {
             _ if !self.input.is_kept => {
@@ -102,7 +105,8 @@ impl<R: BufRead> RdbReader<R> {
             }
             Some(begun) if left == 0 => Record::Key { db, key, expire_at, code, value: from(begun) },
             _ => {
-                let (is_first, is_last) = (begun.is_some(), left == 0);
+                let is_first = begun.is_some();
+                let is_last = left == 0;
                 let length = value.left - left;
                 Record::Part(Part {
                     db,

@@ -77,7 +77,8 @@ impl<'a> Parser<'a> {
     }
 
     fn arithmetic(&mut self, operators: &str, operand: fn(&mut Self) -> Parsed<'a>) -> Parsed<'a> {
-        let (first, mut rest) = (operand(self)?, Vec::new());
+        let first = operand(self)?;
+        let mut rest = Vec::new();
         while let Some(operator) = self.peek().filter(|next| operators.contains(*next)) {
             self.rest = &self.rest[1..];
             rest.push((operator, operand(self)?));
@@ -143,7 +144,8 @@ impl<'a> Parser<'a> {
     }
 
     fn number_or_constant(&mut self) -> Outcome<Vec<u8>> {
-        let (start, mut may_sign) = (self.rest, true);
+        let start = self.rest;
+        let mut may_sign = true;
         let word = self.take_while(|c| {
             let is_sign = std::mem::replace(&mut may_sign, matches!(c, 'e' | 'E')) && matches!(c, '-' | '+');
             is_sign || c == '.' || c.is_ascii_alphanumeric()
