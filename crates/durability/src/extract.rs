@@ -161,10 +161,11 @@ impl CommandWriter<'_> {
         let Effect::SetAttributes { db, key, attributes } = *effect else { return Ok(()) };
         let Some(entry) = partition.peek(db, key, partition.hash(key), self.now) else { return Ok(()) };
         let options = options_for(attributes);
-        let scratch = &mut [0; 20];
+        let bytes;
         let words: Vec<&[u8]> = match entry.value() {
             ValueRef::String(value) if attributes.stale_ms > 0 || !attributes.content_type.is_empty() => {
-                let set = [&b"SET"[..], key, value.as_bytes(scratch), b"XX", b"KEEPTTL"];
+                bytes = value.bytes();
+                let set = [&b"SET"[..], key, &bytes, b"XX", b"KEEPTTL"];
                 set.into_iter().chain(options.iter().map(Vec::as_slice)).collect()
             }
             _ if attributes.tags.is_empty() => return Ok(()),

@@ -309,12 +309,9 @@ impl Shared {
         if state.store.due_since(db, key, hash, wall).is_some() {
             return None;
         }
-        let value = state.store.get(db, key, hash, wall).map(|entry| {
-            let mut scratch = [0; 20];
-            match entry.value() {
-                store::ValueRef::String(string) => Some(string.as_bytes(&mut scratch).to_vec()),
-                _ => None,
-            }
+        let value = state.store.get(db, key, hash, wall).map(|entry| match entry.value() {
+            store::ValueRef::String(string) => Some(string.bytes().to_vec()),
+            _ => None,
         });
         drop(state);
         // Read the value, then the clock, then the lease.

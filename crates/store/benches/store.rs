@@ -58,7 +58,7 @@ fn set(partitions: &mut [Partition], key: &Key, at: impl Into<Locator>, expire_a
 fn get(partitions: &mut [Partition], key: &Key, at: impl Into<Locator>) -> usize {
     let entry = partitions[key.partition as usize].get(0, &key.bytes, at, NOW);
     match entry.map(|entry| entry.value()) {
-        Some(ValueRef::String(string)) => usize::from(string.as_bytes(&mut [0; 20])[0]),
+        Some(ValueRef::String(string)) => usize::from(string.bytes()[0]),
         _ => 0,
     }
 }

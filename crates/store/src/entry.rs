@@ -46,7 +46,8 @@ impl<'a> EntryRef<'a> {
         }
     }
 
-    /// The bytes of a short, raw string: the common case of [`EntryRef::value`], detected by a single check.
+    /// A shortcut to [`crate::StringRef::bytes`] for a short string that is stored as it is read, by a single
+    /// test. `None` for every other encoding: then ask [`EntryRef::value`].
     #[inline(always)]
     pub fn plain(&self) -> Option<&'a [u8]> {
         self.record.plain()

@@ -10,7 +10,6 @@ use crate::hash::{self, ExpiringHash};
 use crate::memory::allocation_bytes;
 use crate::record::{Encoding, Large, LargeValue, Payload, Record};
 use crate::remains::Remains;
-use crate::string::INTEGER_CHARS_MAX;
 use crate::{Filter, ValueRef};
 use effect::{Effect, Elements, Kind};
 use stdx::Wall;
@@ -188,8 +187,7 @@ pub(crate) fn with_effect(
     let key = record.key();
     match value_of(record) {
         ValueRef::String(value) => {
-            let scratch = &mut [0; INTEGER_CHARS_MAX];
-            visit(Effect::SetString { db, key, value: value.as_bytes(scratch), expire_at });
+            visit(Effect::SetString { db, key, value: &value.bytes(), expire_at });
         }
         ValueRef::Filter(filter) => {
             let mut encoded = Vec::new();
@@ -223,7 +221,7 @@ mod tests {
     #[track_caller]
     fn check(record: &KeyRecord, key: &[u8], value: &[u8], expire_at: Option<Wall>) {
         assert_eq!(record.key(), key);
-        assert_eq!(string(record).as_bytes(&mut [0; 20]), value);
+        assert_eq!(&*string(record).bytes(), value);
         assert_eq!((record.expire_at(), record.access()), (expire_at, Access::new(SECONDS)));
         assert_eq!(record.is_large(), key.len() > 255 || key.len() + value.len() > 4_096);
         assert_eq!(record.tag(), TAG, "whatever happens to the record, its slot stays the same");

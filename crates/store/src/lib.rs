@@ -96,5 +96,5 @@ pub use sorted_set::{SortedSetEntries, SortedSetRef};
 pub use stream::{
     Consumer, Group, Pending, Producers, Stream, StreamEntry, StreamRange, StreamRangeBack, Trim, Trimmed,
 };
-pub use string::StringRef;
+pub use string::{StringBytes, StringRef};
 pub use undo::Undo;

@@ -11,7 +11,6 @@
 use crate::key_record::{KeyRecord, value_of, with_effect};
 use crate::list::{List, PART};
 use crate::members::Members;
-use crate::string::INTEGER_CHARS_MAX;
 use crate::table::POSITIONS;
 use crate::{HashRef, ListRef, Stream, ValueRef};
 use effect::{Delivery, Effect, Elements, ElementsBuilder, Kind, RecordBuilder, StreamChange, StreamId};
@@ -42,8 +41,7 @@ pub(crate) fn copy_part(
     let value = value_of(record);
     let (kind, members) = match &value {
         ValueRef::String(string) => {
-            let scratch = &mut [0; INTEGER_CHARS_MAX];
-            return copy_bytes(&key, string.as_bytes(scratch), from.0, bytes_max, out);
+            return copy_bytes(&key, &string.bytes(), from.0, bytes_max, out);
         }
         ValueRef::Stream(stream) => {
             return copy_stream(&key, stream, StreamId { ms: from.0, seq: from.1 }, bytes_max, out);

@@ -1,7 +1,9 @@
 //! What a reader sees of a string, whatever its layout in memory.
 //!
 //! A string that is the shortest decimal form of a 64-bit integer is kept as that integer (Redis's
-//! `string2ll`), and is rendered into the reader's scratch space when its bytes are asked for.
+//! `string2ll`), and is rendered when its bytes are asked for.
+
+use std::ops::Deref;
 
 /// Longest decimal form of an `i64`: that of the least.
 pub(crate) const INTEGER_CHARS_MAX: usize = 20;
@@ -21,6 +23,35 @@ pub(crate) enum Repr<'a> {
         bytes: &'a [u8],
         raw: bool,
     },
+}
+
+/// The bytes of a string, as a slice. It borrows them if they are stored as they are read, and owns them if
+/// they had to be decoded, so no reader knows of encodings. The default is empty.
+#[derive(Debug)]
+pub struct StringBytes<'a>(View<'a>);
+
+#[derive(Debug)]
+enum View<'a> {
+    Stored(&'a [u8]),
+    Digits { digits: [u8; INTEGER_CHARS_MAX], start: u8 },
+}
+
+impl Default for StringBytes<'_> {
+    fn default() -> Self {
+        StringBytes(View::Stored(&[]))
+    }
+}
+
+impl Deref for StringBytes<'_> {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        match &self.0 {
+            View::Stored(bytes) => bytes,
+            View::Digits { digits, start } => &digits[usize::from(*start)..],
+        }
+    }
 }
 
 impl<'a> StringRef<'a> {
@@ -52,16 +83,17 @@ impl<'a> StringRef<'a> {
         self.len() == 0
     }
 
-    /// The bytes; those of an integer are rendered into `scratch`.
+    /// The bytes, in whatever form the string is stored.
     #[inline]
-    pub fn as_bytes<'s>(&self, scratch: &'s mut [u8; 20]) -> &'s [u8]
-    where
-        'a: 's,
-    {
-        match self.0 {
-            Repr::Integer(integer) => render_integer(integer, scratch),
-            Repr::Bytes { bytes, .. } => bytes,
-        }
+    pub fn bytes(&self) -> StringBytes<'a> {
+        StringBytes(match self.0 {
+            Repr::Integer(integer) => {
+                let mut digits = [0; INTEGER_CHARS_MAX];
+                let start = INTEGER_CHARS_MAX - render_integer(integer, &mut digits).len();
+                View::Digits { digits, start: start as u8 }
+            }
+            Repr::Bytes { bytes, .. } => View::Stored(bytes),
+        })
     }
 
     /// The number, if the string is the shortest decimal form of a 64-bit integer, in whatever encoding.
@@ -139,7 +171,7 @@ mod tests {
         let string = StringRef::of(text.as_bytes());
         assert_eq!(string.as_integer(), integer, "{text}");
         assert_eq!(string.encoding(), encoding, "{text}");
-        assert_eq!(string.as_bytes(&mut [0; 20]), text.as_bytes());
+        assert_eq!(&*string.bytes(), text.as_bytes());
         assert_eq!((string.len(), string.is_empty()), (text.len(), text.is_empty()));
         let raw = StringRef::raw(text.as_bytes());
         assert_eq!((raw.as_integer(), raw.encoding()), (integer, "raw"));

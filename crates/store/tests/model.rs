@@ -134,7 +134,7 @@ fn apply(partition: &mut Partition, effect: &Effect<'_>) {
 
 fn bytes_of(entry: &EntryRef<'_>) -> Vec<u8> {
     match entry.value() {
-        ValueRef::String(string) => string.as_bytes(&mut [0; 20]).to_vec(),
+        ValueRef::String(string) => string.bytes().to_vec(),
         other => panic!("not a string: {other:?}"),
     }
 }

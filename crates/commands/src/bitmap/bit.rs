@@ -2,7 +2,7 @@
 
 use super::{READS, ROW, bit_offset};
 use crate::error::{CommandError, Outcome, answer_integer};
-use crate::string::{INTEGER_TEXT_BYTES_MAX, string_of};
+use crate::string::string_of;
 use crate::table::{KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut, WriteCtx};
 use effect::Effect;
@@ -48,7 +48,7 @@ fn set_bit(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
     };
     let (at, mask) = place(offset);
     let former = match ctx.get(key) {
-        Some(entry) => string_of(&entry)?.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX]).get(at).copied(),
+        Some(entry) => string_of(&entry)?.bytes().get(at).copied(),
         None => {
             ctx.bury_expired(key);
             None
@@ -73,6 +73,6 @@ fn bit_at(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<bool> {
     let (at, mask) = place(bit_offset(args.at(2))?);
     let Some(entry) = ctx.get(args.at(1)) else { return Ok(false) };
     let string = string_of(&entry)?;
-    let byte = string.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX]).get(at).copied();
+    let byte = string.bytes().get(at).copied();
     Ok(byte.is_some_and(|byte| byte & mask != 0))
 }

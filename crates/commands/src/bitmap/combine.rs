@@ -2,9 +2,10 @@
 
 use super::ROW;
 use crate::error::{CommandError, Outcome, answer_integer};
-use crate::string::{INTEGER_TEXT_BYTES_MAX, string_of};
+use crate::string::string_of;
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Run, WriteCtx};
+use store::StringBytes;
 
 pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "bitop",
@@ -96,11 +97,10 @@ fn store_combined(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let mut result = Vec::new();
     let mut mask = Vec::new();
     for (index, key) in sources.iter().enumerate() {
-        let mut text = [0; INTEGER_TEXT_BYTES_MAX];
         let entry = ctx.read(key);
-        let bytes = match &entry {
-            Some(entry) => string_of(entry)?.as_bytes(&mut text),
-            None => &[],
+        let bytes = &*match &entry {
+            Some(entry) => string_of(entry)?.bytes(),
+            None => StringBytes::default(),
         };
         match operation {
             _ if index == 0 && operation != Operation::Not => result.extend_from_slice(bytes),

@@ -2,7 +2,7 @@
 
 use super::{READS, ROW, bits};
 use crate::error::{CommandError, Outcome, answer_integer, integer};
-use crate::string::{INTEGER_TEXT_BYTES_MAX, string_of};
+use crate::string::string_of;
 use crate::{Args, Command, Flags, ReadCtx, Run};
 use std::ops::Range;
 
@@ -96,8 +96,7 @@ fn count(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<i64> {
         }
         _ => return Err(CommandError::Syntax),
     };
-    let mut text = [0; INTEGER_TEXT_BYTES_MAX];
-    let bytes = string.as_bytes(&mut text);
+    let bytes = &*string.bytes();
     Ok(part.range(bytes).map_or(0, |range| bits::count(bytes, range) as i64))
 }
 
@@ -110,8 +109,7 @@ fn position(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let Some(entry) = ctx.get(args.at(1)) else { return Ok(if bit { -1 } else { 0 }) };
     let string = string_of(&entry)?;
     let part = parse_part(args)?;
-    let mut text = [0; INTEGER_TEXT_BYTES_MAX];
-    let bytes = string.as_bytes(&mut text);
+    let bytes = &*string.bytes();
     let Some(range) = part.range(bytes) else { return Ok(-1) };
     let end_is_open = args.len() < 5;
     Ok(match bits::find(bytes, bit, range) {

@@ -6,11 +6,12 @@
 use super::integer::{IntegerType, Overflow, Window};
 use super::{READS, ROW, bit_offset, scaled_offset};
 use crate::error::{CommandError, Outcome, answer, integer};
-use crate::string::{INTEGER_TEXT_BYTES_MAX, check_length, string_of};
+use crate::string::{check_length, string_of};
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys, Permission};
 use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
 use effect::Effect;
 use protocol::Reply;
+use store::StringBytes;
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
@@ -157,10 +158,9 @@ fn read_fields(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
         return Err(ONLY_GET);
     }
     let entry = ctx.get(args.at(1));
-    let mut text = [0; INTEGER_TEXT_BYTES_MAX];
-    let bytes = match &entry {
-        Some(entry) => string_of(entry)?.as_bytes(&mut text),
-        None => &[],
+    let bytes = &*match &entry {
+        Some(entry) => string_of(entry)?.bytes(),
+        None => StringBytes::default(),
     };
     reply.array(operations.len());
     for operation in operations {
@@ -225,7 +225,7 @@ fn length_of(ctx: &WriteCtx<'_>, key: &[u8]) -> u64 {
 fn window_of(ctx: &WriteCtx<'_>, key: &[u8], at: usize) -> Window {
     let entry = ctx.peek(key);
     match entry.as_ref().and_then(|entry| string_of(entry).ok()) {
-        Some(string) => Window::of(string.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX]), at),
+        Some(string) => Window::of(&string.bytes(), at),
         None => Window::of(&[], at),
     }
 }

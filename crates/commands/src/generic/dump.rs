@@ -4,7 +4,7 @@ use super::ROW;
 use super::payload::{self, PayloadError, Restored};
 use crate::attributes::AttributeOptions;
 use crate::error::{CommandError, Outcome, answer, integer};
-use crate::string::{INTEGER_TEXT_BYTES_MAX, signed};
+use crate::string::signed;
 use crate::table::{Categories, Find, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Properties, ReadCtx, Run, WriteCtx, filter};
 use protocol::Reply;
@@ -106,7 +106,7 @@ pub(crate) fn dumped(value: ValueRef<'_>) -> Outcome<Vec<u8>> {
     Ok(match value {
         ValueRef::Filter(Filter::Loading(_)) => return Err(filter::LOADING),
         ValueRef::Filter(whole) => payload::dump_filter(whole),
-        ValueRef::String(string) => payload::dump_string(string.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX])),
+        ValueRef::String(string) => payload::dump_string(&string.bytes()),
         ValueRef::Stream(stream) => payload::dump_stream(stream),
         collection => {
             let (kind, elements) = collection.elements().ok_or(CommandError::WrongType)?;

@@ -5,7 +5,6 @@ use super::ROW;
 use super::payload::Restored;
 use crate::acl::Permission;
 use crate::error::{CommandError, Outcome, answer, answer_integer, copies, integer};
-use crate::string::INTEGER_TEXT_BYTES_MAX;
 use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Properties, Run, Shortcut, WriteCtx};
 use effect::{Cause, Effect, Kind};
@@ -94,9 +93,7 @@ impl Taken {
                 filter.encode(&mut encoded);
                 Restored::Filter(encoded)
             }
-            ValueRef::String(string) => {
-                Restored::String(string.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX]).to_vec())
-            }
+            ValueRef::String(string) => Restored::String(string.bytes().to_vec()),
             collection => {
                 let (kind, elements) = collection.elements().ok_or(CommandError::WrongType)?;
                 // All fields of this hash have expired, but it has not been removed yet.

@@ -6,7 +6,6 @@ use super::write::{Former, store};
 use super::{ROW, dense, selftest, sketch_of};
 use crate::error::{CommandError, Outcome, answer};
 use crate::session::SessionCtx;
-use crate::string::INTEGER_TEXT_BYTES_MAX;
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Run, WriteCtx};
 use protocol::Reply;
@@ -43,8 +42,7 @@ fn debug(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outco
     let key = args.at(2);
     let former = {
         let entry = ctx.get(key).ok_or(NO_SUCH_KEY)?;
-        let mut scratch = [0; INTEGER_TEXT_BYTES_MAX];
-        let bytes = sketch_of(&entry, &mut scratch)?;
+        let bytes = &sketch_of(&entry)?;
         Former { sketch: Sketch::of(bytes), expire_at: entry.expire_at() }
     };
     let encoding = encoding_of(former.sketch.as_bytes())?;

@@ -26,9 +26,9 @@ pub mod write;
 
 use crate::Command;
 use crate::error::{CommandError, Outcome};
-use crate::string::{INTEGER_TEXT_BYTES_MAX, string_of};
+use crate::string::string_of;
 use crate::table::{Categories, Group};
-use store::EntryRef;
+use store::{EntryRef, StringBytes};
 
 /// Defaults for every row of the family.
 pub(crate) const ROW: Command = Command {
@@ -50,11 +50,8 @@ const NO_SKETCH: CommandError = CommandError::Bare("WRONGTYPE Key is not a valid
 /// The header is valid, but the registers are corrupt.
 const CORRUPT: CommandError = CommandError::Bare("INVALIDOBJ Corrupted HLL object detected");
 
-/// The sketch in an entry, with only its header checked. `scratch` is for integer-encoded strings.
-fn sketch_of<'e>(
-    entry: &'e EntryRef<'_>,
-    scratch: &'e mut [u8; INTEGER_TEXT_BYTES_MAX],
-) -> Outcome<&'e [u8]> {
-    let bytes = string_of(entry)?.as_bytes(scratch);
-    sketch::encoding_of(bytes).map(|_| bytes)
+/// The sketch in an entry, with only its header checked.
+fn sketch_of<'e>(entry: &'e EntryRef<'_>) -> Outcome<StringBytes<'e>> {
+    let bytes = string_of(entry)?.bytes();
+    sketch::encoding_of(&bytes).map(|_| bytes)
 }

@@ -3,7 +3,6 @@
 use super::sketch::{self, Union};
 use super::{ROW, sketch_of};
 use crate::error::{Outcome, answer_integer};
-use crate::string::INTEGER_TEXT_BYTES_MAX;
 use crate::table::{KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, ReadCtx, Run};
 use protocol::Reply;
@@ -29,14 +28,14 @@ fn pfcount(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 
 fn count_one(ctx: &mut ReadCtx<'_>, key: &[u8]) -> Outcome<u64> {
     let Some(entry) = ctx.get(key) else { return Ok(0) };
-    sketch::count(sketch_of(&entry, &mut [0; INTEGER_TEXT_BYTES_MAX])?)
+    sketch::count(&sketch_of(&entry)?)
 }
 
 fn count_union(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<u64> {
     let mut union = Union::new();
     for key in args.tail(1) {
         if let Some(entry) = ctx.get(key) {
-            union.add(sketch_of(&entry, &mut [0; INTEGER_TEXT_BYTES_MAX])?)?;
+            union.add(&sketch_of(&entry)?)?;
         }
     }
     Ok(union.count())

@@ -4,7 +4,6 @@
 use super::sketch::{COUNT_STALE_AT, Encoding, Sketch, Union, encoding_of, would_change};
 use super::{ROW, sketch_of};
 use crate::error::{Outcome, answer, answer_integer};
-use crate::string::INTEGER_TEXT_BYTES_MAX;
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
 use effect::Effect;
@@ -49,8 +48,7 @@ fn add(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
     let former = match ctx.get(key) {
         None => None,
         Some(entry) => {
-            let mut scratch = [0; INTEGER_TEXT_BYTES_MAX];
-            let bytes = sketch_of(&entry, &mut scratch)?;
+            let bytes = &sketch_of(&entry)?;
             // In a well-filled sketch most elements change nothing, so check before copying.
             if encoding_of(bytes)? == Encoding::Dense && !would_change(bytes, elements) {
                 return Ok(false);
@@ -81,8 +79,7 @@ fn merge(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
     let mut former = None;
     for (index, key) in args.tail(1).iter().enumerate() {
         let Some(entry) = ctx.read(key) else { continue };
-        let mut scratch = [0; INTEGER_TEXT_BYTES_MAX];
-        let bytes = sketch_of(&entry, &mut scratch)?;
+        let bytes = &sketch_of(&entry)?;
         dense |= encoding_of(bytes)? == Encoding::Dense;
         union.add(bytes)?;
         if index == 0 {

@@ -1,7 +1,7 @@
 //! INCREX: an increment with bounds and a TTL. The reply is the value and the increment that was applied.
 
 use super::number::integer_of;
-use super::{INTEGER_TEXT_BYTES_MAX, ROW, Unit, string_of};
+use super::{ROW, Unit, string_of};
 use crate::error::{CommandError, Outcome, answer, reply_numbers};
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
@@ -178,8 +178,7 @@ fn add_float(
     let deadline = options.deadline(ctx.now)?;
     let old = match ctx.get(key) {
         None => FloatCounter::ZERO,
-        Some(entry) => FloatCounter::parse(string_of(&entry)?.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX]))
-            .ok_or(CommandError::NotFloat)?,
+        Some(entry) => FloatCounter::parse(&string_of(&entry)?.bytes()).ok_or(CommandError::NotFloat)?,
     };
     if !old.is_finite() {
         return Err(CommandError::Other("value cannot be Infinity"));

@@ -1,7 +1,7 @@
 //! CACHE.GET, CACHE.FILL and CACHE.RELEASE: of all clients that miss a key one gets a token, with which it
 //! may fill the key unless that has been invalidated since.
 
-use super::{INTEGER_TEXT_BYTES_MAX, ROW, Unit, string_of};
+use super::{ROW, Unit, string_of};
 use crate::attributes::AttributeOptions;
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::table::{Blocking, EventRule, KeyFlags, KeySpec, Keys, Permission, Wait};
@@ -146,7 +146,7 @@ fn stale_string<'c>(ctx: &'c ReadCtx<'_>, key: &[u8]) -> Option<EntryRef<'c>> {
 }
 
 fn reply_entry(reply: &mut Reply<'_>, state: &str, entry: &EntryRef<'_>) -> Outcome<()> {
-    reply_state(reply, state, Some(string_of(entry)?.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX])));
+    reply_state(reply, state, Some(&string_of(entry)?.bytes()));
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! Conditions on the value of a string or on its digest: DELEX, DELIFEQ, DIGEST, and the options of SET.
 
-use super::{INTEGER_TEXT_BYTES_MAX, ROW, string_of};
+use super::{ROW, string_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer};
 use crate::table::{KeyFlags, KeySpec, Keys, Permission};
 use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut, WriteCtx};
@@ -77,14 +77,14 @@ impl Comparison {
                 }
                 operand.eq_ignore_ascii_case(digest.as_bytes())
             }
-            Some(entry) => string_of(entry)?.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX]) == operand,
+            Some(entry) => *string_of(entry)?.bytes() == *operand,
         };
         Ok(is_equal == self.wants_equal)
     }
 }
 
 fn digest_of(entry: &EntryRef<'_>) -> Outcome<String> {
-    let hash = xxhash_rust::xxh3::xxh3_64(string_of(entry)?.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX]));
+    let hash = xxhash_rust::xxh3::xxh3_64(&string_of(entry)?.bytes());
     Ok(format!("{hash:0DIGEST_LEN$x}"))
 }
 

@@ -1,7 +1,7 @@
 //! LCS: the longest common subsequence of two strings, by the table that Redis builds, so that of several
 //! equally long answers the same one is given.
 
-use super::{INTEGER_TEXT_BYTES_MAX, ROW, string_of};
+use super::{ROW, string_of};
 use crate::error::{CommandError, Outcome, answer, integer};
 use crate::table::{KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, ReadCtx, Run};
@@ -78,7 +78,7 @@ fn read(ctx: &mut ReadCtx<'_>, key: &[u8]) -> Outcome<Vec<u8>> {
     let Some(entry) = ctx.get(key) else { return Ok(Vec::new()) };
     let string = string_of(&entry)
         .map_err(|_| CommandError::Other("The specified keys must contain string values"))?;
-    Ok(string.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX]).to_vec())
+    Ok(string.bytes().to_vec())
 }
 
 fn reply_ranges(matches: &[Match], length: u32, options: &Options, reply: &mut Reply<'_>) {

@@ -18,9 +18,6 @@ use protocol::Reply;
 use stdx::{Wall, limits};
 use store::{EntryRef, StringRef, ValueRef};
 
-/// Buffer size for an integer-encoded string as text: a sign and 19 digits.
-pub(crate) const INTEGER_TEXT_BYTES_MAX: usize = 20;
-
 /// Defaults for every row of the family.
 pub(crate) const ROW: Command =
     Command { categories: Categories::STRING, group: Group::String, ..Command::BLANK };
@@ -41,7 +38,7 @@ pub(crate) fn reply_string(reply: &mut Reply<'_>, entry: Option<EntryRef<'_>>) -
         None => reply.null(),
         Some(entry) => {
             let string = string_of(&entry)?;
-            reply.bulk(string.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX]));
+            reply.bulk(&string.bytes());
         }
     }
     Ok(())

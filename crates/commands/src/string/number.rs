@@ -1,6 +1,6 @@
 //! Strings as counters. The effect of an increment is the resulting string, so that a replica never computes.
 
-use super::{INTEGER_TEXT_BYTES_MAX, ROW, string_of};
+use super::{ROW, string_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
@@ -95,7 +95,7 @@ pub(super) fn integer_of(entry: &EntryRef<'_>) -> Outcome<i64> {
     match string.as_integer() {
         Some(value) => Ok(value),
         // A spliced string may read as a number without being stored as one.
-        None => integer(string.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX])),
+        None => integer(&string.bytes()),
     }
 }
 
@@ -127,8 +127,7 @@ fn add_float(ctx: &mut WriteCtx<'_>, key: &[u8], by: &[u8]) -> Outcome<Vec<u8>> 
         None => (protocol::add_floats(b"0", by, &mut sum), None),
         Some(entry) => {
             let string = string_of(&entry)?;
-            let mut text = [0; INTEGER_TEXT_BYTES_MAX];
-            (protocol::add_floats(string.as_bytes(&mut text), by, &mut sum), entry.expire_at())
+            (protocol::add_floats(&string.bytes(), by, &mut sum), entry.expire_at())
         }
     };
     added.map_err(|error| match error {

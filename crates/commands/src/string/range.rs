@@ -1,6 +1,6 @@
 //! Parts of strings: APPEND, SETRANGE, GETRANGE and STRLEN. Their effects carry only the bytes that change.
 
-use super::{INTEGER_TEXT_BYTES_MAX, ROW, check_length, string_of};
+use super::{ROW, check_length, string_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
 use crate::table::{KeyFlags, KeySpec, Keys, Stores};
 use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut, WriteCtx};
@@ -138,8 +138,7 @@ fn reply_range(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> 
         return Ok(());
     };
     let string = string_of(&entry)?;
-    let mut text = [0; INTEGER_TEXT_BYTES_MAX];
-    let bytes = string.as_bytes(&mut text);
+    let bytes = &*string.bytes();
     let range = resolve(start, end, bytes.len());
     reply.bulk(bytes.get(range).unwrap_or_default());
     Ok(())

@@ -7,7 +7,7 @@
 
 use super::{Encoding, Large, LargeValue, PACKED_BYTES_MAX, PACKED_KEY_BYTES_MAX, Payload, Record};
 use crate::access::Access;
-use crate::string::{INTEGER_CHARS_MAX, Repr, StringRef};
+use crate::string::{Repr, StringRef};
 use effect::Kind;
 use stdx::Wall;
 use stdx::heap::Buffer;
@@ -36,7 +36,7 @@ impl<O: Payload> Record<O> {
         if fits(key.len(), stored.bytes().len()) {
             return Record::packed(key, stored.encoding(), stored.bytes(), expire_at, access);
         }
-        let value = Buffer::of(value.as_bytes(&mut [0; INTEGER_CHARS_MAX]));
+        let value = Buffer::of(&value.bytes());
         Record::large(key, Encoding::STRING, LargeValue::Bytes(value), expire_at, access)
     }
 
@@ -174,9 +174,8 @@ impl<O: Payload> Record<O> {
             self.stored_mut()[offset..end].copy_from_slice(part);
             return self.set_raw(true);
         }
-        let scratch = &mut [0; INTEGER_CHARS_MAX];
         let Some(old) = self.string() else { return };
-        let old = old.as_bytes(scratch);
+        let old = &*old.bytes();
         // Zeroed memory comes from the system untouched: a far offset costs nothing until it is used.
         let mut value = Buffer::zeroed(end.max(old.len()));
         value[..old.len()].copy_from_slice(old);

@@ -4,7 +4,6 @@ use super::collections::{HASH, HASH_EXPIRING, LIST, SET, ZSET_2, string};
 use super::rdb::{AUX, DEADLINE_MS, END, LIBRARY, SELECT};
 use super::{TYPE_STRING, crc64_on, encode_length, rdb_value};
 use crate::generic::dump::dumped;
-use crate::string::INTEGER_TEXT_BYTES_MAX;
 use effect::Attributes;
 use store::{Encoding, EntryRef, Filter, ValueRef};
 
@@ -112,8 +111,7 @@ fn key(key: &[u8], entry: EntryRef<'_>, from: u64, bytes_max: usize, out: &mut V
     };
     match entry.value() {
         ValueRef::String(value) => {
-            let scratch = &mut [0; INTEGER_TEXT_BYTES_MAX];
-            let bytes = value.as_bytes(scratch);
+            let bytes = &*value.bytes();
             begin(TYPE_STRING, Some(bytes.len()), out);
             let rest = bytes.get(from as usize..)?;
             out.extend_from_slice(rest.get(..bytes_max).unwrap_or(rest));

@@ -1,7 +1,6 @@
 //! What BY and GET name: a key made of a pattern and an element, or a field of the hash that it holds.
 
 use crate::hash::hash_of;
-use crate::string::INTEGER_TEXT_BYTES_MAX;
 use stdx::Slot;
 use stdx::crc16::slot_of;
 use store::{EntryRef, ValueRef};
@@ -66,7 +65,7 @@ impl<'a> Pattern<'a> {
             // A key of another type counts as missing.
             Some(field) => hash_of(entry).ok()??.get(field).map(<[u8]>::to_vec),
             None => match entry?.value() {
-                ValueRef::String(string) => Some(string.as_bytes(&mut [0; INTEGER_TEXT_BYTES_MAX]).to_vec()),
+                ValueRef::String(string) => Some(string.bytes().to_vec()),
                 _ => None,
             },
         }

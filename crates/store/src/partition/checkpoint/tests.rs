@@ -12,7 +12,7 @@ const LINES: Encoding = Encoding {
     database: |db, out| out.extend_from_slice(format!("{db}\n").as_bytes()),
     key: |key, entry, position, bytes_max, out| {
         let ValueRef::String(value) = entry.value() else { panic!("only strings are set") };
-        let line = [key, b"=", value.as_bytes(&mut [0; 20]), b"\n"].concat();
+        let line = [key, b"=", &value.bytes(), b"\n"].concat();
         let end = line.len().min(bytes_max.saturating_add(position as usize));
         out.extend_from_slice(&line[position as usize..end]);
         (end < line.len()).then_some(end as u64)
