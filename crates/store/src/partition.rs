@@ -246,7 +246,7 @@ impl Partition {
             }
             Effect::DeleteFromFilter { db, key, revision, hashes } => {
                 self.change_filter_recorded(db, key, at, moment, |filter| {
-                    filter.delete_from(revision, hashes)
+                    filter.delete_from(revision, hashes);
                 });
                 return true;
             }

@@ -13,9 +13,9 @@
 //! ```
 //! A packed record is a block of [`stdx::heap`], whose size follows from its [`form`]. What only some records
 //! have lies before the header, so that the key is always at the same offset.
-//! The [`encoding`] says how to read the value.
-//! A small collection is packed like a string, in the format of its kind. Long keys and values are in a
-//! [`Large`], which also takes only an address in the slot. Either form may have a [`trailer`].
+//! The [`encoding`] says how to read the value. A small collection is packed like a string, in the format of
+//! its kind. Long keys and values are in a [`Large`], which also takes only an address in the slot.
+//! Either form may have a [`trailer`].
 //!
 //! `unsafe`: every access through the pointer is in this file. A block's size is computed again when it is
 //! freed, so [`form`] and [`encoding`] must be right too. The other submodules use only safe methods.

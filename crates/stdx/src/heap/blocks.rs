@@ -5,8 +5,8 @@
 //! hole:  | tag (1) | size (3) | next (4) | previous (4) | ... | size (4) |
 //! ```
 //! The owner knows a block's size, so the tag has only two check bits of it, the slack (a remainder too small
-//! for a hole) and whether a hole comes before.
-//! No hole borders on another, or on the top. All steps take constant time.
+//! for a hole) and whether a hole comes before. No hole borders on another, or on the top. All steps take
+//! constant time.
 
 use super::sanitizer::{poison, unpoison, unpoisoned};
 use std::ptr::NonNull;
@@ -228,16 +228,15 @@ impl Blocks {
     fn set_tag(&mut self, at: u32, tag: u8) {
         debug_assert!(at < self.top);
         // SAFETY: as in `tag`.
-        unpoisoned(self.address(at), TAG_BYTES, || unsafe { self.base.add(at as usize).write(tag) })
+        unpoisoned(self.address(at), TAG_BYTES, || unsafe { self.base.add(at as usize).write(tag) });
     }
 
     #[inline]
     fn word(&self, at: u32) -> u32 {
         debug_assert!(at < self.top);
         // SAFETY: this file passes only fields of holes, which have no owner.
-        unpoisoned(self.address(at), size_of::<u32>(), || {
-            u32::from_le_bytes(unsafe { self.base.add(at as usize).cast().read() })
-        })
+        let read = || unsafe { self.base.add(at as usize).cast().read() };
+        u32::from_le_bytes(unpoisoned(self.address(at), size_of::<u32>(), read))
     }
 
     #[inline]
@@ -245,8 +244,8 @@ impl Blocks {
         debug_assert!(at < self.top);
         // SAFETY: as in `word`.
         unpoisoned(self.address(at), size_of::<u32>(), || unsafe {
-            self.base.add(at as usize).cast().write(word.to_le_bytes())
-        })
+            self.base.add(at as usize).cast().write(word.to_le_bytes());
+        });
     }
 
     /// Verifies tags, holes and lists against the sizes of the blocks in use, by their places.

@@ -97,7 +97,7 @@ mod tests {
             // Values are still borrowed when their keys are used again.
             let (wanted, mut found) = (wanted.clone().cycle().take(len), Vec::new());
             get_many(wanted.clone(), Reader { db: 1, touch, now: NOW }, |entry| {
-                found.push(entry.map(|it| (it.plain(), it)))
+                found.push(entry.map(|it| (it.plain(), it)));
             });
             assert_eq!(found.len(), len);
             for (Wanted { partition, key, hash }, found) in wanted.zip(found) {

@@ -115,7 +115,7 @@ fn write(partition: &mut Partition, random: &mut Random) {
         25..35 => {
             let hashes = [random.next_u64().to_le_bytes()];
             partition.change_filter(db, key, at, NOW, |filter| {
-                filter.add_from(filter.filter.revision(), Hashes::new(&hashes))
+                filter.add_from(filter.filter.revision(), Hashes::new(&hashes));
             });
         }
         _ => apply(partition, effect),
@@ -150,9 +150,9 @@ fn every_change_is_notified() {
                     (0..random.below(8)).for_each(|_| write(partition, random));
                     let undo = partition.end_undo();
                     if random.chance(0.7) {
-                        partition.roll_back(undo, NOW)
+                        partition.roll_back(undo, NOW);
                     } else {
-                        partition.discard_undo(undo)
+                        partition.discard_undo(undo);
                     }
                 }
                 _ => write(partition, random),
