@@ -216,6 +216,7 @@ fn run_tests(root: &Path, options: Options, profile: &[&str], summary: &mut Summ
     }
     summary.step("fuzz targets compile", || check_fuzz_targets(root));
     summary.step("cargo-deny", || deny(root));
+    summary.step("AddressSanitizer", || crate::sanitizer::sanitize(root));
     if options.without_miri {
         summary.skip("Miri", "left out, as asked");
     } else if tools::has_miri(root) {

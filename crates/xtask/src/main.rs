@@ -21,6 +21,7 @@ mod registries;
 mod release_checks;
 mod released;
 mod runner;
+mod sanitizer;
 mod summary;
 mod tidy;
 mod toolchain;
@@ -43,8 +44,9 @@ usage: cargo xtask COMMAND
                              only the pinned compiler counts instructions and fails on warnings; --pinned refuses any other
   test                       unit and integration tests, 50 simulated clusters, the adapters and the core scenarios; needs no root
   test --full [--without-miri]
-                             also 500 clusters, the other scenarios, dist --check, each bench once, the fuzz targets' check, deny, Miri
+                             also 500 clusters, the other scenarios, dist --check, each bench once, the fuzz targets' check, deny, sanitize, Miri
   instructions [--record]    instructions per request, by callgrind: at most 3% above the baseline, or a new baseline
+  sanitize                   tests of the heap and the store under AddressSanitizer
   miri                       unit tests of crates with unsafe code under Miri, which it installs
   tidy                       house rules that no compiler checks
   lint                       eslint, ruff, tsc and mypy
@@ -88,6 +90,9 @@ usage: cargo xtask COMMAND
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
+    if let Some(failure) = sanitizer::wrap_compiler(&arguments) {
+        return failure;
+    }
     let root = root();
     let Some((job, rest)) = arguments.split_first() else {
         println!("{USAGE}");
@@ -99,6 +104,7 @@ fn main() -> ExitCode {
         "lint" => integrations::lint(&root),
         "integrations" => integrations::integrations(&root, rest),
         "instructions" => instructions::instructions(&root, rest),
+        "sanitize" => sanitizer::sanitize(&root),
         "miri" => ci::miri(&root),
         "tidy" => tidy::tidy(&root),
         "deny" => ci::deny(&root),
