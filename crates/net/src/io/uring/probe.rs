@@ -63,3 +63,31 @@ fn collect(ring: &mut Ring, count: usize) -> io::Result<Vec<Completion>> {
     }
     Ok(happened)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write;
+    use std::panic::{AssertUnwindSafe, catch_unwind};
+
+    #[test]
+    fn a_ring_refuses_the_buffer_of_another() -> io::Result<()> {
+        if let Err(error) = probe() {
+            eprintln!("skipped, io_uring is unavailable: {error}");
+            return Ok(());
+        }
+        let mut ring = Ring::new(1)?;
+        ring.enable()?;
+        let (near, mut far) = UnixStream::pair()?;
+        ring.receive(&near, TOKEN)?;
+        far.write_all(b"?")?;
+        let Some(Completion::Received { result: Ok(Some(filled)), .. }) = collect(&mut ring, 1)?.pop() else {
+            return Err(unexpected("receive"));
+        };
+        let mut other = Ring::new(1)?;
+        let mut was_read = false;
+        let taken = catch_unwind(AssertUnwindSafe(|| other.take(filled, |_| was_read = true)));
+        assert!(taken.is_err() && !was_read);
+        Ok(())
+    }
+}
