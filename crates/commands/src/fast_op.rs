@@ -43,7 +43,8 @@ pub fn get_many<'p>(keys: impl Iterator<Item = Wanted<'p>>, client: Client, repl
 pub fn set(
     access: &mut Access<'_>,
     client: Client,
-    (key, value): (&[u8], &[u8]),
+    key: &[u8],
+    value: &[u8],
     at: Locator,
     reply: &mut Reply<'_>,
 ) {

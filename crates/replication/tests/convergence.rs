@@ -58,7 +58,7 @@ impl Applier for Copy<'_> {
     fn compare(&mut self, from: u64, spans: &[SpanDigest], salt: u64) -> (u64, Vec<Span>) {
         let (mut at, mut keys, mut differing) = (from, 0, Vec::new());
         for SpanDigest { to, digest } in spans {
-            let here = self.0.hash_range(at, *to, (ANSWER_KEYS_MAX, usize::MAX), salt);
+            let here = self.0.hash_range(at, *to, ANSWER_KEYS_MAX, usize::MAX, salt);
             let equal = here.to == *to && here.digest == *digest;
             let missed = self.1 == Mistake::TakenForEqual && here.keys == 2;
             if !equal && !missed {
@@ -123,7 +123,7 @@ impl ChunkSource for Chunks<'_> {
     fn digests(&mut self, from: u64, salt: u64) -> Vec<(SpanDigest, u64)> {
         let (mut spans, mut at) = (Vec::new(), from);
         while at < PLACE_END && spans.len() < 3 {
-            let hash_range = self.0.hash_range(at, PLACE_END, (2, 100), salt);
+            let hash_range = self.0.hash_range(at, PLACE_END, 2, 100, salt);
             spans
                 .push((SpanDigest { to: hash_range.to, digest: hash_range.digest }, hash_range.bytes as u64));
             at = hash_range.to;

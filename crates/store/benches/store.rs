@@ -182,7 +182,7 @@ fn walks(criterion: &mut Criterion) {
         bencher.iter(|| {
             let (partition, mut at, mut sum) = (next(), 0, 0);
             while at < PLACE_END {
-                let hash_range = partition.hash_range(at, PLACE_END, (16, usize::MAX), 1);
+                let hash_range = partition.hash_range(at, PLACE_END, 16, usize::MAX, 1);
                 (at, sum) = (hash_range.to, sum ^ hash_range.digest[0]);
             }
             black_box(sum)

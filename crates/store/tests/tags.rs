@@ -214,7 +214,7 @@ fn every_copy_agrees_with_the_model() {
             cursor = next.unwrap_or_default();
             if next.is_none() {
                 [&primary.store, &replica, &replayed, &learner].into_iter().for_each(|it| primary.check(it));
-                let range = |it: &Partition| it.hash_range(0, PLACE_END, (usize::MAX, usize::MAX), 1);
+                let range = |it: &Partition| it.hash_range(0, PLACE_END, usize::MAX, usize::MAX, 1);
                 assert_eq!(range(&primary.store), range(&replica));
                 learner.clear();
             }

@@ -26,7 +26,8 @@ impl Command {
     pub fn add_partitions(
         &self,
         args: Args<'_>,
-        (layout, db): (&Layout, u8),
+        layout: &Layout,
+        db: u8,
         partitions: &mut impl Extend<PartitionId>,
     ) {
         if let Some(home) = self.home(layout, db) {

@@ -81,7 +81,7 @@ impl Applier for Copy<'_> {
         let mut at = from;
         let mut keys_left = ANSWER_KEYS_MAX;
         for SpanDigest { to, digest } in spans {
-            let here = self.store.hash_range(at, *to, (keys_left, usize::MAX), salt);
+            let here = self.store.hash_range(at, *to, keys_left, usize::MAX, salt);
             let is_cut = here.to < *to;
             if is_cut && at > from {
                 break;
@@ -174,7 +174,7 @@ impl ChunkSource for Chunks<'_> {
         let mut at = from;
         let mut bytes = 0;
         while at < PLACE_END && spans.len() < QUESTION_SPANS_MAX && bytes < QUESTION_BYTES_MAX {
-            let hash_range = self.store.hash_range(at, PLACE_END, (SPAN_KEYS, SPAN_BYTES), salt);
+            let hash_range = self.store.hash_range(at, PLACE_END, SPAN_KEYS, SPAN_BYTES, salt);
             spans
                 .push((SpanDigest { to: hash_range.to, digest: hash_range.digest }, hash_range.bytes as u64));
             at = hash_range.to;

@@ -43,7 +43,7 @@ impl Partition {
     /// Returns where to resume, if anywhere.
     pub fn copy_database(&self, db: u8, from: u64, bytes_max: usize, out: &mut RecordBuilder) -> Option<u64> {
         let (from, end) = (place(db, from), place(db, POSITIONS));
-        let to = self.hash_range(from, end, (usize::MAX, bytes_max), 0).to;
+        let to = self.hash_range(from, end, usize::MAX, bytes_max, 0).to;
         self.snapshot_range(from, to, out);
         (to < end).then_some(to % POSITIONS)
     }

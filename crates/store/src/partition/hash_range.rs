@@ -49,13 +49,7 @@ impl Partition {
     ///
     /// Digests of two partitions are comparable if they have the same [`Partition::order`] and `salt`. The
     /// order is secret, so a client cannot choose keys or values whose digests collide.
-    pub fn hash_range(
-        &self,
-        from: u64,
-        to: u64,
-        (keys_max, bytes_max): (usize, usize),
-        salt: u64,
-    ) -> HashRange {
+    pub fn hash_range(&self, from: u64, to: u64, keys_max: usize, bytes_max: usize, salt: u64) -> HashRange {
         let first = mix64(self.hash_seed() ^ mix64(salt));
         let seeds = [first, mix64(first)];
         let mut hash_range = HashRange { to: from, digest: [0; 2], keys: 0, bytes: 0, has_large: false };
@@ -157,7 +151,6 @@ mod tests {
     use stdx::Random;
 
     const NOW: Wall = Wall(1_000);
-    const UNLIMITED: (usize, usize) = (usize::MAX, usize::MAX);
 
     fn apply(partition: &mut Partition, effect: &Effect<'_>) {
         let hash = effect.key().map_or(0, |key| partition.hash(key));
@@ -178,7 +171,7 @@ mod tests {
     }
 
     fn whole(partition: &Partition) -> HashRange {
-        partition.hash_range(0, PLACE_END, UNLIMITED, 1)
+        partition.hash_range(0, PLACE_END, usize::MAX, usize::MAX, 1)
     }
 
     #[test]
@@ -192,8 +185,9 @@ mod tests {
             let (mut digest, mut keys, mut bytes) = ([0u64; 2], 0, 0);
             while at < PLACE_END {
                 let to = if random.chance(0.01) { PLACE_END } else { at + 1 + random.below(POSITIONS / 8) };
-                let limits = (1 + random.below(40) as usize, 1 + random.below(2_000) as usize);
-                let hash_range = partition.hash_range(at, to, limits, 1);
+                let keys_max = 1 + random.below(40) as usize;
+                let bytes_max = 1 + random.below(2_000) as usize;
+                let hash_range = partition.hash_range(at, to, keys_max, bytes_max, 1);
                 assert!(hash_range.to > at && hash_range.to <= to);
                 digest = [0, 1].map(|sum: usize| digest[sum].wrapping_add(hash_range.digest[sum]));
                 (keys, bytes) = (keys + hash_range.keys, bytes + hash_range.bytes);
@@ -207,7 +201,8 @@ mod tests {
     fn everything_an_effect_says_is_in_the_digest() {
         let base = filled(10);
         let filter = |capacity| BloomConfig::new(capacity, 0.1, 2).expect("in range").header();
-        let mut seen = vec![whole(&base).digest, base.hash_range(0, PLACE_END, UNLIMITED, 2).digest];
+        let mut seen =
+            vec![whole(&base).digest, base.hash_range(0, PLACE_END, usize::MAX, usize::MAX, 2).digest];
         let mut check = |change: &dyn Fn(&mut Partition)| {
             let mut partition = filled(10);
             change(&mut partition);
@@ -276,8 +271,8 @@ mod tests {
             let mut at = 0;
             let mut replaced = 0;
             while at < PLACE_END {
-                let hash_range = one.hash_range(at, PLACE_END, (5, usize::MAX), seed);
-                let here = other.hash_range(at, hash_range.to, UNLIMITED, seed);
+                let hash_range = one.hash_range(at, PLACE_END, 5, usize::MAX, seed);
+                let here = other.hash_range(at, hash_range.to, usize::MAX, usize::MAX, seed);
                 assert_eq!(here.to, hash_range.to);
                 if here.digest != hash_range.digest {
                     other.clear_range(at, hash_range.to, NOW);

@@ -17,7 +17,7 @@ impl Partition {
 
     /// Counts a read that another copy has answered. A miss is no use of a key that was written since.
     #[inline]
-    pub fn note_read(&self, db: u8, (key, at): (&[u8], Locator), is_hit: bool, now: Wall) {
+    pub fn note_read(&self, db: u8, key: &[u8], at: Locator, is_hit: bool, now: Wall) {
         if is_hit {
             self.get(db, key, at, now);
         } else {

@@ -202,7 +202,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
     /// Locks the partitions that a command needs, and returns them.
     fn reach_keys(&mut self, command: &Command, args: Args<'_>) -> Option<SmallVec<[PartitionId; 2]>> {
         let mut ids = SmallVec::new();
-        command.add_partitions(args, (self.executor.layout, self.executor.db), &mut ids);
+        command.add_partitions(args, self.executor.layout, self.executor.db, &mut ids);
         if ids.is_empty() {
             // Any will do for a command without keys.
             let count = self.executor.cells.len();

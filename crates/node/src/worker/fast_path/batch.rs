@@ -370,7 +370,7 @@ impl<'w> BatchRunner<'w> {
                 return None;
             }
             let access = &mut access(location.partition, state, false);
-            fast_op::set(access, self.client, (key, value), location.locator, &mut reply);
+            fast_op::set(access, self.client, key, value, location.locator, &mut reply);
         }
         Some(self.commit.conclude(state, self.client.db, location))
     }

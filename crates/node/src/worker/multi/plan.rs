@@ -96,7 +96,7 @@ impl Keyed {
 
     #[inline]
     fn push(&mut self, layout: &Layout, db: u8, command: &Command, args: Args<'_>) {
-        command.add_partitions(args, (layout, db), &mut self.partitions);
+        command.add_partitions(args, layout, db, &mut self.partitions);
         if command.run.is_everywhere() || command.derives_keys() {
             self.partitions.sort_unstable();
             self.partitions.dedup();

@@ -138,7 +138,7 @@ impl Env {
             let mut lock = CachedGuard::default();
             for (read, place) in reads.iter().zip(&places) {
                 if let Some(state) = lock.go(&self.cells, read.partition) {
-                    state.store.note_read(read.db, (read.key, place.locator), read.is_hit, self.wall);
+                    state.store.note_read(read.db, read.key, place.locator, read.is_hit, self.wall);
                 }
             }
             self.stat(Counter::ReplicaReadsReported, reads.len() as u64);

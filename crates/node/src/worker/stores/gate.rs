@@ -90,7 +90,7 @@ impl Env {
         each_use((meta.scope, meta.db), command, args, |db, command, args| {
             agrees &= layout.closed() != Some(db);
             if !meta.scope.is_share() && self.routing.map.stores().emptied_at(db) > 0 {
-                command.add_partitions(args, (layout, db), &mut needed);
+                command.add_partitions(args, layout, db, &mut needed);
             }
         });
         agrees && needed.iter().all(|id| routes.binary_search_by_key(id, |route| route.partition).is_ok())
@@ -105,7 +105,7 @@ impl Env {
         let (argv, mut partitions) = (request.argv.iter().collect::<Vec<_>>(), Vec::new());
         let exec = lookup(b"exec").expect("EXEC is in the table");
         each_use((request.scope, request.db), exec, Args::new(&argv), |db, command, args| {
-            command.add_partitions(args, (layout, db), &mut partitions);
+            command.add_partitions(args, layout, db, &mut partitions);
         });
         partitions.sort_unstable();
         partitions.dedup();
