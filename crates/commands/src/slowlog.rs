@@ -140,13 +140,14 @@ fn log_named(name: &[u8], reply: &mut Reply<'_>) -> Option<CommandLog> {
     }
 }
 
-/// `SLOWLOG GET [count [WITHPHASES]]`. Some clients fail on a seventh field, so it has to be asked for.
+/// `SLOWLOG GET [count] [WITHPHASES]`. Some clients fail on a seventh field, so it has to be asked for.
 fn get(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let with_phases = args.len() == 4 && args.is(3, "withphases");
-    if args.len() > 3 && !with_phases {
+    let with_phases = args.is(args.len() - 1, "withphases");
+    let counts = &args.as_slice()[2..args.len() - usize::from(with_phases)];
+    if counts.len() > 1 {
         return reply.error(&subcommand_syntax_error("SLOWLOG", args.at(1)));
     }
-    reply_entries(ctx, CommandLog::Slow, args.get(2), with_phases, reply);
+    reply_entries(ctx, CommandLog::Slow, counts.first().copied(), with_phases, reply);
 }
 
 fn reply_entries(

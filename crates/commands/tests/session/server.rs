@@ -220,7 +220,7 @@ fn command_docs() {
     let slowlog = client.send("COMMAND DOCS slowlog");
     assert!(slowlog.starts_with("%1\r\n$7\r\nslowlog\r\n%5\r\n"));
     assert!(slowlog.contains("$11\r\nsubcommands\r\n%4\r\n$11\r\nslowlog|get\r\n%5\r\n"));
-    let arguments = "$9\r\narguments\r\n*1\r\n%3\r\n$4\r\nname\r\n$5\r\ncount\r\n$4\r\ntype\r\n$7\r\ninteger\r\n\
+    let arguments = "$9\r\narguments\r\n*2\r\n%3\r\n$4\r\nname\r\n$5\r\ncount\r\n$4\r\ntype\r\n$7\r\ninteger\r\n\
                      $5\r\nflags\r\n~1\r\n+optional\r\n";
     assert!(slowlog.contains(arguments), "{slowlog}");
     client.check("COMMAND DOCS nosuch", "%0\r\n");
@@ -276,6 +276,8 @@ fn slowlog() {
     );
     assert!(client.send("SLOWLOG GET").starts_with("*10\r\n"));
     assert!(client.send("SLOWLOG GET -1").starts_with("*12\r\n"));
+    assert!(client.send("SLOWLOG GET WITHPHASES").starts_with("*10\r\n*7\r\n"));
+    assert!(client.send("SLOWLOG GET 2 withphases").starts_with("*2\r\n*7\r\n"));
     client.check("SLOWLOG LEN", ":12\r\n");
     client.check("SLOWLOG GET -2", "-ERR count should be greater than or equal to -1\r\n");
     client.check("SLOWLOG GET x", "-ERR count should be greater than or equal to -1\r\n");
