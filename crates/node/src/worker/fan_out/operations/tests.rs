@@ -1,6 +1,7 @@
 //! When an operation ends, and with which replies.
 
 use super::*;
+use crate::base::ReleasedBy;
 
 const CLIENT: ReplyTo = ReplyTo { worker: 0, owner: Owner::Retry, slot: 0 };
 
@@ -34,8 +35,8 @@ fn each_part_counts_once_and_after_its_commits() {
     assert!(!table.collect(key, 1, bytes("b")));
     assert!(!table.collect(key, 1, bytes("again")));
     table.gate_part(key, 0, b"a".to_vec(), 2);
-    assert!(!table.collect(key, 0, Delivery::Released(_)));
-    assert!(table.collect(key, 0, Delivery::Released(_)));
+    assert!(!table.collect(key, 0, Delivery::Released(ReleasedBy::Disk)));
+    assert!(table.collect(key, 0, Delivery::Released(ReleasedBy::Disk)));
     check_replies(&mut table, key, &[b"a", b"b"]);
 }
 
