@@ -113,7 +113,7 @@ pub(super) fn status(core: &Core) -> Status {
                 (MemberState::Up, _) => "suspect",
             },
             witness: member.is_witness(),
-            resp: Some(member.resp).filter(|_| !member.is_witness()),
+            resp: (!member.is_witness()).then_some(member.resp),
             http: member.http,
             gossip: member.gossip,
             incarnation: member.incarnation,

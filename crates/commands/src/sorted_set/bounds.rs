@@ -106,7 +106,7 @@ impl ScoreBound {
         let score = if text.is_empty() {
             0.0
         } else {
-            let blanks = [b' ', b'\t', b'\n', b'\x0b', b'\x0c', b'\r'];
+            let blanks = *b" \t\n\x0b\x0c\r";
             let start = text.iter().position(|byte| !blanks.contains(byte)).unwrap_or(text.len());
             let text = &text[start..];
             protocol::parse_f64(text).or_else(|| std::str::from_utf8(text).ok()?.parse().ok())?

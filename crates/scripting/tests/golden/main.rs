@@ -104,12 +104,11 @@ impl Pending {
             server.eval(script.as_bytes(), &words)
         } else if let Some(library) = self.library {
             server.load(library.as_bytes())
-        } else if let Some(call) = self.call {
+        } else {
+            let call = self.call?;
             let words = split_words(call.as_bytes()).expect("balanced quotes");
             let (name, words) = words.split_first().expect("the name of a function");
             server.call(name, words)
-        } else {
-            return None;
         };
         Some(server.encode(result))
     }

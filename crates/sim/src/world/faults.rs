@@ -148,7 +148,7 @@ impl World {
             Fault::KillShort => self.kills_next = true,
             Fault::Wipe => self.wipe(a),
             Fault::Blackout if self.setup.is_persistent => {
-                (0..self.machines.len()).for_each(|node| self.kill(node))
+                (0..self.machines.len()).for_each(|node| self.kill(node));
             }
             Fault::Blackout => {}
             Fault::Leave => self.leave(a),
