@@ -423,8 +423,35 @@ mod tests {
         }
     }
 
+    /// It has forgotten what it helped to commit, so its vote could elect a node that lacks those entries.
+    #[test]
+    fn a_voter_that_lost_its_disk_does_not_elect_a_stale_node() {
+        let nodes = 3;
+        let mut world =
+            World::new(Setup { nodes, clients: 0, is_unattended: true, ..Setup::of_seed(1, nodes) });
+        world.start_missing(nodes);
+        world.until(Duration::from_secs(5), |_| false);
+        let leads = |world: &World, node: usize| {
+            world.machines[node].process.as_ref().is_some_and(|it| it.control.leads())
+        };
+        let leader = (0..nodes).find(|node| leads(&world, *node)).expect("the cluster has formed");
+        let [stale, wiped] = [1, 2].map(|offset| (leader + offset) % nodes);
+        world.isolate(stale);
+        world.until(Duration::from_secs(3), |_| false);
+        world.end_process(wiped);
+        world.machines[wiped].wipe();
+        world.repair_all();
+        world.isolate(leader);
+        world.start(wiped);
+        assert!(!world.until(Duration::from_secs(10), |world| leads(world, stale)));
+    }
+
     #[test]
     fn planted_bugs_are_caught() {
+        assert!(stdx::planted::fails_with(
+            "reuse-the-id-of-a-wiped-voter",
+            a_voter_that_lost_its_disk_does_not_elect_a_stale_node
+        ));
         assert!(stdx::planted::fails_with(
             "decide-without-quorum",
             a_leader_that_was_cut_off_fails_over_no_healthy_node
