@@ -15,6 +15,7 @@ const ASKED: NodeId = NodeId(1);
 type Placement = fn(&Assignment) -> bool;
 
 const PRIMARY_HERE: Placement = |it| it.primary == Some(ASKED);
+const REPLICA_HERE: Placement = |it| it.primary != Some(ASKED) && it.in_sync.contains(&ASKED);
 /// A replica may answer a read by itself.
 const NO_COPY_HERE: Placement = |it| !it.in_sync.contains(&ASKED);
 
@@ -22,6 +23,10 @@ const NO_COPY_HERE: Placement = |it| !it.in_sync.contains(&ASKED);
 enum Request {
     Get,
     Set,
+    Incr,
+    Ping,
+    /// One `MGET` of all keys.
+    GetMany,
     /// `MULTI`, an `INCR` of each key, `EXEC`.
     Transaction,
 }
@@ -35,7 +40,7 @@ pub(crate) struct Case {
     /// One for each key of a request.
     pub(crate) placements: &'static [Placement],
     /// What each request adds to these counters of the asked node.
-    pub(crate) path: [(Counter, u64); 2],
+    pub(crate) path: &'static [(Counter, u64)],
 }
 
 const GET: Case = Case {
@@ -44,9 +49,10 @@ const GET: Case = Case {
     pipeline: 1,
     request: Request::Get,
     placements: &[PRIMARY_HERE],
-    path: [(Counter::Forwarded, 0), (Counter::Transactions, 0)],
+    path: &[(Counter::Forwarded, 0), (Counter::Transactions, 0)],
 };
 const SET: Case = Case { name: "set", request: Request::Set, ..GET };
+const MGET: Case = Case { name: "mget", request: Request::GetMany, placements: &[PRIMARY_HERE; 4], ..GET };
 
 pub(crate) const CASES: &[Case] = &[
     GET,
@@ -57,7 +63,7 @@ pub(crate) const CASES: &[Case] = &[
         name: "forwarded-get",
         nodes: 3,
         placements: &[NO_COPY_HERE],
-        path: [(Counter::Forwarded, 1), (Counter::Transactions, 0)],
+        path: &[(Counter::Forwarded, 1), (Counter::Transactions, 0)],
         ..GET
     },
     Case { name: "replicated-set", nodes: 3, ..SET },
@@ -67,7 +73,24 @@ pub(crate) const CASES: &[Case] = &[
         pipeline: 1,
         request: Request::Transaction,
         placements: &[|it| it.primary == Some(NodeId(2)), |it| it.primary == Some(NodeId(3))],
-        path: [(Counter::Transactions, 1), (Counter::TransactionRetries, 0)],
+        path: &[(Counter::Transactions, 1), (Counter::TransactionRetries, 0)],
+    },
+    Case { name: "incr-p16", pipeline: 16, request: Request::Incr, ..GET },
+    Case { name: "ping-p16", pipeline: 16, request: Request::Ping, placements: &[], ..GET },
+    MGET,
+    Case { name: "replica-get-p16", nodes: 3, pipeline: 16, placements: &[REPLICA_HERE], ..GET },
+    Case {
+        name: "replica-mget",
+        nodes: 3,
+        placements: &[PRIMARY_HERE, REPLICA_HERE, PRIMARY_HERE, REPLICA_HERE],
+        ..MGET
+    },
+    Case {
+        name: "split-mget",
+        nodes: 3,
+        placements: &[PRIMARY_HERE, REPLICA_HERE, NO_COPY_HERE, NO_COPY_HERE],
+        path: &[(Counter::Transactions, 1), (Counter::TransactionRetries, 0)],
+        ..MGET
     },
 ];
 
@@ -100,12 +123,20 @@ impl Case {
     /// The requests with these keys in pass number `pass`.
     pub(crate) fn exchange(&self, requests: &[Vec<String>], pass: usize) -> Exchange {
         let mut exchange = Exchange::default();
+        let value = format!("${}\r\n{VALUE}\r\n", VALUE.len());
         for keys in requests {
             match self.request {
-                Request::Get if pass > 0 => {
-                    exchange.push(&["GET", &keys[0]], &format!("${}\r\n{VALUE}\r\n", VALUE.len()));
+                Request::Get if pass > 0 => exchange.push(&["GET", &keys[0]], &value),
+                Request::GetMany if pass > 0 => {
+                    let command: Vec<_> =
+                        ["MGET"].into_iter().chain(keys.iter().map(String::as_str)).collect();
+                    exchange.push(&command, &format!("*{}\r\n{}", keys.len(), value.repeat(keys.len())));
                 }
-                Request::Get | Request::Set => exchange.push(&["SET", &keys[0], VALUE], "+OK\r\n"),
+                Request::Get | Request::GetMany | Request::Set => {
+                    keys.iter().for_each(|key| exchange.push(&["SET", key, VALUE], "+OK\r\n"));
+                }
+                Request::Incr => exchange.push(&["INCR", &keys[0]], &format!(":{}\r\n", pass + 1)),
+                Request::Ping => exchange.push(&["PING"], "+PONG\r\n"),
                 Request::Transaction => {
                     exchange.push(&["MULTI"], "+OK\r\n");
                     keys.iter().for_each(|key| exchange.push(&["INCR", key], "+QUEUED\r\n"));

@@ -65,7 +65,9 @@ fn run(case: &Case) -> usize {
     let keys = case.keys(&nodes.map);
     let mut driver = Driver { clock, nodes, connections };
     for pass in 0..WARM_PASSES + COUNTED_PASSES {
-        let totals = |driver: &Driver| case.path.map(|(it, _)| driver.nodes.shared[0].stats().total(it));
+        let totals = |driver: &Driver| -> Vec<u64> {
+            case.path.iter().map(|(it, _)| driver.nodes.shared[0].stats().total(*it)).collect()
+        };
         let before = totals(&driver);
         for keys in keys.chunks(CONNECTIONS * case.pipeline) {
             let exchanges: Vec<Exchange> =
@@ -77,6 +79,9 @@ fn run(case: &Case) -> usize {
                 counted_round(&mut driver, &exchanges);
             }
             driver.check_replies(&exchanges);
+        }
+        if pass < WARM_PASSES {
+            continue;
         }
         for (((counter, each), before), after) in case.path.iter().zip(before).zip(totals(&driver)) {
             assert_eq!(after - before, each * KEYS as u64, "{counter:?} in pass {pass}");
