@@ -114,7 +114,7 @@ pub(crate) fn check(
     if is_new && node.shared.is_loading() && !command.flags.has(Flags::LOADING) && !is_loader {
         return reject(LOADING);
     }
-    if node.shared.is_too_new(command, args) {
+    if node.shared.topology.is_too_new(command, args) {
         return reject(crate::base::errors::TOO_NEW);
     }
     if needs_memory(source, command) && is_full() {

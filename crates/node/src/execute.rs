@@ -348,7 +348,7 @@ impl<'a> Executor<'a> {
             Run::Write(_) if accesses.iter().any(|a| a.record.bytes().len() > COPIED_BYTES_MAX) => {
                 reply.error(TOO_MUCH);
             }
-            Run::Write(_) if self.shared.is_too_new(command, args) => {
+            Run::Write(_) if self.shared.topology.is_too_new(command, args) => {
                 reply.error(crate::base::errors::TOO_NEW);
             }
             Run::Write(write) => {
@@ -426,7 +426,7 @@ impl<'a> Executor<'a> {
 
     /// The eviction policy of the selected database.
     fn policy(&self) -> Policy {
-        let store = self.shared.has_store_policies().then(|| self.stores.of_db(self.db)).flatten();
+        let store = self.shared.eviction.has_store_policies().then(|| self.stores.of_db(self.db)).flatten();
         store.and_then(|store| Policy::of_store(&store.rules)).unwrap_or(self.limits.eviction)
     }
 
@@ -502,7 +502,7 @@ impl<'a> Executor<'a> {
                 self.await_commit(state, counter, &mut executed);
             }
         }
-        self.shared.note_events(self.events);
+        self.shared.events.note(self.events);
         executed
     }
 

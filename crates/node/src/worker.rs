@@ -217,7 +217,7 @@ impl Worker {
         if !self.backups.is_empty() {
             self.advance_backups();
         }
-        if self.env.shared.has_store_limits() {
+        if self.env.shared.store_limits.exist() {
             self.cron.keep_store_limits(&self.env, &mut self.queues);
         }
         // Deliveries and resumed connections may have raised more events.
@@ -409,7 +409,7 @@ impl Worker {
     }
 
     fn refresh_routing(&mut self) {
-        if self.env.shared.routing_version() != self.env.routing.version().0 {
+        if self.env.shared.topology.routing_version() != self.env.routing.version().0 {
             let before = std::mem::replace(&mut self.env.routing, self.env.shared.routing());
             self.env.cells = self.env.shared.cells();
             self.notifier().invalidate_moved(&before);

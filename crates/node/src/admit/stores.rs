@@ -19,7 +19,7 @@ pub(super) fn are_awaited(node: NodeView<'_>, client: Client<'_>, command: &Comm
         return next.is_some_and(|next| {
             command.has(Properties::NEEDS_STORES)
                 || selected_name(command, args) == Some(next.name.as_bytes())
-        }) && !node.shared.is_cut_off();
+        }) && !node.shared.serving.is_cut_off();
     }
     // A number that is out of range may be that of a store.
     let selects_unknown = command.has(Properties::SELECTS_DB) && args.at(1).starts_with(b"-");

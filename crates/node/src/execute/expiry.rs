@@ -67,7 +67,7 @@ impl Executor<'_> {
             self.queue_replication(id, state);
             self.shared.free(state.store.take_garbage());
             state.wake_blocked(wall, self.woken);
-            self.shared.note_events(self.events);
+            self.shared.events.note(self.events);
         }
     }
 }

@@ -296,7 +296,7 @@ impl Host for NodeHost<'_> {
     }
 
     fn clients(&self) -> Vec<ClientInfo> {
-        let waiting = self.shared.waiting_clients();
+        let waiting = self.shared.clients.waiting_clients();
         let as_of_now = |record: &ClientRecord| {
             let since = self.now.since(record.described).as_secs();
             let mut info = record.info.clone();

@@ -10,7 +10,7 @@ use protocol::Reply;
 impl Executor<'_> {
     /// Has a command collect the events of its misses, if they are published.
     pub(super) fn ask_for_misses(&self, lookups: &mut Lookups) {
-        if self.notes_events && self.shared.events().tells_misses() {
+        if self.notes_events && self.shared.events.enabled().tells_misses() {
             lookups.events = Some(Vec::new());
         }
     }
@@ -40,7 +40,7 @@ impl Executor<'_> {
         );
         self.ask_for_misses(context.lookups());
         let origin = self.origin.unwrap_or(command);
-        let before = Before::of(command, args, context, self.shared.events());
+        let before = Before::of(command, args, context, self.shared.events.enabled());
         let (mut events, start) = (Vec::new(), reply.len());
         context.noting_effects(
             |context| write(context, args, reply),

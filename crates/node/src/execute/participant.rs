@@ -208,7 +208,7 @@ impl Executor<'_> {
         // A write counts only its sources. Copied keys were counted when they were fetched.
         self.counts_lookups = (self.counts_lookups || step.is_write) && copies.is_none();
         if step.is_write
-            && self.shared.has_store_limits()
+            && self.shared.store_limits.exist()
             && self.shared.store_verdict(self.db) == Verdict::Wait
         {
             return Err(Stop::Wait(None));
@@ -425,7 +425,7 @@ impl Executor<'_> {
         }
         if step.is_unlocked() {
             body(self, &mut states, &mut step.out);
-            self.shared.note_events(self.events);
+            self.shared.events.note(self.events);
             return Ok(());
         }
         let id = step.header.id;

@@ -34,7 +34,7 @@ impl Executor<'_> {
     ) -> Result<(), Refusal> {
         if self.refuses_write(states, command)
             || states.len() > 1
-                && self.shared.has_readers(self.now)
+                && self.shared.read_leases.has_readers(self.now)
                 && self.outruns_readers(states, (command, args))
         {
             return Err(Refusal::NeedsTransaction);

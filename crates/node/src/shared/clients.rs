@@ -48,6 +48,17 @@ impl ClientRegistry {
         let first = mix64(mix64(node.0) ^ started_us) >> (u64::BITS - FIRST_ID_BITS);
         ClientRegistry { last_id: AtomicU64::new(first), ..ClientRegistry::default() }
     }
+
+    /// Clients whose commands wait: for data, for replicas, or for the end of a `CLIENT PAUSE`.
+    pub(crate) fn waiting_clients(&self) -> HashSet<(u16, SlabId)> {
+        let mut waiting = self.blocked.lock().clone();
+        waiting.extend(&self.pauses.lock().clients);
+        waiting
+    }
+
+    pub(crate) fn next_id(&self) -> u64 {
+        self.last_id.fetch_add(1, Ordering::Relaxed) + 1
+    }
 }
 
 impl Shared {
@@ -66,16 +77,5 @@ impl Shared {
             // By mail even to the worker that shows it, whose connection may be in use now.
             self.post(usize::from(worker), Mail::Monitor(connection, Arc::clone(&line)));
         }
-    }
-
-    /// Clients whose commands wait: for data, for replicas, or for the end of a `CLIENT PAUSE`.
-    pub(crate) fn waiting_clients(&self) -> HashSet<(u16, SlabId)> {
-        let mut waiting = self.clients.blocked.lock().clone();
-        waiting.extend(&self.clients.pauses.lock().clients);
-        waiting
-    }
-
-    pub(crate) fn next_client_id(&self) -> u64 {
-        self.clients.last_id.fetch_add(1, Ordering::Relaxed) + 1
     }
 }

@@ -112,7 +112,7 @@ impl Coordinator {
         }
         if now.since(self.looked_at) >= LOOK_PERIOD {
             self.looked_at = now;
-            if !self.shared.is_stopping() {
+            if !self.shared.serving.is_stopping() {
                 self.look(&map, now);
             }
             self.prepare_hand_overs(&map, now);
@@ -244,7 +244,7 @@ impl Coordinator {
         match op {
             PartitionOp::DropInSync(_) => true,
             PartitionOp::Promote(node) => {
-                assignment.slow.is_some() || !self.shared.waits_for_in_sync(map, node)
+                assignment.slow.is_some() || !self.shared.read_leases.waits_for_in_sync(map, node)
             }
             _ => false,
         }
@@ -278,7 +278,7 @@ impl Coordinator {
 
     fn prepare_hand_overs(&mut self, map: &ClusterMap, now: Mono) {
         let busy = self.pending.values().any(|pending| matches!(pending.op, PartitionOp::HandOver { .. }));
-        let is_stopping = self.shared.is_stopping();
+        let is_stopping = self.shared.serving.is_stopping();
         if !is_stopping && (busy || now < self.hand_over_from) {
             return;
         }

@@ -32,7 +32,7 @@ impl Shared {
     pub fn set_journal(&self, journal: Arc<dyn Journal>) {
         let cells = self.cells();
         if cells.len() > 0 {
-            journal.cluster(self.cluster_of_cells(), cells.len());
+            journal.cluster(self.topology.cluster_id(), cells.len());
         }
         for cell in cells.iter() {
             cell.state.lock().kept =

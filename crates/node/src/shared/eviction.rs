@@ -136,6 +136,37 @@ impl Eviction {
             self.is_enrolling.store(true, Ordering::Release);
         }
     }
+
+    /// Whether any store has a policy of its own.
+    #[inline]
+    pub(crate) fn has_store_policies(&self) -> bool {
+        self.has_store_policies.load(Ordering::Relaxed)
+    }
+
+    /// Whether the node's policy or that of any store evicts.
+    pub(crate) fn evicts(&self) -> bool {
+        self.is_on.load(Ordering::Acquire)
+    }
+
+    /// Whether some keys are not registered with the evictor yet.
+    pub(crate) fn is_enrolling(&self) -> bool {
+        self.is_enrolling.load(Ordering::Acquire)
+    }
+
+    /// Notes that this partition, and perhaps those below it, have invalidated keys.
+    pub(crate) fn note_reclaimable(&self, id: PartitionId) {
+        self.reclaimable.fetch_max(id.0 + 1, Ordering::Relaxed);
+    }
+
+    /// Where to look for invalidated keys before a live one is evicted.
+    pub(crate) fn next_to_reclaim(&self) -> Option<PartitionId> {
+        self.reclaimable.load(Ordering::Relaxed).checked_sub(1).map(PartitionId)
+    }
+
+    /// Moves on to the partition below, unless another worker has, or a new invalidation has come.
+    pub(crate) fn note_reclaimed(&self, id: PartitionId) {
+        _ = self.reclaimable.compare_exchange(id.0 + 1, id.0, Ordering::Relaxed, Ordering::Relaxed);
+    }
 }
 
 /// The partitions of a node in which keys may be evicted.
@@ -213,17 +244,6 @@ impl Shared {
         }
     }
 
-    /// Whether any store has a policy of its own.
-    #[inline]
-    pub(crate) fn has_store_policies(&self) -> bool {
-        self.eviction.has_store_policies.load(Ordering::Relaxed)
-    }
-
-    /// Whether the node's policy or that of any store evicts.
-    pub(crate) fn evicts(&self) -> bool {
-        self.eviction.is_on.load(Ordering::Acquire)
-    }
-
     /// Updates a partition's eviction hooks after a possible change of role.
     pub(crate) fn watch_by_role(&self, id: PartitionId) {
         let evictors = self.eviction.evictors.lock();
@@ -234,11 +254,6 @@ impl Shared {
                 self.eviction.watch_by_role(&mut state, id, &evictors);
             }
         }
-    }
-
-    /// Whether some keys are not registered with the evictor yet.
-    pub(crate) fn is_enrolling(&self) -> bool {
-        self.eviction.is_enrolling.load(Ordering::Acquire)
     }
 
     /// Registers a few keys. All at once would stall a failover and all clients: 1 s per ten million.
@@ -303,7 +318,7 @@ impl Shared {
         let is_near = || self.room_in(pool, limit + limit / EXCESS_SHARE) != Room::None;
         loop {
             // Register keys faster than they are evicted, so that there is a choice.
-            let is_enrolling = self.is_enrolling();
+            let is_enrolling = self.eviction.is_enrolling();
             if is_enrolling {
                 self.enrol();
             }
@@ -339,21 +354,6 @@ impl Shared {
             }
             Some(_) => Room::Enough,
         }
-    }
-
-    /// Notes that this partition, and perhaps those below it, have invalidated keys.
-    pub(crate) fn note_reclaimable(&self, id: PartitionId) {
-        self.eviction.reclaimable.fetch_max(id.0 + 1, Ordering::Relaxed);
-    }
-
-    /// Where to look for invalidated keys before a live one is evicted.
-    pub(crate) fn next_to_reclaim(&self) -> Option<PartitionId> {
-        self.eviction.reclaimable.load(Ordering::Relaxed).checked_sub(1).map(PartitionId)
-    }
-
-    /// Moves on to the partition below, unless another worker has, or a new invalidation has come.
-    pub(crate) fn note_reclaimed(&self, id: PartitionId) {
-        _ = self.eviction.reclaimable.compare_exchange(id.0 + 1, id.0, Ordering::Relaxed, Ordering::Relaxed);
     }
 
     /// Whether a store, or the whole node, is within `limit`.
@@ -417,7 +417,7 @@ impl Shared {
             return if evictor.is_empty() { Attempt::NothingLeft } else { Attempt::NotThisOne };
         };
         let mut state = cell.state.lock();
-        let mut events = self.events().is_on().then(|| self.events.unpublished.lock());
+        let mut events = self.events.enabled().is_on().then(|| self.events.unpublished.lock());
         if !state.evict(evictor.policy(), victim, wall, now, events.as_deref_mut()) {
             drop((state, events));
             evictor.give_back(victim);

@@ -68,7 +68,7 @@ impl Shared {
     fn fill_clients(&self, info: &mut InfoData) {
         let clients = self.clients.records.lock();
         info.clients.connected = clients.len() as u64;
-        info.clients.blocked = self.waiting_clients().len() as u64;
+        info.clients.blocked = self.clients.waiting_clients().len() as u64;
         info.clients.maxclients = self.platform.limits().clients_max as u64;
         for ClientInfo { buffers, flags, watching, .. } in clients.values().map(|record| &record.info) {
             info.clients.input_buffer_max = info.clients.input_buffer_max.max(buffers.query as u64);
@@ -160,7 +160,7 @@ impl Shared {
         own.acks = if self.config.wait_for_in_sync { "insync" } else { "primary" }.to_owned();
         own.lease_held = self.may_serve(now);
         own.lease_remaining_ms = self.lease.until().since(now).as_millis().try_into().unwrap_or(u64::MAX);
-        own.quorum_lost = self.is_cut_off() && !own.lease_held;
+        own.quorum_lost = self.serving.is_cut_off() && !own.lease_held;
         own.stale_reads = self.stats.total(Counter::StaleReads);
         own.replica_reads = self.stats.total(Counter::ReplicaReads);
         own.replica_reads_forwarded = self.stats.total(Counter::ReplicaReadsForwarded);
@@ -219,7 +219,7 @@ impl Shared {
             ok: map.is_bootstrapped()
                 && map.unavailable().next().is_none()
                 && self.may_serve(self.clock.mono()),
-            is_serving: map.is_alive(self.me()) && !self.is_cut_off() && !self.is_fenced(),
+            is_serving: map.is_alive(self.me()) && !self.serving.is_cut_off() && !self.is_fenced(),
             ..ClusterView::default()
         }
     }

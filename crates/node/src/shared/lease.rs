@@ -22,6 +22,17 @@ pub(crate) struct Serving {
     pub(crate) loader_socket: parking_lot::Mutex<Option<i32>>,
 }
 
+impl Serving {
+    /// Whether [`Shared::hand_over_all`] has been called.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.hands_over_all.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.is_cut_off.load(Ordering::Acquire)
+    }
+}
+
 impl Shared {
     /// See [`Shared::set_loading`].
     #[inline]
@@ -61,11 +72,6 @@ impl Shared {
         self.serving.hands_over_all.store(true, Ordering::Release);
     }
 
-    /// Whether [`Shared::hand_over_all`] has been called.
-    pub(crate) fn is_stopping(&self) -> bool {
-        self.serving.hands_over_all.load(Ordering::Acquire)
-    }
-
     /// Whether this node may serve what it owns at `now`: it holds a lease, or is alone.
     pub fn may_serve(&self, now: Mono) -> bool {
         self.lease.holds(now)
@@ -87,10 +93,6 @@ impl Shared {
             }
             self.changed();
         }
-    }
-
-    pub(crate) fn is_cut_off(&self) -> bool {
-        self.serving.is_cut_off.load(Ordering::Acquire)
     }
 
     /// Whether [`Shared::fence`] was called.

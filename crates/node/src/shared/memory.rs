@@ -101,6 +101,10 @@ impl Memory {
         let least = samples.iter().map(|(_, bytes)| *bytes).min().unwrap_or(0);
         self.overhead_bytes.store(self.overhead_bytes.load(Relaxed).max(least).min(rest), Relaxed);
     }
+
+    fn data_and_evictor_bytes(&self) -> u64 {
+        self.data.bytes.load(Relaxed) + self.evictor_bytes.load(Relaxed)
+    }
 }
 
 impl Shared {
@@ -110,14 +114,10 @@ impl Shared {
             self.count_exactly();
         }
         self.memory.transit_limit.store(limits.transit_bytes_max, Relaxed);
-        let is_on = limits.has_budget() || self.has_store_policies();
+        let is_on = limits.has_budget() || self.eviction.has_store_policies();
         if !self.memory.data.is_on.swap(is_on, Relaxed) && is_on {
             self.cells().iter().for_each(|cell| cell.state.lock().recount_data());
         }
-    }
-
-    fn data_and_evictor_bytes(&self) -> u64 {
-        self.memory.data.bytes.load(Relaxed) + self.memory.evictor_bytes.load(Relaxed)
     }
 
     /// What counts against `maxmemory`: data and overhead.
@@ -125,7 +125,7 @@ impl Shared {
         if planted("evict-for-what-is-in-transit") {
             return self.memory_allocated();
         }
-        self.data_and_evictor_bytes() + self.memory.overhead_bytes.load(Relaxed)
+        self.memory.data_and_evictor_bytes() + self.memory.overhead_bytes.load(Relaxed)
     }
 
     /// What is allocated and not about to be freed.
@@ -238,7 +238,7 @@ impl Shared {
         if self.longest_turn(now) > LONG_TRANSACTION {
             buffered = u64::MAX;
         }
-        let rest = self.memory_allocated().saturating_sub(self.data_and_evictor_bytes());
+        let rest = self.memory_allocated().saturating_sub(self.memory.data_and_evictor_bytes());
         self.memory.estimate_overhead(now, rest, buffered.saturating_mul(COPIES));
         for queue in [&self.memory.client_reservations, &self.memory.peer_reservations] {
             queue.grant(self.transit_budget().saturating_sub(self.transit_bytes()));

@@ -1,6 +1,5 @@
 //! Keyspace events that wait to be published.
 
-use crate::shared::Shared;
 use commands::events::{Event, Events};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -17,25 +16,25 @@ pub(crate) struct KeyspaceEvents {
     pub(crate) configured_at: Mutex<u64>,
 }
 
-impl Shared {
+impl KeyspaceEvents {
     /// Which keyspace events are published.
     #[inline]
-    pub(crate) fn events(&self) -> Events {
-        Events::from_bits(self.events.enabled.load(Ordering::Relaxed))
+    pub(crate) fn enabled(&self) -> Events {
+        Events::from_bits(self.enabled.load(Ordering::Relaxed))
     }
 
     /// Changes which events are published.
-    pub(super) fn enable_events(&self, events: Events) {
-        self.events.enabled.store(events.bits(), Ordering::Relaxed);
+    pub(super) fn enable(&self, events: Events) {
+        self.enabled.store(events.bits(), Ordering::Relaxed);
         if !events.is_on() {
-            self.events.unpublished.lock().clear();
+            self.unpublished.lock().clear();
         }
     }
 
     /// Queues events for publishing. Their partitions must be locked, to keep the order of changes.
-    pub(crate) fn note_events(&self, events: &mut Vec<Event>) {
+    pub(crate) fn note(&self, events: &mut Vec<Event>) {
         if !events.is_empty() {
-            self.events.unpublished.lock().append(events);
+            self.unpublished.lock().append(events);
         }
     }
 }

@@ -42,22 +42,37 @@ struct Review {
     paused_until: Mono,
 }
 
-impl Shared {
+impl ReadLeases {
     /// Whether replicas may answer reads of this node's keys. If not, any later lease covers what has run.
     #[inline]
     pub(crate) fn has_readers(&self, now: Mono) -> bool {
-        now.0 < self.read_leases.until.load(Ordering::Acquire)
+        now.0 < self.until.load(Ordering::Acquire)
     }
 
+    fn wall_max(&self, at: Mono) -> Wall {
+        Wall(at.as_millis().wrapping_add(self.lead_ms.load(Ordering::Acquire)))
+    }
+
+    /// This process of another node has reported `acks insync`.
+    pub(crate) fn note_waiting_node(&self, node: NodeId, incarnation: u64) {
+        let mut nodes = self.waiting_nodes.lock();
+        let known = nodes.entry(node).or_default();
+        *known = incarnation.max(*known);
+    }
+
+    /// Whether a member is known to have `acks insync`.
+    pub(crate) fn waits_for_in_sync(&self, map: &ClusterMap, node: NodeId) -> bool {
+        let known = self.waiting_nodes.lock().get(&node).copied();
+        map.member(node).is_some_and(|member| Some(member.incarnation) == known)
+    }
+}
+
+impl Shared {
     /// Whether the wall clock has stepped past what running leases promise. Until they have run out, replicas
     /// may answer with keys that have expired by `wall`, so no command may report those as missing.
     pub(crate) fn has_stepped_past_leases(&self, wall: Wall) -> bool {
         let now = self.clock.mono();
-        self.has_readers(now) && wall > self.wall_max(now)
-    }
-
-    fn wall_max(&self, at: Mono) -> Wall {
-        Wall(at.as_millis().wrapping_add(self.read_leases.lead_ms.load(Ordering::Acquire)))
+        self.read_leases.has_readers(now) && wall > self.read_leases.wall_max(now)
     }
 
     /// Call before granting a lease. Returns its horizon, or `None` if none may be granted.
@@ -75,13 +90,13 @@ impl Shared {
             (review.at, review.waits, review.reads) = (now, totals[0], totals[1]);
         }
         // After a step in either direction the leases run out, and the next begin from the new time.
-        let has_stepped = self.has_readers(now)
-            && (self.clock.wall().0 + STEP_MAX_MS).abs_diff(self.wall_max(now).0) > STEP_MAX_MS;
+        let has_stepped = self.read_leases.has_readers(now)
+            && (self.clock.wall().0 + STEP_MAX_MS).abs_diff(self.read_leases.wall_max(now).0) > STEP_MAX_MS;
         if now < review.paused_until || has_stepped {
             return None;
         }
         self.extend_readers(now);
-        Some(self.wall_max(now + HONOURED))
+        Some(self.read_leases.wall_max(now + HONOURED))
     }
 
     /// The caller holds the lock of `review`.
@@ -90,7 +105,7 @@ impl Shared {
             self.read_leases.review.is_locked(),
             "the lead and the end of the leases change together"
         );
-        if !self.has_readers(now) {
+        if !self.read_leases.has_readers(now) {
             let lead_ms = (self.clock.wall().0 + STEP_MAX_MS).wrapping_sub(now.as_millis());
             self.read_leases.lead_ms.store(lead_ms, Ordering::Release);
         }
@@ -117,18 +132,5 @@ impl Shared {
             self.extend_readers(now);
             state.readers = Readers::inherited(now);
         }
-    }
-
-    /// This process of another node has reported `acks insync`.
-    pub(crate) fn note_waiting_node(&self, node: NodeId, incarnation: u64) {
-        let mut nodes = self.read_leases.waiting_nodes.lock();
-        let known = nodes.entry(node).or_default();
-        *known = incarnation.max(*known);
-    }
-
-    /// Whether a member is known to have `acks insync`.
-    pub(crate) fn waits_for_in_sync(&self, map: &ClusterMap, node: NodeId) -> bool {
-        let known = self.read_leases.waiting_nodes.lock().get(&node).copied();
-        map.member(node).is_some_and(|member| Some(member.incarnation) == known)
     }
 }

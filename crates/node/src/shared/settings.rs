@@ -71,7 +71,7 @@ impl Shared {
 
     /// Whether a client should wait until the other nodes have these `changes`.
     pub(crate) fn can_propose(&self, changes: &ClusterSettings) -> bool {
-        let can = self.map().is_bootstrapped() && !self.is_cut_off();
+        let can = self.map().is_bootstrapped() && !self.serving.is_cut_off();
         if !can && !changes.is_empty() {
             warn_pending("it has no quorum");
         }
@@ -171,7 +171,7 @@ impl Shared {
         let limits = self.platform.limits();
         // Shortcuts raise no events, so they close first.
         self.shortcuts.follow(&limits, &self.map());
-        self.enable_events(limits.events);
+        self.events.enable(limits.events);
         limits
     }
 

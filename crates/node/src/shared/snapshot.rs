@@ -63,7 +63,7 @@ impl Shared {
 
     /// The id of the cluster whose data this node holds, and its number of partitions; known before any map.
     pub fn cluster_of_data(&self) -> (u64, u16) {
-        (self.cluster_of_cells(), self.cells().len())
+        (self.topology.cluster_id(), self.cells().len())
     }
 
     /// For each partition, the counter of the last record that this node holds.

@@ -100,6 +100,18 @@ impl StoreLimits {
             self.thresholds[usize::from(*db)].store(quota.threshold(), Relaxed);
         }
     }
+
+    /// Whether any store has a limit.
+    #[inline(always)]
+    pub(crate) fn exist(&self) -> bool {
+        self.is_on.load(Relaxed)
+    }
+
+    /// Whether one of these alone is above the limit: storing it would evict all keys, and then itself.
+    pub(crate) fn exceeds_store(&self, db: u8, values: &[&[u8]]) -> bool {
+        let limit = self.bytes_max[usize::from(db)].load(Relaxed);
+        values.iter().any(|value| value.len() as u64 > limit)
+    }
 }
 
 impl Quotas {
@@ -144,27 +156,15 @@ impl Shared {
         self.memory.data.usage(Pool::Store(db))
     }
 
-    /// Whether any store has a limit.
-    #[inline(always)]
-    pub(crate) fn has_store_limits(&self) -> bool {
-        self.store_limits.is_on.load(Relaxed)
-    }
-
     /// Whether a write to this database needs a [verdict](Shared::store_verdict).
     pub(crate) fn is_store_tight(&self, db: u8) -> bool {
         self.store_usage(db).used >= self.store_limits.thresholds[usize::from(db)].load(Relaxed)
     }
 
-    /// Whether one of these alone is above the limit: storing it would evict all keys, and then itself.
-    pub(crate) fn exceeds_store(&self, db: u8, values: &[&[u8]]) -> bool {
-        let limit = self.store_limits.bytes_max[usize::from(db)].load(Relaxed);
-        values.iter().any(|value| value.len() as u64 > limit)
-    }
-
     /// Whether a write of these values may go ahead without eviction, waiting or refusal.
     #[inline(never)]
     pub(crate) fn store_has_room(&self, db: u8, values: &[&[u8]]) -> bool {
-        !self.is_store_tight(db) && !self.exceeds_store(db, values)
+        !self.is_store_tight(db) && !self.store_limits.exceeds_store(db, values)
     }
 
     /// The databases that are [tight](Shared::is_store_tight).
@@ -191,9 +191,9 @@ impl Shared {
 
     /// The error for a command of a client in `db`, if it would add data to a store that is full or too small.
     pub(crate) fn store_refusal(&self, command: &Command, args: Args<'_>, db: u8) -> Option<String> {
-        self.has_store_limits().then_some(())?;
+        self.store_limits.exist().then_some(())?;
         let db = grown_database(command, args, db)?;
-        let cause = match self.exceeds_store(db, args.tail(1)) {
+        let cause = match self.store_limits.exceeds_store(db, args.tail(1)) {
             true => "a value is larger than",
             false if self.store_verdict(db) == Verdict::Full => "used memory >",
             false => return None,

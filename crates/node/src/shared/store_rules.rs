@@ -22,6 +22,13 @@ pub(crate) struct AppliedRules {
     purges: AtomicU64,
 }
 
+impl AppliedRules {
+    /// Whether [`Shared::backfill`] should be called again at once.
+    pub(crate) fn is_backfilling(&self) -> bool {
+        self.is_backfilling.load(Relaxed)
+    }
+}
+
 impl Shared {
     /// Applies the rules of a new map, before its roles.
     pub(super) fn apply_store_rules(&self, map: &ClusterMap) {
@@ -76,11 +83,6 @@ impl Shared {
         });
         self.store_rules.is_backfilling.store(has_worked, Relaxed);
         has_worked
-    }
-
-    /// Whether [`Shared::backfill`] should be called again at once.
-    pub(crate) fn is_backfilling(&self) -> bool {
-        self.store_rules.is_backfilling.load(Relaxed)
     }
 }
 

@@ -37,7 +37,7 @@ impl Shared {
 
     /// Whether this node has its cluster's stores, and those of its configuration are among them.
     pub fn knows_stores(&self) -> bool {
-        self.routing_version() > 0 && !self.shortcuts.has(Reason::ConfiguringStores)
+        self.topology.routing_version() > 0 && !self.shortcuts.has(Reason::ConfiguringStores)
     }
 
     /// Applies the stores of a map that no worker routes by yet.

@@ -38,6 +38,21 @@ impl Topology {
             is_upgrading: AtomicBool::new(false),
         }
     }
+
+    pub(crate) fn routing_version(&self) -> u64 {
+        self.routing_version.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn cluster_id(&self) -> u64 {
+        self.cells_of.load(Ordering::Acquire)
+    }
+
+    /// Whether some member may not understand this call. A node that does not know its cluster yet lets the
+    /// call pass, so the primary checks writes again.
+    #[inline]
+    pub(crate) fn is_too_new(&self, command: &Command, args: Args<'_>) -> bool {
+        self.is_upgrading.load(Ordering::Relaxed) && (command.is_new)(args)
+    }
 }
 
 impl Shared {
@@ -213,14 +228,6 @@ impl Shared {
         Arc::clone(&self.topology.routing.read())
     }
 
-    pub(crate) fn routing_version(&self) -> u64 {
-        self.topology.routing_version.load(Ordering::Acquire)
-    }
-
-    pub(crate) fn cluster_of_cells(&self) -> u64 {
-        self.topology.cells_of.load(Ordering::Acquire)
-    }
-
     pub(crate) fn make_cells(&self, cluster_id: u64, partitions: u16) {
         let mut cells = self.topology.partitions.write();
         if self.topology.cells_of.swap(cluster_id, Ordering::AcqRel) == cluster_id
@@ -249,13 +256,6 @@ impl Shared {
             }
         }
         *cells = Arc::new(made);
-    }
-
-    /// Whether some member may not understand this call. A node that does not know its cluster yet lets the
-    /// call pass, so the primary checks writes again.
-    #[inline]
-    pub(crate) fn is_too_new(&self, command: &Command, args: Args<'_>) -> bool {
-        self.topology.is_upgrading.load(Ordering::Relaxed) && (command.is_new)(args)
     }
 }
 

@@ -35,7 +35,8 @@ pub(crate) struct Cron {
 impl Cron {
     /// When `tick` has work.
     pub(super) fn next_tick(&self, env: &Env) -> Mono {
-        let has_store_work = self.is_evicting_stores || (env.index == 0 && env.shared.is_backfilling());
+        let has_store_work =
+            self.is_evicting_stores || (env.index == 0 && env.shared.store_rules.is_backfilling());
         if has_store_work || self.expiry.is_under_way() || self.is_evicting || env.enrols() {
             env.now
         } else if env.now >= self.defrag_at {

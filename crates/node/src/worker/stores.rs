@@ -74,7 +74,10 @@ impl StoreChanges {
 impl Worker {
     /// Begins the change that a client asks for; `None` before there is a cluster.
     pub(super) fn change_stores(&mut self, call: &Invocation<'_>, request: StoreRequest) -> Option<Outcome> {
-        if self.env.routing.partitions() == 0 || self.env.is_configuring || self.env.shared.is_cut_off() {
+        if self.env.routing.partitions() == 0
+            || self.env.is_configuring
+            || self.env.shared.serving.is_cut_off()
+        {
             return None;
         }
         self.stores.asked.push((Proposal::new(&mut self.env, request), call.reply_to));

@@ -1,10 +1,36 @@
 //! What one node can tell WAIT and WAITAOF without asking the others.
 
+use super::Durability;
 use crate::base::wait::{Confirmed, Wanted};
 use crate::shared::Shared;
 use commands::blocking::milliseconds;
 use commands::{Args, ConnectionOp, transaction as texts};
 use std::sync::atomic::Ordering;
+
+impl Durability {
+    /// Whether this node has a log that is synced only after its replies.
+    pub(crate) fn syncs_later(&self) -> bool {
+        self.journal.read().as_ref().is_some_and(|journal| !journal.confirms())
+    }
+
+    /// How far this node's own writes have come; `replicas` counts those that have them in memory.
+    pub(crate) fn confirmed_here(&self, wanted: Wanted, replicas: impl FnOnce() -> i64) -> Confirmed {
+        let Wanted::Logs { position, .. } = wanted else {
+            return Confirmed { is_on_disk: false, replicas: replicas() };
+        };
+        // Only with `appendfsync always` does a replica's confirmation say that its log is on disk.
+        let confirms = self.journal.read().as_ref().is_some_and(|journal| journal.confirms());
+        Confirmed { is_on_disk: self.is_durable(position), replicas: if confirms { replicas() } else { 0 } }
+    }
+
+    fn log_position(&self) -> Option<u64> {
+        self.journal.read().as_ref().map(|journal| journal.position())
+    }
+
+    fn is_durable(&self, position: u64) -> bool {
+        position <= self.durable_up_to.load(Ordering::Acquire)
+    }
+}
 
 impl Shared {
     /// Parses the arguments of WAIT or WAITAOF: the condition, and the timeout in milliseconds.
@@ -14,52 +40,35 @@ impl Shared {
             let timeout = milliseconds(args.at(2)).map_err(|error| error.to_string())?;
             return Ok((Wanted::Replicas(replicas), timeout));
         }
-        let position = self.log_position();
+        let position = self.durability.log_position();
         let (own, replicas, timeout) = texts::parse_waitaof(args, position.is_some())?;
         Ok((Wanted::Logs { own, position: position.unwrap_or(u64::MAX), replicas }, timeout))
     }
 
-    /// Whether this node has a log that is synced only after its replies.
-    pub(crate) fn syncs_later(&self) -> bool {
-        self.durability.journal.read().as_ref().is_some_and(|journal| !journal.confirms())
-    }
-
     /// Whether the replies to writes on other nodes prove less than the command reports.
     pub(crate) fn depends_on_other_nodes(&self, wanted: Wanted) -> bool {
-        let is_logged_later = matches!(wanted, Wanted::Logs { .. }) && self.syncs_later();
+        let is_logged_later = matches!(wanted, Wanted::Logs { .. }) && self.durability.syncs_later();
         (is_logged_later || !self.config.wait_for_in_sync) && self.has_partners()
-    }
-
-    /// How far this node's own writes have come; `replicas` counts those that have them in memory.
-    pub(crate) fn confirmed_here(&self, wanted: Wanted, replicas: impl FnOnce() -> i64) -> Confirmed {
-        let Wanted::Logs { position, .. } = wanted else {
-            return Confirmed { is_on_disk: false, replicas: replicas() };
-        };
-        // Only with `appendfsync always` does a replica's confirmation say that its log is on disk.
-        let confirms = self.durability.journal.read().as_ref().is_some_and(|journal| journal.confirms());
-        Confirmed { is_on_disk: self.is_durable(position), replicas: if confirms { replicas() } else { 0 } }
     }
 
     /// The answer to [`crate::wire::query::Query::Confirmed`].
     pub(crate) fn confirmed_so_far(&self) -> Confirmed {
         // A log that is synced before each reply has all writes that a client knows of.
-        let is_on_disk = self.log_position().is_some_and(|end| !self.syncs_later() || self.is_durable(end));
+        let is_on_disk = self
+            .durability
+            .log_position()
+            .is_some_and(|end| !self.durability.syncs_later() || self.durability.is_durable(end));
         Confirmed { is_on_disk, replicas: self.replicas_in_sync(|| self.replication_lag()) }
     }
 
     /// What is certain for writes on any node, for a caller that can ask none. It locks no partition.
     pub(crate) fn confirmed_for_certain(&self, wanted: Wanted) -> Confirmed {
         let replicas = || if self.config.wait_for_in_sync { self.fewest_replicas() } else { 0 };
-        let here = self.confirmed_here(wanted, replicas);
-        Confirmed { is_on_disk: here.is_on_disk && !(self.syncs_later() && self.has_partners()), ..here }
-    }
-
-    fn log_position(&self) -> Option<u64> {
-        self.durability.journal.read().as_ref().map(|journal| journal.position())
-    }
-
-    fn is_durable(&self, position: u64) -> bool {
-        position <= self.durability.durable_up_to.load(Ordering::Acquire)
+        let here = self.durability.confirmed_here(wanted, replicas);
+        Confirmed {
+            is_on_disk: here.is_on_disk && !(self.durability.syncs_later() && self.has_partners()),
+            ..here
+        }
     }
 
     fn has_partners(&self) -> bool {

@@ -70,7 +70,7 @@ impl Shared {
 
     /// Makes clients authenticate that connected before this node knew its cluster.
     fn expect_password(&self) {
-        if self.routing_version() == 0 {
+        if self.topology.routing_version() == 0 {
             self.users.expect_first_change();
         }
     }

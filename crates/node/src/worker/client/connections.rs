@@ -45,7 +45,7 @@ impl Worker {
             self.env.stat(Counter::RejectedConnections, 1);
             return Err(refusal);
         }
-        let id = self.env.shared.next_client_id();
+        let id = self.env.shared.clients.next_id();
         let generation = self.env.shared.users.generation();
         let user = Arc::clone(self.env.shared.users.users().default_user());
         let mut session = Session::new(id, addr, laddr, self.env.now, user);

@@ -90,7 +90,7 @@ impl Env {
     /// Whether ordered commands wait until their client's earlier ones are confirmed.
     #[inline(always)]
     pub(crate) fn orders_by_commit(&self) -> bool {
-        self.shared.has_readers(self.now) && !planted("notify-before-the-replicas")
+        self.shared.read_leases.has_readers(self.now) && !planted("notify-before-the-replicas")
     }
 
     /// Whether a command takes effect only after the earlier ones of its connection.

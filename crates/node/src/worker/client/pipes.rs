@@ -63,7 +63,7 @@ impl Worker {
             return Err(PipeClosed::TooManyClients);
         }
         let (addr, laddr) = (channel.peer.to_string(), "?:0".to_owned());
-        let mut session = Session::new(shared.next_client_id(), addr, laddr, self.env.now, user);
+        let mut session = Session::new(shared.clients.next_id(), addr, laddr, self.env.now, user);
         (session.authenticated, session.users_seen, session.name) = (true, generation, b"http".to_vec());
         let mut connection = Connection::new(session);
         connection.pipe = Some(PipeEnd(Arc::clone(channel)));

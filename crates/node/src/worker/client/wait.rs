@@ -112,7 +112,7 @@ impl Env {
             _ if !self.shared.depends_on_other_nodes(wanted) => None,
             // Without a log there is nothing to confirm, and with one that is synced at once only replicas.
             Wanted::Logs { position: u64::MAX, .. } => None,
-            Wanted::Logs { replicas: 0, .. } if !self.shared.syncs_later() => None,
+            Wanted::Logs { replicas: 0, .. } if !self.shared.durability.syncs_later() => None,
             _ if self.shared.config.wait_for_in_sync => Some(Stage::Durable),
             _ => Some(Stage::Replicated),
         }
@@ -121,7 +121,7 @@ impl Env {
     /// Counting the replicas that do not lag takes a scan, unless it is `known`.
     fn confirmed_here(&self, wanted: Wanted, known: &OnceCell<i64>) -> Confirmed {
         let count = || self.shared.replicas_in_sync(|| self.shared.replication_lag());
-        self.shared.confirmed_here(wanted, || *known.get_or_init(count))
+        self.shared.durability.confirmed_here(wanted, || *known.get_or_init(count))
     }
 }
 

@@ -142,7 +142,7 @@ impl Cron {
         state.change_times.stamp(|| env.shared.clock.mono());
         state.branches.history.forget_expired(env.wall);
         state.shrink_if_empty();
-        let mut notes = env.shared.events().is_on().then_some(notify.buffers().0);
+        let mut notes = env.shared.events.enabled().is_on().then_some(notify.buffers().0);
         if let Some(notes) = &mut notes {
             notes.extend(swept.stale.iter().map(|(db, key)| Event::expired(*db, key)));
         }
@@ -154,7 +154,7 @@ impl Cron {
         }
         if removed > 0 && swept.work > swept.searched && state.store.has_invalidations() {
             // Invalidated in a transaction, or under a former primary; the other partitions will be alike.
-            env.shared.note_reclaimable(PartitionId(env.cells.len() - 1));
+            env.shared.eviction.note_reclaimable(PartitionId(env.cells.len() - 1));
         }
         let is_long_ago = |at: Wall| {
             at != INVALIDATED && Duration::from_millis(env.wall.0.saturating_sub(at.0)) >= LONG_ROUND
@@ -168,7 +168,7 @@ impl Cron {
         if !state.blocked.is_empty() {
             state.wake_blocked(env.wall, &mut woken);
         }
-        env.shared.note_events(notify.buffers().0);
+        env.shared.events.note(notify.buffers().0);
         drop(state);
         queues.deliveries.extend(woken.into_iter().map(wakes));
         env.shared.free(garbage);

@@ -32,7 +32,7 @@ impl Env {
 
     /// Whether this worker must register keys with the evictor between turns. Only one worker does.
     pub(crate) fn enrols(&self) -> bool {
-        self.index == 0 && self.shared.is_enrolling()
+        self.index == 0 && self.shared.eviction.is_enrolling()
     }
 
     /// Evicts until a store or the node is down to a size, and returns how many keys that took.
@@ -62,7 +62,7 @@ impl PeerLinks {
         if env.index != 0 {
             return;
         }
-        let evicts = env.limits.memory_bytes_max > 0 && env.shared.evicts();
+        let evicts = env.limits.memory_bytes_max > 0 && env.shared.eviction.evicts();
         let peers: Vec<(NodeId, SlabId)> = self.outbound().iter().map(|(node, key)| (*node, *key)).collect();
         for (node, key) in peers {
             let Some(link) = self.link_mut(key) else { continue };

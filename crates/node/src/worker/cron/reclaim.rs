@@ -15,13 +15,13 @@ impl Env {
     /// many it removed if `patience` ran out first.
     pub(super) fn reclaim(&self, queues: &mut Queues, aim: (Pool, u64), patience: Duration) -> Option<u64> {
         let (mut count, mut until) = (0, None);
-        while let Some(id) = self.shared.next_to_reclaim()
+        while let Some(id) = self.shared.eviction.next_to_reclaim()
             && self.shared.room_in(aim.0, aim.1) == Room::None
             && self.shared.may_serve(self.now)
         {
             let removed = self.cells.get(id).map_or(0, |cell| self.reclaim_in(queues, cell, aim.0));
             if removed == 0 {
-                self.shared.note_reclaimed(id);
+                self.shared.eviction.note_reclaimed(id);
                 continue;
             }
             count += removed;
@@ -46,7 +46,7 @@ impl Env {
         };
         let before = len(&state.store);
         let mut events = Vec::new();
-        let mut notes = self.shared.events().is_on().then_some(&mut events);
+        let mut notes = self.shared.events.enabled().is_on().then_some(&mut events);
         if let Some(notes) = &mut notes {
             notes.extend(swept.stale.iter().map(|(db, key)| Event::expired(*db, key)));
         }
@@ -55,7 +55,7 @@ impl Env {
             queues.to_replicate.push(cell.id);
         }
         let (after, garbage) = (len(&state.store), state.store.take_garbage());
-        self.shared.note_events(&mut events);
+        self.shared.events.note(&mut events);
         drop(state);
         self.shared.free(garbage);
         before.saturating_sub(after)

@@ -80,7 +80,7 @@ impl Cron {
     pub(crate) fn copy_room(&mut self, env: &Env, queues: &mut Queues) -> Option<CopyRoom> {
         let limit = Some(env.limits.memory_bytes_max).filter(|limit| *limit > 0)?;
         let has_room = self.make_room(env, queues, Duration::ZERO) != Room::None;
-        let evicts = has_room && env.shared.evicts();
+        let evicts = has_room && env.shared.eviction.evicts();
         Some(CopyRoom { limit, evicts, awaits_member: self.awaits_member(env) })
     }
 

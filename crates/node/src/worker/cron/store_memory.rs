@@ -27,7 +27,7 @@ impl Env {
             self.shared.count_exactly();
         }
         match self.shared.store_verdict(grown) {
-            Verdict::Go if !self.shared.exceeds_store(grown, args.tail(1)) => return Ok(None),
+            Verdict::Go if !self.shared.store_limits.exceeds_store(grown, args.tail(1)) => return Ok(None),
             Verdict::Wait => return Err(Refusal::NotNow),
             Verdict::Evict(bytes) => drop(self.evict(queues, (Pool::Store(grown), bytes), EVICTING_MAX)),
             Verdict::Go | Verdict::Full => {}

@@ -131,7 +131,7 @@ impl Worker {
         };
         let is_abandoned = matches!(**after, AfterQuery::Wait(client) if !self.clients.is_waiting(client));
         // A node that returns, and asks for pauses, is about to get its links and its lease.
-        let is_cut_off = self.env.shared.is_cut_off() && !matches!(**after, AfterQuery::Pause { .. });
+        let is_cut_off = self.env.shared.serving.is_cut_off() && !matches!(**after, AfterQuery::Pause { .. });
         if is_abandoned || self.env.now >= repeat.until {
             return self.finish_fan_out(key);
         }

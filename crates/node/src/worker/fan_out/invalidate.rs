@@ -162,7 +162,7 @@ impl LocalRunner<'_> {
                     }
                 };
                 if done.wrote {
-                    executor.shared.note_reclaimable(route.partition);
+                    executor.shared.eviction.note_reclaimable(route.partition);
                 }
                 total.lease_lost |= done.lease_lost;
                 total.wrote |= done.wrote;

@@ -67,6 +67,10 @@ impl Worker {
             unknown_since.is_some_and(|it| self.env.now >= it.at + shared.config.forward_timeout);
         let is_answered = !answers.replies.is_empty() || answers.silent.is_empty();
         let reports = answers.replies.iter().map(|(_, report)| report);
-        shared.take_pause_reports(reports, requested_at, is_answered || is_overdue || shared.is_cut_off());
+        shared.take_pause_reports(
+            reports,
+            requested_at,
+            is_answered || is_overdue || shared.serving.is_cut_off(),
+        );
     }
 }

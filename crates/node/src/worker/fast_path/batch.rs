@@ -288,7 +288,7 @@ impl<'w> BatchRunner<'w> {
             client: Client { db, touch, now: env.wall },
             version,
             lookups: (0, 0),
-            tells_expiry: env.shared.events().is_on(),
+            tells_expiry: env.shared.events.enabled().is_on(),
             env,
             commit: CommitContext {
                 reply_to,
@@ -366,7 +366,7 @@ impl<'w> BatchRunner<'w> {
                 return None;
             }
             let value = value()?;
-            if self.shared.has_store_limits() && !self.shared.store_has_room(self.client.db, &[value]) {
+            if self.shared.store_limits.exist() && !self.shared.store_has_room(self.client.db, &[value]) {
                 return None;
             }
             let access = &mut access(location.partition, state, false);
@@ -388,8 +388,8 @@ impl<'w> BatchRunner<'w> {
         let (partitions, Client { db, touch, now }) = (self.cells.len(), self.client);
         if is_due(state, self.client, args.at(1), location)
             || self.tells_expiry && state.store.is_overdue(db, args.at(1), location.locator, now)
-            || self.shared.is_too_new(command, args)
-            || self.shared.has_store_limits()
+            || self.shared.topology.is_too_new(command, args)
+            || self.shared.store_limits.exist()
                 && grown_database(command, args, db)
                     .is_some_and(|db| !self.shared.store_has_room(db, args.tail(1)))
         {
@@ -455,7 +455,7 @@ impl<'w> BatchRunner<'w> {
         let mut room = [&[][..]; FEW_ARGS];
         let argv = batch.few_args(step, input, &mut room)?;
         let (command, args) = (step.command?, Args::new(argv));
-        if self.shared.is_too_new(command, args) || command.may_block(args) {
+        if self.shared.topology.is_too_new(command, args) || command.may_block(args) {
             return None;
         }
         let reply_to = ReplyTo { slot: self.commit.to_come.gated(), ..self.commit.reply_to };

@@ -269,7 +269,7 @@ impl FastPath<'_> {
             let mut answer = state.follow(message, self.env.wall);
             state.count_data();
             if let Some(Message::Position { stopping, .. }) = &mut answer {
-                *stopping = self.env.shared.is_stopping();
+                *stopping = self.env.shared.serving.is_stopping();
             }
             if let (Some(room), Some(assignment)) = (room, self.env.routing.map.assignment(partition))
                 && assignment.role_of(self.env.routing.me) != Role::InSync

@@ -18,7 +18,7 @@ use stdx::Mono;
 impl LocalRunner<'_> {
     /// Makes room in the stores that the commands add to; the error if one is full.
     fn admit_to_stores(&mut self, plan: &WirePlan<'_>) -> Result<Option<String>, Refusal> {
-        for queued in plan.commands.iter().take_while(|_| self.env.shared.has_store_limits()) {
+        for queued in plan.commands.iter().take_while(|_| self.env.shared.store_limits.exist()) {
             if let Ok(command) = queued.command
                 && let Some(error) =
                     self.env.admit_to_store(self.queues, (command, Args::new(queued.argv)), queued.db)?

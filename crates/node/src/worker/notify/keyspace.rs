@@ -55,7 +55,7 @@ impl Sender<'_> {
 
     /// Sends the event setting to a node that may have just started and missed it.
     pub(crate) fn tell_wanted_events_to(&mut self, link: SlabId) {
-        let events = self.env.shared.events();
+        let events = self.env.shared.events.enabled();
         if events.is_on() {
             let notice = Notice::EventsWanted { letters: events.letters().into_bytes(), set_at: None };
             self.tell(link, Message::Notice(notice));
@@ -64,7 +64,7 @@ impl Sender<'_> {
 
     /// Publishes what has happened since the last turn.
     pub(crate) fn publish_events(&mut self) {
-        let events = self.env.shared.events();
+        let events = self.env.shared.events.enabled();
         if events.is_on() && self.env.index != PUBLISHER {
             if !self.env.shared.events.unpublished.lock().is_empty() {
                 // The publisher checks for events at the end of its turn.
@@ -206,6 +206,6 @@ impl Env {
 
     /// Which events are published, if any.
     pub(crate) fn wanted_events(&self) -> Events {
-        self.shared.events()
+        self.shared.events.enabled()
     }
 }

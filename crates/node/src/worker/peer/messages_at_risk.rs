@@ -192,7 +192,7 @@ impl Env {
     /// stops cleanly has handed its partitions over.
     pub(crate) fn report_lost_events(&self, before: &Routing) {
         // With `redirect`, subscribers get the events of their own node only.
-        if self.index != 0 || !self.shared.events().is_on() || self.limits.redirects {
+        if self.index != 0 || !self.shared.events.enabled().is_on() || self.limits.redirects {
             return;
         }
         let primaries =

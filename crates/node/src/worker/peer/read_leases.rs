@@ -83,7 +83,7 @@ impl PeerLinks {
             Message::Settings(settings) => {
                 link.settings = Some(settings);
                 if settings.waits_for_in_sync {
-                    env.shared.note_waiting_node(link.peer.node, link.peer.incarnation);
+                    env.shared.read_leases.note_waiting_node(link.peer.node, link.peer.incarnation);
                 }
             }
             Message::Ask(ask) => {
@@ -113,7 +113,7 @@ impl Env {
         if !self.shared.may_serve(now) || assignment.epoch != ask.epoch || has_surplus {
             return None;
         }
-        let waits = |node| self.shared.waits_for_in_sync(map, node);
+        let waits = |node| self.shared.read_leases.waits_for_in_sync(map, node);
         state.grant_read_lease(node, ask, now, self.shared.expect_readers(now)?, waits)
     }
 

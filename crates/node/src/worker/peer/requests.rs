@@ -296,7 +296,7 @@ impl Worker {
                 Status::Done,
                 crate::partition::key_locks::locked_out(blocker),
             ),
-            _ if is_over || self.env.shared.is_cut_off() => {
+            _ if is_over || self.env.shared.serving.is_cut_off() => {
                 self.peers.refuse_client(link_id, routes.client);
                 self.peers.refuse_for_link(
                     &self.env,

@@ -92,7 +92,7 @@ impl Worker {
             }
         };
         match outcome {
-            None if self.env.shared.is_cut_off() => {
+            None if self.env.shared.serving.is_cut_off() => {
                 self.queues.deliveries.push_back((reply_to, Delivery::Bytes(NO_QUORUM.to_vec())));
             }
             None => {

@@ -96,7 +96,7 @@ impl Worker {
             out.extend_from_slice(CLUSTER_DOWN);
             return Outcome::Ready;
         }
-        if self.env.shared.is_cut_off() {
+        if self.env.shared.serving.is_cut_off() {
             out.extend_from_slice(NO_QUORUM);
             return Outcome::Ready;
         }
@@ -109,7 +109,7 @@ impl Worker {
         if let ControlFlow::Break(outcome) = self.env.pass_stores(call, out) {
             return outcome;
         }
-        if self.env.shared.is_cut_off()
+        if self.env.shared.serving.is_cut_off()
             && let Some(outcome) = self.attempt_copies(call, out)
         {
             return Some(outcome);
@@ -341,7 +341,7 @@ impl Env {
             (self.routing.destination(partitions), matches!(merge, Merge::Sum | Merge::AnyOne));
         match destination {
             _ if partitions.is_empty() || partitions.len() < usize::from(self.routing.partitions()) => false,
-            Destination::Here => !is_count || self.shared.has_readers(self.now),
+            Destination::Here => !is_count || self.shared.read_leases.has_readers(self.now),
             _ => true,
         }
     }

@@ -99,7 +99,7 @@ impl Env {
         self.limits.replica_reads
             && self.shared.config.wait_for_in_sync
             && !self.shared.listeners.has_any()
-            && !self.shared.events().is_on()
+            && !self.shared.events.enabled().is_on()
     }
 }
 

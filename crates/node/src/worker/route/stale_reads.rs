@@ -51,7 +51,7 @@ pub(crate) fn only_reads(command: &Command) -> bool {
 impl Env {
     /// Whether to fail a returned request at once: without a quorum only stale reads can succeed.
     pub(crate) fn needs_quorum(&self, request: &Request) -> bool {
-        if !self.shared.is_cut_off() {
+        if !self.shared.serving.is_cut_off() {
             return false;
         }
         let is_read = request.command().is_some_and(only_reads);

@@ -466,7 +466,7 @@ impl Transactions {
             is_unlocked: !group.needs_locks && group.members.iter().all(Member::may_go_unlocked),
             ..Attempt::default()
         };
-        if env.shared.is_cut_off() {
+        if env.shared.serving.is_cut_off() {
             return Turn::Fail(NO_QUORUM.to_vec());
         }
         if group.members.iter().any(Member::has_scripts) && !self.interpreters.has_room() {

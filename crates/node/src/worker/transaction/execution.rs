@@ -145,7 +145,7 @@ impl TransactionRunner<'_> {
 impl Env {
     /// Checks memory, and queues the comparison of the watched keys.
     fn begin_member(&self, member: &mut Member, rounds: &mut Rounds, context: Context) -> Result<(), Pause> {
-        let mut statements = member.statements.iter().take_while(|_| self.shared.has_store_limits());
+        let mut statements = member.statements.iter().take_while(|_| self.shared.store_limits.exist());
         let error = match member.needs_room() && member.is_full {
             true => Some(OUT_OF_MEMORY.to_owned()),
             false => statements

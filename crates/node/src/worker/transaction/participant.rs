@@ -114,7 +114,7 @@ impl TransactionRunner<'_> {
         let unavailable = || (Response::refusal(Refused::Unavailable), 0);
         let Some(header) = body.next().and_then(Header::decode) else { return Some(unavailable()) };
         let (id, meta) = (header.id, self.env.new_meta(0, Version::Resp2));
-        if header.needs_room && self.env.shared.has_store_limits() {
+        if header.needs_room && self.env.shared.store_limits.exist() {
             self.cron.keep_store_limits(self.env, self.queues);
         }
         match header.kind {
@@ -176,7 +176,7 @@ impl TransactionRunner<'_> {
         let refused = match self.local().executor(&meta, reply_to, |executor| executor.step(step, body)) {
             Ok(gates) => return Some((std::mem::take(&mut step.out), gates)),
             Err(Stop::Refused(refused)) => refused,
-            Err(Stop::Wait(None)) if self.env.shared.is_cut_off() || self.env.now >= until => {
+            Err(Stop::Wait(None)) if self.env.shared.serving.is_cut_off() || self.env.now >= until => {
                 Refused::Unavailable
             }
             Err(Stop::Wait(Some(blocker))) if self.env.now >= until => Refused::TimedOut(blocker),

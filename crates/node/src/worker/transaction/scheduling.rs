@@ -150,7 +150,7 @@ impl Transactions {
         let transactions = &mut *self;
         if let Some(Some(group)) = transactions.groups.get_mut(key) {
             group.needs_locks |= needs_locks;
-            if env.shared.has_store_limits() {
+            if env.shared.store_limits.exist() {
                 group.fit_into(env.routing.map.stores());
             }
             group

@@ -51,7 +51,7 @@ impl TransactionRunner<'_> {
         if command.shortcut_for(args.len()) != Shortcut::GetMany
             || meta.locations.len() != args.len() - 1
             || meta.locations.len() > KEYS_MAX
-            || self.env.shared.is_cut_off()
+            || self.env.shared.serving.is_cut_off()
             || !self.env.shared.shortcuts.are_open_to_reads()
             || meta.locations.iter().any(is_contended)
         {

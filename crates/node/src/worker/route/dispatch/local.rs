@@ -20,7 +20,7 @@ impl LocalRunner<'_> {
         run: impl FnOnce(&mut Executor<'_>) -> T,
     ) -> T {
         let (mut woken, mut refused) = (Vec::new(), Vec::new());
-        let (mut unlocked, notes_events) = (Vec::new(), self.env.shared.events().is_on());
+        let (mut unlocked, notes_events) = (Vec::new(), self.env.shared.events.enabled().is_on());
         let (events, published) = self.notify.buffers();
         let mut executor = Executor {
             shared: &self.env.shared,
@@ -81,7 +81,7 @@ impl LocalRunner<'_> {
     ) -> Result<Outcome, Refusal> {
         let Invocation { command, args, meta, reply_to } = *call;
         let mark = out.len();
-        if self.env.shared.has_store_limits()
+        if self.env.shared.store_limits.exist()
             && (meta.scope == Scope::Keys || meta.scope.is_attempt())
             && let Some(error) = self.env.admit_to_store(self.queues, (command, args), meta.db)?
         {
