@@ -51,7 +51,7 @@ pub(crate) struct Executed {
 /// The things every execution needs.
 pub(crate) struct Executor<'a> {
     pub(crate) shared: &'a Shared,
-    pub(crate) cells: &'a PartitionLocks,
+    pub(crate) partition_locks: &'a PartitionLocks,
     pub(crate) layout: &'a Layout,
     pub(crate) routing: &'a crate::shared::Routing,
     pub(crate) db: u8,
@@ -220,7 +220,7 @@ impl<'a> Executor<'a> {
         let mut states = locked.states(routes);
         self.admit(routes, &states)?;
         states.iter_mut().try_for_each(|(_, state)| self.check_lock(state, ALL_KEYS, Mode::Shared))?;
-        let (db, wall, count, encodes) = (self.db, self.wall, self.cells.len(), self.encodes);
+        let (db, wall, count, encodes) = (self.db, self.wall, self.partition_locks.len(), self.encodes);
         for (id, state) in &mut states {
             local(&mut WriteCtx::new(db, wall, count, &mut [access(*id, state, encodes)]), args, gather);
         }
@@ -237,7 +237,7 @@ impl<'a> Executor<'a> {
         let mut locked = self.lock(&[route])?;
         let mut states = locked.states(&[route]);
         self.admit(&[route], &states)?;
-        let (db, wall, partitions) = (self.db, self.wall, self.cells.len());
+        let (db, wall, partitions) = (self.db, self.wall, self.partition_locks.len());
         if let [(id, state)] = &mut states[..] {
             self.check_lock(state, ALL_KEYS, mode)?;
             if mode == Mode::Shared {
@@ -419,7 +419,7 @@ impl<'a> Executor<'a> {
     ) -> Gather {
         let mut gather = Gather::new(Random::system());
         for one in accesses.chunks_mut(1) {
-            local(&mut WriteCtx::new(self.db, self.wall, self.cells.len(), one), args, &mut gather);
+            local(&mut WriteCtx::new(self.db, self.wall, self.partition_locks.len(), one), args, &mut gather);
         }
         gather
     }
@@ -473,8 +473,8 @@ impl<'a> Executor<'a> {
     }
 
     pub(crate) fn lock(&self, routes: &[Route]) -> Result<Locked<'a>, Refusal> {
-        let cells: &'a PartitionLocks = self.cells;
-        cells.lock(routes).ok_or(Refusal::Behind)
+        let partition_locks: &'a PartitionLocks = self.partition_locks;
+        partition_locks.lock(routes).ok_or(Refusal::Behind)
     }
 
     /// Logs the writes and registers the reply with every partition whose commit it has to wait for. `seen`

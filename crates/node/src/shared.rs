@@ -291,14 +291,14 @@ impl Shared {
     /// Like [`Shared::read_now`], with the client's address for the slow log.
     pub fn read_now_for(&self, client: Option<SocketAddr>, db: u8, key: &[u8]) -> Option<Option<Vec<u8>>> {
         let started = self.clock.mono();
-        let (routing, cells) = (self.routing(), self.cells());
+        let (routing, partition_locks) = (self.routing(), self.partition_locks());
         let count = routing.partitions();
         if count == 0 || !self.shortcuts.are_open_to_reads() || self.dialect.is_renamed(b"get") {
             return None;
         }
         let partition = routing.layout().slot_map(db).partition_of(stdx::crc16::slot_of(key));
         let primary_epoch = routing.own_primary_epoch(partition)?;
-        let state = cells.get(partition)?.state.lock();
+        let state = partition_locks.get(partition)?.state.lock();
         let hash = state.store.hash(key);
         // No change of stores waits for this thread, as it does for workers.
         let is_outdated = state.store.stores_version() > routing.map.stores().version();
@@ -453,9 +453,9 @@ impl Shared {
         start: T,
         mut add: impl FnMut(T, &mut crate::partition::State) -> T,
     ) -> T {
-        let cells = self.cells();
-        cells.iter().fold(start, |total, cell| {
-            let mut state = cell.state.lock();
+        let partition_locks = self.partition_locks();
+        partition_locks.iter().fold(start, |total, handle| {
+            let mut state = handle.state.lock();
             if matches!(state.role, Role::Primary(_)) { add(total, &mut state) } else { total }
         })
     }

@@ -411,7 +411,7 @@ impl Worker {
     fn refresh_routing(&mut self) {
         if self.env.shared.topology.routing_version() != self.env.routing.version().0 {
             let before = std::mem::replace(&mut self.env.routing, self.env.shared.routing());
-            self.env.cells = self.env.shared.cells();
+            self.env.partition_locks = self.env.shared.partition_locks();
             self.notifier().invalidate_moved(&before);
             self.env.report_lost_events(&before);
             self.cron.note_down(&self.env, &before.map);

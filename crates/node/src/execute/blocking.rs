@@ -103,7 +103,7 @@ impl Executor<'_> {
     ) -> bool {
         let mut accesses: Vec<Access<'_>> =
             states.iter_mut().map(|(id, state)| access(*id, state, self.encodes)).collect();
-        let mut context = ReadCtx::new(self.db, self.wall, self.cells.len(), &mut accesses);
+        let mut context = ReadCtx::new(self.db, self.wall, self.partition_locks.len(), &mut accesses);
         context.touch = false;
         (blocking.ready)(&mut context, args)
     }
@@ -122,7 +122,7 @@ impl Executor<'_> {
             // An await is cancelled where it was registered, even if the store has been placed anew since.
             let id = match routes {
                 [only] => only.partition,
-                _ => PartitionId::of_key(key, self.cells.len()),
+                _ => PartitionId::of_key(key, self.partition_locks.len()),
             };
             if let Some((_, state)) = states.iter_mut().find(|(held, _)| *held == id) {
                 let place = (self.db, state.store.hash(key));

@@ -96,8 +96,8 @@ impl NodeHost<'_> {
         if let Some(held) = &self.held {
             return held.borrow_mut().visit(id, &mut look);
         }
-        if let Some(cell) = self.shared.cells().get(id) {
-            look(&mut cell.state.lock());
+        if let Some(handle) = self.shared.partition_locks().get(id) {
+            look(&mut handle.state.lock());
         }
     }
 
@@ -116,7 +116,7 @@ impl NodeHost<'_> {
 
     pub(crate) fn figures(&self) -> Totals {
         let mut figures = Totals::default();
-        for id in 0..self.shared.cells().len() {
+        for id in 0..self.shared.partition_locks().len() {
             self.with_state(PartitionId(id), |state| figures.add(state));
         }
         figures
@@ -125,7 +125,7 @@ impl NodeHost<'_> {
     /// Visits the keys of database 0 in a slot's partition, with their slots, until `visit` returns false.
     fn scan_partition_of(&self, slot: Slot, visit: &mut dyn FnMut(Slot, &[u8]) -> bool) {
         const SCAN_STEP: usize = 256;
-        let partitions = self.shared.cells().len();
+        let partitions = self.shared.partition_locks().len();
         if partitions == 0 {
             return;
         }

@@ -30,7 +30,12 @@ impl Executor<'_> {
                 return Err(Refusal::Locked(Blocker::Ending));
             }
             local(
-                &mut WriteCtx::new(db, wall, self.cells.len(), &mut [access(*id, state, self.encodes)]),
+                &mut WriteCtx::new(
+                    db,
+                    wall,
+                    self.partition_locks.len(),
+                    &mut [access(*id, state, self.encodes)],
+                ),
                 args,
                 gather,
             );

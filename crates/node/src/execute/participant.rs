@@ -132,7 +132,7 @@ impl Step {
 impl Executor<'_> {
     /// Runs the rest of a step; `body` follows its header. Returns how many commits its reply waits for.
     pub(crate) fn step(&mut self, step: &mut Step, body: &[u8]) -> Result<u32, Stop> {
-        if self.cells.len() == 0 {
+        if self.partition_locks.len() == 0 {
             // This node has no map yet.
             return Err(Stop::Wait(None));
         }
@@ -354,7 +354,7 @@ impl Executor<'_> {
             let ran = self.with_locks(step, &[lock], operation.mode, |executor, states, _| {
                 let db = executor.db;
                 let wall = executor.wall;
-                let count = executor.cells.len();
+                let count = executor.partition_locks.len();
                 for (id, state) in states {
                     local(
                         &mut WriteCtx::new(db, wall, count, &mut [access(*id, state, true)]),

@@ -29,7 +29,7 @@ pub(crate) struct PartitionLocks {
 
 /// One partition.
 #[derive(Clone, Copy)]
-pub(crate) struct Cell<'a> {
+pub(crate) struct PartitionHandle<'a> {
     pub(crate) id: PartitionId,
     pub(crate) state: StateLock<'a>,
 }
@@ -82,12 +82,12 @@ impl PartitionLocks {
         self.len
     }
 
-    pub(crate) fn get(&self, id: PartitionId) -> Option<Cell<'_>> {
+    pub(crate) fn get(&self, id: PartitionId) -> Option<PartitionHandle<'_>> {
         let (group, index) = self.place(id);
-        Some(Cell { id, state: StateLock { group: self.groups.get(group)?, index } })
+        Some(PartitionHandle { id, state: StateLock { group: self.groups.get(group)?, index } })
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = Cell<'_>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = PartitionHandle<'_>> {
         (0..self.len).filter_map(|id| self.get(PartitionId(id)))
     }
 
@@ -129,7 +129,7 @@ impl PartitionLocks {
             let guard = self.groups.get(group)?.lock();
             return Some(Locked {
                 groups: SmallVec::from_buf([(group, guard)]),
-                cells: self,
+                partition_locks: self,
                 has_skipped: false,
             });
         }
@@ -147,7 +147,7 @@ impl PartitionLocks {
         let mut awaited = 0;
         loop {
             let mut first = wanted.get(awaited).map(|group| self.groups[*group].lock());
-            let mut locked = Locked { groups: SmallVec::new(), cells: self, has_skipped: false };
+            let mut locked = Locked { groups: SmallVec::new(), partition_locks: self, has_skipped: false };
             for (at, group) in wanted.iter().enumerate() {
                 let guard = if at == awaited { first.take() } else { self.groups[*group].try_lock() };
                 match guard {
@@ -190,7 +190,7 @@ pub(crate) type Group<'a> = MutexGuard<'a, Box<[State]>>;
 /// The locks of several partitions.
 pub(crate) struct Locked<'a> {
     groups: SmallVec<[(usize, Group<'a>); 1]>,
-    cells: &'a PartitionLocks,
+    partition_locks: &'a PartitionLocks,
     /// [`LockedStates::visit`] has left a partition out, since waiting for it might have deadlocked.
     pub(crate) has_skipped: bool,
 }
@@ -216,7 +216,7 @@ pub(crate) type LockedState<'s> = (PartitionId, &'s mut State);
 impl Locked<'_> {
     /// The state of one partition among those that were locked.
     pub(crate) fn state(&mut self, id: PartitionId) -> Option<&mut State> {
-        let (group, index) = self.cells.place(id);
+        let (group, index) = self.partition_locks.place(id);
         let groups = self.groups.as_mut_slice();
         let at = groups.binary_search_by_key(&group, |(held, _)| *held).ok()?;
         groups[at].1.get_mut(index)
@@ -235,8 +235,10 @@ impl Locked<'_> {
         for (group, guard) in &mut self.groups {
             let mut rest = &mut guard[..];
             let mut passed = 0;
-            while let Some(route) = routes.next_if(|route| self.cells.place(route.partition).0 == *group) {
-                let index = self.cells.place(route.partition).1;
+            while let Some(route) =
+                routes.next_if(|route| self.partition_locks.place(route.partition).0 == *group)
+            {
+                let index = self.partition_locks.place(route.partition).1;
                 // Each route once and in order, so every state lies behind the ones before it.
                 let Some((state, behind)) =
                     std::mem::take(&mut rest).get_mut(index - passed..).and_then(<[State]>::split_first_mut)
@@ -259,10 +261,10 @@ pub(crate) trait LockedStates {
 
 impl LockedStates for Locked<'_> {
     fn visit(&mut self, id: PartitionId, look: &mut dyn FnMut(&mut State)) {
-        let (group, index) = self.cells.place(id);
+        let (group, index) = self.partition_locks.place(id);
         if let Some(state) = self.state(id) {
             look(state);
-        } else if let Some(mut states) = self.cells.lock_out_of_order(group) {
+        } else if let Some(mut states) = self.partition_locks.lock_out_of_order(group) {
             look(&mut states[index]);
         } else {
             self.has_skipped = true;
@@ -279,30 +281,38 @@ pub(crate) struct CachedGuard<'a> {
 impl<'a> CachedGuard<'a> {
     /// The state of a partition. If it is in another group, releases the old lock and waits for the new.
     #[inline]
-    pub(crate) fn go(&mut self, cells: &'a PartitionLocks, id: PartitionId) -> Option<&mut State> {
-        let (group, index) = cells.place(id);
+    pub(crate) fn switch_to(
+        &mut self,
+        partition_locks: &'a PartitionLocks,
+        id: PartitionId,
+    ) -> Option<&mut State> {
+        let (group, index) = partition_locks.place(id);
         if self.held.as_ref().is_none_or(|(held, _)| *held != group) {
             self.held = None;
-            self.held = Some((group, cells.groups.get(group)?.lock()));
+            self.held = Some((group, partition_locks.groups.get(group)?.lock()));
         }
         self.held.as_mut()?.1.get_mut(index)
     }
 
     /// All states, if they are one group; waits for its lock.
     #[inline]
-    pub(crate) fn all(&mut self, cells: &'a PartitionLocks) -> Option<&mut [State]> {
-        let [all] = &*cells.groups else { return None };
+    pub(crate) fn all(&mut self, partition_locks: &'a PartitionLocks) -> Option<&mut [State]> {
+        let [all] = &*partition_locks.groups else { return None };
         let held = self.held.get_or_insert_with(|| (0, all.lock()));
         Some(&mut held.1)
     }
 
-    /// Like [`CachedGuard::go`], but does not wait: `None` if another thread has the lock.
+    /// Like [`CachedGuard::switch_to`], but does not wait: `None` if another thread has the lock.
     #[inline]
-    pub(crate) fn try_go(&mut self, cells: &'a PartitionLocks, id: PartitionId) -> Option<&mut State> {
-        let (group, index) = cells.place(id);
+    pub(crate) fn try_switch_to(
+        &mut self,
+        partition_locks: &'a PartitionLocks,
+        id: PartitionId,
+    ) -> Option<&mut State> {
+        let (group, index) = partition_locks.place(id);
         if self.held.as_ref().is_none_or(|(held, _)| *held != group) {
             self.held = None;
-            self.held = Some((group, cells.groups.get(group)?.try_lock()?));
+            self.held = Some((group, partition_locks.groups.get(group)?.try_lock()?));
         }
         self.held.as_mut()?.1.get_mut(index)
     }
@@ -320,21 +330,25 @@ mod tests {
     #[test]
     fn the_states_that_were_asked_for_in_their_order() {
         for workers in [1, 2] {
-            let cells = PartitionLocks::new(16, 7, workers);
+            let partition_locks = PartitionLocks::new(16, 7, workers);
             for id in 0..16 {
-                cells.get(PartitionId(id)).expect("there").state.lock().epoch = Epoch(u64::from(id));
+                partition_locks.get(PartitionId(id)).expect("there").state.lock().epoch =
+                    Epoch(u64::from(id));
             }
             for ids in [&[3][..], &[0, 15], &[1, 2, 3, 9], &[]] {
                 let routes = routes(ids);
-                let mut locked = cells.lock(&routes).expect("all exist");
+                let mut locked = partition_locks.lock(&routes).expect("all exist");
                 let states = locked.states(&routes);
                 let found: Vec<_> = states.iter().map(|(id, state)| (id.0, state.epoch.0 as u16)).collect();
                 assert_eq!(found, ids.iter().map(|&id| (id, id)).collect::<Vec<_>>());
             }
-            assert!(cells.lock(&routes(&[3, 16])).is_none());
-            let mut locked = cells.lock(&routes(&[5])).expect("there");
+            assert!(partition_locks.lock(&routes(&[3, 16])).is_none());
+            let mut locked = partition_locks.lock(&routes(&[5])).expect("there");
             for id in [9, 2, 5, 16] {
-                assert_eq!(cells.lock_more(&mut locked, routes(&[id])[0]), id < cells.len());
+                assert_eq!(
+                    partition_locks.lock_more(&mut locked, routes(&[id])[0]),
+                    id < partition_locks.len()
+                );
             }
             let found: Vec<u16> =
                 locked.states(&routes(&[2, 5, 9])).iter().map(|(_, state)| state.epoch.0 as u16).collect();
@@ -342,44 +356,44 @@ mod tests {
             drop(locked);
             let mut lock = CachedGuard::default();
             for id in [4, 4, 12, 0] {
-                let state = lock.go(&cells, PartitionId(id)).expect("there");
+                let state = lock.switch_to(&partition_locks, PartitionId(id)).expect("there");
                 assert_eq!(state.epoch, Epoch(u64::from(id)));
             }
-            assert!(lock.go(&cells, PartitionId(16)).is_none());
+            assert!(lock.switch_to(&partition_locks, PartitionId(16)).is_none());
         }
     }
 
     #[test]
     fn partitions_in_any_order_are_locked_unless_one_is_taken() {
-        let (cells, ids) = (PartitionLocks::new(8, 7, 2), [5, 1, 5, 7, 1].map(PartitionId));
-        cells.iter().for_each(|cell| cell.state.lock().epoch = Epoch(u64::from(cell.id.0)));
-        let taken = cells.lock(&routes(&[7]));
-        assert!(cells.try_lock_each(ids.into_iter()).is_none());
+        let (partition_locks, ids) = (PartitionLocks::new(8, 7, 2), [5, 1, 5, 7, 1].map(PartitionId));
+        partition_locks.iter().for_each(|handle| handle.state.lock().epoch = Epoch(u64::from(handle.id.0)));
+        let taken = partition_locks.lock(&routes(&[7]));
+        assert!(partition_locks.try_lock_each(ids.into_iter()).is_none());
         drop(taken);
-        let locked = cells.try_lock_each(ids.into_iter()).expect("nothing has stayed locked");
+        let locked = partition_locks.try_lock_each(ids.into_iter()).expect("nothing has stayed locked");
         assert_eq!(locked.states().map(|state| state.epoch.0).collect::<Vec<_>>(), [5, 1, 5, 7, 1]);
     }
 
     #[test]
     fn a_waiting_thread_holds_no_other_partition() {
-        let cells = PartitionLocks::new(8, 7, 2);
+        let partition_locks = PartitionLocks::new(8, 7, 2);
         std::thread::scope(|scope| {
             for thread in 0..4 {
-                let cells = &cells;
+                let partition_locks = &partition_locks;
                 scope.spawn(move || {
                     for round in 0..2_000 {
                         let (a, b) = (round % 8, (round * 3 + thread) % 8);
                         if thread % 2 == 0 {
                             // As a script: one, and then others in any order.
-                            let mut locked = cells.lock(&routes(&[a])).expect("there");
-                            if cells.lock_more(&mut locked, routes(&[b])[0]) {
+                            let mut locked = partition_locks.lock(&routes(&[a])).expect("there");
+                            if partition_locks.lock_more(&mut locked, routes(&[b])[0]) {
                                 locked.visit(PartitionId(7 - b), &mut |_| ());
                             }
                         } else {
                             let mut ids = [a, b];
                             ids.sort_unstable();
                             let several = if a == b { routes(&ids[..1]) } else { routes(&ids) };
-                            assert!(cells.lock(&several).is_some());
+                            assert!(partition_locks.lock(&several).is_some());
                         }
                     }
                 });
@@ -389,11 +403,11 @@ mod tests {
 
     #[test]
     fn of_two_that_want_each_others_partition_one_is_refused() {
-        let (cells, both_hold) = (PartitionLocks::new(2, 7, 2), std::sync::Barrier::new(2));
+        let (partition_locks, both_hold) = (PartitionLocks::new(2, 7, 2), std::sync::Barrier::new(2));
         let cross = |own: u16| {
-            let mut locked = cells.lock(&routes(&[own])).expect("there");
+            let mut locked = partition_locks.lock(&routes(&[own])).expect("there");
             both_hold.wait();
-            cells.lock_more(&mut locked, routes(&[1 - own])[0])
+            partition_locks.lock_more(&mut locked, routes(&[1 - own])[0])
         };
         std::thread::scope(|scope| {
             let other = scope.spawn(|| cross(1));
@@ -403,8 +417,8 @@ mod tests {
 
     #[test]
     fn no_partitions_before_the_first_map() {
-        let cells = PartitionLocks::new(0, 7, 1);
-        assert_eq!((cells.len(), cells.iter().count()), (0, 0));
-        assert!(cells.get(PartitionId(0)).is_none());
+        let partition_locks = PartitionLocks::new(0, 7, 1);
+        assert_eq!((partition_locks.len(), partition_locks.iter().count()), (0, 0));
+        assert!(partition_locks.get(PartitionId(0)).is_none());
     }
 }

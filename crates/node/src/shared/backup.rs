@@ -89,9 +89,9 @@ impl Shared {
         partitions: Vec<PartitionId>,
         (now, wall): (Mono, Wall),
     ) -> u64 {
-        let (cells, mut shares) = (self.cells(), self.backups.shares.lock());
+        let (partition_locks, mut shares) = (self.partition_locks(), self.backups.shares.lock());
         let is_former_attempt = |share: &mut Share| share.backup == backup && share.id <= id;
-        shares.extract_if(.., is_former_attempt).for_each(|mut share| share.release(&cells));
+        shares.extract_if(.., is_former_attempt).for_each(|mut share| share.release(&partition_locks));
         let is_full = shares.iter().filter(|share| share.failure.is_none()).count() >= BACKUPS_MAX;
         let share = Share {
             backup: backup.to_vec(),
@@ -106,8 +106,8 @@ impl Shared {
             failure: is_full.then_some(TOO_MANY),
         };
         let mut keys = 0;
-        for cell in share.partitions.iter().filter_map(|partition| cells.get(*partition)) {
-            let store = &mut cell.state.lock().store;
+        for handle in share.partitions.iter().filter_map(|partition| partition_locks.get(*partition)) {
+            let store = &mut handle.state.lock().store;
             store.begin_checkpoint(share.checkpoint(), RECORDS, wall);
             keys += store.lens().map(|(_, keys, _)| keys).sum::<u64>();
         }
@@ -117,14 +117,14 @@ impl Shared {
 
     /// Carries out a request about a checkpoint, and returns its reply.
     pub(crate) fn serve_backup(&self, order: Order, checkpoint: TransactionId, now: Mono) -> Vec<u8> {
-        let (cells, mut shares) = (self.cells(), self.backups.shares.lock());
+        let (partition_locks, mut shares) = (self.partition_locks(), self.backups.shares.lock());
         let Some(at) = shares.iter().position(|share| share.id == checkpoint) else {
             return Chunk::encode(Err(UNKNOWN));
         };
         shares[at].heard_at = now;
-        let read = (order == Order::Read).then(|| shares[at].read(&cells));
+        let read = (order == Order::Read).then(|| shares[at].read(&partition_locks));
         if order == Order::Abandon || matches!(read, Some(Err(_) | Ok(Chunk { reached: Reached::End, .. }))) {
-            shares.swap_remove(at).release(&cells);
+            shares.swap_remove(at).release(&partition_locks);
         }
         read.map(Chunk::encode).unwrap_or_default()
     }
@@ -132,19 +132,19 @@ impl Shared {
     /// Drops the checkpoints that no node asks for, and those that take too much memory.
     pub(crate) fn limit_backups(&self, maxmemory: u64, now: Mono) {
         let Some(mut shares) = self.backups.shares.try_lock() else { return };
-        let cells = self.cells();
+        let partition_locks = self.partition_locks();
         let is_orphan = |share: &mut Share| now > share.heard_at + SILENCE_MAX;
-        shares.extract_if(.., is_orphan).for_each(|mut share| share.release(&cells));
+        shares.extract_if(.., is_orphan).for_each(|mut share| share.release(&partition_locks));
         let limit = match maxmemory {
             0 => (self.memory.data.bytes.load(Relaxed) / MEMORY_SHARE).max(UNLIMITED_BYTES_MIN),
             _ => (maxmemory / MEMORY_SHARE).max(LIMITED_BYTES_MIN),
         };
         let mut total = 0;
         for share in shares.iter_mut() {
-            let bytes = share.count_bytes(&cells);
+            let bytes = share.count_bytes(&partition_locks);
             if bytes.saturating_sub(share.largest_bytes) as u64 > limit {
                 tracing::warn!(bytes, limit, "a backup takes too much memory: aborted");
-                share.release(&cells);
+                share.release(&partition_locks);
                 share.failure = Some(TOO_SLOW);
             }
             total += bytes + share.backlog.len();
@@ -158,10 +158,10 @@ impl Share {
         u128::from_be_bytes(self.id.to_bytes())
     }
 
-    fn read(&mut self, cells: &PartitionLocks) -> Result<Chunk, &'static str> {
+    fn read(&mut self, partition_locks: &PartitionLocks) -> Result<Chunk, &'static str> {
         self.failure.map_or(Ok(()), Err)?;
         if self.backlog.is_empty() {
-            self.refill(cells).ok_or(DROPPED)?;
+            self.refill(partition_locks).ok_or(DROPPED)?;
         }
         let end = self.backlog.len().min(self.sent + CHUNK_BYTES_MAX);
         // One more for the status.
@@ -180,11 +180,12 @@ impl Share {
     }
 
     /// Encodes the next keys, then collects old values. `None` if a checkpoint is broken.
-    fn refill(&mut self, cells: &PartitionLocks) -> Option<()> {
+    fn refill(&mut self, partition_locks: &PartitionLocks) -> Option<()> {
         let (id, out) = (self.checkpoint(), &mut self.backlog);
         out.reserve(2 * SCAN_BYTES);
         while let Some(&partition) = self.partitions.last().filter(|_| out.len() < SCAN_BYTES) {
-            let reached = cells.get(partition)?.state.lock().store.read_checkpoint(id, SCAN_BYTES, out)?;
+            let reached =
+                partition_locks.get(partition)?.state.lock().store.read_checkpoint(id, SCAN_BYTES, out)?;
             self.is_within_value = reached == Reached::WithinValue;
             if reached != Reached::End {
                 break;
@@ -192,17 +193,18 @@ impl Share {
             self.partitions.pop();
         }
         for partition in self.partitions.iter().filter(|_| !self.is_within_value) {
-            cells.get(*partition)?.state.lock().store.take_checkpoint_copies(id, out)?;
+            partition_locks.get(*partition)?.state.lock().store.take_checkpoint_copies(id, out)?;
         }
         Some(())
     }
 
     /// The memory of its checkpoints. A partition that a long command holds keeps its last count.
-    fn count_bytes(&mut self, cells: &PartitionLocks) -> usize {
+    fn count_bytes(&mut self, partition_locks: &PartitionLocks) -> usize {
         let (id, mut timeout) = (self.checkpoint(), LOCK_TIMEOUT);
         self.counted_bytes.resize(self.partitions.len(), 0);
         for (partition, counted) in self.partitions.iter().zip(&mut self.counted_bytes) {
-            let Some(mut state) = cells.get(*partition).and_then(|cell| cell.state.try_lock_for(timeout))
+            let Some(mut state) =
+                partition_locks.get(*partition).and_then(|handle| handle.state.try_lock_for(timeout))
             else {
                 timeout = Duration::ZERO;
                 continue;
@@ -213,9 +215,11 @@ impl Share {
         self.counted_bytes.iter().sum()
     }
 
-    fn release(&mut self, cells: &PartitionLocks) {
-        for cell in std::mem::take(&mut self.partitions).into_iter().filter_map(|id| cells.get(id)) {
-            cell.state.lock().store.end_checkpoint(self.checkpoint());
+    fn release(&mut self, partition_locks: &PartitionLocks) {
+        for handle in
+            std::mem::take(&mut self.partitions).into_iter().filter_map(|id| partition_locks.get(id))
+        {
+            handle.state.lock().store.end_checkpoint(self.checkpoint());
         }
         self.backlog = Vec::new();
     }

@@ -75,19 +75,19 @@ impl BigKeys {
 impl Shared {
     /// Scans the next few keys and returns how long to pause. Call it for as long as the node runs.
     pub fn look_for_big_keys(&self) -> Duration {
-        let cells = self.cells();
+        let partition_locks = self.partition_locks();
         let now = self.clock.wall();
         let mut walk = self.telemetry.big_keys.lock();
         let BigKeys { next: (partition, db, cursor), finding, .. } = &mut *walk;
         let mut seen = 0;
         for _ in 0..STEP_PLACES_MAX {
-            let Some(cell) = cells.get(PartitionId(*partition)) else {
+            let Some(handle) = partition_locks.get(PartitionId(*partition)) else {
                 let whole = std::mem::take(finding);
                 let rest = if whole.prefixes.is_empty() { WITHOUT_KEYS } else { BETWEEN_WALKS };
                 (walk.next, walk.found) = ((0, 0, 0), Some(whole));
                 return rest;
             };
-            let mut state = cell.state.lock();
+            let mut state = handle.state.lock();
             if state.primary().is_some() {
                 let mut visit = |key: &[u8], entry: store::EntryRef<'_>| {
                     seen += 1;

@@ -184,28 +184,28 @@ impl Coordinator {
         self.slow.retain(|id, _| {
             map.assignment(*id).is_some_and(|it| it.slow.is_some() && it.primary == Some(me))
         });
-        for cell in self.shared.cells().iter() {
-            let Some(assignment) = map.assignment(cell.id) else { continue };
-            if assignment.primary != Some(me) || self.pending.contains_key(&cell.id) {
+        for handle in self.shared.partition_locks().iter() {
+            let Some(assignment) = map.assignment(handle.id) else { continue };
+            if assignment.primary != Some(me) || self.pending.contains_key(&handle.id) {
                 continue;
             }
-            let mut state = cell.state.lock();
+            let mut state = handle.state.lock();
             if state.epoch != assignment.epoch {
                 continue;
             }
             if state.is_stopped() {
                 drop(state);
-                self.abandon_stopped(map, cell.id, assignment, now);
+                self.abandon_stopped(map, handle.id, assignment, now);
                 continue;
             }
             let Some(primary) = state.primary() else { continue };
             // Stalled replicas first: a promotion waits for them too, and would time out and retry forever.
             let relief = diverged(primary)
                 .map(PartitionOp::DropInSync)
-                .or_else(|| self.relief(cell.id, assignment, primary, now));
+                .or_else(|| self.relief(handle.id, assignment, primary, now));
             let op = relief
                 .or_else(|| primary.promotable().find(|node| map.may_hold(*node)).map(PartitionOp::Promote))
-                .or_else(|| surplus(map, cell.id, assignment).filter(|_| self.shared.may_serve(now)));
+                .or_else(|| surplus(map, handle.id, assignment).filter(|_| self.shared.may_serve(now)));
             let change = match op {
                 Some(op) if self.breaks_read_leases(map, assignment, op) && !state.end_read_leases(now) => {
                     None
@@ -219,7 +219,7 @@ impl Coordinator {
                 let expected = assignment.epoch;
                 let replaces = assignment.slow.is_some();
                 self.pending.insert(
-                    cell.id,
+                    handle.id,
                     Pending { expected, op, barrier, replaces, proposed: false, since: now },
                 );
             }
@@ -282,7 +282,7 @@ impl Coordinator {
         if !is_stopping && (busy || now < self.hand_over_from) {
             return;
         }
-        let cells = self.shared.cells();
+        let partition_locks = self.shared.partition_locks();
         let me = self.shared.me();
         let (wanted, taken_max) = match is_stopping {
             true => (planner::hand_overs_at_stop(map, me), usize::MAX),
@@ -294,11 +294,11 @@ impl Coordinator {
             if taken == taken_max {
                 break;
             }
-            let Some(cell) = cells.get(partition) else { continue };
+            let Some(handle) = partition_locks.get(partition) else { continue };
             if self.pending.contains_key(&partition) {
                 continue;
             }
-            let mut state = cell.state.lock();
+            let mut state = handle.state.lock();
             // The ring still wants partitions at a node that has given them up in order to stop.
             let takes_it = |peer: &replication::Peer| {
                 peer.node == to
@@ -325,9 +325,9 @@ impl Coordinator {
     /// A hand-over is ready once transactions have ended and all required replicas have confirmed all writes;
     /// a promotion, once they and the learner have confirmed all writes from before it became required.
     fn is_prepared(&self, partition: PartitionId, pending: &Pending) -> bool {
-        let cells = self.shared.cells();
-        let Some(cell) = cells.get(partition) else { return false };
-        let mut state = cell.state.lock();
+        let partition_locks = self.shared.partition_locks();
+        let Some(handle) = partition_locks.get(partition) else { return false };
+        let mut state = handle.state.lock();
         if state.is_stopped() {
             // There is nothing to drain. Any other change was prepared before it stopped, and times out.
             return matches!(pending.op, PartitionOp::HandOver { .. });
@@ -342,10 +342,10 @@ impl Coordinator {
     }
 
     fn undo(&mut self, partition: PartitionId, pending: &Pending, now: Mono) {
-        let cells = self.shared.cells();
-        let Some(cell) = cells.get(partition) else { return };
+        let partition_locks = self.shared.partition_locks();
+        let Some(handle) = partition_locks.get(partition) else { return };
         let mut released = Vec::new();
-        let mut state = cell.state.lock();
+        let mut state = handle.state.lock();
         match pending.op {
             PartitionOp::HandOver { .. } => {
                 state.set_handing_over(false);

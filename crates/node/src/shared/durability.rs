@@ -30,13 +30,13 @@ pub(crate) struct Durability {
 impl Shared {
     /// Gives everything that changes from now on to `journal`. To be called before the first map is applied.
     pub fn set_journal(&self, journal: Arc<dyn Journal>) {
-        let cells = self.cells();
-        if cells.len() > 0 {
-            journal.cluster(self.topology.cluster_id(), cells.len());
+        let partition_locks = self.partition_locks();
+        if partition_locks.len() > 0 {
+            journal.cluster(self.topology.cluster_id(), partition_locks.len());
         }
-        for cell in cells.iter() {
-            cell.state.lock().kept =
-                Some(Kept::new(&journal, &self.durability.awaiting, cell.id, cells.len()));
+        for handle in partition_locks.iter() {
+            handle.state.lock().kept =
+                Some(Kept::new(&journal, &self.durability.awaiting, handle.id, partition_locks.len()));
         }
         *self.durability.journal.write() = Some(journal);
         self.durability.has_journal.store(true, Ordering::Release);
@@ -50,9 +50,9 @@ impl Shared {
         let position = self.durability.durable_up_to.fetch_max(position, Ordering::AcqRel).max(position);
         let mut released = Vec::new();
         let awaiting = std::mem::take(&mut *self.durability.awaiting.0.lock());
-        let cells = self.cells();
-        for cell in awaiting.into_iter().filter_map(|partition| cells.get(partition)) {
-            cell.state.lock().durable(position, &mut released);
+        let partition_locks = self.partition_locks();
+        for handle in awaiting.into_iter().filter_map(|partition| partition_locks.get(partition)) {
+            handle.state.lock().durable(position, &mut released);
         }
         self.release(released, ReleasedBy::Disk);
         let mut held = self.durability.held_answers.lock();
@@ -81,15 +81,15 @@ impl Shared {
 
     /// Before the first map: creates a cluster's partitions, so that their data can be restored.
     pub fn restore_cluster(&self, cluster_id: u64, partitions: u16) {
-        self.make_cells(cluster_id, partitions);
+        self.make_partitions(cluster_id, partitions);
     }
 
     /// Before the first map: applies persisted effects to a partition; false if they are corrupt. `now`
     /// becomes their keys' last access time.
     pub fn restore(&self, partition: PartitionId, effects: &[u8], now: Wall) -> bool {
-        let cells = self.topology.partitions.read();
-        let Some(cell) = cells.get(partition) else { return false };
-        let mut state = cell.state.lock();
+        let partition_locks = self.topology.partitions.read();
+        let Some(handle) = partition_locks.get(partition) else { return false };
+        let mut state = handle.state.lock();
         let applied = state.apply_all(effects, now);
         let garbage = state.store.take_garbage();
         drop(state);
@@ -99,20 +99,20 @@ impl Shared {
 
     /// Before the first map: prefetches the first key of effects that will be restored soon.
     pub fn restore_soon(&self, partition: PartitionId, effects: &[u8]) {
-        let cells = self.topology.partitions.read();
-        if let Some(cell) = cells.get(partition)
+        let partition_locks = self.topology.partitions.read();
+        if let Some(handle) = partition_locks.get(partition)
             && let Some(Ok(effect)) = effect::decode(effects).next()
             && let Some(key) = effect.key()
         {
-            let state = cell.state.lock();
+            let state = handle.state.lock();
             state.store.prefetch_place(effect.db(), state.store.hash(key));
         }
     }
 
     /// Before the first map: forgets what was restored of a partition.
     pub fn restore_nothing(&self, partition: PartitionId) {
-        if let Some(cell) = self.cells().get(partition) {
-            let mut state = cell.state.lock();
+        if let Some(handle) = self.partition_locks().get(partition) {
+            let mut state = handle.state.lock();
             state.store.clear();
             let garbage = state.store.take_garbage();
             drop(state);
@@ -122,15 +122,15 @@ impl Shared {
 
     /// Before the first map: notes that a restored partition lacks the keys of stores with `PERSIST no`.
     pub fn restored_partially(&self, partition: PartitionId) {
-        if let Some(cell) = self.cells().get(partition) {
-            cell.state.lock().restored_partially();
+        if let Some(handle) = self.partition_locks().get(partition) {
+            handle.state.lock().restored_partially();
         }
     }
 
     /// Before the first map: marks the partition as restored up to `at`, with data born in `born`.
     pub fn restored(&self, partition: PartitionId, born: Epoch, at: Seq) {
-        if let Some(cell) = self.cells().get(partition) {
-            cell.state.lock().restored(born, at);
+        if let Some(handle) = self.partition_locks().get(partition) {
+            handle.state.lock().restored(born, at);
         }
     }
 }

@@ -219,7 +219,10 @@ impl Shared {
         let Evictors { node, common, stores } = &mut *evictors;
         let is_empty = |state: &State| !state.watched || state.store.len_within(*common) == 0;
         let is_idle = node.was_used()
-            && self.cells().iter().all(|cell| cell.state.try_lock().is_some_and(|state| is_empty(&state)));
+            && self
+                .partition_locks()
+                .iter()
+                .all(|handle| handle.state.try_lock().is_some_and(|state| is_empty(&state)));
         let idle = stores.iter_mut().filter_map(|(db, evictor)| {
             (evictor.was_used() && self.memory.data.usage(Pool::Store(*db)).used == 0).then_some(evictor)
         });
@@ -237,10 +240,10 @@ impl Shared {
         let is_on = evictors.all().any(|evictor| evictor.policy() != Policy::NoEviction);
         self.eviction.is_on.store(is_on, Ordering::Release);
         let policies = evictors.policies();
-        for cell in self.cells().iter() {
-            let mut state = cell.state.lock();
+        for handle in self.partition_locks().iter() {
+            let mut state = handle.state.lock();
             state.set_policies(policies.clone());
-            self.eviction.watch_by_role(&mut state, cell.id, evictors);
+            self.eviction.watch_by_role(&mut state, handle.id, evictors);
         }
     }
 
@@ -248,8 +251,8 @@ impl Shared {
     pub(crate) fn watch_by_role(&self, id: PartitionId) {
         let evictors = self.eviction.evictors.lock();
         let is_on = self.eviction.is_on.load(Ordering::Acquire);
-        if let Some(cell) = self.cells().get(id) {
-            let mut state = cell.state.lock();
+        if let Some(handle) = self.partition_locks().get(id) {
+            let mut state = handle.state.lock();
             if state.watched != (is_on && matches!(state.role, Role::Primary(_))) {
                 self.eviction.watch_by_role(&mut state, id, &evictors);
             }
@@ -258,15 +261,15 @@ impl Shared {
 
     /// Registers a few keys. All at once would stall a failover and all clients: 1 s per ten million.
     pub(crate) fn enrol(&self) {
-        let cells = self.cells();
+        let partition_locks = self.partition_locks();
         let mut enrolling = self.eviction.enrolling.lock();
-        if let Some(cell) = enrolling.pop_front().and_then(|id| cells.get(id)) {
-            let is_done = cell.state.try_lock().is_some_and(|mut state| {
+        if let Some(handle) = enrolling.pop_front().and_then(|id| partition_locks.get(id)) {
+            let is_done = handle.state.try_lock().is_some_and(|mut state| {
                 state.store.enrol(ENROLLED_KEYS_MAX);
                 state.store.is_enrolled()
             });
             if !is_done {
-                enrolling.push_back(cell.id);
+                enrolling.push_back(handle.id);
             }
         }
         self.eviction.is_enrolling.store(!enrolling.is_empty(), Ordering::Release);
@@ -386,13 +389,13 @@ impl Shared {
         }
         let from = if pool == Pool::Node { self.largest_pool(&evictors) } else { pool };
         let Some((evictor, databases)) = evictors.of(from) else { return Attempt::NothingLeft };
-        let (cells, wall) = (self.cells(), self.clock.wall());
+        let (partition_locks, wall) = (self.partition_locks(), self.clock.wall());
         evictor.digest();
         let (keys_max, mut count) = (if self.config.workers > 1 { RUN_KEYS_MAX } else { 1 }, 0);
         while count == 0
             || (count < keys_max && self.room_in(pool, limit - limit / AHEAD_SHARE) == Room::None)
         {
-            match self.evict_one(evictor, databases, &cells, now, wall, evicted) {
+            match self.evict_one(evictor, databases, &partition_locks, now, wall, evicted) {
                 Attempt::Evicted(keys) => count += keys,
                 failure if count == 0 => return failure,
                 _ => break,
@@ -405,18 +408,20 @@ impl Shared {
         &self,
         evictor: &mut Evictor,
         databases: DatabaseSet,
-        cells: &PartitionLocks,
+        partition_locks: &PartitionLocks,
         now: Mono,
         wall: Wall,
         evicted: &mut dyn FnMut(u8, Option<PartitionId>),
     ) -> Attempt {
-        let victim = evictor.next_victim(&mut Group::new(&mut Evictable(cells), wall).within(databases));
-        let Some((victim, cell)) = victim.and_then(|victim| Some((victim, cells.get(victim.partition())?)))
+        let victim =
+            evictor.next_victim(&mut Group::new(&mut Evictable(partition_locks), wall).within(databases));
+        let Some((victim, handle)) =
+            victim.and_then(|victim| Some((victim, partition_locks.get(victim.partition())?)))
         else {
             // Policies that keep tokens may have to look at more of them than one call does.
             return if evictor.is_empty() { Attempt::NothingLeft } else { Attempt::NotThisOne };
         };
-        let mut state = cell.state.lock();
+        let mut state = handle.state.lock();
         let mut events = self.events.enabled().is_on().then(|| self.events.unpublished.lock());
         if !state.evict(evictor.policy(), victim, wall, now, events.as_deref_mut()) {
             drop((state, events));
@@ -431,7 +436,7 @@ impl Shared {
         drop((state, events));
         // Before unlocking the evictor: the next eviction must count these bytes as freed.
         self.free(garbage);
-        evicted(victim.db(), queue.then_some(cell.id));
+        evicted(victim.db(), queue.then_some(handle.id));
         Attempt::Evicted(1)
     }
 }

@@ -14,7 +14,7 @@ impl Shared {
     /// The facts of INFO that the node knows, completed by the platform.
     pub fn info(&self) -> InfoData {
         let mut figures = Totals::default();
-        self.cells().iter().for_each(|cell| figures.add(&mut cell.state.lock()));
+        self.partition_locks().iter().for_each(|handle| figures.add(&mut handle.state.lock()));
         self.info_with(figures)
     }
 

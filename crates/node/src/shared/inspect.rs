@@ -9,10 +9,10 @@ impl Shared {
         if !self.may_serve(self.clock.mono()) {
             return Vec::new();
         }
-        let cells = self.cells();
-        let serving = cells.iter().filter_map(|cell| {
-            let state = cell.state.lock();
-            state.serves(state.primary_epoch).then_some((cell.id, state.primary_epoch))
+        let partition_locks = self.partition_locks();
+        let serving = partition_locks.iter().filter_map(|handle| {
+            let state = handle.state.lock();
+            state.serves(state.primary_epoch).then_some((handle.id, state.primary_epoch))
         });
         serving.collect()
     }

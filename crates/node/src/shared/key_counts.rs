@@ -18,10 +18,10 @@ impl Shared {
     /// The answer to [`crate::wire::query::Query::KeyCounts`].
     pub(crate) fn count_keys(&self) -> Value {
         let mut copies = Vec::new();
-        for cell in self.cells().iter() {
-            let state = cell.state.lock();
+        for handle in self.partition_locks().iter() {
+            let state = handle.state.lock();
             if state.has_whole_copy() {
-                let head = [i64::from(cell.id.0), i64::from(matches!(state.role, Role::Primary(_)))];
+                let head = [i64::from(handle.id.0), i64::from(matches!(state.role, Role::Primary(_)))];
                 let counts = state.store.lens().filter(|(_, keys, _)| *keys > 0);
                 let counts = counts.flat_map(|(db, keys, _)| [i64::from(db), keys as i64]);
                 copies.push(Value::Array(head.into_iter().chain(counts).map(Value::Integer).collect()));
@@ -33,10 +33,10 @@ impl Shared {
     /// The number of keys in each complete copy that this node has, with or without a role.
     pub fn keys_by_copy(&self) -> Vec<(PartitionId, u64)> {
         let mut copies = Vec::new();
-        for cell in self.cells().iter() {
-            let state = cell.state.lock();
+        for handle in self.partition_locks().iter() {
+            let state = handle.state.lock();
             if state.is_whole() == Some(true) {
-                copies.push((cell.id, state.store.lens().map(|(_, keys, _)| keys).sum()));
+                copies.push((handle.id, state.store.lens().map(|(_, keys, _)| keys).sum()));
             }
         }
         copies

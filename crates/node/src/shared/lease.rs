@@ -52,8 +52,8 @@ impl Shared {
     /// Fails the replies that wait for replicas or the disk as unconfirmed.
     pub(crate) fn give_up_replies(&self) {
         let mut mail: Vec<Vec<(ReplyTo, Delivery)>> = (0..self.config.workers).map(|_| Vec::new()).collect();
-        for cell in self.cells().iter() {
-            for (reply_to, wrote) in cell.state.lock().give_up_replies() {
+        for handle in self.partition_locks().iter() {
+            for (reply_to, wrote) in handle.state.lock().give_up_replies() {
                 mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Unconfirmed { wrote }));
             }
         }

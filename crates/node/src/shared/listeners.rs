@@ -2,7 +2,7 @@
 
 use crate::base::SlabId;
 use crate::base::invalidation::TrackingStats;
-use crate::partition::locks::Cell;
+use crate::partition::locks::PartitionHandle;
 use crate::partition::pending_invalidations::PendingInvalidations;
 use crate::shared::Shared;
 use parking_lot::RwLock;
@@ -62,7 +62,7 @@ impl Shared {
         }
         // Set the flag first: partitions that are created meanwhile read it.
         self.listeners.has_any.store(on, Ordering::SeqCst);
-        let set = |cell: Cell<'_>| cell.state.lock().invalidations = on.then(Box::default);
-        self.cells().iter().for_each(set);
+        let set = |handle: PartitionHandle<'_>| handle.state.lock().invalidations = on.then(Box::default);
+        self.partition_locks().iter().for_each(set);
     }
 }

@@ -116,7 +116,7 @@ impl Shared {
         self.memory.transit_limit.store(limits.transit_bytes_max, Relaxed);
         let is_on = limits.has_budget() || self.eviction.has_store_policies();
         if !self.memory.data.is_on.swap(is_on, Relaxed) && is_on {
-            self.cells().iter().for_each(|cell| cell.state.lock().recount_data());
+            self.partition_locks().iter().for_each(|handle| handle.state.lock().recount_data());
         }
     }
 
@@ -221,9 +221,9 @@ impl Shared {
         let workers = self.memory.buffered_bytes.iter().map(|bytes| bytes.load(Relaxed));
         let mut buffered = workers
             .fold(self.memory.reserved_bytes() + self.backups.bytes.load(Relaxed), u64::saturating_add);
-        for cell in self.cells().iter() {
+        for handle in self.partition_locks().iter() {
             // A long command holds the lock, and may use any amount of memory.
-            let Some(mut state) = cell.state.try_lock_for(Duration::from_millis(1)) else {
+            let Some(mut state) = handle.state.try_lock_for(Duration::from_millis(1)) else {
                 buffered = u64::MAX;
                 break;
             };

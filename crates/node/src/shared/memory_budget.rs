@@ -27,10 +27,11 @@ impl Shared {
         }
         let mut needed = self.memory_at_reserve(limits)?.min(self.memory_kept());
         // Data kept from before a restart does not shrink, whatever a primary evicts.
-        let cells = self.cells();
+        let partition_locks = self.partition_locks();
         for id in self.routing().awaited() {
-            needed =
-                needed.saturating_sub(cells.get(*id)?.state.try_lock_for(LOCK_TIMEOUT)?.store.memory_bytes());
+            needed = needed.saturating_sub(
+                partition_locks.get(*id)?.state.try_lock_for(LOCK_TIMEOUT)?.store.memory_bytes(),
+            );
         }
         Some(uses.saturating_add(limit - limit / HEADROOM_SHARE).saturating_sub(needed))
     }
@@ -38,12 +39,12 @@ impl Shared {
     /// This node's usage if its own keys took just their reserve. `None` while a script holds partitions.
     pub(crate) fn memory_at_reserve(&self, limits: &Limits) -> Option<u64> {
         let routing = self.routing();
-        let cells = self.cells();
+        let partition_locks = self.partition_locks();
         let mut all_bytes = 0;
         let mut own_bytes = 0;
         let mut own = 0;
         for id in &routing.held {
-            let state = cells.get(*id)?.state.try_lock_for(LOCK_TIMEOUT)?;
+            let state = partition_locks.get(*id)?.state.try_lock_for(LOCK_TIMEOUT)?;
             let bytes = state.evictable_bytes(limits.eviction);
             all_bytes += bytes;
             if matches!(state.role, Role::Primary(_)) {

@@ -26,7 +26,7 @@ pub enum NoCopy {
 
 /// A snapshot in progress; dropping it cancels it. A partition may have one at a time.
 pub struct LiveCopy {
-    cells: Arc<PartitionLocks>,
+    partition_locks: Arc<PartitionLocks>,
     partition: PartitionId,
     born: Epoch,
     is_partial: bool,
@@ -39,8 +39,8 @@ impl Shared {
     /// Begins a snapshot of a partition.
     /// Fails when this node does not have the partition's complete data.
     pub fn begin_copy(&self, partition: PartitionId) -> Result<LiveCopy, NoCopy> {
-        let cells = self.cells();
-        let mut state = cells.get(partition).ok_or(NoCopy::NotHeld)?.state.lock();
+        let partition_locks = self.partition_locks();
+        let mut state = partition_locks.get(partition).ok_or(NoCopy::NotHeld)?.state.lock();
         if !state.is_whole().ok_or(NoCopy::NotHeld)? {
             return Err(NoCopy::NotNow);
         }
@@ -48,27 +48,36 @@ impl Shared {
         let born = state.born();
         let is_partial = state.unpersisted.is_snapshot_partial();
         drop(state);
-        Ok(LiveCopy { cells, partition, born, is_partial, cursor: Some(Cursor::default()), written_bytes: 0 })
+        Ok(LiveCopy {
+            partition_locks,
+            partition,
+            born,
+            is_partial,
+            cursor: Some(Cursor::default()),
+            written_bytes: 0,
+        })
     }
 
     /// Ends the snapshots of all partitions at one moment.
     pub fn end_copies(&self) {
-        let cells = self.cells();
-        let routes: Vec<_> =
-            cells.iter().map(|cell| Route { partition: cell.id, primary_epoch: Epoch(0) }).collect();
-        if let Some(mut locked) = cells.lock(&routes) {
+        let partition_locks = self.partition_locks();
+        let routes: Vec<_> = partition_locks
+            .iter()
+            .map(|handle| Route { partition: handle.id, primary_epoch: Epoch(0) })
+            .collect();
+        if let Some(mut locked) = partition_locks.lock(&routes) {
             locked.states(&routes).into_iter().for_each(|(_, state)| state.copying = None);
         }
     }
 
     /// The id of the cluster whose data this node holds, and its number of partitions; known before any map.
     pub fn cluster_of_data(&self) -> (u64, u16) {
-        (self.topology.cluster_id(), self.cells().len())
+        (self.topology.cluster_id(), self.partition_locks().len())
     }
 
     /// For each partition, the counter of the last record that this node holds.
     pub fn record_counters(&self) -> Vec<u64> {
-        self.cells().iter().map(|cell| cell.state.lock().last().counter).collect()
+        self.partition_locks().iter().map(|handle| handle.state.lock().last().counter).collect()
     }
 
     /// All chunks of a partition's snapshot at once.
@@ -121,12 +130,12 @@ impl LiveCopy {
         &mut self,
         at_end: impl FnOnce(Seq) -> Option<Tail>,
     ) -> Result<Vec<Vec<u8>>, NoCopy> {
-        let cell = self.cells.get(self.partition).ok_or(NoCopy::NotHeld)?;
+        let handle = self.partition_locks.get(self.partition).ok_or(NoCopy::NotHeld)?;
         let mut pieces = Vec::new();
         let mut taken_bytes = 0;
         let mut owed_bytes = None;
         while let Some(cursor) = self.cursor.filter(|_| owed_bytes.is_none_or(|owed| taken_bytes < owed)) {
-            let mut state = cell.state.lock();
+            let mut state = handle.state.lock();
             let is_same_life = state.born() == self.born;
             let copying = state.copying.as_mut().filter(|_| is_same_life).ok_or(NoCopy::NotNow)?;
             let written = std::mem::take(&mut copying.written);
@@ -157,9 +166,9 @@ impl LiveCopy {
 impl Drop for LiveCopy {
     fn drop(&mut self) {
         if !self.is_complete()
-            && let Some(cell) = self.cells.get(self.partition)
+            && let Some(handle) = self.partition_locks.get(self.partition)
         {
-            let copying = cell.state.lock().copying.take();
+            let copying = handle.state.lock().copying.take();
             // Not under the lock.
             drop(copying);
         }

@@ -8,8 +8,8 @@ use stdx::{NodeId, PartitionId};
 impl Shared {
     /// Logs once that a partition has stopped, and ends the waits in it. Returns its successor.
     pub(super) fn report_stopped(&self, partition: PartitionId) -> Option<NodeId> {
-        let cells = self.cells();
-        let mut state = cells.get(partition)?.state.lock();
+        let partition_locks = self.partition_locks();
+        let mut state = partition_locks.get(partition)?.state.lock();
         let Role::Stopped(stopped) = &mut state.role else { return None };
         let successor = stopped.successor;
         if !std::mem::replace(&mut stopped.is_reported, true) {

@@ -30,10 +30,10 @@ impl Shared {
     /// The answer to [`crate::wire::query::Query::StoreFigures`].
     pub(crate) fn count_store(&self, db: u8) -> Vec<u8> {
         let mut words = self.stats.of_database(db).to_vec();
-        for cell in self.cells().iter() {
-            let state = cell.state.lock();
+        for handle in self.partition_locks().iter() {
+            let state = handle.state.lock();
             if state.has_whole_copy() {
-                words.extend([u64::from(matches!(state.role, Role::Primary(_))), u64::from(cell.id.0)]);
+                words.extend([u64::from(matches!(state.role, Role::Primary(_))), u64::from(handle.id.0)]);
                 words.extend([state.store.len(db), state.store.expires_len(db), state.store.data_bytes(db)]);
             }
         }

@@ -32,9 +32,9 @@ impl AppliedRules {
 impl Shared {
     /// Applies the rules of a new map, before its roles.
     pub(super) fn apply_store_rules(&self, map: &ClusterMap) {
-        let cells = self.cells();
+        let partition_locks = self.partition_locks();
         let stores = map.stores();
-        if cells.len() == 0 {
+        if partition_locks.len() == 0 {
             return;
         }
         let before = self.store_rules.stores.lock().replace(Arc::clone(stores));
@@ -51,11 +51,11 @@ impl Shared {
         self.set_store_policies(stores);
         let mut backfills = Vec::new();
         let mut is_on_disk = false;
-        for cell in cells.iter() {
-            let mut state = cell.state.lock();
+        for handle in partition_locks.iter() {
+            let mut state = handle.state.lock();
             state.store.set_default_ttls(stores, marks_ttls);
             is_on_disk |= state.set_unpersisted(map, before.is_none());
-            backfills.extend(state.unpersisted.needs_backfill().then_some(cell.id));
+            backfills.extend(state.unpersisted.needs_backfill().then_some(handle.id));
             let garbage = state.store.take_garbage();
             drop(state);
             self.free(garbage);
@@ -71,12 +71,12 @@ impl Shared {
 
     /// Logs a few existing keys of a store that has got `PERSIST yes`; false if there is nothing to do now.
     pub fn backfill(&self) -> bool {
-        let cells = self.cells();
+        let partition_locks = self.partition_locks();
         let mut has_worked = false;
         self.store_rules.backfills.lock().retain(|id| {
             has_worked
-                || cells.get(*id).is_some_and(|cell| {
-                    let mut state = cell.state.lock();
+                || partition_locks.get(*id).is_some_and(|handle| {
+                    let mut state = handle.state.lock();
                     has_worked = state.backfill();
                     state.unpersisted.needs_backfill()
                 })

@@ -60,10 +60,10 @@ impl Shared {
 
     /// Deletes void keys where this node stays primary. A new primary does so as it takes over.
     fn empty_databases(&self, map: &ClusterMap) {
-        let cells = self.cells();
+        let partition_locks = self.partition_locks();
         let (now, wall) = (self.clock.mono(), self.clock.wall());
-        for (cell, assignment) in cells.iter().zip(&map.assignments) {
-            let mut state = cell.state.lock();
+        for (handle, assignment) in partition_locks.iter().zip(&map.assignments) {
+            let mut state = handle.state.lock();
             if state.primary_epoch != assignment.primary_epoch()
                 || !state.empty_databases(map.stores(), now, wall)
             {
@@ -75,7 +75,7 @@ impl Shared {
             drop(state);
             self.free(garbage);
             if to_replicate {
-                self.post(self.owner_of(cell.id), Mail::Replicate(cell.id));
+                self.post(self.owner_of(handle.id), Mail::Replicate(handle.id));
             }
         }
     }
@@ -86,11 +86,11 @@ impl Shared {
         if self.store_progress.obeyed() < since {
             return None;
         }
-        let cells = self.cells();
+        let partition_locks = self.partition_locks();
         let mut empty = Vec::new();
         for &id in &closed.partitions {
             let Some(primary_epoch) = routing.own_primary_epoch(id) else { continue };
-            let state = cells.get(id)?.state.lock();
+            let state = partition_locks.get(id)?.state.lock();
             state.check_primary(primary_epoch).ok()?;
             // After `cluster recover`, the data may have seen the second step although the map has not.
             if state.store.stores_version() < since && !state.is_empty_for_good(db)? {

@@ -18,7 +18,7 @@ type Deliveries = [Vec<(ReplyTo, Delivery)>];
 pub(crate) struct Topology {
     pub(super) partitions: RwLock<Arc<PartitionLocks>>,
     /// Id of the cluster that the partitions belong to.
-    cells_of: AtomicU64,
+    cluster_id: AtomicU64,
     routing: RwLock<Arc<Routing>>,
     routing_version: AtomicU64,
     /// By partition: whether it was last told to keep its data if it has no role.
@@ -31,7 +31,7 @@ impl Topology {
     pub(super) fn new(config: &NodeConfig) -> Topology {
         Topology {
             partitions: RwLock::new(Arc::new(PartitionLocks::new(0, 0, config.workers))),
-            cells_of: AtomicU64::new(0),
+            cluster_id: AtomicU64::new(0),
             routing: RwLock::new(Arc::new(Routing::new(Arc::default(), config.node))),
             routing_version: AtomicU64::new(0),
             keeps: Mutex::default(),
@@ -44,7 +44,7 @@ impl Topology {
     }
 
     pub(crate) fn cluster_id(&self) -> u64 {
-        self.cells_of.load(Ordering::Acquire)
+        self.cluster_id.load(Ordering::Acquire)
     }
 
     /// Whether some member may not understand this call. A node that does not know its cluster yet lets the
@@ -68,7 +68,7 @@ impl Shared {
             _ => drop(self.users.follow(&map.users)),
         }
         self.libraries.follow(&map.libraries);
-        self.make_cells(map.cluster_id, map.partitions);
+        self.make_partitions(map.cluster_id, map.partitions);
         self.follow_stores(&map);
         let before = self.map();
         self.note_return(&before, &map);
@@ -119,28 +119,28 @@ impl Shared {
 
     /// Gives every partition its role by `map`, which follows on `before`.
     fn take_roles(&self, before: &ClusterMap, map: &ClusterMap, is_alone: bool, mail: &mut Deliveries) {
-        let cells = self.cells();
+        let partition_locks = self.partition_locks();
         let now = self.clock.mono();
         let replicas_min = self.platform.limits().replicas_min;
         debug_assert_eq!(
-            usize::from(cells.len()),
+            usize::from(partition_locks.len()),
             map.assignments.len(),
             "every partition has an assignment"
         );
         let mut keeps = self.topology.keeps.lock();
         keeps.resize(map.assignments.len(), true);
-        for (cell, assignment) in cells.iter().zip(&map.assignments) {
+        for (handle, assignment) in partition_locks.iter().zip(&map.assignments) {
             let is_same = |was: &Assignment| was.epoch == assignment.epoch;
-            if before.assignment(cell.id).is_some_and(is_same) {
+            if before.assignment(handle.id).is_some_and(is_same) {
                 // Skip the lock: a script may hold it for long, and the lease needs the newest map.
                 continue;
             }
-            let mut state = cell.state.lock();
+            let mut state = handle.state.lock();
             if state.epoch == assignment.epoch {
                 continue;
             }
-            let keep = may_be_wanted(map, self.me(), cell.id);
-            keeps[usize::from(cell.id.0)] = keep;
+            let keep = may_be_wanted(map, self.me(), handle.id);
+            keeps[usize::from(handle.id.0)] = keep;
             // They would be acknowledged with fewer replicas than they were accepted for.
             let is_short = assignment.replicas().count() < replicas_min;
             let given_up: Vec<_> = if is_short { state.give_up_replies().collect() } else { Vec::new() };
@@ -148,7 +148,7 @@ impl Shared {
                 state.born() != assignment.born && state.is_whole().is_some() && !state.store.is_empty();
             let mut change = state.assign(self.me(), assignment, keep, is_alone, now, self.clock.wall());
             change.unconfirmed.extend(given_up);
-            self.inherit_readers(&mut state, before.assignment(cell.id), assignment);
+            self.inherit_readers(&mut state, before.assignment(handle.id), assignment);
             let has_emptied = state.empty_databases(map.stores(), now, self.clock.wall());
             let void = has_emptied.then(|| state.store.take_garbage());
             self.count(self.config.workers, Counter::OlderCopiesDiscarded, u64::from(is_discarded));
@@ -157,29 +157,29 @@ impl Shared {
             }
             state.count_data();
             if state.store.transactions().next().is_some() {
-                self.note_transactions(cell.id);
+                self.note_transactions(handle.id);
             }
             let to_replicate =
                 change.to_replicate && !std::mem::replace(&mut state.is_replication_queued, true);
             drop(state);
             void.into_iter().for_each(|garbage| self.free(garbage));
-            self.watch_by_role(cell.id);
+            self.watch_by_role(handle.id);
             self.settle(change, mail);
             if to_replicate {
-                self.post(self.owner_of(cell.id), Mail::Replicate(cell.id));
+                self.post(self.owner_of(handle.id), Mail::Replicate(handle.id));
             }
         }
     }
 
     /// Drops the data that was kept without a role, where `map` gives no more reason to.
     fn drop_unwanted(&self, map: &ClusterMap) {
-        for (cell, keeps) in self.cells().iter().zip(self.topology.keeps.lock().iter_mut()) {
+        for (handle, keeps) in self.partition_locks().iter().zip(self.topology.keeps.lock().iter_mut()) {
             if *keeps
-                && map.role_of(self.me(), cell.id) == cluster::Role::None
-                && !may_be_wanted(map, self.me(), cell.id)
+                && map.role_of(self.me(), handle.id) == cluster::Role::None
+                && !may_be_wanted(map, self.me(), handle.id)
             {
                 *keeps = false;
-                let mut state = cell.state.lock();
+                let mut state = handle.state.lock();
                 let garbage = state.drop_unowned();
                 state.count_data();
                 drop(state);
@@ -190,16 +190,16 @@ impl Shared {
 
     /// Complete data that this node has without being in sync: partition, epoch of birth, and last record.
     pub fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
-        let cells = self.cells();
+        let partition_locks = self.partition_locks();
         let map = self.map();
-        let copy = |cell: crate::partition::locks::Cell<'_>| {
-            let state = cell.state.lock();
+        let copy = |handle: crate::partition::locks::PartitionHandle<'_>| {
+            let state = handle.state.lock();
             let is_behind = matches!(state.role, crate::partition::Role::None)
-                || map.role_of(self.me(), cell.id) == cluster::Role::Learner;
+                || map.role_of(self.me(), handle.id) == cluster::Role::Learner;
             let is_kept = is_behind && state.is_whole() == Some(true) && state.last() != Seq::default();
-            is_kept.then(|| (cell.id, state.born(), state.last()))
+            is_kept.then(|| (handle.id, state.born(), state.last()))
         };
-        cells.iter().filter_map(copy).collect()
+        partition_locks.iter().filter_map(copy).collect()
     }
 
     fn settle(&self, change: RoleChange, mail: &mut Deliveries) {
@@ -220,7 +220,7 @@ impl Shared {
         Arc::clone(&self.topology.routing.read().map)
     }
 
-    pub(crate) fn cells(&self) -> Arc<PartitionLocks> {
+    pub(crate) fn partition_locks(&self) -> Arc<PartitionLocks> {
         Arc::clone(&self.topology.partitions.read())
     }
 
@@ -228,34 +228,34 @@ impl Shared {
         Arc::clone(&self.topology.routing.read())
     }
 
-    pub(crate) fn make_cells(&self, cluster_id: u64, partitions: u16) {
-        let mut cells = self.topology.partitions.write();
-        if self.topology.cells_of.swap(cluster_id, Ordering::AcqRel) == cluster_id
-            && cells.len() == partitions
+    pub(crate) fn make_partitions(&self, cluster_id: u64, partitions: u16) {
+        let mut partition_locks = self.topology.partitions.write();
+        if self.topology.cluster_id.swap(cluster_id, Ordering::AcqRel) == cluster_id
+            && partition_locks.len() == partitions
         {
             return;
         }
         debug_assert!(
-            cells.len() == 0,
+            partition_locks.len() == 0,
             "a node stays with its cluster, whose number of partitions never changes"
         );
         let seed = stdx::hash::mix64(self.hash_key() ^ stdx::hash::mix64(cluster_id));
         self.hash_seed.store(seed, Ordering::Release);
         let made = PartitionLocks::new(partitions, seed, self.config.workers);
-        for cell in made.iter() {
-            let mut state = cell.state.lock();
+        for handle in made.iter() {
+            let mut state = handle.state.lock();
             (state.invalidations, state.meter) =
                 (self.listeners.invalidations(), Arc::clone(&self.memory.data));
             state.store.cache_leases.count_in(Arc::clone(&self.cache_leases));
         }
         if let Some(journal) = &*self.durability.journal.read() {
             journal.cluster(cluster_id, partitions);
-            for cell in made.iter() {
-                cell.state.lock().kept =
-                    Some(Kept::new(journal, &self.durability.awaiting, cell.id, partitions));
+            for handle in made.iter() {
+                handle.state.lock().kept =
+                    Some(Kept::new(journal, &self.durability.awaiting, handle.id, partitions));
             }
         }
-        *cells = Arc::new(made);
+        *partition_locks = Arc::new(made);
     }
 }
 

@@ -17,12 +17,12 @@ impl Shared {
 
     /// Keys on this node in all databases, whatever its role.
     pub fn keys_held(&self) -> u64 {
-        self.cells().iter().map(|cell| cell.state.lock().store.len_all()).sum()
+        self.partition_locks().iter().map(|handle| handle.state.lock().store.len_all()).sum()
     }
 
     /// Bytes of keys, values and tables on this node, whatever its role.
     pub fn data_bytes(&self) -> u64 {
-        self.cells().iter().map(|cell| cell.state.lock().store.memory_bytes()).sum()
+        self.partition_locks().iter().map(|handle| handle.state.lock().store.memory_bytes()).sum()
     }
 
     /// Filter totals over the partitions this node is primary of. Kept up to date, so no keys are scanned.
@@ -36,7 +36,7 @@ impl Shared {
     /// Per peer: the most records it lags in any one partition, and partitions not streaming to it.
     pub fn replication_lag(&self) -> BTreeMap<NodeId, (u64, usize)> {
         let mut lags = Lags::new();
-        self.cells().iter().for_each(|cell| add_lag(&mut lags, &mut cell.state.lock()));
+        self.partition_locks().iter().for_each(|handle| add_lag(&mut lags, &mut handle.state.lock()));
         lags
     }
 

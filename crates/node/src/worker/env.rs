@@ -13,7 +13,7 @@ use stdx::{Mono, Random, Wall};
 pub(crate) struct Env {
     pub(super) index: usize,
     pub(super) shared: Arc<Shared>,
-    pub(super) cells: Arc<PartitionLocks>,
+    pub(super) partition_locks: Arc<PartitionLocks>,
     pub(super) routing: Arc<Routing>,
     pub(super) limits: Limits,
     /// The configuration version that `limits` was read from.
@@ -43,7 +43,7 @@ impl Env {
     pub(super) fn new(index: usize, shared: Arc<Shared>, now: Mono) -> Env {
         Env {
             index,
-            cells: shared.cells(),
+            partition_locks: shared.partition_locks(),
             routing: shared.routing(),
             limits: shared.platform.limits(),
             limits_version: 0,

@@ -32,7 +32,7 @@ impl Executor<'_> {
         let mut scratches = Scratch::filled(
             foreign.iter().copied(),
             copies,
-            self.cells.len(),
+            self.partition_locks.len(),
             self.shared.hash_seed(),
             self.wall,
         )?;

@@ -261,8 +261,8 @@ impl Executor<'_> {
         route: Route,
         body: impl FnOnce(&mut Self, PartitionId, &mut State) -> Executed,
     ) -> bool {
-        let Some(cell) = self.cells.get(route.partition) else { return false };
-        let mut state = cell.state.lock();
+        let Some(handle) = self.partition_locks.get(route.partition) else { return false };
+        let mut state = handle.state.lock();
         if state.check_primary(route.primary_epoch).is_err() {
             return false;
         }

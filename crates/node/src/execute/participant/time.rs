@@ -43,8 +43,10 @@ impl Executor<'_> {
         }
         if step.header.is_continued && step.time.frozen.is_none() && step.routes.len() > 1 {
             // A new branch gets the time of the others on this node.
-            let mut cells = step.routes.iter().filter_map(|route| self.cells.get(route.partition));
-            step.time.frozen = cells.find_map(|cell| cell.state.lock().branches.time_of(step.header.id));
+            let mut partition_locks =
+                step.routes.iter().filter_map(|route| self.partition_locks.get(route.partition));
+            step.time.frozen =
+                partition_locks.find_map(|handle| handle.state.lock().branches.time_of(step.header.id));
         }
         Ok(())
     }

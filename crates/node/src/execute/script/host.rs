@@ -205,7 +205,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         command.add_partitions(args, self.executor.layout, self.executor.db, &mut ids);
         if ids.is_empty() {
             // Any will do for a command without keys.
-            let count = self.executor.cells.len();
+            let count = self.executor.partition_locks.len();
             let routing = self.executor.routing;
             ids.push((0..count).map(PartitionId).find(|id| routing.own_primary_epoch(*id).is_some())?);
         }

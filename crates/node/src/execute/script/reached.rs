@@ -121,7 +121,7 @@ impl<'a> Executor<'a> {
 
     /// Locks one more partition for a script.
     pub(crate) fn reach(&self, reached: &mut LockSet<'a>, route: Route) -> Result<(), Refusal> {
-        if !self.cells.lock_more(&mut reached.locked, route) {
+        if !self.partition_locks.lock_more(&mut reached.locked, route) {
             return Err(Refusal::NeedsTransaction);
         }
         self.admit(&[route], &reached.locked.states(&[route]))?;

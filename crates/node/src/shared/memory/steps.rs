@@ -21,7 +21,7 @@ impl Shared {
         let least = limits.filter(|limit| *limit > 0).min().unwrap_or(u64::MAX);
         let step = match stores.iter().any(|store| self.is_store_tight(store.db)) {
             true => 0,
-            false => least / UNREPORTED_SHARE / u64::from(self.cells().len().max(1)),
+            false => least / UNREPORTED_SHARE / u64::from(self.partition_locks().len().max(1)),
         };
         self.memory.data.step_bytes.store(step.min(STEP_BYTES_MAX), Relaxed);
     }
@@ -31,8 +31,11 @@ impl Shared {
         let step_bytes = &self.memory.data.step_bytes;
         if step_bytes.load(Relaxed) > 0 && step_bytes.swap(0, Relaxed) > 0 {
             // One that is locked for long reports with its next change.
-            let cells = self.cells();
-            cells.iter().filter_map(|cell| cell.state.try_lock()).for_each(|mut state| state.recount_data());
+            let partition_locks = self.partition_locks();
+            partition_locks
+                .iter()
+                .filter_map(|handle| handle.state.try_lock())
+                .for_each(|mut state| state.recount_data());
         }
     }
 }

@@ -54,8 +54,8 @@ impl LocalRunner<'_> {
     /// Removes the clients that blocked over a link that is gone.
     pub(crate) fn forget_blocked_on(&mut self, link: SlabId) {
         let mut woken = Vec::new();
-        for cell in self.env.cells.iter() {
-            cell.state.lock().forget_blocked_on_link(self.env.worker(), link, self.env.wall, &mut woken);
+        for handle in self.env.partition_locks.iter() {
+            handle.state.lock().forget_blocked_on_link(self.env.worker(), link, self.env.wall, &mut woken);
         }
         self.queues.deliveries.extend(woken.into_iter().map(wakes));
     }
@@ -67,8 +67,8 @@ impl LocalRunner<'_> {
         }
         let (me, workers) = (self.env.index, self.env.shared.config.workers);
         let (mut woken, mut any) = (Vec::new(), false);
-        for cell in self.env.cells.iter().skip(me).step_by(workers) {
-            let Some(mut state) = cell.state.try_lock() else {
+        for handle in self.env.partition_locks.iter().skip(me).step_by(workers) {
+            let Some(mut state) = handle.state.try_lock() else {
                 any = true;
                 continue;
             };

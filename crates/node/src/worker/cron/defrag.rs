@@ -52,9 +52,9 @@ fn step(defrag: &mut Defrag, env: &Env) {
     let Some(pass) = defrag.pass.as_mut().filter(|pass| env.now >= pass.step_at) else { return };
     pass.step_at = env.now + pause;
     while budget > 0 {
-        let Some(cell) = env.cells.get(pass.partition) else { return defrag.finish(env.now) };
+        let Some(handle) = env.partition_locks.get(pass.partition) else { return defrag.finish(env.now) };
         let wait = if pause.is_zero() { LOCK_WAIT } else { Duration::ZERO };
-        let Some(mut state) = cell.state.try_lock_for(wait) else {
+        let Some(mut state) = handle.state.try_lock_for(wait) else {
             pass.step_at = env.now + wait + LOCK_WAIT;
             return;
         };

@@ -14,7 +14,7 @@
 //! Keys that were invalidated by tag or prefix go the same way, once a sweep has marked them as expired.
 
 use crate::base::wakes;
-use crate::partition::locks::Cell;
+use crate::partition::locks::PartitionHandle;
 use crate::worker::{Cron, Env, Notifications, Queues};
 use commands::events::Event;
 use effect::INVALIDATED;
@@ -95,8 +95,8 @@ impl Cron {
     pub(crate) fn expire_slice(&mut self, env: &Env, queues: &mut Queues, notify: &mut Notifications) {
         let (me, workers) =
             if self.expiry.is_behind { (0, 1) } else { (env.index, env.shared.config.workers) };
-        let cells = Arc::clone(&env.cells);
-        let mine = usize::from(cells.len()).saturating_sub(me).div_ceil(workers);
+        let partition_locks = Arc::clone(&env.partition_locks);
+        let mine = usize::from(partition_locks.len()).saturating_sub(me).div_ceil(workers);
         let mut budget = self.expiry.budget(env.now);
         while budget > 0 {
             if self.expiry.clean >= mine || !env.shared.may_serve(env.now) || env.shared.is_paused() {
@@ -106,9 +106,9 @@ impl Cron {
             self.expiry.next = index + 1;
             let wanted = budget.min(KEYS_PER_LOCK_MAX);
             let id = u16::try_from(me + index * workers).expect("partitions are numbered by sixteen bits");
-            let removed = cells
+            let removed = partition_locks
                 .get(PartitionId(id))
-                .map_or(0, |cell| self.expire_in(env, queues, notify, cell, wanted));
+                .map_or(0, |handle| self.expire_in(env, queues, notify, handle, wanted));
             budget = budget.saturating_sub(removed);
             self.expiry.clean = if removed < wanted { self.expiry.clean + 1 } else { 0 };
         }
@@ -121,11 +121,11 @@ impl Cron {
         env: &Env,
         queues: &mut Queues,
         notify: &mut Notifications,
-        cell: Cell<'_>,
+        handle: PartitionHandle<'_>,
         keys_max: usize,
     ) -> usize {
         let patience = if self.expiry.is_impatient { Duration::ZERO } else { LOCK_TIMEOUT };
-        let Some(mut state) = cell.state.try_lock_for(patience) else {
+        let Some(mut state) = handle.state.try_lock_for(patience) else {
             self.expiry.is_impatient = true;
             return 0;
         };
@@ -154,7 +154,7 @@ impl Cron {
         }
         if removed > 0 && swept.work > swept.searched && state.store.has_invalidations() {
             // Invalidated in a transaction, or under a former primary; the other partitions will be alike.
-            env.shared.eviction.note_reclaimable(PartitionId(env.cells.len() - 1));
+            env.shared.eviction.note_reclaimable(PartitionId(env.partition_locks.len() - 1));
         }
         let is_long_ago = |at: Wall| {
             at != INVALIDATED && Duration::from_millis(env.wall.0.saturating_sub(at.0)) >= LONG_ROUND
@@ -173,7 +173,7 @@ impl Cron {
         queues.deliveries.extend(woken.into_iter().map(wakes));
         env.shared.free(garbage);
         if to_replicate {
-            queues.to_replicate.push(cell.id);
+            queues.to_replicate.push(handle.id);
         }
         removed + fields + swept.work
     }

@@ -50,8 +50,10 @@ impl Env {
     }
 
     fn bytes_of_key(&self, db: u8, key: &[u8]) -> u64 {
-        let Some(cell) = self.cells.get(self.routing.layout().partition_of(db, key)) else { return 0 };
-        let store = &cell.state.lock().store;
+        let Some(handle) = self.partition_locks.get(self.routing.layout().partition_of(db, key)) else {
+            return 0;
+        };
+        let store = &handle.state.lock().store;
         store.peek(db, key, store.hash(key), self.wall).map_or(0, |entry| entry.memory_bytes())
     }
 }

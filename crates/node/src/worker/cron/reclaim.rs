@@ -1,7 +1,7 @@
 //! Freeing invalidated keys ahead of active expiry, so that no live key is evicted in their place.
 
 use crate::partition::data_meter::Pool;
-use crate::partition::locks::Cell;
+use crate::partition::locks::PartitionHandle;
 use crate::shared::Room;
 use crate::worker::{Env, Queues};
 use commands::events::Event;
@@ -19,7 +19,8 @@ impl Env {
             && self.shared.room_in(aim.0, aim.1) == Room::None
             && self.shared.may_serve(self.now)
         {
-            let removed = self.cells.get(id).map_or(0, |cell| self.reclaim_in(queues, cell, aim.0));
+            let removed =
+                self.partition_locks.get(id).map_or(0, |handle| self.reclaim_in(queues, handle, aim.0));
             if removed == 0 {
                 self.shared.eviction.note_reclaimed(id);
                 continue;
@@ -34,8 +35,8 @@ impl Env {
     }
 
     /// One step in one partition; returns by how many keys that has relieved the pool.
-    fn reclaim_in(&self, queues: &mut Queues, cell: Cell<'_>, pool: Pool) -> u64 {
-        let mut state = cell.state.lock();
+    fn reclaim_in(&self, queues: &mut Queues, handle: PartitionHandle<'_>, pool: Pool) -> u64 {
+        let mut state = handle.state.lock();
         if state.primary().is_none() || state.is_handing_over || !state.store.has_invalidations() {
             return 0;
         }
@@ -52,7 +53,7 @@ impl Env {
         }
         state.expire(self.wall, self.now, swept.work, self.shared.stats.of(self.index), notes);
         if state.has_peers() && !std::mem::replace(&mut state.is_replication_queued, true) {
-            queues.to_replicate.push(cell.id);
+            queues.to_replicate.push(handle.id);
         }
         let (after, garbage) = (len(&state.store), state.store.take_garbage());
         self.shared.events.note(&mut events);

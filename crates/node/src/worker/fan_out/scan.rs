@@ -143,13 +143,13 @@ impl Env {
         let is_own = |id: &PartitionId| self.routing.own_primary_epoch(*id).is_some();
         if is_own(&first)
             && lock
-                .try_go(&self.cells, first)
+                .try_switch_to(&self.partition_locks, first)
                 .is_some_and(|state| len(&state.store) / STEPS_ALONE_MIN >= wanted as u64)
         {
             return vec![first];
         }
         for id in (0..self.routing.partitions()).map(PartitionId).filter(is_own).take(SAMPLED_MAX) {
-            if let Some(state) = lock.try_go(&self.cells, id) {
+            if let Some(state) = lock.try_switch_to(&self.partition_locks, id) {
                 (keys, looked_at) = (keys + len(&state.store), looked_at + 1);
             }
         }

@@ -55,7 +55,7 @@ pub(crate) struct CommandResult {
 /// State shared by the commands of a batch.
 pub(crate) struct BatchRunner<'w> {
     shared: &'w Shared,
-    pub(crate) cells: &'w PartitionLocks,
+    pub(crate) partition_locks: &'w PartitionLocks,
     pub(crate) lock: CachedGuard<'w>,
     pub(crate) client: Client,
     pub(crate) version: Version,
@@ -283,7 +283,7 @@ impl<'w> BatchRunner<'w> {
     ) -> BatchRunner<'w> {
         BatchRunner {
             shared: &env.shared,
-            cells: &env.cells,
+            partition_locks: &env.partition_locks,
             lock: CachedGuard::default(),
             client: Client { db, touch, now: env.wall },
             version,
@@ -347,8 +347,10 @@ impl<'w> BatchRunner<'w> {
         (location, primary_epoch): (&KeyLocation, Epoch),
         out: &mut Vec<u8>,
     ) -> Option<CommandResult> {
-        let state =
-            self.lock.go(self.cells, location.partition).filter(|state| state.serves(primary_epoch))?;
+        let state = self
+            .lock
+            .switch_to(self.partition_locks, location.partition)
+            .filter(|state| state.serves(primary_epoch))?;
         let mut reply = Reply::new(out, self.version);
         if shortcut == Shortcut::Get {
             let start = reply.len();
@@ -383,9 +385,11 @@ impl<'w> BatchRunner<'w> {
         (location, primary_epoch): (&KeyLocation, Epoch),
         out: &mut Vec<u8>,
     ) -> Option<CommandResult> {
-        let state =
-            self.lock.go(self.cells, location.partition).filter(|state| state.serves(primary_epoch))?;
-        let (partitions, Client { db, touch, now }) = (self.cells.len(), self.client);
+        let state = self
+            .lock
+            .switch_to(self.partition_locks, location.partition)
+            .filter(|state| state.serves(primary_epoch))?;
+        let (partitions, Client { db, touch, now }) = (self.partition_locks.len(), self.client);
         if is_due(state, self.client, args.at(1), location)
             || self.tells_expiry && state.store.is_overdue(db, args.at(1), location.locator, now)
             || self.shared.topology.is_too_new(command, args)

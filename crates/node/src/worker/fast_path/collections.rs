@@ -62,21 +62,21 @@ impl WantedCollections {
 
     /// Makes passes while the misses of several collections can overlap.
     #[inline]
-    pub(super) fn prefetch(&mut self, cells: &PartitionLocks, locations: &[KeyLocation]) {
+    pub(super) fn prefetch(&mut self, partition_locks: &PartitionLocks, locations: &[KeyLocation]) {
         let mut depth = 0;
         while self.0.len() > 1 {
-            self.pass(cells, locations, depth);
+            self.pass(partition_locks, locations, depth);
             depth += 1;
         }
     }
 
     #[inline(never)]
-    fn pass(&mut self, cells: &PartitionLocks, locations: &[KeyLocation], depth: usize) {
+    fn pass(&mut self, partition_locks: &PartitionLocks, locations: &[KeyLocation], depth: usize) {
         let (mut lock, mut kept) = (CachedGuard::default(), 0);
         for index in 0..self.0.len() {
             let (at, element) = self.0[index];
             let KeyLocation { db, partition, locator, .. } = locations[at];
-            if let Some(state) = lock.try_go(cells, partition)
+            if let Some(state) = lock.try_switch_to(partition_locks, partition)
                 && state.store.prefetch_collection(db, locator, element, depth)
             {
                 self.0[kept] = (at, element);

@@ -506,7 +506,7 @@ impl Env {
             from = step.locations.end as usize;
         }
         self.prefetch_key(&mut locations[from..]);
-        collections.prefetch(&self.cells, locations);
+        collections.prefetch(&self.partition_locks, locations);
     }
 
     /// The prefetched key locations of a step that did not take the fast path.
@@ -531,7 +531,7 @@ impl Env {
         let is_read = |it: &KeyLocation| {
             it.here || self.reads_replicas && self.routing.followed(it.partition).is_some()
         };
-        if let Some(states) = self.cells.try_lock_all() {
+        if let Some(states) = self.partition_locks.try_lock_all() {
             let store = |location: &KeyLocation| -> Option<&Partition> {
                 let state = states.get(usize::from(location.partition.0)).filter(|_| is_read(location))?;
                 Some(&state.store)
@@ -550,12 +550,12 @@ impl Env {
         }
         let mut lock = CachedGuard::default();
         for location in locations.iter_mut().filter(|location| is_read(location)) {
-            if let Some(state) = lock.try_go(&self.cells, location.partition) {
+            if let Some(state) = lock.try_switch_to(&self.partition_locks, location.partition) {
                 location.locator = state.store.prefetch_place(location.db, location.locator.hash());
             }
         }
         for location in locations.iter_mut().filter(|location| is_read(location)) {
-            if let Some(state) = lock.try_go(&self.cells, location.partition) {
+            if let Some(state) = lock.try_switch_to(&self.partition_locks, location.partition) {
                 location.locator = state.store.prefetch_entry(location.db, location.locator);
             }
         }

@@ -96,7 +96,7 @@ impl FastPath<'_> {
     ) {
         let mut lock = CachedGuard::default();
         for (partition, message) in messages {
-            let Some(state) = lock.go(&self.env.cells, partition) else { continue };
+            let Some(state) = lock.switch_to(&self.env.partition_locks, partition) else { continue };
             state.peer_says(peer.node, message, self.env.now, released);
             if state.has_work_for_peers() && !std::mem::replace(&mut state.is_replication_queued, true) {
                 self.queues.to_replicate.push(partition);
@@ -258,7 +258,7 @@ impl FastPath<'_> {
         let mut deferred: SmallVec<[HeldAnswer; 1]> = SmallVec::new();
         let mut lock = CachedGuard::default();
         for (partition, message) in messages {
-            let Some(state) = lock.go(&self.env.cells, partition) else {
+            let Some(state) = lock.switch_to(&self.env.partition_locks, partition) else {
                 // No map yet: the primary has to ask again.
                 if let Some((_, stream)) = message.sent_by_primary() {
                     let answer = Message::Behind { primary_epoch: stdx::Epoch(0), stream };

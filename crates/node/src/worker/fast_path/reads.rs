@@ -33,7 +33,7 @@ impl BatchRunner<'_> {
             let primary_epoch = routing.own_primary_epoch(location.partition);
             let state = self
                 .lock
-                .go(self.cells, location.partition)
+                .switch_to(self.partition_locks, location.partition)
                 .filter(|state| state.is_open_to_reads(primary_epoch));
             let Some(state) = state else { break };
             let start = out.len();
@@ -71,12 +71,13 @@ impl BatchRunner<'_> {
         let (argv, source) = batch.parsed(step, input)?;
         let start = out.len();
         let mut reply = Reply::new(out, self.version);
-        let hits = if let Some(states) = self.lock.all(self.cells) {
+        let hits = if let Some(states) = self.lock.all(self.partition_locks) {
             let states = locations.iter().map_while(|location| states.get(usize::from(location.partition.0)));
             reply_values(routing, self.client, locations, states.zip(argv.from(source, 1)), &mut reply)
         } else {
             self.lock = CachedGuard::default();
-            let locked = self.cells.try_lock_each(locations.iter().map(|location| location.partition))?;
+            let locked =
+                self.partition_locks.try_lock_each(locations.iter().map(|location| location.partition))?;
             reply_values(
                 routing,
                 self.client,

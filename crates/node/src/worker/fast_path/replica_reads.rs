@@ -31,7 +31,8 @@ impl BatchRunner<'_> {
         }
         let mut reply = Reply::new(out, self.version);
         let lookups = if step.shortcut == Shortcut::Get {
-            let ((key, _), state) = (batch.key(step, input)?, self.lock.go(self.cells, location.partition)?);
+            let ((key, _), state) =
+                (batch.key(step, input)?, self.lock.switch_to(self.partition_locks, location.partition)?);
             reader.admits(state, client.db, key, location).then_some(())?;
             let is_hit = fast_op::get(&state.store, client, key, location.locator, &mut reply);
             reader.note(client, (location.partition, key), is_hit);
@@ -39,7 +40,7 @@ impl BatchRunner<'_> {
         } else {
             let (read, mut room) = (handler(step.command?)?, [&[][..]; FEW_ARGS]);
             let args = Args::new(batch.few_args(step, input, &mut room)?);
-            let state = self.lock.go(self.cells, location.partition)?;
+            let state = self.lock.switch_to(self.partition_locks, location.partition)?;
             reader.run((state, location), (read, args), client, &mut reply)?
         };
         Some(self.answered(lookups))
@@ -64,7 +65,7 @@ impl BatchRunner<'_> {
         routes.sort_unstable_by_key(|route| route.partition);
         routes.dedup();
         (self.lock, reader.now) = (CachedGuard::default(), None);
-        let (mut locked, mut are_readable) = (self.cells.lock(&routes)?, true);
+        let (mut locked, mut are_readable) = (self.partition_locks.lock(&routes)?, true);
         // No early exit: each replica asks for its lease.
         for (location, key) in locations.iter().zip(argv.from(source, 1)) {
             let state = locked.state(location.partition)?;

@@ -36,10 +36,12 @@ impl Worker {
                 self.send_renewals(primary, some);
             }
         }
-        for cell in self.env.cells.iter().skip(self.env.index).step_by(self.env.shared.config.workers) {
+        for handle in
+            self.env.partition_locks.iter().skip(self.env.index).step_by(self.env.shared.config.workers)
+        {
             // A partition that is busy is swept a second later.
-            if let Some(mut state) = cell.state.try_lock() {
-                self.queues.replicating(cell.id, &mut state, |state| state.sweep_watches(self.env.now));
+            if let Some(mut state) = handle.state.try_lock() {
+                self.queues.replicating(handle.id, &mut state, |state| state.sweep_watches(self.env.now));
             }
         }
     }
@@ -91,8 +93,8 @@ impl Env {
     /// At the primary: keeps the watches that a worker renews.
     pub(crate) fn renew_watches(&self, renewals: &[WatchRenewal]) {
         for &WatchRenewal { partition, db, key_hash } in renewals {
-            if let Some(cell) = self.cells.get(partition) {
-                cell.state.lock().watches.renew((db, key_hash));
+            if let Some(handle) = self.partition_locks.get(partition) {
+                handle.state.lock().watches.renew((db, key_hash));
             }
         }
     }
@@ -149,8 +151,8 @@ impl LocalRunner<'_> {
         reply_to: Option<ReplyTo>,
     ) -> Result<(WatchToken, bool), Refusal> {
         let env = &*self.env;
-        let cell = env.cells.get(route.partition).ok_or(Refusal::Behind)?;
-        let mut state = cell.state.lock();
+        let handle = env.partition_locks.get(route.partition).ok_or(Refusal::Behind)?;
+        let mut state = handle.state.lock();
         state.check_primary(route.primary_epoch)?;
         check_available(state.is_handing_over, env.shared.may_serve(env.now))?;
         let hash = state.store.hash(key);

@@ -303,9 +303,9 @@ impl Worker {
             self.peers.outbound.remove(&link.peer.node);
             self.peers.miss_link(&self.env, link.peer.node);
             self.notifier().invalidate_node(link.peer.node);
-            for cell in self.env.cells.iter() {
-                let mut state = cell.state.lock();
-                if self.env.sender_of(cell.id, &state) == self.env.index
+            for handle in self.env.partition_locks.iter() {
+                let mut state = handle.state.lock();
+                if self.env.sender_of(handle.id, &state) == self.env.index
                     && let Some(primary) = state.primary()
                 {
                     primary.detach(link.peer.node, self.env.now);
@@ -454,10 +454,10 @@ impl PeerLinks {
             return;
         }
         let mut dirty = std::mem::take(&mut queues.to_replicate);
-        let cells = &*env.cells;
+        let partition_locks = &*env.partition_locks;
         let mut lock = CachedGuard::default();
         for partition in dirty.drain(..) {
-            self.replicate_partition(env, queues, notify, (cells, &mut lock), partition, attach);
+            self.replicate_partition(env, queues, notify, (partition_locks, &mut lock), partition, attach);
         }
         queues.to_replicate = dirty;
     }
@@ -467,12 +467,14 @@ impl PeerLinks {
         for (node, key) in &self.outbound {
             let Some(link) = self.links.get_mut(*key) else { continue };
             link.outbox.syncs.retain(|partition| {
-                env.cells.get(*partition).and_then(|cell| cell.state.try_lock()).is_none_or(|mut state| {
-                    let peers = state.primary().map_or(&[][..], |primary| primary.peers());
-                    peers.iter().any(|peer| {
-                        peer.node == *node && matches!(peer.stage, Stage::Syncing { begun: true, .. })
-                    })
-                })
+                env.partition_locks.get(*partition).and_then(|handle| handle.state.try_lock()).is_none_or(
+                    |mut state| {
+                        let peers = state.primary().map_or(&[][..], |primary| primary.peers());
+                        peers.iter().any(|peer| {
+                            peer.node == *node && matches!(peer.stage, Stage::Syncing { begun: true, .. })
+                        })
+                    },
+                )
             });
         }
     }
@@ -480,21 +482,21 @@ impl PeerLinks {
     pub(crate) fn attach_peers(&mut self, env: &Env, queues: &mut Queues, notify: &mut Notifications) {
         self.forget_abandoned_syncs(env);
         let (me, workers) = (env.index, env.shared.config.workers);
-        let cells = &env.cells;
-        for cell in cells.iter().skip(me).step_by(workers) {
+        let partition_locks = &env.partition_locks;
+        for handle in partition_locks.iter().skip(me).step_by(workers) {
             let wants = |peer: &replication::Peer, last, committed| match peer.stage {
                 // Its link was full, or it keeps records until it gets a commit notice.
                 Stage::Streaming => peer.sent < last || peer.awaits_commit(committed),
                 stage => stage != Stage::Diverged,
             };
-            let is_lagging = cell.state.try_lock().is_some_and(|mut state| {
+            let is_lagging = handle.state.try_lock().is_some_and(|mut state| {
                 state.primary().is_some_and(|primary| {
                     let last = primary.last().counter;
                     primary.peers().iter().any(|peer| wants(peer, last, primary.committed()))
                 })
             });
             if is_lagging {
-                self.attach_partition(env, queues, notify, cell.id);
+                self.attach_partition(env, queues, notify, handle.id);
             }
         }
     }
@@ -505,11 +507,11 @@ impl PeerLinks {
         env: &Env,
         queues: &mut Queues,
         notify: &mut Notifications,
-        (cells, lock): (&'c PartitionLocks, &mut CachedGuard<'c>),
+        (partition_locks, lock): (&'c PartitionLocks, &mut CachedGuard<'c>),
         partition: PartitionId,
         attach: bool,
     ) {
-        let Some(state) = lock.go(cells, partition) else { return };
+        let Some(state) = lock.switch_to(partition_locks, partition) else { return };
         state.is_replication_queued = false;
         // A worker reads the clock after every command, but does not know when others have.
         state

@@ -92,7 +92,12 @@ impl PeerLinks {
                 }
             }
             Message::Grant(grant) => {
-                env.cells.get(grant.ask.partition).ok_or(Malformed)?.state.lock().take_read_lease(&grant);
+                env.partition_locks
+                    .get(grant.ask.partition)
+                    .ok_or(Malformed)?
+                    .state
+                    .lock()
+                    .take_read_lease(&grant);
             }
             Message::Reads(_) if planted("ignore-reads-at-replicas") => {}
             Message::Reads(reads) => env.count_reads(reads)?,
@@ -103,7 +108,8 @@ impl PeerLinks {
 
 impl Env {
     fn grant_read_lease(&self, node: NodeId, ask: Ask) -> Option<Grant> {
-        let mut state = self.cells.get(ask.partition).filter(|_| self.allows_replica_reads())?.state.lock();
+        let mut state =
+            self.partition_locks.get(ask.partition).filter(|_| self.allows_replica_reads())?.state.lock();
         let now = self.shared.clock.mono();
         let map = &self.routing.map;
         let assignment = self.routing.map.assignment(ask.partition)?;
@@ -137,7 +143,7 @@ impl Env {
             }
             let mut lock = CachedGuard::default();
             for (read, place) in reads.iter().zip(&places) {
-                if let Some(state) = lock.go(&self.cells, read.partition) {
+                if let Some(state) = lock.switch_to(&self.partition_locks, read.partition) {
                     state.store.note_read(read.db, read.key, place.locator, read.is_hit, self.wall);
                 }
             }

@@ -159,8 +159,8 @@ impl Worker {
         }
         let (me, mut followers) = (self.env.worker(), Vec::new());
         for partition in std::mem::take(&mut self.queues.unlocked) {
-            if let Some(cell) = self.env.cells.get(partition) {
-                cell.state.lock().branches.locks.unmark(me, |worker| followers.push((worker, partition)));
+            if let Some(handle) = self.env.partition_locks.get(partition) {
+                handle.state.lock().branches.locks.unmark(me, |worker| followers.push((worker, partition)));
             }
         }
         self.retry_deferred();

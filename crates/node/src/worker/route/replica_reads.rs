@@ -74,7 +74,7 @@ impl<'w> ReplicaReader<'w> {
         self.admits(state, client.db, key, location).then_some(())?;
         let mut access = [access(location.partition, state, false)];
         let placed = [Placed { key, locator: location.locator, access: 0 }];
-        let mut context = ReadCtx::new(client.db, client.now, self.env.cells.len(), &mut access);
+        let mut context = ReadCtx::new(client.db, client.now, self.env.partition_locks.len(), &mut access);
         context.touch = client.touch;
         context.place(&placed);
         read(&mut context, args, reply);
@@ -131,11 +131,13 @@ impl Worker {
             && !env.knows_cluster(conn_id, connection)
             && !env.shared.is_tracking_hot_keys()
             && env.shared.may_serve(env.now);
-        let Some(cell) = env.cells.get(location.partition).filter(|_| is_open) else { return false };
+        let Some(handle) = env.partition_locks.get(location.partition).filter(|_| is_open) else {
+            return false;
+        };
         let client = Client { db: meta.db, touch: meta.touch, now: env.wall };
         let mut reader = ReplicaReader::new(env, &mut self.queues.for_primaries);
         let reply = &mut Reply::new(out, meta.version);
-        let lookups = reader.run((&mut cell.state.lock(), location), (read, args), client, reply);
+        let lookups = reader.run((&mut handle.state.lock(), location), (read, args), client, reply);
         lookups.inspect(|lookups| env.shared.stats.of(env.index).looked_up(meta.db, *lookups)).is_some()
     }
 }

@@ -221,8 +221,8 @@ impl Transactions {
         self.refuse_steps(queues, |waiting| waiting.step.link == place);
         let workers = 0..env.shared.config.workers;
         let ids = workers.flat_map(|worker| env.shared.partitions_with_transactions(worker));
-        for cell in ids.filter_map(|id| env.cells.get(id)) {
-            let mut state = cell.state.lock();
+        for handle in ids.filter_map(|id| env.partition_locks.get(id)) {
+            let mut state = handle.state.lock();
             state
                 .branches
                 .open

@@ -52,10 +52,12 @@ struct Found {
 impl TransactionRunner<'_> {
     /// Finds orphaned branches and outcome records in the partitions that this worker replicates.
     pub(super) fn sweep_branches(&mut self) {
-        let (shared, cells, mut found) =
-            (Arc::clone(&self.env.shared), Arc::clone(&self.env.cells), Found::default());
+        let (shared, partition_locks, mut found) =
+            (Arc::clone(&self.env.shared), Arc::clone(&self.env.partition_locks), Found::default());
         for id in shared.partitions_with_transactions(self.env.index) {
-            let Some(mut state) = cells.get(id).and_then(|cell| cell.state.try_lock()) else { continue };
+            let Some(mut state) = partition_locks.get(id).and_then(|handle| handle.state.try_lock()) else {
+                continue;
+            };
             self.transactions.sweep(self.env, &mut state, id, &mut found);
             if state.branches.open.is_empty() && state.branches.outcomes.is_empty() {
                 state.branches.outcomes.shrink_to_fit();

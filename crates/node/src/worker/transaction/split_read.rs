@@ -166,7 +166,7 @@ impl Env {
         let (operation, arguments) = Operation::decode(&mut argv)?;
         let [MGET, keys @ ..] = &arguments[..] else { return None };
         let is_plain = operation.action == Action::Run && !operation.is_uncounted && argv.bytes.is_empty();
-        if !is_plain || keys.len() > KEYS_MAX || self.cells.len() == 0 {
+        if !is_plain || keys.len() > KEYS_MAX || self.partition_locks.len() == 0 {
             return None;
         }
         let (seed, slots) = (self.shared.hash_seed(), self.routing.layout().slot_map(operation.db));
@@ -208,7 +208,8 @@ impl Env {
         Reply::new(&mut out, version).array(count);
         let (mut lock, mut hits, mut unchanged) = (CachedGuard::default(), 0, Duration::MAX);
         for (key, location) in keys {
-            let (state, hash) = (lock.go(&self.cells, location.partition)?, location.locator.hash());
+            let (state, hash) =
+                (lock.switch_to(&self.partition_locks, location.partition)?, location.locator.hash());
             if !state.serves(primary_epoch_of(location.partition)?)
                 || state.dirty_counter(db, hash) > 0
                 || state.store.due_since(db, key, hash, self.wall).is_some()

@@ -24,7 +24,7 @@ impl LocalRunner<'_> {
         let (events, published) = self.notify.buffers();
         let mut executor = Executor {
             shared: &self.env.shared,
-            cells: &self.env.cells,
+            partition_locks: &self.env.partition_locks,
             layout: self.env.routing.layout(),
             routing: &self.env.routing,
             db: meta.db,
