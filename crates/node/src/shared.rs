@@ -291,7 +291,8 @@ impl Shared {
     /// Like [`Shared::read_now`], with the client's address for the slow log.
     pub fn read_now_for(&self, client: Option<SocketAddr>, db: u8, key: &[u8]) -> Option<Option<Vec<u8>>> {
         let started = self.clock.mono();
-        let (routing, partition_locks) = (self.routing(), self.partition_locks());
+        let routing = self.routing();
+        let partition_locks = self.partition_locks();
         let count = routing.partitions();
         if count == 0 || !self.shortcuts.are_open_to_reads() || self.dialect.is_renamed(b"get") {
             return None;
@@ -442,7 +443,8 @@ impl Shared {
         let mailbox = &self.mailboxes[worker];
         mailbox.awake.store(false, Ordering::Release);
         // The buffer stays: freeing what another thread allocated writes to that thread's heap.
-        let (mut waiting, mut mail) = (mailbox.mail.lock(), Vec::new());
+        let mut waiting = mailbox.mail.lock();
+        let mut mail = Vec::new();
         mail.append(&mut waiting);
         waiting.shrink_to(MAIL_KEPT_MAX);
         mail

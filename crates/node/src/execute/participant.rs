@@ -376,7 +376,7 @@ impl Executor<'_> {
         self.with_locks(step, &locks, Mode::Shared, |_, _, _| {})?;
         let id = step.header.id;
         let partitions = locks.iter().map(|it| it.lock.0).collect();
-        let keys = self.shared.begin_checkpoints((backup, id), partitions, (self.now, self.wall));
+        let keys = self.shared.begin_checkpoints(backup, id, partitions, self.now, self.wall);
         Begun { node: self.shared.me(), id, keys }.encode(&mut Reply::new(&mut step.out, operation.version));
         Ok(())
     }

@@ -85,11 +85,14 @@ impl Shared {
     /// Begins checkpoints of partitions that transaction `id` has locked. Returns the number of their keys.
     pub(crate) fn begin_checkpoints(
         &self,
-        (backup, id): (&[u8], TransactionId),
+        backup: &[u8],
+        id: TransactionId,
         partitions: Vec<PartitionId>,
-        (now, wall): (Mono, Wall),
+        now: Mono,
+        wall: Wall,
     ) -> u64 {
-        let (partition_locks, mut shares) = (self.partition_locks(), self.backups.shares.lock());
+        let partition_locks = self.partition_locks();
+        let mut shares = self.backups.shares.lock();
         let is_former_attempt = |share: &mut Share| share.backup == backup && share.id <= id;
         shares.extract_if(.., is_former_attempt).for_each(|mut share| share.release(&partition_locks));
         let is_full = shares.iter().filter(|share| share.failure.is_none()).count() >= BACKUPS_MAX;
@@ -117,7 +120,8 @@ impl Shared {
 
     /// Carries out a request about a checkpoint, and returns its reply.
     pub(crate) fn serve_backup(&self, order: Order, checkpoint: TransactionId, now: Mono) -> Vec<u8> {
-        let (partition_locks, mut shares) = (self.partition_locks(), self.backups.shares.lock());
+        let partition_locks = self.partition_locks();
+        let mut shares = self.backups.shares.lock();
         let Some(at) = shares.iter().position(|share| share.id == checkpoint) else {
             return Chunk::encode(Err(UNKNOWN));
         };
@@ -181,7 +185,8 @@ impl Share {
 
     /// Encodes the next keys, then collects old values. `None` if a checkpoint is broken.
     fn refill(&mut self, partition_locks: &PartitionLocks) -> Option<()> {
-        let (id, out) = (self.checkpoint(), &mut self.backlog);
+        let id = self.checkpoint();
+        let out = &mut self.backlog;
         out.reserve(2 * SCAN_BYTES);
         while let Some(&partition) = self.partitions.last().filter(|_| out.len() < SCAN_BYTES) {
             let reached =
@@ -200,7 +205,8 @@ impl Share {
 
     /// The memory of its checkpoints. A partition that a long command holds keeps its last count.
     fn count_bytes(&mut self, partition_locks: &PartitionLocks) -> usize {
-        let (id, mut timeout) = (self.checkpoint(), LOCK_TIMEOUT);
+        let id = self.checkpoint();
+        let mut timeout = LOCK_TIMEOUT;
         self.counted_bytes.resize(self.partitions.len(), 0);
         for (partition, counted) in self.partitions.iter().zip(&mut self.counted_bytes) {
             let Some(mut state) =

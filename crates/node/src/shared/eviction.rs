@@ -309,8 +309,10 @@ impl Shared {
     /// partition if that has to be queued for replication.
     pub(crate) fn make_room(
         &self,
-        (pool, limit): (Pool, u64),
-        (now, patience): (Mono, Duration),
+        pool: Pool,
+        limit: u64,
+        now: Mono,
+        patience: Duration,
         evicted: &mut dyn FnMut(u8, Option<PartitionId>),
     ) -> Room {
         if !self.eviction.is_on.load(Ordering::Acquire) || !self.may_serve(now) {
@@ -389,9 +391,11 @@ impl Shared {
         }
         let from = if pool == Pool::Node { self.largest_pool(&evictors) } else { pool };
         let Some((evictor, databases)) = evictors.of(from) else { return Attempt::NothingLeft };
-        let (partition_locks, wall) = (self.partition_locks(), self.clock.wall());
+        let partition_locks = self.partition_locks();
+        let wall = self.clock.wall();
         evictor.digest();
-        let (keys_max, mut count) = (if self.config.workers > 1 { RUN_KEYS_MAX } else { 1 }, 0);
+        let keys_max = if self.config.workers > 1 { RUN_KEYS_MAX } else { 1 };
+        let mut count = 0;
         while count == 0
             || (count < keys_max && self.room_in(pool, limit - limit / AHEAD_SHARE) == Room::None)
         {

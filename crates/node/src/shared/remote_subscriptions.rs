@@ -111,7 +111,7 @@ impl RemoteSubscriptions {
     }
 
     /// One subscription has begun, or ended.
-    pub(crate) fn change(&mut self, link: Link, (kind, has_begun): (ChannelKind, bool), name: &[u8]) {
+    pub(crate) fn change(&mut self, link: Link, kind: ChannelKind, has_begun: bool, name: &[u8]) {
         let Some((_, counts)) = self.by_link.get_mut(&link) else { return };
         if has_begun {
             let name = Arc::from(name);
@@ -149,12 +149,12 @@ mod tests {
     #[test]
     fn a_new_link_replaces_one_that_still_seems_open() {
         let [old, new] = [1, 2].map(|index| Link::Direct(0, SlabId { index, generation: 0 }));
-        let (mut all, begun) = (RemoteSubscriptions::default(), (ChannelKind::Channel, true));
+        let mut all = RemoteSubscriptions::default();
         for link in [old, new] {
             all.begin(link, (NodeId(7), 0));
-            all.change(link, begun, b"news");
+            all.change(link, ChannelKind::Channel, true, b"news");
         }
-        all.change(old, begun, b"news");
+        all.change(old, ChannelKind::Channel, true, b"news");
         assert_eq!(all.count(ChannelKind::Channel, b"news"), 1);
         all.forget(old);
         assert_eq!(all.count(ChannelKind::Channel, b"news"), 1);

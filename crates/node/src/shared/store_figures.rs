@@ -42,7 +42,8 @@ impl Shared {
 
     /// Takes the answers of the other nodes.
     pub(crate) fn take_store_figures(&self, db: u8, answers: &[(NodeId, Value)]) {
-        let (own, mut copies) = (self.count_store(db), Vec::new());
+        let own = self.count_store(db);
+        let mut copies = Vec::new();
         let mut all = self.store_figures.lock();
         let heard = all.entry(db).or_default();
         let answers = answers.iter().filter_map(|(node, answer)| Some((*node, answer.as_bytes()?)));
@@ -60,7 +61,8 @@ impl Shared {
 
     /// The figures of the whole cluster.
     pub(crate) fn cluster_store_figures(&self, db: u8, totals: &Totals) -> StoreFigures {
-        let (mut figures, map) = (self.own_store_figures(db, totals), self.map());
+        let mut figures = self.own_store_figures(db, totals);
+        let map = self.map();
         let all = self.store_figures.lock();
         let Some(heard) = all.get(&db) else { return figures };
         let foreign = (0..).zip(&totals.is_primary).filter(|(_, is_own)| !**is_own);

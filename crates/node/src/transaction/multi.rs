@@ -123,7 +123,8 @@ pub(crate) fn split_array(reply: &[u8]) -> Option<Vec<Vec<u8>>> {
     let end = reply.iter().position(|&b| b == b'\n')? + 1;
     let (b'*', count) = (*reply.first()?, reply.get(1..end.checked_sub(2)?)?) else { return None };
     let count = usize::try_from(protocol::parse_i64(count)?).ok()?;
-    let (mut at, mut parts) = (end, Vec::new());
+    let mut at = end;
+    let mut parts = Vec::new();
     for _ in 0..count {
         let rest = reply.get(at..)?;
         let len = protocol::frame_len(rest).ok().flatten()?;

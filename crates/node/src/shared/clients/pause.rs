@@ -122,7 +122,8 @@ impl Pauses {
 /// A pause in force only becomes longer and stricter.
 fn extend(present: &mut Option<Paused>, new: Paused, now: Mono) {
     let old = present.filter(|it| it.until > now).unwrap_or(new);
-    let (until, what) = (old.until.max(new.until), old.what.max(new.what));
+    let until = old.until.max(new.until);
+    let what = old.what.max(new.what);
     *present = Some(Paused { until, what, asked_at: old.asked_at.max(new.asked_at) });
 }
 

@@ -41,7 +41,8 @@ impl Env {
             return (Room::Enough, count);
         }
         let mut count = 0;
-        let room = self.shared.make_room(aim, (self.now, patience), &mut |db, to_replicate| {
+        let (pool, limit) = aim;
+        let room = self.shared.make_room(pool, limit, self.now, patience, &mut |db, to_replicate| {
             count += 1;
             self.shared.stats.of(self.index).add_in(db, Counter::Evicted, 1);
             queues.to_replicate.extend(to_replicate);

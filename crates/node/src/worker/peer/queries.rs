@@ -94,14 +94,14 @@ impl Worker {
             Query::Subscriber { worker } => subscriptions.begin(place, (link.peer.node, *worker)),
             Query::Subscriptions(changes) => {
                 for SubscriptionChange { kind, has_begun, name } in changes {
-                    subscriptions.change(place, (*kind, *has_begun), name);
+                    subscriptions.change(place, *kind, *has_begun, name);
                 }
             }
             Query::RelayedSubscriptions { node, worker, is_whole, changes } => {
                 let sender = (*node, *worker);
                 subscriptions.begin_relayed(sender, *is_whole, self.env.now);
                 for SubscriptionChange { kind, has_begun, name } in changes {
-                    subscriptions.change(Link::Relayed(sender), (*kind, *has_begun), name);
+                    subscriptions.change(Link::Relayed(sender), *kind, *has_begun, name);
                 }
             }
             Query::AtRisk { worker, is_whole, channels } => {
