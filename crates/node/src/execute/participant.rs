@@ -22,6 +22,7 @@ use crate::transaction::multi::token_from;
 use crate::transaction::{Conflict, Operation};
 use crate::wire::backup::Begun;
 use crate::wire::{Route, Scope};
+use commands::generic::sort;
 use commands::table::{Blocking, lookup};
 use commands::{Args, Command, Gather, Properties, Run, WriteCtx, cross_shard};
 use protocol::Reply;
@@ -228,7 +229,7 @@ impl Executor<'_> {
         args: Args<'_>,
         copies: Option<&[u8]>,
     ) -> Result<(), Stop> {
-        let run = run_of(operation.action, command).ok_or(UNAVAILABLE)?;
+        let run = run_of(operation, command).ok_or(UNAVAILABLE)?;
         let mut locks = SmallVec::<[Wanted<'_>; 4]>::new();
         let mut foreign = Vec::new();
         for key in command.key_positions(args).filter_map(|at| args.get(at)) {
@@ -565,8 +566,9 @@ fn find(argv: &[&[u8]]) -> Result<&'static Command, Stop> {
 }
 
 /// What runs for an action; `None` if the command is not one for it.
-fn run_of(action: Action, command: &Command) -> Option<Run> {
-    match (action, command.run) {
+fn run_of(operation: Operation, command: &Command) -> Option<Run> {
+    let run = if operation.is_in_script { sort::in_script(command) } else { command.run };
+    match (operation.action, run) {
         (Action::Fetch, _) => Some(Run::Read(cross_shard::fetch)),
         (Action::Apply, _) => Some(Run::Write(cross_shard::apply)),
         (Action::Try, Run::Blocking(blocking)) => Some(blocking.attempt),

@@ -250,7 +250,8 @@ pub(crate) struct Operation {
     pub(crate) touch: bool,
     /// It looks at a key for a command that writes, which counts no hits and misses.
     pub(crate) is_uncounted: bool,
-
+    /// A script has called its command, and that matters to it. A node below feature level 8 ignores this.
+    pub(crate) is_in_script: bool,
     /// Which request of the group it belongs to.
     pub(crate) member: u16,
 }
@@ -262,6 +263,7 @@ impl Operation {
             self.version == Version::Resp3,
             self.touch,
             self.is_uncounted,
+            self.is_in_script,
         ]);
         let mut head = [place_in(&ACTIONS, self.action), self.db, flags, 0, 0, 0, 0, 0, 0];
         head[3..5].copy_from_slice(&self.member.to_le_bytes());
@@ -274,7 +276,7 @@ impl Operation {
     /// Decodes the next operation and its arguments, of which there is at least one.
     pub(crate) fn decode<'a>(argv: &mut ArgvIter<'a>) -> Option<(Operation, SmallVec<[&'a [u8]; 8]>)> {
         let ([action, db, flags, low, high], count) = argv.next()?.split_first_chunk()?;
-        let [is_exclusive, is_resp3, touch, is_uncounted] = flags_of(*flags);
+        let [is_exclusive, is_resp3, touch, is_uncounted, is_in_script] = flags_of(*flags);
         let operation = Operation {
             action: *ACTIONS.get(usize::from(*action))?,
             db: *db,
@@ -282,6 +284,7 @@ impl Operation {
             version: if is_resp3 { Version::Resp3 } else { Version::Resp2 },
             touch,
             is_uncounted,
+            is_in_script,
             member: u16::from_le_bytes([*low, *high]),
         };
         let count = u32::from_le_bytes(count.try_into().ok()?) as usize;
@@ -479,8 +482,16 @@ mod tests {
             let patience = Duration::from_millis(3_750);
             let header = Header { age_us: 9, elapsed: patience * 2, patience, ..Header::of(kind, id) };
             let (mode, version) = (Mode::Exclusive, Version::Resp3);
-            let operation =
-                Operation { action, db: 15, mode, version, touch: false, is_uncounted: true, member: 300 };
+            let operation = Operation {
+                action,
+                db: 15,
+                mode,
+                version,
+                touch: false,
+                is_uncounted: true,
+                is_in_script: true,
+                member: 300,
+            };
             let mut argv = header.message();
             operation.encode(&[b"GET", b""], &mut argv);
             let mut read = ArgvIter { bytes: &argv.bytes };

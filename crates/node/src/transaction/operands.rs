@@ -10,7 +10,7 @@ use crate::shared::store_rules::marks_default_ttls;
 use cluster::ClusterMap;
 use commands::context::Touched;
 use commands::cross_shard::{DEFAULT_DEADLINE, replace_deadline};
-use commands::{Access, Args, Command, ReadCtx, Run, WriteCtx};
+use commands::{Access, Args, ReadCtx, Run, WriteCtx};
 use effect::RecordBuilder;
 use protocol::Reply;
 use stdx::{PartitionId, Wall};
@@ -93,15 +93,8 @@ impl Scratch {
     }
 
     /// Runs a command all of whose keys are here. A blocking one that finds nothing writes no reply.
-    pub(crate) fn run(
-        &mut self,
-        command: &Command,
-        args: Args<'_>,
-        db: u8,
-        now: Wall,
-        reply: &mut Reply<'_>,
-    ) {
-        let run = match command.run {
+    pub(crate) fn run(&mut self, run: Run, args: Args<'_>, db: u8, now: Wall, reply: &mut Reply<'_>) {
+        let run = match run {
             Run::Blocking(blocking) => blocking.attempt,
             Run::Fanout { local, .. } => *local,
             run => run,

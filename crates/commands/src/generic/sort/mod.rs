@@ -9,7 +9,7 @@ mod request;
 mod rows;
 
 use crate::error::{CommandError, Outcome, answer};
-use crate::{Args, ReadCtx, WriteCtx};
+use crate::{Args, Command, ReadCtx, Run, WriteCtx};
 use effect::{ElementsBuilder, Kind};
 use pattern::Pattern;
 use protocol::Reply;
@@ -26,8 +26,9 @@ const NOT_NUMBERS: CommandError = CommandError::Other("One or more scores can't 
 /// Looks up what a pattern names of an element.
 type Look<'l> = &'l mut dyn FnMut(Pattern<'_>, &[u8]) -> Option<Vec<u8>>;
 
-fn sort(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+fn sort<const IS_IN_SCRIPT: bool>(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = Request::parse(args, true, &|pattern| ctx.holds(pattern.slot())).and_then(|mut request| {
+        request.is_in_script = IS_IN_SCRIPT;
         let elements = elements_of(ctx.read(args.at(1)), &mut request)?;
         let look = &mut |pattern: Pattern<'_>, element: &[u8]| {
             let key = pattern.key(element)?;
@@ -48,9 +49,10 @@ fn sort(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     answer(outcome, reply);
 }
 
-fn sort_ro(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+fn sort_ro<const IS_IN_SCRIPT: bool>(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome =
         Request::parse(args, false, &|pattern| ctx.holds(pattern.slot())).and_then(|mut request| {
+            request.is_in_script = IS_IN_SCRIPT;
             let elements = elements_of(ctx.get(args.at(1)), &mut request)?;
             let look = &mut |pattern: Pattern<'_>, element: &[u8]| {
                 let key = pattern.key(element)?;
@@ -72,10 +74,13 @@ fn store(ctx: &mut WriteCtx<'_>, key: &[u8], stored: &ElementsBuilder) -> Outcom
     Ok(count as i64)
 }
 
-/// The arguments with which a script's SORT runs, if they differ: there, BY a constant sorts a set.
-pub fn in_script(args: Args<'_>) -> Option<Vec<&[u8]>> {
-    let request = Request::parse(args, true, &|_| true).ok()?;
-    request.keeps_order().then(|| [args.as_slice(), &[b"BY", request::IN_SCRIPT]].concat())
+/// The handler of a command that a script calls. Only that of SORT differs: there, BY a constant sorts a set.
+pub fn in_script(command: &Command) -> Run {
+    match command.run {
+        Run::Write(_) if command.derives_keys() => Run::Write(sort::<true>),
+        Run::Read(_) if command.derives_keys() => Run::Read(sort_ro::<true>),
+        run => run,
+    }
 }
 
 /// Whether BY or GET derives keys that may lie outside the slot of the sorted key.
@@ -103,9 +108,14 @@ pub fn derived_keys(args: Args<'_>, source: Option<EntryRef<'_>>) -> BTreeMap<Ve
 }
 
 /// The key of every read that BY and GET make, given the entries of all keys.
-pub fn derived_reads<'e>(args: Args<'_>, entry_of: impl Fn(&[u8]) -> Option<EntryRef<'e>>) -> Vec<Vec<u8>> {
+pub fn derived_reads<'e>(
+    args: Args<'_>,
+    is_in_script: bool,
+    entry_of: impl Fn(&[u8]) -> Option<EntryRef<'e>>,
+) -> Vec<Vec<u8>> {
     let mut reads = Vec::new();
     let Ok(mut request) = Request::parse(args, true, &|_| true) else { return reads };
+    request.is_in_script = is_in_script;
     let Ok(elements) = elements_of(entry_of(args.at(1)), &mut request) else { return reads };
     let look = &mut |pattern: Pattern<'_>, element: &[u8]| {
         let key = pattern.key(element)?;

@@ -12,10 +12,6 @@ const GET_DENIED: CommandError = CommandError::Other(
     "GET option of SORT denied in cluster mode when keys formed by the pattern may be in different slots.",
 );
 
-/// A constant for BY that marks the call of a script. As an argument it reaches whichever node runs the
-/// command, and a node that does not know it takes it for any other constant.
-pub(super) const IN_SCRIPT: &[u8] = b"\0script";
-
 /// What a SORT asks for.
 #[derive(Default, Debug)]
 pub(super) struct Request<'a> {
@@ -24,7 +20,7 @@ pub(super) struct Request<'a> {
     pub(super) by: Option<Pattern<'a>>,
     /// BY has a pattern without `*`.
     unsorted: bool,
-    is_in_script: bool,
+    pub(super) is_in_script: bool,
     pub(super) gets: Vec<Pattern<'a>>,
     pub(super) store: Option<&'a [u8]>,
     /// LIMIT's offset and count; a negative count means all.
@@ -79,7 +75,6 @@ impl<'a> Request<'a> {
         }
         // A pattern without `*` disables sorting even if another BY follows, as in Redis.
         self.unsorted |= !pattern.makes_keys();
-        self.is_in_script |= arg == IN_SCRIPT;
         self.by = pattern.makes_keys().then_some(pattern);
         Ok(())
     }

@@ -17,7 +17,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Sorts the elements in a list, a set, or a sorted set, optionally storing the result.",
         event: EventRule::OWN.named("sortstore"),
         permission: Permission::KeyPatterns,
-        run: Run::Write(sort),
+        run: Run::Write(sort::<false>),
         ..ROW
     },
     Command {
@@ -30,7 +30,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: COST,
         summary: "Returns the sorted elements of a list, a set, or a sorted set.",
         permission: Permission::KeyPatterns,
-        run: Run::Read(sort_ro),
+        run: Run::Read(sort_ro::<false>),
         ..ROW
     },
 ];

@@ -161,7 +161,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         if layout.closed() == Some(db) {
             return None;
         }
-        let (mut args, mut marked) = (args, None);
+        let mut run = command.run;
         let (mut states, placed) = if let Some(location) = self.location_of(command, args) {
             let state = (location.partition, self.reached.one(location.partition)?);
             (
@@ -173,11 +173,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
             if self.executor.is_too_early(self.reached, command, args) {
                 return None;
             }
-            if command.derives_keys()
-                && let Some(argv) = sort::in_script(args)
-            {
-                args = Args::new(marked.insert(argv));
-            }
+            run = sort::in_script(command);
             (self.reached.some(&ids), None)
         };
         if self.executor.refuses_write(&states, command) {
@@ -186,7 +182,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         }
         self.executor.check_locks(&mut states, (command, args), Mode::of(command)).ok()?;
         self.rules.has_written |= command.flags.has(Flags::WRITE);
-        self.executor.run_on((command, &command.run), &mut states, placed.as_slice(), args, reply);
+        self.executor.run_on((command, &run), &mut states, placed.as_slice(), args, reply);
         Some(())
     }
 

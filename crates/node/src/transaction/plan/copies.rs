@@ -168,8 +168,12 @@ impl Copies {
         if let Some(counted) = self.counted.take() {
             count_derived_reads(planner, &scratch, counted);
         }
-        let reply = planner
-            .reply(|reply| scratch.run(planner.command, planner.args, planner.operation.db, now, reply));
+        let run = if planner.operation.is_in_script {
+            sort::in_script(planner.command)
+        } else {
+            planner.command.run
+        };
+        let reply = planner.reply(|reply| scratch.run(run, planner.args, planner.operation.db, now, reply));
         let reply = match planner.command.run {
             Run::Blocking(blocking) if reply.is_empty() => planner.nothing(blocking),
             _ => reply,
@@ -212,7 +216,9 @@ fn count_derived_reads(planner: &mut Planner<'_>, scratch: &Scratch, mut counted
     let store = &scratch.store;
     let now = scratch.time_before_expiry(planner.wall);
     let operation = Operation { action: Action::Run, is_uncounted: false, ..planner.operation };
-    let reads = sort::derived_reads(planner.args, |key| store.peek(operation.db, key, store.hash(key), now));
+    let reads = sort::derived_reads(planner.args, operation.is_in_script, |key| {
+        store.peek(operation.db, key, store.hash(key), now)
+    });
     let mut by_participant: BTreeMap<usize, Vec<&[u8]>> = BTreeMap::new();
     for key in reads.iter().filter(|key| !counted.remove(*key)) {
         by_participant.entry(planner.participant_of(key)).or_default().push(key);

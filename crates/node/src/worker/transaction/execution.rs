@@ -212,6 +212,7 @@ fn context_of(member: &Member, at: usize, mode: Mode, (wall, until): (Wall, Mono
             version,
             touch,
             is_uncounted: false,
+            is_in_script: false,
             member,
         },
         scope,

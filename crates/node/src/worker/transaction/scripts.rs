@@ -13,7 +13,6 @@ use crate::transaction::plan::{Answer, Next};
 use crate::wire::Scope;
 use crate::wire::calls::Calls;
 use crate::worker::{Env, TransactionRunner, Transactions};
-use commands::generic::sort;
 use commands::{Args, Command, Flags, Properties, Run, Shortcut};
 use protocol::Reply;
 use smallvec::SmallVec;
@@ -195,7 +194,7 @@ impl TransactionRunner<'_> {
         self.queues.calls.show(self.env.wall, script.db, command, args);
         script.called_at = self.env.now;
         let first_slot = attempt.rounds.next_slot();
-        let context = context_of_call(context, script, &called);
+        let context = context_of_call(context, script, command, &called);
         let next = if !command.run.is_keyed() {
             let host =
                 NodeHost::new(&self.env.shared, context.reply_to.worker, &mut attempt.outgoing, self.env.now);
@@ -206,13 +205,6 @@ impl TransactionRunner<'_> {
             self.env.planner(&mut attempt.rounds, command, args, context).write_blindly();
             reply.ok();
             Next::Done(Answer::Known(bytes))
-        } else if command.derives_keys()
-            && let Some(marked) = sort::in_script(args)
-        {
-            let next = self.env.planner(&mut attempt.rounds, command, Args::new(&marked), context).begin();
-            let called = Called { argv: crate::base::Argv::copy_of(&marked), version: called.version };
-            let call = (command, called, first_slot);
-            return take_next(self.env, &mut self.queues.calls, script, attempt, call, next);
         } else {
             self.env.planner(&mut attempt.rounds, command, args, context).begin()
         };
@@ -254,7 +246,7 @@ impl Env {
             }
             Next::Wait(plan) => {
                 let argv: SmallVec<[&[u8]; 16]> = call.1.argv.iter().collect();
-                let context = context_of_call(context, script, &call.1);
+                let context = context_of_call(context, script, call.0, &call.1);
                 self.planner(&mut attempt.rounds, call.0, Args::new(&argv), context).resume(plan)
             }
         };
@@ -285,8 +277,10 @@ impl Transactions {
     }
 }
 
-fn context_of_call(context: Context, script: &Suspended, called: &Called) -> Context {
-    let operation = Operation { db: script.db, version: called.version, ..context.operation };
+fn context_of_call(context: Context, script: &Suspended, command: &Command, called: &Called) -> Context {
+    // Only SORT depends on it.
+    let is_in_script = command.derives_keys();
+    let operation = Operation { db: script.db, is_in_script, version: called.version, ..context.operation };
     Context { operation, scope: Scope::Keys, ..context }
 }
 

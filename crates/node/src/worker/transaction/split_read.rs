@@ -239,5 +239,14 @@ impl Env {
 }
 
 fn operation_of(&Meta { db, version, touch, .. }: &Meta<'_>) -> Operation {
-    Operation { action: Action::Run, db, mode: Mode::Shared, version, touch, is_uncounted: false, member: 0 }
+    Operation {
+        action: Action::Run,
+        db,
+        mode: Mode::Shared,
+        version,
+        touch,
+        is_uncounted: false,
+        is_in_script: false,
+        member: 0,
+    }
 }
