@@ -191,7 +191,7 @@ impl Worker {
         self.queues.overdue.append(&mut self.queues.unfinished);
         if self.env.limits_version != self.env.shared.limits_version.load(Ordering::Acquire) {
             self.env.refresh_limits();
-            self.peers.tell_settings(&self.env, &mut self.queues);
+            self.peers.send_settings(&self.env, &mut self.queues);
         }
         self.refresh_routing();
         if self.env.is_pressed {
@@ -230,10 +230,10 @@ impl Worker {
             self.queues.observer.monitor.show_ready(&self.env.shared, awaits);
         }
         self.start_queued_fan_outs();
-        self.sender().tell_subscription_changes();
+        self.sender().send_subscription_changes();
         self.env.reads_replicas = !self.queues.for_primaries.is_empty();
         if self.env.reads_replicas {
-            self.peers.tell_primaries(&mut self.queues, false);
+            self.peers.send_to_primaries(&mut self.queues, false);
         }
         self.clients.uncork(&mut self.env, &mut self.queues);
         self.close_departed();
@@ -302,8 +302,8 @@ impl Worker {
         if self.env.now >= self.timers.timeout_at {
             self.timers.timeout_at = self.env.now + TIMEOUT_PERIOD;
             self.env.refresh_limits();
-            self.peers.tell_settings(&self.env, &mut self.queues);
-            self.peers.tell_primaries(&mut self.queues, true);
+            self.peers.send_settings(&self.env, &mut self.queues);
+            self.peers.send_to_primaries(&mut self.queues, true);
             self.env.shared.digest_evictions();
             self.survey_buffers();
             if self.env.index == 0 {
@@ -323,11 +323,11 @@ impl Worker {
             self.notifier().invalidate_without_lease();
             self.notifier().limit_tracked_keys();
             self.transaction_runner().maintain_transactions();
-            self.peers.tell_working(&self.env, &mut self.queues, &mut self.deferred);
+            self.peers.report_waiting_requests(&self.env, &mut self.queues, &mut self.deferred);
             self.review_messages_at_risk();
-            self.sender().tell_missed();
+            self.sender().send_missed_channels();
             self.sender().time_out_renames();
-            self.sender().tell_subscriptions();
+            self.sender().send_subscriptions();
             self.local().sweep_blocked();
             self.cron.begin_expiry(&self.env);
             self.clients.refresh_records(&self.env);
@@ -397,7 +397,7 @@ impl Worker {
                 Mail::Pipe(channel) => self.serve_pipe(&channel),
                 Mail::Agreed(answered) => self.answered(*answered),
                 Mail::Correlation(primary, correlation) => {
-                    self.sender().tell_correlation(primary, *correlation)
+                    self.sender().send_correlation(primary, *correlation)
                 }
                 Mail::Forget(node) => self.peers.drop_links_to(&mut self.queues, node),
                 Mail::Answer { link, partition, answer } => {

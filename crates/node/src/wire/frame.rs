@@ -102,6 +102,14 @@ impl Status {
     }
 }
 
+/// What a request takes from its client's session; see [`Request`].
+#[derive(Clone, Copy)]
+pub(crate) struct ClientOptions {
+    pub db: u8,
+    pub version: Version,
+    pub touch: bool,
+}
+
 /// The common case, borrowed from its frame: a request with one route and a key as its second argument.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SingleKeyRequest<'a> {
@@ -217,11 +225,13 @@ pub(crate) fn encode_piece(out: &mut Vec<u8>, left: u32, bytes: &[u8]) {
 #[inline]
 pub(crate) fn encode_single_key(
     out: &mut Vec<u8>,
-    (id, era): (u64, u64),
+    id: u64,
+    era: u64,
     route: Route,
-    (db, version, touch): (u8, Version, bool),
+    options: ClientOptions,
     argv: &[&[u8]],
 ) -> Request {
+    let ClientOptions { db, version, touch } = options;
     let argv_bytes: usize = argv.iter().map(|arg| arg.len() + 4).sum();
     let count = u32::try_from(argv.len()).expect("arguments are few");
     let len = u32::try_from(SINGLE_KEY_HEADER_BYTES - 4 + argv_bytes).expect("a frame is shorter than 4 GiB");

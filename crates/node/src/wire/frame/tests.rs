@@ -41,9 +41,10 @@ fn request_survives_the_wire_and_truncation_is_incomplete_or_malformed() {
 #[test]
 fn single_key_codec_agrees_with_the_general_one() {
     let argv: [&[u8]; 3] = [b"SET", b"key", b"\0\r\n"];
+    let options = ClientOptions { db: 3, version: Version::Resp3, touch: true };
     let route = Route { partition: PartitionId(7), primary_epoch: Epoch(9) };
     let mut bytes = Vec::new();
-    let request = encode_single_key(&mut bytes, (42, 5), route, (3, Version::Resp3, true), &argv);
+    let request = encode_single_key(&mut bytes, 42, 5, route, options, &argv);
     let mut same = Vec::new();
     Message::from(request).encode(&Envelope { id: 42, era: 5, routes: &[route], relay_to: None }, &mut same);
     assert_eq!(bytes, same, "one format");
@@ -73,6 +74,6 @@ fn single_key_codec_agrees_with_the_general_one() {
         }
     }
     let mut name_only = Vec::new();
-    encode_single_key(&mut name_only, (42, 5), route, (3, Version::Resp3, true), &argv[..1]);
+    encode_single_key(&mut name_only, 42, 5, route, options, &argv[..1]);
     assert!(!check(&name_only) && matches!(decode(&name_only), Ok(Some(_))));
 }

@@ -313,14 +313,14 @@ impl Worker {
         if command.has(Properties::SETS_CONFIG) {
             // This worker applies the change at once, the others on their next tick.
             self.env.refresh_limits();
-            self.peers.tell_settings(&self.env, &mut self.queues);
+            self.peers.send_settings(&self.env, &mut self.queues);
             self.cron.make_room(&self.env, &mut self.queues, Duration::ZERO);
         }
         let failed = observe::error(&self.env, &bytes);
         // Confirmations of subscriptions are messages, not replies.
         let is_message = command.has(Properties::CONFIRMS_SUBSCRIPTION);
         let discard = connection.discards(mode) && !is_message;
-        let told = if is_message { self.sender().tell_subscription_changes() } else { Vec::new() };
+        let told = if is_message { self.sender().send_subscription_changes() } else { Vec::new() };
         if is_late {
             connection.await_reply(true, discard);
         } else if !told.is_empty() {

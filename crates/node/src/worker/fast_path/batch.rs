@@ -17,6 +17,7 @@ mod replies;
 use self::observation::Ended;
 pub(crate) use self::replies::Replies;
 use self::replies::publish;
+use crate::wire::frame::ClientOptions;
 use crate::worker::observe::Tally;
 
 use super::parsed_batch::{FEW_ARGS, Step};
@@ -464,7 +465,7 @@ impl<'w> BatchRunner<'w> {
         }
         let reply_to = ReplyTo { slot: self.commit.to_come.gated(), ..self.commit.reply_to };
         forwarder.send(
-            (self.client.db, self.version, self.client.touch),
+            ClientOptions { db: self.client.db, version: self.version, touch: self.client.touch },
             location.partition,
             argv,
             reply_to,

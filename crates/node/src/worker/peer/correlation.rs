@@ -9,7 +9,7 @@ use stdx::NodeId;
 
 impl Sender<'_> {
     /// Sends the id, the command's name and this node's name, unless the primary cannot be reached.
-    pub(crate) fn tell_correlation(&mut self, primary: NodeId, correlation: Correlation) {
+    pub(crate) fn send_correlation(&mut self, primary: NodeId, correlation: Correlation) {
         if let Some(hop) = self.next_hop(primary, self.env.discarded_reply()) {
             self.tell(hop, Message::Correlation(correlation));
         }

@@ -9,7 +9,6 @@ use crate::worker::peer::batching::Batching;
 use crate::worker::peer::forwards::tag_of;
 use crate::worker::peer::links::Link;
 use crate::worker::{Env, Forward, PeerLinks};
-use protocol::Version;
 use smallvec::{SmallVec, smallvec};
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
@@ -58,7 +57,7 @@ impl Forwarder<'_> {
     #[inline]
     pub(crate) fn send(
         &mut self,
-        (db, version, touch): (u8, Version, bool),
+        options: frame::ClientOptions,
         partition: PartitionId,
         argv: &[&[u8]],
         reply_to: ReplyTo,
@@ -72,8 +71,7 @@ impl Forwarder<'_> {
         let id = key.to_bits();
         let era = link.era | self.tag;
         let deadline = self.deadline;
-        let request =
-            frame::encode_single_key(&mut link.output, (id, era), route, (db, version, touch), argv);
+        let request = frame::encode_single_key(&mut link.output, id, era, route, options, argv);
         let batch = Some(self.batching.add_request(link_key, link, reply_to.owner));
         let routes = smallvec![route];
         self.forwards.insert(Forward {

@@ -253,7 +253,7 @@ impl Sender<'_> {
             NextHop::Relay(link, node) => (link, Some(node)),
         };
         if !matches!(message, Message::Query(_)) {
-            self.tell_monitored(link);
+            self.send_monitor_state(link);
             self.env.stat(Counter::Forwarded, 1);
         }
         let root = self.fan_outs.root(reply_to);
@@ -317,7 +317,7 @@ impl PeerLinks {
         let Some(forward) = self.forwards.get_mut(key) else { return };
         forward.deadline = deadline;
         let (link, reply_to) = (forward.link, forward.reply_to);
-        self.hear_of_room(env, queues, link, key, has_room);
+        self.take_reservation_status(env, queues, link, key, has_room);
         if let ReplyTo { owner: Owner::Link(link), slot, .. } = reply_to {
             self.respond(env, queues, link, slot, Status::Working, &[]);
         }

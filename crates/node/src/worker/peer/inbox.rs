@@ -101,7 +101,8 @@ impl PeerLinks {
         env: &Env,
         queues: &mut Queues,
         link_id: SlabId,
-        (left, bytes): (u32, &[u8]),
+        left: u32,
+        bytes: &[u8],
     ) -> Option<(Vec<u8>, Option<Reservation>)> {
         let link = self.links.get_mut(link_id)?;
         link.outbox.progress_at = env.now;

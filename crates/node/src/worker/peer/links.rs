@@ -11,7 +11,7 @@ use super::unconfirmed::Unconfirmed;
 use super::waiting_clients::WaitingClients;
 use crate::base::ReleasedBy;
 use crate::base::{Counter, Delivery, ReplyTo, SlabId};
-use crate::partition::{CachedGuard, PartitionLocks};
+use crate::partition::CachedGuard;
 use crate::shared::Mail;
 use crate::shared::remote_subscriptions;
 use crate::wire::{Frame, changes, frame, replica_reads};
@@ -146,9 +146,9 @@ impl Worker {
             self.notify.begin_to_hear(&mut self.queues, &mut self.peers, key);
             self.sender().tell_wanted_events_to(key);
             self.sender().tell_scripts_to(key);
-            self.sender().tell_subscriptions();
-            self.sender().tell_missed();
-            self.peers.tell_settings(&self.env, &mut self.queues);
+            self.sender().send_subscriptions();
+            self.sender().send_missed_channels();
+            self.peers.send_settings(&self.env, &mut self.queues);
             self.peers.attach_peers(&self.env, &mut self.queues, &mut self.notify);
             self.retry_deferred();
             self.end_turn();
@@ -353,7 +353,7 @@ impl Worker {
             Frame::Piece { left, bytes } => {
                 self.handle_run(link_id, peer, run, released);
                 if let Some((whole, reservation)) =
-                    self.peers.take_piece(&self.env, &mut self.queues, link_id, (left, bytes))
+                    self.peers.take_piece(&self.env, &mut self.queues, link_id, left, bytes)
                     && !self.handle_long_frame(link_id, whole, reservation)
                 {
                     self.peers.refuse(link_id, peer);
@@ -454,10 +454,9 @@ impl PeerLinks {
             return;
         }
         let mut dirty = std::mem::take(&mut queues.to_replicate);
-        let partition_locks = &*env.partition_locks;
         let mut lock = CachedGuard::default();
         for partition in dirty.drain(..) {
-            self.replicate_partition(env, queues, notify, (partition_locks, &mut lock), partition, attach);
+            self.replicate_partition(env, queues, notify, &mut lock, partition, attach);
         }
         queues.to_replicate = dirty;
     }
@@ -504,14 +503,14 @@ impl PeerLinks {
     /// Sends what the peers of one partition can take. `lock` may still hold another partition.
     pub(crate) fn replicate_partition<'c>(
         &mut self,
-        env: &Env,
+        env: &'c Env,
         queues: &mut Queues,
         notify: &mut Notifications,
-        (partition_locks, lock): (&'c PartitionLocks, &mut CachedGuard<'c>),
+        lock: &mut CachedGuard<'c>,
         partition: PartitionId,
         attach: bool,
     ) {
-        let Some(state) = lock.switch_to(partition_locks, partition) else { return };
+        let Some(state) = lock.switch_to(&env.partition_locks, partition) else { return };
         state.is_replication_queued = false;
         // A worker reads the clock after every command, but does not know when others have.
         state

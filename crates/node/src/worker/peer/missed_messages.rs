@@ -22,7 +22,7 @@ pub(crate) struct Missed {
 
 impl Sender<'_> {
     /// Notifies the nodes that are reachable again. A process that has ended has no subscribers left.
-    pub(crate) fn tell_missed(&mut self) {
+    pub(crate) fn send_missed_channels(&mut self) {
         for (node, missed) in std::mem::take(&mut self.peers.missed) {
             let member =
                 self.env.routing.map.member(node).filter(|member| member.incarnation == missed.incarnation);

@@ -271,7 +271,7 @@ impl PeerLinks {
     }
 
     /// Handles the receiver's status for a long request: memory is reserved for the rest, or still awaited.
-    pub(crate) fn hear_of_room(
+    pub(crate) fn take_reservation_status(
         &mut self,
         env: &Env,
         queues: &mut Queues,

@@ -28,7 +28,7 @@ pub(crate) struct ForPrimary {
 
 impl PeerLinks {
     /// Sends this node's settings on the links that do not have them.
-    pub(crate) fn tell_settings(&mut self, env: &Env, queues: &mut Queues) {
+    pub(crate) fn send_settings(&mut self, env: &Env, queues: &mut Queues) {
         let settings = Settings {
             waits_for_in_sync: env.shared.config.wait_for_in_sync,
             has_strict_pipelines: env.limits.has_strict_pipelines,
@@ -44,7 +44,7 @@ impl PeerLinks {
     }
 
     /// Sends requests for leases and reports of reads: all if `is_due`, else where that needs no extra write.
-    pub(crate) fn tell_primaries(&mut self, queues: &mut Queues, is_due: bool) {
+    pub(crate) fn send_to_primaries(&mut self, queues: &mut Queues, is_due: bool) {
         let mut unsent = std::mem::take(&mut queues.for_primaries);
         unsent.retain(|node, ForPrimary { asks, reads }| {
             if asks.is_empty() && reads.is_empty() {

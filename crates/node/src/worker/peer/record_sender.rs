@@ -40,6 +40,6 @@ impl PeerLinks {
         partition: PartitionId,
     ) {
         let mut lock = CachedGuard::default();
-        self.replicate_partition(env, queues, notify, (&env.partition_locks, &mut lock), partition, true);
+        self.replicate_partition(env, queues, notify, &mut lock, partition, true);
     }
 }

@@ -416,7 +416,12 @@ impl PeerLinks {
     }
 
     /// Tells peers which of their requests wait here for transactions or memory, so they do not time out.
-    pub(crate) fn tell_working(&mut self, env: &Env, queues: &mut Queues, deferred: &mut DeferredCommands) {
+    pub(crate) fn report_waiting_requests(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        deferred: &mut DeferredCommands,
+    ) {
         if env.now < self.working_at {
             return;
         }

@@ -13,14 +13,14 @@ const SUBSCRIPTIONS_PER_QUERY: usize = 1_000;
 
 impl Sender<'_> {
     /// Sends all subscriptions on new links.
-    pub(crate) fn tell_subscriptions(&mut self) {
+    pub(crate) fn send_subscriptions(&mut self) {
         self.renew_relayed_subscriptions();
         let links = self.peers.links_by_subscriptions(false);
         if links.is_empty() {
             return;
         }
         // The registry already includes these.
-        self.tell_subscription_changes();
+        self.send_subscription_changes();
         let all = self.all_subscriptions();
         for (_, link) in links {
             self.peers.link_mut(link).into_iter().for_each(|link| link.has_subscriptions = true);
@@ -33,7 +33,7 @@ impl Sender<'_> {
 
     /// Sends the queued changes; returns the nodes that they went to.
     #[inline]
-    pub(crate) fn tell_subscription_changes(&mut self) -> Vec<NodeId> {
+    pub(crate) fn send_subscription_changes(&mut self) -> Vec<NodeId> {
         if self.queues.subscription_changes.is_empty() {
             return Vec::new();
         }
@@ -59,7 +59,7 @@ impl Sender<'_> {
             return;
         }
         // The registry already includes these.
-        self.tell_subscription_changes();
+        self.send_subscription_changes();
         let all = self.all_subscriptions();
         if !all.is_empty() {
             self.relay_subscriptions(&all, true);

@@ -120,7 +120,7 @@ impl Worker {
         // Subcommands (OBJECT, MEMORY, XINFO) have their key later, and show the state of one copy.
         let Some(read) = handler(command).filter(|_| command.key_positions(args).eq([1])) else {
             // OBJECT FREQ and IDLETIME must count the client's earlier reads.
-            self.peers.tell_primaries(&mut self.queues, matches!(command.run, Run::Read(_)));
+            self.peers.send_to_primaries(&mut self.queues, matches!(command.run, Run::Read(_)));
             return false;
         };
         let is_open = connection.deferred == 0
