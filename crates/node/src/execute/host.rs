@@ -1,5 +1,6 @@
 //! The node as commands see it: implements [`Host`] over the shared state and the platform.
 
+use crate::base::Published;
 use crate::base::platform::Ended;
 use crate::base::{Delivery, Outgoing, ReplyTo, SlabId, Subscriber, denied};
 use crate::partition::locks::LockedStates;
@@ -8,6 +9,7 @@ use crate::shared::clients::pause::PauseScope;
 use crate::shared::remote_subscriptions::RemoteSubscriptions;
 use crate::shared::totals::Totals;
 use crate::shared::{ClientRecord, Mail, Shared, libraries};
+use crate::transaction::multi::is_publish;
 use crate::wire::query::{CommandQuery, SubscriptionChange};
 use cluster::Role as MapRole;
 use commands::acl::{AclLog, Refused, Users};
@@ -20,6 +22,7 @@ use commands::info::{CommandStats, InfoData, ReplicationInfo};
 use commands::other_nodes::{Answers, Asked, Question};
 use commands::session::ChannelKind;
 use commands::top_keys::tracking;
+use commands::{Args, Command, Properties, Run};
 use parking_lot::RwLockReadGuard;
 use protocol::{Reply, Version};
 use scripting::{Engine, Script, ScriptError, Settings};
@@ -539,5 +542,27 @@ impl Host for NodeHost<'_> {
 
     fn stand_still(&mut self, time: Duration) {
         self.shared.platform.stand_still(time);
+    }
+}
+
+impl NodeHost<'_> {
+    /// Runs a command for all nodes, within a script or MULTI, from what this node knows of the others. A
+    /// message for them is added to `published`.
+    pub(crate) fn run_for_all_nodes(
+        &mut self,
+        command: &Command,
+        args: Args<'_>,
+        published: &mut Published,
+        reply: &mut Reply<'_>,
+    ) {
+        let Run::Nodes { local, .. } = command.run else { unreachable!("the caller has checked its kind") };
+        // As outside scripts, a cluster client gets PUBSUB of one node.
+        self.counts_all_subscribers = !(command.has(Properties::PER_SHARD) && self.cluster_enabled());
+        local(self, args, reply);
+        if let [_, channel, message] = args.as_slice()
+            && is_publish(command)
+        {
+            published.add(command.has(Properties::PUBLISHES_TO_SHARD), channel, message);
+        }
     }
 }

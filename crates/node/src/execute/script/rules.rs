@@ -4,11 +4,9 @@ use crate::admit::{self, Entrance, NodeView, NotAdmitted, Source};
 use crate::base::Published;
 use crate::base::script_caller::Caller;
 use crate::execute::{NodeHost, Prepared};
-use crate::transaction::multi::is_publish;
 use commands::acl::{Refused, User};
-use commands::host::Host;
 use commands::session::{Session, SessionCtx};
-use commands::{Args, Command, ConnectionOp, FindError, Flags, Properties, Run};
+use commands::{Args, Command, ConnectionOp, FindError, Flags, Run};
 use protocol::Reply;
 use scripting::Refusal;
 use std::sync::Arc;
@@ -104,28 +102,6 @@ impl Rules {
                 }
             }
             _ => reply.error(Refusal::NotFromScript.text()),
-        }
-    }
-}
-
-impl NodeHost<'_> {
-    /// Runs a command for all nodes, within a script or MULTI, from what this node knows of the others. A
-    /// message for them is added to `published`.
-    pub(crate) fn run_for_all_nodes(
-        &mut self,
-        command: &Command,
-        args: Args<'_>,
-        published: &mut Published,
-        reply: &mut Reply<'_>,
-    ) {
-        let Run::Nodes { local, .. } = command.run else { unreachable!("the caller has checked its kind") };
-        // As outside scripts, a cluster client gets PUBSUB of one node.
-        self.counts_all_subscribers = !(command.has(Properties::PER_SHARD) && self.cluster_enabled());
-        local(self, args, reply);
-        if let [_, channel, message] = args.as_slice()
-            && is_publish(command)
-        {
-            published.add(command.has(Properties::PUBLISHES_TO_SHARD), channel, message);
         }
     }
 }
