@@ -37,6 +37,7 @@ use self::client::connection::{BUFFER_KEEP_BYTES, CHOKE_BYTES, PendingReply, Rep
 use self::client::connections::TURN_TIME;
 use self::client::order::Pending;
 use self::cron::Cron;
+use self::cron::Eviction;
 use self::env::Env;
 use self::fan_out::FanOuts;
 use self::fan_out::pause::PauseRounds;
@@ -148,9 +149,9 @@ pub struct Worker {
     blocking: BlockedCommands,
     scripts: ScriptRuns,
     notify: Notifications,
+    eviction: Eviction,
     cron: Cron,
     timers: Timers,
-
     backups: Backups,
     stores: stores::StoreChanges,
 }
@@ -173,6 +174,7 @@ impl Worker {
             blocking: BlockedCommands::default(),
             scripts: ScriptRuns::default(),
             notify: Notifications::default(),
+            eviction: Eviction::default(),
             cron: Cron::default(),
             timers: Timers::default(),
 
@@ -218,7 +220,7 @@ impl Worker {
             self.advance_backups();
         }
         if self.env.shared.store_limits.exist() {
-            self.cron.keep_store_limits(&self.env, &mut self.queues);
+            self.eviction.keep_store_limits(&self.env, &mut self.queues);
         }
         // Deliveries and resumed connections may have raised more events.
         self.sender().send_messages();
@@ -272,6 +274,7 @@ impl Worker {
         } else {
             timeout_at.min(attach_at)
         };
+        let next = if self.eviction.has_work(&self.env) { next.min(self.env.now) } else { next };
         let next = self.peers.next_tick(next);
         self.clients.next_tick(self.blocking.next_tick(next.min(self.cron.next_tick(&self.env))))
     }
@@ -314,7 +317,7 @@ impl Worker {
                 self.env.shared.survey_memory(self.env.now);
             }
             self.peers.ask_for_memory_budget(&self.env, &mut self.queues);
-            self.cron.make_room(&self.env, &mut self.queues, Duration::ZERO);
+            self.eviction.make_room(&self.env, &mut self.queues, Duration::ZERO);
             self.time_out_forwards();
             if self.env.routing.partitions() == 0 || self.env.is_configuring {
                 // Transactions wait for the first map, but not for ever.
@@ -348,6 +351,7 @@ impl Worker {
             self.peers.attach_peers(&self.env, &mut self.queues, &mut self.notify);
         }
         self.cron.tick(&self.env, &mut self.queues, &mut self.notify);
+        self.eviction.tick(&self.env, &mut self.queues);
         self.end_turn();
     }
 
@@ -392,7 +396,7 @@ impl Worker {
                 Mail::Unblock(key, how) => self.unblock(key, how),
                 Mail::WantEvents => self.sender().tell_wanted_events(),
                 Mail::AskForCopies => self.peers.ask_for_copies(&self.env, &mut self.queues),
-                Mail::TakeCopies => self.cron.forget_down(),
+                Mail::TakeCopies => self.eviction.forget_down(),
                 Mail::Call(call) => self.run_call(call),
                 Mail::Pipe(channel) => self.serve_pipe(&channel),
                 Mail::Agreed(answered) => self.answered(*answered),
@@ -414,7 +418,7 @@ impl Worker {
             self.env.partition_locks = self.env.shared.partition_locks();
             self.notifier().invalidate_moved(&before);
             self.env.report_lost_events(&before);
-            self.cron.note_down(&self.env, &before.map);
+            self.eviction.note_down(&self.env, &before.map);
             self.follow_stores(&before);
         }
     }
@@ -466,14 +470,24 @@ impl Worker {
 
     #[inline(always)]
     fn local(&mut self) -> LocalRunner<'_> {
-        let Self { env, queues, notify, scripts, cron, .. } = self;
-        LocalRunner { env, queues, notify, scripts, cron }
+        let Self { env, queues, notify, scripts, eviction, .. } = self;
+        LocalRunner { env, queues, notify, scripts, eviction }
     }
 
     #[inline(always)]
     fn transaction_runner(&mut self) -> TransactionRunner<'_> {
         let Self {
-            transactions, env, queues, clients, peers, fan_outs, blocking, notify, scripts, cron, ..
+            transactions,
+            env,
+            queues,
+            clients,
+            peers,
+            fan_outs,
+            blocking,
+            notify,
+            scripts,
+            eviction,
+            ..
         } = self;
         TransactionRunner {
             transactions,
@@ -485,14 +499,14 @@ impl Worker {
             blocking,
             notify,
             scripts,
-            cron,
+            eviction,
         }
     }
 
     #[inline(always)]
     fn fast_path(&mut self) -> FastPath<'_> {
-        let Self { buffers, env, queues, peers, cron, .. } = self;
-        FastPath { buffers, env, queues, peers, cron }
+        let Self { buffers, env, queues, peers, eviction, .. } = self;
+        FastPath { buffers, env, queues, peers, eviction }
     }
 }
 

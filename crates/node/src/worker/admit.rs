@@ -3,7 +3,7 @@
 use crate::admit::{self, Client, Entrance, NotAdmitted, Source};
 use crate::base::SlabId;
 use crate::worker::client::connection::Connection;
-use crate::worker::{Cron, Env, Queues};
+use crate::worker::{Env, Eviction, Queues};
 use commands::table::lookup;
 use commands::{Args, Command, FindError};
 
@@ -48,12 +48,13 @@ pub(crate) fn source_of<'a>(env: &Env, id: SlabId, connection: &'a Connection) -
 pub(crate) fn admit_command(
     env: &Env,
     queues: &mut Queues,
-    cron: &mut Cron,
+    eviction: &mut Eviction,
     source: Source<'_>,
     command: &Command,
     args: Args<'_>,
 ) -> Result<(), NotAdmitted> {
-    let mut verdict = admit::check(env.view(), source, command, args, || cron.is_out_of_memory(env, queues));
+    let mut verdict =
+        admit::check(env.view(), source, command, args, || eviction.is_out_of_memory(env, queues));
     // A command is counted on its client's node.
     if let Err(NotAdmitted::Rejected { denial, .. }) = &mut verdict
         && !matches!(source.entrance, Entrance::Peer)

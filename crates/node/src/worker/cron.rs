@@ -1,4 +1,4 @@
-//! Background work between turns: expiry, eviction and defragmentation.
+//! Background work between turns: expiry and defragmentation.
 
 mod defrag;
 pub(crate) mod expiry;
@@ -16,13 +16,6 @@ use stdx::{Mono, NodeId};
 #[derive(Default)]
 pub(crate) struct Cron {
     expiry: Expiry,
-    /// Data exceeds the memory limit, and some of it can be evicted.
-    is_evicting: bool,
-    /// The same for the limit of some store.
-    is_evicting_stores: bool,
-    /// Members that went down and are still down, with the time this was noticed.
-    down_members: Vec<(NodeId, Mono)>,
-    warn_at: Mono,
     /// When this worker next releases its free pages, and the passes that had ended at the last time.
     release_at: Mono,
     released_passes: u64,
@@ -35,9 +28,7 @@ pub(crate) struct Cron {
 impl Cron {
     /// When `tick` has work.
     pub(super) fn next_tick(&self, env: &Env) -> Mono {
-        let has_store_work =
-            self.is_evicting_stores || (env.index == 0 && env.shared.store_rules.is_backfilling());
-        if has_store_work || self.expiry.is_under_way() || self.is_evicting || env.enrols() {
+        if self.expiry.is_under_way() {
             env.now
         } else if env.now >= self.defrag_at {
             self.defrag_at
@@ -54,12 +45,37 @@ impl Cron {
         if env.now >= self.defrag_at {
             self.defragment(env);
         }
+    }
+}
+
+/// How far a worker is with keeping its node and stores within their memory limits.
+#[derive(Default)]
+pub(crate) struct Eviction {
+    /// Data exceeds the memory limit, and some of it can be evicted.
+    is_evicting: bool,
+    /// The same for the limit of some store.
+    is_evicting_stores: bool,
+    /// Members that went down and are still down, with the time this was noticed.
+    down_members: Vec<(NodeId, Mono)>,
+    warn_at: Mono,
+}
+
+impl Eviction {
+    /// Whether `tick` has work.
+    pub(super) fn has_work(&self, env: &Env) -> bool {
+        let has_store_work =
+            self.is_evicting_stores || (env.index == 0 && env.shared.store_rules.is_backfilling());
+        has_store_work || self.is_evicting || env.registers_keys()
+    }
+
+    /// Goes on with what commands had no time for.
+    pub(super) fn tick(&mut self, env: &Env, queues: &mut Queues) {
         // Stores are evicted from at the end of this turn.
         self.is_evicting_stores = false;
         if env.index == 0 {
             env.shared.backfill();
         }
-        if env.enrols() {
+        if env.registers_keys() {
             env.shared.enrol();
         }
         if self.is_evicting {

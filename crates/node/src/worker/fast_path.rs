@@ -9,7 +9,7 @@ mod replica_reads;
 
 use self::batch::Replies;
 use self::parsed_batch::ParsedBatch;
-use crate::worker::{Cron, Env, PeerLinks, Queues};
+use crate::worker::{Env, Eviction, PeerLinks, Queues};
 
 /// Buffers that every batch reuses.
 #[derive(Default)]
@@ -38,5 +38,5 @@ pub(crate) struct FastPath<'w> {
     pub(super) env: &'w mut Env,
     pub(super) queues: &'w mut Queues,
     pub(super) peers: &'w mut PeerLinks,
-    pub(super) cron: &'w mut Cron,
+    pub(super) eviction: &'w mut Eviction,
 }

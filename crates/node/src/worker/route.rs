@@ -8,7 +8,7 @@ pub(crate) mod replica_reads;
 pub(crate) mod scripts;
 pub(crate) mod stale_reads;
 
-use crate::worker::{Cron, Deferred, Env, Notifications, Queues, ScriptRuns};
+use crate::worker::{Deferred, Env, Eviction, Notifications, Queues, ScriptRuns};
 use std::collections::VecDeque;
 
 /// Commands that cannot run yet.
@@ -41,5 +41,5 @@ pub(crate) struct LocalRunner<'w> {
     pub(super) queues: &'w mut Queues,
     pub(super) notify: &'w mut Notifications,
     pub(super) scripts: &'w mut ScriptRuns,
-    pub(super) cron: &'w mut Cron,
+    pub(super) eviction: &'w mut Eviction,
 }

@@ -23,8 +23,8 @@ use crate::execute::Runner;
 use crate::execute::script::Interpreters;
 use crate::shared::Shared;
 use crate::worker::{
-    BlockedCommands, Clients, Cron, Env, FanOuts, LocalRunner, Notifications, Notifier, PeerLinks, Queues,
-    ScriptRuns, Sender,
+    BlockedCommands, Clients, Env, Eviction, FanOuts, LocalRunner, Notifications, Notifier, PeerLinks,
+    Queues, ScriptRuns, Sender,
 };
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
@@ -87,8 +87,8 @@ impl TransactionRunner<'_> {
 
     #[inline(always)]
     fn local(&mut self) -> LocalRunner<'_> {
-        let Self { env, queues, notify, scripts, cron, .. } = self;
-        LocalRunner { env, queues, notify, scripts, cron }
+        let Self { env, queues, notify, scripts, eviction, .. } = self;
+        LocalRunner { env, queues, notify, scripts, eviction }
     }
 }
 
@@ -140,7 +140,7 @@ pub(crate) struct TransactionRunner<'w> {
     pub(super) blocking: &'w BlockedCommands,
     pub(super) notify: &'w mut Notifications,
     pub(super) scripts: &'w mut ScriptRuns,
-    pub(super) cron: &'w mut Cron,
+    pub(super) eviction: &'w mut Eviction,
 }
 
 impl Transactions {

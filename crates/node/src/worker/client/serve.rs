@@ -214,7 +214,7 @@ impl Worker {
         let admitted = found.and_then(|command| {
             connection.session.last_command = command.name;
             let source = source_of(&self.env, conn_id, connection);
-            admit_command(&self.env, &mut self.queues, &mut self.cron, source, command, args)
+            admit_command(&self.env, &mut self.queues, &mut self.eviction, source, command, args)
                 .map(|()| command)
         });
         let command = match admitted {
@@ -314,7 +314,7 @@ impl Worker {
             // This worker applies the change at once, the others on their next tick.
             self.env.refresh_limits();
             self.peers.send_settings(&self.env, &mut self.queues);
-            self.cron.make_room(&self.env, &mut self.queues, Duration::ZERO);
+            self.eviction.make_room(&self.env, &mut self.queues, Duration::ZERO);
         }
         let failed = observe::error(&self.env, &bytes);
         // Confirmations of subscriptions are messages, not replies.
@@ -428,7 +428,7 @@ impl Worker {
         self.queues.expect_input(&self.env, conn_id, connection, missing);
         if taken > LARGE_BYTES {
             // Evict now: the next write may never come.
-            self.cron.make_room(&self.env, &mut self.queues, Duration::ZERO);
+            self.eviction.make_room(&self.env, &mut self.queues, Duration::ZERO);
         }
     }
 

@@ -4,7 +4,7 @@ use crate::base::{Counter, SlabId};
 use crate::partition::data_meter::Pool;
 use crate::shared::{LARGE_BYTES, Mail, Room};
 use crate::wire::memory_budget::Message;
-use crate::worker::{Cron, Env, PeerLinks, Queues};
+use crate::worker::{Env, Eviction, PeerLinks, Queues};
 use commands::table::Stores;
 use commands::{Args, Command, Flags};
 use std::sync::atomic::Ordering;
@@ -31,7 +31,7 @@ impl Env {
     }
 
     /// Whether this worker must register keys with the evictor between turns. Only one worker does.
-    pub(crate) fn enrols(&self) -> bool {
+    pub(crate) fn registers_keys(&self) -> bool {
         self.index == 0 && self.shared.eviction.is_enrolling()
     }
 
@@ -123,7 +123,7 @@ impl PeerLinks {
     }
 }
 
-impl Cron {
+impl Eviction {
     /// Whether memory is full and eviction cannot free any.
     pub(crate) fn is_out_of_memory(&mut self, env: &Env, queues: &mut Queues) -> bool {
         match self.make_room(env, queues, EVICTING_MAX) {
@@ -190,7 +190,7 @@ impl Cron {
         None
     }
 
-    /// Like [`Cron::make_room`], counting `bytes` that are about to be stored.
+    /// Like [`Eviction::make_room`], counting `bytes` that are about to be stored.
     #[inline]
     fn make_room_for(
         &mut self,

@@ -2,7 +2,7 @@
 
 use crate::partition::State;
 use crate::shared::Room;
-use crate::worker::{Cron, Env, Queues};
+use crate::worker::{Env, Eviction, Queues};
 use cluster::{Assignment, ClusterMap};
 use replication::Message;
 use std::time::Duration;
@@ -75,7 +75,7 @@ impl CopyRoom {
     }
 }
 
-impl Cron {
+impl Eviction {
     /// `None` if there is no limit.
     pub(crate) fn copy_room(&mut self, env: &Env, queues: &mut Queues) -> Option<CopyRoom> {
         let limit = Some(env.limits.memory_bytes_max).filter(|limit| *limit > 0)?;

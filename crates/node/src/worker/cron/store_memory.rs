@@ -5,7 +5,7 @@ use crate::partition::Refusal;
 use crate::partition::data_meter::Pool;
 use crate::shared::store_limits::{Verdict, grown_database};
 use crate::worker::fan_out::FanOut;
-use crate::worker::{Cron, Env, Queues};
+use crate::worker::{Env, Eviction, Queues};
 use commands::{Args, Command, Run};
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ impl Env {
     }
 }
 
-impl Cron {
+impl Eviction {
     /// Evicts a batch from every store that is above its limit, and starts a round if one is needed.
     #[inline(never)]
     pub(crate) fn keep_store_limits(&mut self, env: &Env, queues: &mut Queues) {

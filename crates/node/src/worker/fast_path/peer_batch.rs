@@ -199,8 +199,9 @@ impl FastPath<'_> {
     ) -> usize {
         let may_serve = self.env.shared.may_serve(self.env.now);
         // When memory is full, the general path refuses the requests that need it.
-        let may_serve =
-            may_serve && self.env.shared.shortcuts.are_open() && self.cron.has_room(self.env, self.queues);
+        let may_serve = may_serve
+            && self.env.shared.shortcuts.are_open()
+            && self.eviction.has_room(self.env, self.queues);
         let link = self.peers.link_mut(link_id).filter(|link| {
             may_serve && link.refused.is_empty() && link.refused_clients.is_empty() && !link.is_congested()
         });
@@ -252,7 +253,7 @@ impl FastPath<'_> {
         key: SlabId,
         messages: impl Iterator<Item = (PartitionId, Message<'a>)>,
     ) {
-        let (room, mut has_declined) = (self.cron.copy_room(self.env, self.queues), false);
+        let (room, mut has_declined) = (self.eviction.copy_room(self.env, self.queues), false);
         let Some(link) = self.peers.link_mut(key) else { return };
         let mut garbage: SmallVec<[Garbage; 8]> = SmallVec::new();
         let mut deferred: SmallVec<[HeldAnswer; 1]> = SmallVec::new();
@@ -298,7 +299,7 @@ impl FastPath<'_> {
         garbage.into_iter().for_each(|garbage| self.env.shared.free(garbage));
         deferred.into_iter().for_each(|answer| self.env.shared.hold_answer(answer));
         if let Some(room) = room.filter(|_| has_declined) {
-            self.cron.warn_of_declined_copies(self.env, room);
+            self.eviction.warn_of_declined_copies(self.env, room);
         }
     }
 }

@@ -187,7 +187,7 @@ impl Worker {
             return Ok(Outcome::Ready);
         };
         let source = Source { entrance: Entrance::Peer, user: None, db };
-        match admit_command(&self.env, &mut self.queues, &mut self.cron, source, command, args) {
+        match admit_command(&self.env, &mut self.queues, &mut self.eviction, source, command, args) {
             Ok(()) => {}
             Err(NotAdmitted::Wait) => return Err(Refusal::NotNow),
             Err(NotAdmitted::Rejected { error, .. }) => {

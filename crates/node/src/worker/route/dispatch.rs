@@ -227,7 +227,8 @@ impl Worker {
     ) -> Result<Outcome, Refusal> {
         let Invocation { command, args, meta, .. } = *call;
         let mark = out.len();
-        let evicts_after = self.cron.make_room_for_value(&self.env, &mut self.queues, command, args, meta.db);
+        let evicts_after =
+            self.eviction.make_room_for_value(&self.env, &mut self.queues, command, args, meta.db);
         let has_several_keys = || {
             matches!(meta.scope, Scope::Keys | Scope::Attempt | Scope::Reattempt | Scope::LastAttempt)
                 && (routes.len() > 1 || command.key_positions(args).nth(1).is_some())
@@ -240,7 +241,7 @@ impl Worker {
             Err(_) => self.queues.calls.clear(),
         }
         if let Some(patience) = evicts_after {
-            self.cron.make_room(&self.env, &mut self.queues, patience);
+            self.eviction.make_room(&self.env, &mut self.queues, patience);
         }
         match ran {
             // One key is unlocked sooner or later; several might never be unlocked at the same time.

@@ -115,10 +115,10 @@ impl TransactionRunner<'_> {
         let Some(header) = body.next().and_then(Header::decode) else { return Some(unavailable()) };
         let (id, meta) = (header.id, self.env.new_meta(0, Version::Resp2));
         if header.needs_room && self.env.shared.store_limits.exist() {
-            self.cron.keep_store_limits(self.env, self.queues);
+            self.eviction.keep_store_limits(self.env, self.queues);
         }
         match header.kind {
-            Kind::Step(_) if header.needs_room && self.cron.is_out_of_memory(self.env, self.queues) => {
+            Kind::Step(_) if header.needs_room && self.eviction.is_out_of_memory(self.env, self.queues) => {
                 return Some((Response::refusal(Refused::Full), 0));
             }
             Kind::Step(_) => {

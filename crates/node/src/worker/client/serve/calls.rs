@@ -22,7 +22,7 @@ impl Worker {
         let args = Args::new(&argv);
         let source = Source { entrance: Entrance::Call, user: call.user.as_deref(), db: call.db };
         let admitted = find_command(&self.env, args, false).and_then(|command| {
-            admit_command(&self.env, &mut self.queues, &mut self.cron, source, command, args)
+            admit_command(&self.env, &mut self.queues, &mut self.eviction, source, command, args)
                 .map(|()| command)
         });
         let command = match admitted {

@@ -44,7 +44,7 @@ impl FastPath<'_> {
             && !session.restricted_by_subscription()
             && session.tracking.is_none()
             && self.env.shared.shortcuts.are_open_to_reads()
-            && self.cron.has_room(self.env, self.queues)
+            && self.eviction.has_room(self.env, self.queues)
             && self.env.shared.may_serve(self.env.now)
     }
 }
