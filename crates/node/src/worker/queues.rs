@@ -47,6 +47,8 @@ pub(crate) struct Queues {
     pub(super) for_primaries: ForPrimaries,
     /// Requests to many nodes that are to be started.
     pub(super) fan_outs: Vec<FanOut>,
+    /// Those that have no part left to wait for.
+    pub(super) ended_fan_outs: Vec<SlabId>,
     /// Subscriptions that have begun or ended.
     pub(super) subscription_changes: Vec<SubscriptionChange>,
 }

@@ -42,6 +42,7 @@ impl Worker {
         for fan_out in std::mem::take(&mut self.queues.fan_outs) {
             let outcome = self.start_fan_out(fan_out);
             debug_assert_eq!(outcome, Outcome::Elsewhere, "a client's later commands could overtake it");
+            self.finish_ended_fan_outs();
         }
     }
 
@@ -105,7 +106,17 @@ impl Worker {
 
     /// Resends the queries that were lost, and ends those that are overdue.
     pub(crate) fn advance_fan_outs(&mut self) {
-        self.fan_outs.repeating().into_iter().for_each(|key| self.advance_query(key));
+        for key in self.fan_outs.repeating() {
+            self.advance_query(key);
+            self.finish_ended_fan_outs();
+        }
+    }
+
+    /// Finishes the operations that have ended without a last reply.
+    pub(crate) fn finish_ended_fan_outs(&mut self) {
+        while let Some(key) = self.queues.ended_fan_outs.pop() {
+            self.finish_fan_out(key);
+        }
     }
 
     fn start_on_nodes(&mut self, key: SlabId, nodes: &[NodeId], message: Message, deadline: Mono) {
@@ -116,7 +127,7 @@ impl Worker {
             return self.advance_query(key);
         }
         self.fan_outs.address(key, targets, None);
-        let Some((last, others)) = nodes.split_last() else { return self.finish_fan_out(key) };
+        let Some((last, others)) = nodes.split_last() else { return self.queues.ended_fan_outs.push(key) };
         for (part, node) in others.iter().enumerate() {
             self.send_to_node(*node, Cow::Borrowed(&message), self.reply_to_part(key, part), deadline);
         }
@@ -133,7 +144,7 @@ impl Worker {
         // A node that returns, and asks for pauses, is about to get its links and its lease.
         let is_cut_off = self.env.shared.serving.is_cut_off() && !matches!(**after, AfterQuery::Pause { .. });
         if is_abandoned || self.env.now >= repeat.until {
-            return self.finish_fan_out(key);
+            return self.queues.ended_fan_outs.push(key);
         }
         operation.skip_failed(|node| live_incarnation(&self.env.routing, node));
         let mut parts = operation.unsent();
@@ -146,7 +157,7 @@ impl Worker {
         parts.into_iter().for_each(|(part, _)| operation.mark_sent(part));
         // Without a quorum, a node that cannot be reached will not be declared failed either.
         if operation.is_complete() || (is_cut_off && !operation.has_parts_in_flight()) {
-            self.finish_fan_out(key);
+            self.queues.ended_fan_outs.push(key);
         }
     }
 

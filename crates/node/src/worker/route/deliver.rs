@@ -12,6 +12,8 @@ impl Worker {
         loop {
             if let Some((reply_to, delivery)) = self.queues.deliveries.pop_front() {
                 self.deliver(reply_to, delivery);
+            } else if !self.queues.ended_fan_outs.is_empty() {
+                self.finish_ended_fan_outs();
             } else if !self.queues.outgoing.is_empty() {
                 self.clients.show_messages(&self.env, &mut self.queues);
             } else if let Some(key) = self.queues.killed.pop() {
