@@ -39,5 +39,4 @@ pub use shared::memory::{LARGE_BYTES, Reservation, STALL_MAX};
 pub use shared::pipe::{Pipe, PipeClosed};
 pub use shared::snapshot::{LiveCopy, NoCopy};
 pub use shared::{NodeConfig, Place, Shared, Waker};
-pub use worker::client::connections::MAX_CLIENTS_REACHED;
-pub use worker::{Flush, LinkPeer, WantedLink, Worker};
+pub use worker::{Flush, LinkPeer, MAX_CLIENTS_REACHED, WantedLink, Worker};

@@ -15,61 +15,80 @@
 
 mod admit;
 mod backup;
-mod blocking;
-pub(crate) mod client;
+mod blocked;
+mod clients;
+mod commit;
+mod connection;
 mod cron;
+mod deferred;
+mod driver;
 mod env;
+mod eviction;
+mod exec_plan;
+mod execute;
 mod fan_out;
 mod fast_path;
-mod multi;
 mod notify;
 mod observe;
+mod parse;
 mod peer;
 mod queues;
+mod reply;
+mod request;
 mod route;
+mod scripts;
+mod send;
+mod session;
 mod stores;
 mod transaction;
 
-use self::backup::Backups;
-use self::blocking::BlockedCommands;
-use self::client::Clients;
-use self::client::connection::{BUFFER_KEEP_BYTES, CHOKE_BYTES, PendingReply, RepliesToCome};
-use self::client::connections::TURN_TIME;
-use self::client::order::Pending;
+use self::admit::acl::refresh_users;
+use self::backup::{Backups, advance_backups};
+use self::blocked::BlockedCommands;
+use self::clients::Clients;
+use self::commit::record_sender::attach_partition;
+use self::commit::{attach_peers, replicate};
 use self::cron::Cron;
-use self::cron::Eviction;
+use self::deferred::DeferredCommands;
+use self::driver::calls::{resume_calls, run_call};
+use self::driver::connections::close_departed;
+use self::driver::messages_at_risk::review_messages_at_risk;
+use self::driver::pipes::{flush_pipes, serve_pipe};
+use self::driver::settle;
 use self::env::Env;
+use self::eviction::Eviction;
+use self::execute::LocalRunner;
 use self::fan_out::FanOuts;
-use self::fan_out::pause::PauseRounds;
-use self::fast_path::parsed_batch::ParsedBatch;
-use self::fast_path::peer_batch::FrameRun;
 use self::fast_path::{BatchBuffers, FastPath};
 use self::notify::{Notifications, Notifier};
-use self::observe::Timeline;
-use self::peer::relay::NextHop;
-use self::peer::requests::DeferredRoutes;
-use self::peer::{PeerLinks, Sender};
+use self::peer::PeerLinks;
+use self::peer::messages_at_risk::report_lost_events;
 use self::queues::Queues;
-use self::route::dispatch::{Invocation, Meta, Outcome, Routes, meta_of, refuse};
-use self::route::scripts::ScriptRuns;
-use self::route::stale_reads::only_reads;
-use self::route::{DeferredCommands, LocalRunner};
-use self::transaction::{Hints, TransactionRunner, Transactions};
-use crate::admit::script_flags::may_write;
-use crate::base::Queued;
-use crate::base::{Counter, Owner, ReplyTo, SlabId};
-use crate::execute::NodeHost;
-use crate::partition::Blocker;
+use self::reply::fan_out::{advance_fan_outs, start_queued_fan_outs};
+use self::route::blocking::unblock::{time_out_blocked, unblock};
+use self::route::metadata::take_agreement;
+use self::route::pause::{PauseRounds, ask_for_pause};
+use self::route::peer_queries::answer_durable;
+use self::route::reroute::time_out_forwards;
+use self::route::retry::retry_deferred;
+use self::route::stores::{advance_stores, follow_stores};
+use self::scripts::ScriptRuns;
+use self::send::Sender;
+use self::session::watch::maintain_watches;
+use self::stores::StoreChanges;
+use self::transaction::{TransactionRunner, Transactions};
+use crate::base::Counter;
 use crate::shared::memory::LONG_TRANSACTION;
 use crate::shared::{Mail, Shared};
-use crate::wire::{Message, Route};
-use smallvec::SmallVec;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use stdx::{Mono, NodeId};
+use stdx::Mono;
 
-pub use self::peer::links::{LinkPeer, WantedLink};
+pub use self::driver::connections::MAX_CLIENTS_REACHED;
+pub use self::peer::links::LinkPeer;
+pub use self::peer::links::WantedLink;
+pub use self::queues::Flush;
 
 /// How often an unanswered Attach is resent to a peer.
 const ATTACH_PERIOD: Duration = Duration::from_millis(20);
@@ -79,51 +98,6 @@ const RETRY_PERIOD: Duration = Duration::from_millis(5);
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
 /// How often to check for timeouts.
 const TIMEOUT_PERIOD: Duration = Duration::from_millis(50);
-
-/// A message that could not be served yet and will be retried.
-pub(crate) struct Deferred {
-    message: Message,
-    reply_to: ReplyTo,
-    deadline: Mono,
-    /// The lock that blocked its last attempt, if any.
-    blocker: Option<Blocker>,
-}
-
-/// A message sent to another node.
-pub(crate) struct Forward {
-    message: Message,
-    routes: SmallVec<[Route; 1]>,
-    reply_to: ReplyTo,
-    link: SlabId,
-    deadline: Mono,
-    /// The connection whose command this is a part of.
-    part_of: Option<SlabId>,
-    /// The destination node, if the peer of the link only relays the request.
-    relay: Option<NodeId>,
-    /// The number of its batch, if it is sent in one.
-    batch: Option<u32>,
-}
-
-/// A caller outside the workers.
-struct Caller {
-    addr: std::net::SocketAddr,
-    timeline: Timeline,
-    reply: Vec<u8>,
-    gates: u32,
-    respond: Box<dyn FnOnce(Vec<u8>) + Send>,
-    /// Whether the caller has its own memory for a large reply from another node; else it is reserved here.
-    has_room: bool,
-    reservation: Option<crate::shared::memory::Reservation>,
-}
-
-/// Something a driver has to write out or close.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Flush {
-    /// A client connection.
-    Connection(SlabId),
-    /// A link.
-    Link(SlabId),
-}
 
 /// When each periodic task is due next.
 #[derive(Default)]
@@ -153,7 +127,7 @@ pub struct Worker {
     cron: Cron,
     timers: Timers,
     backups: Backups,
-    stores: stores::StoreChanges,
+    stores: StoreChanges,
 }
 
 impl Worker {
@@ -179,7 +153,7 @@ impl Worker {
             timers: Timers::default(),
 
             backups: Backups::default(),
-            stores: stores::StoreChanges::new(&env),
+            stores: StoreChanges::new(&env),
             env,
         }
     }
@@ -215,30 +189,30 @@ impl Worker {
             }
         }
         self.sender().send_messages();
-        self.settle();
+        settle(self);
         if !self.backups.is_empty() {
-            self.advance_backups();
+            advance_backups(self);
         }
         if self.env.shared.store_limits.exist() {
             self.eviction.keep_store_limits(&self.env, &mut self.queues);
         }
         // Deliveries and resumed connections may have raised more events.
         self.sender().send_messages();
-        self.settle();
-        self.peers.replicate(&self.env, &mut self.queues, &mut self.notify, false);
+        settle(self);
+        replicate(&mut self.peers, &self.env, &mut self.queues, &mut self.notify, false);
         self.notifier().spread_changes();
         if !self.queues.observer.monitor.is_empty() {
             let awaits = |conn_id, slot| self.clients.get(conn_id).is_some_and(|it| it.awaits(slot));
             self.queues.observer.monitor.show_ready(&self.env.shared, awaits);
         }
-        self.start_queued_fan_outs();
+        start_queued_fan_outs(self);
         self.sender().send_subscription_changes();
         self.env.reads_replicas = !self.queues.for_primaries.is_empty();
         if self.env.reads_replicas {
             self.peers.send_to_primaries(&mut self.queues, false);
         }
         self.clients.uncork(&mut self.env, &mut self.queues);
-        self.close_departed();
+        close_departed(self);
         self.peers.send_batch_if_due(&self.env, &mut self.queues, self.transactions.is_busy());
     }
 
@@ -257,7 +231,7 @@ impl Worker {
         }
         into.clear();
         std::mem::swap(&mut self.queues.flush, into);
-        self.flush_pipes(into);
+        flush_pipes(self, into);
     }
 
     /// When `tick` wants to be called next.
@@ -293,12 +267,12 @@ impl Worker {
         self.peers.probe(&self.env, &mut self.queues);
         if self.env.now >= self.timers.retry_at {
             self.timers.retry_at = self.env.now + RETRY_PERIOD;
-            self.ask_for_pause();
-            self.answer_durable();
-            self.advance_fan_outs();
-            self.advance_stores();
+            ask_for_pause(self);
+            answer_durable(self);
+            advance_fan_outs(self);
+            advance_stores(self);
             self.clients.check_waits(&self.env, &mut self.queues);
-            self.retry_deferred();
+            retry_deferred(self);
             self.transaction_runner().retry_transactions();
             self.blocking.retry_blocked(&mut self.queues);
         }
@@ -318,7 +292,7 @@ impl Worker {
             }
             self.peers.ask_for_memory_budget(&self.env, &mut self.queues);
             self.eviction.make_room(&self.env, &mut self.queues, Duration::ZERO);
-            self.time_out_forwards();
+            time_out_forwards(self);
             if self.env.routing.partitions() == 0 || self.env.is_configuring {
                 // Transactions wait for the first map, but not for ever.
                 self.clients.resume_stalled(&mut self.queues);
@@ -327,7 +301,7 @@ impl Worker {
             self.notifier().limit_tracked_keys();
             self.transaction_runner().maintain_transactions();
             self.peers.report_waiting_requests(&self.env, &mut self.queues, &mut self.deferred);
-            self.review_messages_at_risk();
+            review_messages_at_risk(self);
             self.sender().send_missed_channels();
             self.sender().time_out_renames();
             self.sender().send_subscriptions();
@@ -341,14 +315,14 @@ impl Worker {
             if self.env.index == 0 {
                 self.env.shared.renew_idle_evictors(self.env.now);
             }
-            self.maintain_watches();
+            maintain_watches(self);
             self.clients.close_idle(&self.env, &mut self.queues);
             self.clients.close_slow(&self.env, &mut self.queues);
         }
-        self.time_out_blocked();
+        time_out_blocked(self);
         if self.env.now >= self.timers.attach_at {
             self.timers.attach_at = self.env.now + ATTACH_PERIOD;
-            self.peers.attach_peers(&self.env, &mut self.queues, &mut self.notify);
+            attach_peers(&mut self.peers, &self.env, &mut self.queues, &mut self.notify);
         }
         self.cron.tick(&self.env, &mut self.queues, &mut self.notify);
         self.eviction.tick(&self.env, &mut self.queues);
@@ -366,17 +340,23 @@ impl Worker {
                 Mail::Unlocked(partition) => self.queues.unlocked.push(partition),
                 Mail::Replicate(partition) => self.queues.to_replicate.push(partition),
                 Mail::Attach(partition) => {
-                    self.peers.attach_partition(&self.env, &mut self.queues, &mut self.notify, partition);
+                    attach_partition(
+                        &mut self.peers,
+                        &self.env,
+                        &mut self.queues,
+                        &mut self.notify,
+                        partition,
+                    );
                 }
                 Mail::Changed => {
                     self.refresh_routing();
-                    self.ask_for_pause();
-                    self.advance_stores();
-                    self.clients.refresh_users(&self.env, &mut self.queues, &self.blocking);
-                    self.retry_deferred();
+                    ask_for_pause(self);
+                    advance_stores(self);
+                    refresh_users(&mut self.clients, &self.env, &mut self.queues, &self.blocking);
+                    retry_deferred(self);
                     self.transaction_runner().retry_transactions();
                     self.clients.resume_stalled(&mut self.queues);
-                    self.resume_calls();
+                    resume_calls(self);
                 }
                 Mail::Monitor(key, line) => self.clients.show_line(&self.env, &mut self.queues, key, &line),
                 Mail::Events(notice) => self.local().take_notice(&notice),
@@ -393,13 +373,13 @@ impl Worker {
                 Mail::RetryDeferred => self.queues.should_retry = true,
                 Mail::PurgeMemory => self.env.shared.platform.purge_memory(),
                 Mail::Kill(key) => self.clients.kill(&self.env, &mut self.queues, key),
-                Mail::Unblock(key, how) => self.unblock(key, how),
+                Mail::Unblock(key, how) => unblock(self, key, how),
                 Mail::WantEvents => self.sender().tell_wanted_events(),
                 Mail::AskForCopies => self.peers.ask_for_copies(&self.env, &mut self.queues),
                 Mail::TakeCopies => self.eviction.forget_down(),
-                Mail::Call(call) => self.run_call(call),
-                Mail::Pipe(channel) => self.serve_pipe(&channel),
-                Mail::Agreed(answered) => self.answered(*answered),
+                Mail::Call(call) => run_call(self, call),
+                Mail::Pipe(channel) => serve_pipe(self, &channel),
+                Mail::Agreed(answered) => take_agreement(self, *answered),
                 Mail::Correlation(primary, correlation) => {
                     self.sender().send_correlation(primary, *correlation)
                 }
@@ -417,9 +397,9 @@ impl Worker {
             let before = std::mem::replace(&mut self.env.routing, self.env.shared.routing());
             self.env.partition_locks = self.env.shared.partition_locks();
             self.notifier().invalidate_moved(&before);
-            self.env.report_lost_events(&before);
+            report_lost_events(&self.env, &before);
             self.eviction.note_down(&self.env, &before.map);
-            self.follow_stores(&before);
+            follow_stores(self, &before);
         }
     }
 
@@ -507,43 +487,5 @@ impl Worker {
     fn fast_path(&mut self) -> FastPath<'_> {
         let Self { buffers, env, queues, peers, eviction, .. } = self;
         FastPath { buffers, env, queues, peers, eviction }
-    }
-}
-
-impl Env {
-    fn worker(&self) -> u16 {
-        u16::try_from(self.index).expect("workers are few")
-    }
-
-    fn stat(&self, counter: Counter, by: u64) {
-        self.shared.count(self.index, counter, by);
-    }
-
-    fn reply_to(&self, owner: Owner, slot: u64) -> ReplyTo {
-        ReplyTo { worker: self.worker(), owner, slot }
-    }
-}
-
-impl Queues {
-    fn host<'a>(&'a mut self, env: &'a Env, connection: Option<SlabId>) -> NodeHost<'a> {
-        self.host_answering(env, connection, None)
-    }
-
-    /// Like `host`, for a command that may be answered later.
-    fn host_answering<'a>(
-        &'a mut self,
-        env: &'a Env,
-        connection: Option<SlabId>,
-        later: Option<(ReplyTo, protocol::Version)>,
-    ) -> NodeHost<'a> {
-        let worker = env.worker();
-        let later = later.map(|(reply_to, version)| (&env.shared, reply_to, version));
-        NodeHost {
-            connection,
-            later,
-            is_shard: env.is_shard_for(connection),
-            subscription_changes: Some(&mut self.subscription_changes),
-            ..NodeHost::new(&env.shared, worker, &mut self.outgoing, env.now)
-        }
     }
 }

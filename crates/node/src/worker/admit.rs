@@ -1,11 +1,24 @@
 //! The worker's side of [admission](crate::admit): it evicts for writes, and counts and logs what is rejected.
 
-use crate::admit::{self, Client, Entrance, NotAdmitted, Source};
-use crate::base::SlabId;
-use crate::worker::client::connection::Connection;
-use crate::worker::{Env, Eviction, Queues};
+pub(crate) mod acl;
+pub(crate) mod stores;
+
+use crate::admit;
+use crate::admit::{Client, Entrance, NotAdmitted, Source, pause};
+use crate::base::{Owner, SlabId};
+use crate::wire::{Message, Scope};
+use crate::worker::connection::Connection;
+use crate::worker::connection::answers::answer_error;
+use crate::worker::deferred::Deferred;
+use crate::worker::env::Env;
+use crate::worker::eviction::Eviction;
+use crate::worker::parse::Argv;
+use crate::worker::queues::Queues;
+use crate::worker::request::log_denial;
+use commands::lookup::unknown_command;
 use commands::table::lookup;
 use commands::{Args, Command, FindError};
+use smallvec::SmallVec;
 
 /// Finds a command's row. A MULTI queues an incomplete group of arguments, which then fails in EXEC.
 pub(crate) fn find_command(
@@ -61,8 +74,40 @@ pub(crate) fn admit_command(
     {
         env.shared.stats.of(env.index).rejected(command.index());
         if let Some(entry) = denial.take() {
-            env.refused(*entry);
+            log_denial(env, *entry);
         }
     }
     verdict
+}
+
+/// Applies `rename-command` and `databases`. If the name is hidden, answers and returns false.
+pub(crate) fn translate(env: &Env, connection: &mut Connection, argv: &mut Argv<'_>) -> bool {
+    let translated = match connection.session.is_loader {
+        true => Some(env.shared.dialect.limit_databases(argv.as_slice().into())),
+        false => env.shared.dialect.translate(argv),
+    };
+    if let Some(translated) = translated {
+        *argv = Argv::from_slice(&translated);
+        return true;
+    }
+    if let Some(transaction) = &mut connection.transaction {
+        transaction.spoiled = true;
+    }
+    let mode = connection.session.reply_mode;
+    answer_error(env, connection, &unknown_command(Args::new(argv)).to_string(), mode);
+    false
+}
+
+/// Whether a client's command must wait for a `CLIENT PAUSE` that this node had missed when it came.
+pub(crate) fn is_held_by_pause(env: &Env, Deferred { message, reply_to, .. }: &Deferred) -> bool {
+    let Message::Command(request) = message else { return false };
+    let was_missed = env.shared.clients.pauses.lock().was_missed();
+    let is_whole =
+        request.scope == Scope::Keys && matches!(reply_to.owner, Owner::Connection(_) | Owner::Call(_));
+    let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+    let args = Args::new(&argv);
+    let source = Source { entrance: Entrance::Call, user: None, db: request.db };
+    was_missed
+        && is_whole
+        && request.scope.command(args).is_some_and(|it| pause::holds(env.view(), source, it, args))
 }

@@ -6,9 +6,15 @@
 use crate::base::{Delivery, Owner, ReplyTo, SlabId};
 use crate::wire::Message;
 use crate::wire::backup::{Begun, Chunk, Order};
-use crate::worker::client::connection::Connection;
-use crate::worker::fan_out::Then;
-use crate::worker::{Env, Flush, Hints, Invocation, Outcome, Worker};
+use crate::worker::Worker;
+use crate::worker::connection::Connection;
+use crate::worker::connection::answers::answer;
+use crate::worker::env::Env;
+use crate::worker::fan_out::then::Then;
+use crate::worker::queues::Flush;
+use crate::worker::request::{Invocation, Outcome, new_meta};
+use crate::worker::route::fan_out::send_to_node;
+use crate::worker::transaction::scheduling::Hints;
 use commands::Args;
 use commands::generic::payload::backup::{self as file, Checksum};
 use commands::server::sync::{NO_SYNC, SyncOptions};
@@ -25,7 +31,6 @@ const UNREAD_BYTES_MAX: usize = 256 * 1024;
 /// A backup fails after this long without progress: Redis's `repl-timeout`.
 const STALL_MAX: Duration = Duration::from_secs(60);
 const KEEP_PERIOD: Duration = Duration::from_secs(1);
-
 const NOT_READY: &str = "CLUSTERDOWN this node has not joined its cluster yet";
 const HAS_MESSAGES: &str = "ERR SYNC is not allowed on a connection that receives messages";
 
@@ -61,158 +66,6 @@ struct Source {
 impl Backups {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
-    }
-}
-
-impl Worker {
-    /// Runs SYNC. Returns whether it has failed, or `None` if it has to wait for earlier replies.
-    pub(super) fn begin_backup(
-        &mut self,
-        conn_id: SlabId,
-        connection: &mut Connection,
-        mode: ReplyMode,
-    ) -> Option<bool> {
-        if let Some(refusal) = self.env.refusal_of_backup(connection) {
-            return self.env.answer(connection, Err(refusal), mode);
-        }
-        if !connection.is_direct() {
-            return None;
-        }
-        let random = &mut self.env.random;
-        let mut backup = Backup {
-            connection: conn_id,
-            slot: connection.next_slot(),
-            options: connection.session.sync,
-            end_mark: format!("{:020}{:020}", random.next_u64(), random.next_u64()),
-            has_begun: false,
-            sources: VecDeque::new(),
-            is_within_value: false,
-            checksum: Checksum::default(),
-            replies: Vec::new(),
-            progress_at: self.env.now,
-            keep_at: self.env.now + KEEP_PERIOD,
-        };
-        connection.await_reply(true, false);
-        if backup.options.is_functions_only {
-            backup.begin(&self.env, &[], &mut connection.output);
-        } else {
-            tracing::info!(client = connection.session.addr, "backup started");
-            self.env.shared.backups.stats.lock().in_progress += 1;
-            let command = commands::table::lookup(b"sync").expect("it is in the table");
-            let (argv, mut out) = ([&b"sync"[..], backup.end_mark.as_bytes()], Vec::new());
-            let (meta, reply_to) =
-                (self.env.new_meta(0, Version::Resp2), self.reply_to_backup(conn_id, None));
-            let call = Invocation { command, args: Args::new(&argv), meta: &meta, reply_to };
-            if self.transaction_runner().begin_transaction(&call, Hints::default(), &mut out)
-                == Outcome::Ready
-            {
-                self.queues.deliveries.push_back((reply_to, Delivery::Bytes(out)));
-            }
-        }
-        self.backups.0.push(backup);
-        Some(false)
-    }
-
-    /// Takes a reply for the backup of this connection.
-    pub(super) fn backup_answered(&mut self, connection: SlabId, from: Option<NodeId>, reply: Vec<u8>) {
-        if let Some(backup) = self.backups.0.iter_mut().find(|backup| backup.connection == connection) {
-            backup.replies.push((from, reply));
-            self.queues.go_on_next_turn(Flush::Connection(connection));
-        }
-    }
-
-    /// Advances every backup by at most one chunk of each node.
-    #[cold]
-    pub(super) fn advance_backups(&mut self) {
-        for mut backup in std::mem::take(&mut self.backups.0) {
-            let connection = self.clients.get_mut(backup.connection).filter(|it| !it.is_gone && !it.killed);
-            let written = connection
-                .ok_or_else(|| "the client has disconnected".to_owned())
-                .and_then(|connection| backup.write(&self.env, connection));
-            if written == Ok(true) {
-                self.clients.flush_now(&mut self.queues, backup.connection);
-            }
-            if written.is_err() || (backup.has_begun && backup.sources.is_empty()) {
-                self.end_backup(&backup, written.err());
-                continue;
-            }
-            let is_keep_due = self.env.now >= backup.keep_at;
-            if is_keep_due {
-                backup.keep_at = self.env.now + KEEP_PERIOD;
-            }
-            for source in &mut backup.sources {
-                if !std::mem::replace(&mut source.is_asked, true) {
-                    let reply_to = self.reply_to_backup(backup.connection, Some(source.begun.node));
-                    self.order_checkpoint(source.begun, Order::Read, reply_to);
-                } else if is_keep_due {
-                    self.order_checkpoint(source.begun, Order::Keep, self.env.discarded_reply());
-                }
-            }
-            self.backups.0.push(backup);
-        }
-    }
-
-    fn reply_to_backup(&mut self, connection: SlabId, from: Option<NodeId>) -> ReplyTo {
-        let then = Then::Backup { connection, from };
-        let op = self.fan_outs.begin(self.env.discarded_reply(), Version::Resp2, then, 1);
-        self.env.reply_to(Owner::FanOut(op), 0)
-    }
-
-    fn order_checkpoint(&mut self, Begun { node, id, .. }: Begun, order: Order, reply_to: ReplyTo) {
-        let message = Message::Backup { order, checkpoint: id };
-        self.send_to_node(node, Cow::Owned(message), reply_to, self.env.deadline());
-    }
-
-    fn end_backup(&mut self, backup: &Backup, failure: Option<String>) {
-        for source in &backup.sources {
-            self.order_checkpoint(source.begun, Order::Abandon, self.env.discarded_reply());
-        }
-        let mut last = Vec::new();
-        match &failure {
-            None => {
-                backup.checksum.end(&mut last);
-                last.extend_from_slice(backup.end_mark.as_bytes());
-            }
-            Some(why) if !backup.has_begun => Reply::new(&mut last, Version::Resp2).error(why),
-            // Also within a value: the file is void anyway, and the client looks at its last bytes.
-            Some(why) => file::field(file::ERROR_FIELD, why.as_bytes(), &mut last),
-        }
-        if let Some(connection) = self.clients.get_mut(backup.connection) {
-            connection.closing = true;
-            connection.killed |= self.env.now > backup.progress_at + STALL_MAX;
-        }
-        let reply_to = self.env.reply_to(Owner::Connection(backup.connection), backup.slot);
-        self.queues.deliveries.push_back((reply_to, Delivery::Bytes(last)));
-        if !backup.options.is_functions_only {
-            self.env.count_backup(failure);
-        }
-    }
-}
-
-impl Env {
-    fn refusal_of_backup(&self, Connection { session, .. }: &Connection) -> Option<&'static str> {
-        if !(session.sync.takes_end_mark && session.sync.is_rdb_only) {
-            Some(NO_SYNC)
-        } else if let Some(refusal) = session.sync.refusal_for(session) {
-            Some(refusal)
-        } else if session.monitoring || session.tracking.is_some() || session.subscriptions.total() > 0 {
-            Some(HAS_MESSAGES)
-        } else {
-            (self.routing.partitions() == 0).then_some(NOT_READY)
-        }
-    }
-
-    fn count_backup(&self, failure: Option<String>) {
-        let mut stats = self.shared.backups.stats.lock();
-        stats.in_progress -= 1;
-        if let Some(reason) = failure {
-            stats.failed += 1;
-            tracing::warn!(reason, "backup failed");
-        } else {
-            stats.completed += 1;
-            stats.last_success_unix_seconds = self.wall.0 / 1_000;
-            tracing::info!("backup sent");
-        }
     }
 }
 
@@ -276,5 +129,152 @@ impl Backup {
             Reached::End => {}
         }
         Some(bytes)
+    }
+}
+
+/// Runs SYNC. Returns whether it has failed, or `None` if it has to wait for earlier replies.
+pub(crate) fn begin_backup(
+    worker: &mut Worker,
+    conn_id: SlabId,
+    connection: &mut Connection,
+    mode: ReplyMode,
+) -> Option<bool> {
+    if let Some(refusal) = refusal_of_backup(&worker.env, connection) {
+        return answer(&worker.env, connection, Err(refusal), mode);
+    }
+    if !connection.is_direct() {
+        return None;
+    }
+    let random = &mut worker.env.random;
+    let mut backup = Backup {
+        connection: conn_id,
+        slot: connection.next_slot(),
+        options: connection.session.sync,
+        end_mark: format!("{:020}{:020}", random.next_u64(), random.next_u64()),
+        has_begun: false,
+        sources: VecDeque::new(),
+        is_within_value: false,
+        checksum: Checksum::default(),
+        replies: Vec::new(),
+        progress_at: worker.env.now,
+        keep_at: worker.env.now + KEEP_PERIOD,
+    };
+    connection.await_reply(true, false);
+    if backup.options.is_functions_only {
+        backup.begin(&worker.env, &[], &mut connection.output);
+    } else {
+        tracing::info!(client = connection.session.addr, "backup started");
+        worker.env.shared.backups.stats.lock().in_progress += 1;
+        let command = commands::table::lookup(b"sync").expect("it is in the table");
+        let (argv, mut out) = ([&b"sync"[..], backup.end_mark.as_bytes()], Vec::new());
+        let (meta, reply_to) =
+            (new_meta(&worker.env, 0, Version::Resp2), reply_to_backup(worker, conn_id, None));
+        let call = Invocation { command, args: Args::new(&argv), meta: &meta, reply_to };
+        if worker.transaction_runner().begin_transaction(&call, Hints::default(), &mut out) == Outcome::Ready
+        {
+            worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(out)));
+        }
+    }
+    worker.backups.0.push(backup);
+    Some(false)
+}
+
+/// Takes a reply for the backup of this connection.
+pub(crate) fn backup_answered(worker: &mut Worker, connection: SlabId, from: Option<NodeId>, reply: Vec<u8>) {
+    if let Some(backup) = worker.backups.0.iter_mut().find(|backup| backup.connection == connection) {
+        backup.replies.push((from, reply));
+        worker.queues.go_on_next_turn(Flush::Connection(connection));
+    }
+}
+
+/// Advances every backup by at most one chunk of each node.
+#[cold]
+pub(crate) fn advance_backups(worker: &mut Worker) {
+    for mut backup in std::mem::take(&mut worker.backups.0) {
+        let connection = worker.clients.get_mut(backup.connection).filter(|it| !it.is_gone && !it.killed);
+        let written = connection
+            .ok_or_else(|| "the client has disconnected".to_owned())
+            .and_then(|connection| backup.write(&worker.env, connection));
+        if written == Ok(true) {
+            worker.clients.flush_now(&mut worker.queues, backup.connection);
+        }
+        if written.is_err() || (backup.has_begun && backup.sources.is_empty()) {
+            end_backup(worker, &backup, written.err());
+            continue;
+        }
+        let is_keep_due = worker.env.now >= backup.keep_at;
+        if is_keep_due {
+            backup.keep_at = worker.env.now + KEEP_PERIOD;
+        }
+        for source in &mut backup.sources {
+            if !std::mem::replace(&mut source.is_asked, true) {
+                let reply_to = reply_to_backup(worker, backup.connection, Some(source.begun.node));
+                order_checkpoint(worker, source.begun, Order::Read, reply_to);
+            } else if is_keep_due {
+                order_checkpoint(worker, source.begun, Order::Keep, worker.env.discarded_reply());
+            }
+        }
+        worker.backups.0.push(backup);
+    }
+}
+
+fn reply_to_backup(worker: &mut Worker, connection: SlabId, from: Option<NodeId>) -> ReplyTo {
+    let then = Then::Backup { connection, from };
+    let op = worker.fan_outs.begin(worker.env.discarded_reply(), Version::Resp2, then, 1);
+    worker.env.reply_to(Owner::FanOut(op), 0)
+}
+
+fn order_checkpoint(worker: &mut Worker, Begun { node, id, .. }: Begun, order: Order, reply_to: ReplyTo) {
+    let message = Message::Backup { order, checkpoint: id };
+    send_to_node(worker, node, Cow::Owned(message), reply_to, worker.env.deadline());
+}
+
+fn end_backup(worker: &mut Worker, backup: &Backup, failure: Option<String>) {
+    for source in &backup.sources {
+        order_checkpoint(worker, source.begun, Order::Abandon, worker.env.discarded_reply());
+    }
+    let mut last = Vec::new();
+    match &failure {
+        None => {
+            backup.checksum.end(&mut last);
+            last.extend_from_slice(backup.end_mark.as_bytes());
+        }
+        Some(why) if !backup.has_begun => Reply::new(&mut last, Version::Resp2).error(why),
+        // Also within a value: the file is void anyway, and the client looks at its last bytes.
+        Some(why) => file::field(file::ERROR_FIELD, why.as_bytes(), &mut last),
+    }
+    if let Some(connection) = worker.clients.get_mut(backup.connection) {
+        connection.closing = true;
+        connection.killed |= worker.env.now > backup.progress_at + STALL_MAX;
+    }
+    let reply_to = worker.env.reply_to(Owner::Connection(backup.connection), backup.slot);
+    worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(last)));
+    if !backup.options.is_functions_only {
+        count_backup(&worker.env, failure);
+    }
+}
+
+fn refusal_of_backup(env: &Env, Connection { session, .. }: &Connection) -> Option<&'static str> {
+    if !(session.sync.takes_end_mark && session.sync.is_rdb_only) {
+        Some(NO_SYNC)
+    } else if let Some(refusal) = session.sync.refusal_for(session) {
+        Some(refusal)
+    } else if session.monitoring || session.tracking.is_some() || session.subscriptions.total() > 0 {
+        Some(HAS_MESSAGES)
+    } else {
+        (env.routing.partitions() == 0).then_some(NOT_READY)
+    }
+}
+
+fn count_backup(env: &Env, failure: Option<String>) {
+    let mut stats = env.shared.backups.stats.lock();
+    stats.in_progress -= 1;
+    if let Some(reason) = failure {
+        stats.failed += 1;
+        tracing::warn!(reason, "backup failed");
+    } else {
+        stats.completed += 1;
+        stats.last_success_unix_seconds = env.wall.0 / 1_000;
+        tracing::info!("backup sent");
     }
 }

@@ -1,13 +1,22 @@
 //! The context of a worker, which its parts take as their first parameter.
 
+pub(crate) mod pressure;
+
 use crate::admit::NodeView;
-use crate::base::Limits;
+use crate::base::{Counter, Limits, Owner, ReplyTo, SlabId};
 use crate::partition::PartitionLocks;
 use crate::shared::shortcuts::Reason;
-use crate::shared::{Routing, Shared};
-use crate::worker::CHOKE_BYTES;
+use crate::shared::{Mail, Routing, Shared, Waker};
+use commands::events::Events;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 use stdx::{Mono, Random, Wall};
+
+/// Without memory pressure, a connection is not read while it has more unparsed bytes than this.
+pub(crate) const CHOKE_BYTES: usize = 1024 * 1024;
+/// After this long in one turn, a pipeline's remaining commands move to later turns, one each if need be.
+pub(crate) const TURN_TIME: Duration = Duration::from_millis(10);
 
 /// What every part of a worker reads: the node, its configuration and routing, and the time of this turn.
 pub(crate) struct Env {
@@ -40,7 +49,7 @@ pub(crate) struct Env {
 }
 
 impl Env {
-    pub(super) fn new(index: usize, shared: Arc<Shared>, now: Mono) -> Env {
+    pub(crate) fn new(index: usize, shared: Arc<Shared>, now: Mono) -> Env {
         Env {
             index,
             partition_locks: shared.partition_locks(),
@@ -72,5 +81,83 @@ impl Env {
             worker: self.worker(),
             now: self.now,
         }
+    }
+
+    pub(crate) fn worker(&self) -> u16 {
+        u16::try_from(self.index).expect("workers are few")
+    }
+
+    pub(crate) fn stat(&self, counter: Counter, by: u64) {
+        self.shared.count(self.index, counter, by);
+    }
+
+    pub(crate) fn reply_to(&self, owner: Owner, slot: u64) -> ReplyTo {
+        ReplyTo { worker: self.worker(), owner, slot }
+    }
+
+    /// Reads the directives that may change while the server runs.
+    pub(crate) fn refresh_limits(&mut self) {
+        self.limits_version = self.shared.limits_version.load(Ordering::Acquire);
+        self.limits = self.shared.reload_limits();
+        self.shared.set_eviction_policy(self.limits.eviction);
+        self.shared.set_memory_limits(&self.limits);
+    }
+
+    /// When a command that arrives now times out.
+    pub(crate) fn deadline(&self) -> Mono {
+        self.now + self.shared.config.forward_timeout
+    }
+
+    /// When a peer's request is returned: well before the sender times out, so it learns that nothing ran.
+    pub(crate) fn deadline_for_link(&self) -> Mono {
+        self.now + self.shared.config.forward_timeout / 2
+    }
+
+    /// A `ReplyTo` without a recipient.
+    pub(crate) fn discarded_reply(&self) -> ReplyTo {
+        self.reply_to(Owner::Call(SlabId { index: u32::MAX, generation: 0 }), 0)
+    }
+
+    /// Which events are published, if any.
+    pub(crate) fn wanted_events(&self) -> Events {
+        self.shared.events.enabled()
+    }
+
+    /// Whether this turn has taken so long that other connections must be served first.
+    pub(crate) fn is_turn_over(&self) -> bool {
+        self.shared.clock.mono().since(self.turn_began) > TURN_TIME
+    }
+
+    /// [`Env::is_turn_over`] after a command that began at `started`, by its clock reading if it made one.
+    #[inline]
+    pub(crate) fn ended_turn(&self, started: stdx::Mono) -> bool {
+        if self.now == started { self.is_turn_over() } else { self.now.since(self.turn_began) > TURN_TIME }
+    }
+
+    /// Records the port of a new connection.
+    pub(crate) fn note_local_port(&mut self, conn_id: SlabId, port: Option<u16>) {
+        let is_shard_port = port.is_some() && port == self.shared.platform.shard_port();
+        self.set_shard_view(conn_id, is_shard_port.then_some(true));
+    }
+
+    /// Records whether the node is one shard to a new connection; `None` leaves that to `redirect`.
+    pub(crate) fn set_shard_view(&mut self, conn_id: SlabId, view: Option<bool>) {
+        let index = conn_id.index as usize;
+        if view.is_some() || index < self.shard_views.len() {
+            self.shard_views.resize(self.shard_views.len().max(index + 1), None);
+            self.shard_views[index] = view;
+        }
+    }
+
+    /// Whether the node is one shard to this client, instead of the whole cluster.
+    #[inline]
+    pub(crate) fn is_shard_for(&self, client: Option<SlabId>) -> bool {
+        client.and_then(|id| *self.shard_views.get(id.index as usize)?).unwrap_or(self.limits.redirects)
+    }
+
+    /// A waker that notifies this worker when a reservation is granted.
+    pub(crate) fn waker(&self, mail: impl Fn() -> Mail + Send + Sync + 'static) -> Waker {
+        let (shared, worker) = (Arc::downgrade(&self.shared), self.index);
+        Box::new(move || shared.upgrade().into_iter().for_each(|shared| shared.post(worker, mail())))
     }
 }

@@ -20,19 +20,12 @@
 //! A transaction's rounds use the same table and the same end, but their coordinator sends the parts: it runs
 //! its own step between the sends, and stops if that is refused.
 
-mod answers;
-mod driver;
-mod finish;
-mod invalidate;
-mod metadata;
-mod operations;
-pub(crate) mod pause;
+pub(crate) mod operations;
 pub(crate) mod queries;
-mod scan;
-mod scatter;
-mod then;
+pub(crate) mod then;
 
-pub(crate) use self::then::{AfterQuery, Commit, Then};
+use self::operations::Operations;
+use self::then::Then;
 use crate::base::ReplyTo;
 use crate::wire::{Message, Request};
 use commands::Command;
@@ -40,7 +33,7 @@ use protocol::Version;
 use stdx::{Mono, NodeId};
 
 /// A worker's requests whose parts are in flight.
-pub(crate) type FanOuts = operations::Operations<Then>;
+pub(crate) type FanOuts = Operations<Then>;
 
 /// A request to many nodes that is still to be started.
 pub(crate) struct FanOut {

@@ -1,15 +1,14 @@
 //! The fast path: batches of single-key commands that share one lock, clock read and lease check.
 
-pub(crate) mod batch;
-mod collections;
-pub(crate) mod parsed_batch;
+mod batch;
 pub(crate) mod peer_batch;
-mod reads;
-mod replica_reads;
 
-use self::batch::Replies;
-use self::parsed_batch::ParsedBatch;
-use crate::worker::{Env, Eviction, PeerLinks, Queues};
+use self::batch::replies::Replies;
+use crate::worker::env::Env;
+use crate::worker::eviction::Eviction;
+use crate::worker::parse::ParsedBatch;
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
 
 /// Buffers that every batch reuses.
 #[derive(Default)]
@@ -18,6 +17,15 @@ pub(crate) struct BatchBuffers {
     batch: Option<Box<ParsedBatch>>,
     /// Reused buffer for the replies of a batch.
     replies: Replies,
+}
+
+/// Runs the batches of clients and of links.
+pub(crate) struct FastPath<'w> {
+    pub(super) buffers: &'w mut BatchBuffers,
+    pub(super) env: &'w mut Env,
+    pub(super) queues: &'w mut Queues,
+    pub(super) peers: &'w mut PeerLinks,
+    pub(super) eviction: &'w mut Eviction,
 }
 
 impl BatchBuffers {
@@ -30,13 +38,4 @@ impl BatchBuffers {
     pub(super) fn put_back(&mut self, batch: Box<ParsedBatch>) {
         self.batch = Some(batch);
     }
-}
-
-/// Runs the batches of clients and of links.
-pub(crate) struct FastPath<'w> {
-    pub(super) buffers: &'w mut BatchBuffers,
-    pub(super) env: &'w mut Env,
-    pub(super) queues: &'w mut Queues,
-    pub(super) peers: &'w mut PeerLinks,
-    pub(super) eviction: &'w mut Eviction,
 }

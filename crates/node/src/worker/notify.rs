@@ -1,10 +1,7 @@
 //! What clients are sent without asking: keyspace events, invalidations and MONITOR lines.
 
 mod invalidation;
-mod keyspace;
-mod messages;
-mod monitor;
-
+pub(crate) mod messages;
 mod renames;
 pub(crate) mod tracking;
 mod tracking_table;
@@ -15,7 +12,11 @@ use self::tracking::Trackers;
 use crate::base::invalidation::Change;
 use crate::base::{Published, SlabId};
 use crate::partition::State;
-use crate::worker::{Clients, Env, FanOuts, PeerLinks, Queues};
+use crate::worker::clients::Clients;
+use crate::worker::env::Env;
+use crate::worker::fan_out::FanOuts;
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
 use commands::events::Event;
 
 /// Events, messages and invalidations that are still to be sent.
@@ -24,10 +25,10 @@ pub(crate) struct Notifications {
     /// Keyspace events of this turn, if enabled.
     events: Vec<Event>,
     /// Keyspace events and messages published by scripts, for subscribers on other nodes.
-    published: Published,
-    held: HeldReplies,
+    pub(crate) published: Published,
+    pub(crate) held: HeldReplies,
     /// Used by the worker that publishes events, which also gets those of other nodes.
-    renames: Renames,
+    pub(crate) renames: Renames,
     /// Clients with CLIENT TRACKING, and key changes to send to the tracking clients of all nodes.
     trackers: Trackers,
     changes: Vec<Change>,
@@ -46,19 +47,19 @@ pub(crate) struct Notifier<'w> {
 impl Notifications {
     /// Where commands leave their keyspace events, and scripts their messages.
     #[inline]
-    pub(super) fn buffers(&mut self) -> (&mut Vec<Event>, &mut Published) {
+    pub(crate) fn buffers(&mut self) -> (&mut Vec<Event>, &mut Published) {
         (&mut self.events, &mut self.published)
     }
 
     /// Takes the key changes of a partition, to be sent when the turn ends.
     #[inline]
-    pub(super) fn take_changes(&mut self, state: &mut State) {
+    pub(crate) fn take_changes(&mut self, state: &mut State) {
         if let Some(invalidations) = &mut state.invalidations {
             invalidations.take(&mut self.changes);
         }
     }
 
-    pub(super) fn is_tracking(&self, conn_id: SlabId) -> bool {
+    pub(crate) fn is_tracking(&self, conn_id: SlabId) -> bool {
         self.trackers.clients.contains_key(&conn_id)
     }
 }

@@ -1,91 +1,105 @@
 //! Links to other nodes, and the requests and replies on them.
 
-mod batching;
+pub(crate) mod batching;
 mod calls;
 mod cancel;
-mod correlation;
 pub(crate) mod forwarder;
-mod forwards;
-mod inbox;
+pub(crate) mod forwards;
+pub(crate) mod inbox;
 pub(crate) mod links;
-mod messages;
-mod messages_at_risk;
+mod memory_budget;
+pub(crate) mod messages_at_risk;
 pub(crate) mod missed_messages;
-pub(crate) mod outbox;
-mod queries;
-pub(crate) mod read_leases;
-mod record_sender;
+mod read_leases;
 pub(crate) mod relay;
 pub(crate) mod requests;
-mod subscriptions;
 pub(crate) mod timing;
-mod unconfirmed;
-mod waiting_clients;
+pub(crate) mod waiting_clients;
 
 use self::batching::Batching;
+use self::forwarder::Peers;
 use self::links::Link;
 use self::messages_at_risk::Announcements;
 use self::missed_messages::Missed;
 use self::relay::Relay;
+use self::timing::Probes;
 use crate::base::{ReplyTo, Slab, SlabId};
-use crate::worker::peer::forwarder::Peers;
-use crate::worker::{BlockedCommands, Env, FanOuts, Forward, Notifications, Queues};
+use crate::wire::{Message, Route};
+use crate::worker::connection::Connection;
+use crate::worker::env::Env;
+use crate::worker::queues::Queues;
+use smallvec::SmallVec;
 use std::collections::{BTreeMap, HashMap};
 use stdx::{Mono, NodeId};
 
 /// A worker's links to other nodes, and the requests in flight on them.
 #[derive(Default)]
 pub(crate) struct PeerLinks {
-    links: Slab<Link>,
-    outbound: Peers,
-    relays: HashMap<NodeId, Relay>,
+    pub(crate) links: Slab<Link>,
+    pub(crate) outbound: Peers,
+    pub(crate) relays: HashMap<NodeId, Relay>,
     hop_changes: u64,
-    forwards: Slab<Forward>,
-    batching: Batching,
-    probes: timing::Probes,
+    pub(crate) forwards: Slab<Forward>,
+    pub(crate) batching: Batching,
+    probes: Probes,
     /// Per connection, the number of in-flight parts of split commands.
-    parts_sent: HashMap<SlabId, u32>,
+    pub(crate) parts_sent: HashMap<SlabId, u32>,
     /// Channels whose messages may not have reached other nodes.
-    missed: BTreeMap<NodeId, Missed>,
-    announcements: Announcements,
+    pub(crate) missed: BTreeMap<NodeId, Missed>,
+    pub(crate) announcements: Announcements,
     working_at: Mono,
     /// When this worker's subscriptions are next sent to the nodes that have no link.
-    relay_subscriptions_at: Mono,
+    pub(crate) relay_subscriptions_at: Mono,
     /// Nodes to which messages may be on their way through a relay.
-    relayed_messages: Vec<NodeId>,
+    pub(crate) relayed_messages: Vec<NodeId>,
     /// Queries that wait until the log is on disk up to a position, each with when its sender gives up.
-    awaiting_disk: Vec<(u64, ReplyTo, Mono)>,
+    pub(crate) awaiting_disk: Vec<(u64, ReplyTo, Mono)>,
+}
+
+/// A message sent to another node.
+pub(crate) struct Forward {
+    pub(crate) message: Message,
+    pub(crate) routes: SmallVec<[Route; 1]>,
+    pub(crate) reply_to: ReplyTo,
+    pub(crate) link: SlabId,
+    pub(crate) deadline: Mono,
+    /// The connection whose command this is a part of.
+    pub(crate) part_of: Option<SlabId>,
+    /// The destination node, if the peer of the link only relays the request.
+    pub(crate) relay: Option<NodeId>,
+    /// The number of its batch, if it is sent in one.
+    pub(crate) batch: Option<u32>,
 }
 
 impl PeerLinks {
     #[inline]
-    pub(super) fn link(&self, link_id: SlabId) -> Option<&Link> {
+    pub(crate) fn link(&self, link_id: SlabId) -> Option<&Link> {
         self.links.get(link_id)
     }
 
     #[inline]
-    pub(super) fn link_mut(&mut self, link_id: SlabId) -> Option<&mut Link> {
+    pub(crate) fn link_mut(&mut self, link_id: SlabId) -> Option<&mut Link> {
         self.links.get_mut(link_id)
     }
 
     /// The links that this worker has opened.
     #[inline]
-    pub(super) fn outbound(&self) -> &Peers {
+    pub(crate) fn outbound(&self) -> &Peers {
         &self.outbound
     }
 
     /// Whether parts of a connection's split commands are in flight.
-    pub(super) fn has_parts_of(&self, conn_id: SlabId) -> bool {
+    pub(crate) fn has_parts_of(&self, conn_id: SlabId) -> bool {
         self.parts_sent.contains_key(&conn_id)
     }
 
     /// Whether a query waits for the disk.
-    pub(super) fn awaits_disk(&self) -> bool {
+    pub(crate) fn awaits_disk(&self) -> bool {
         !self.awaiting_disk.is_empty()
     }
 
     /// Handles stalled links; returns the transit memory of all links and forwarded requests.
-    pub(super) fn survey(&mut self, env: &Env, queues: &mut Queues) -> usize {
+    pub(crate) fn survey(&mut self, env: &Env, queues: &mut Queues) -> usize {
         let forwards = self.forwards.keys().into_iter().filter_map(|key| self.forwards.get(key));
         let mut bytes = forwards.map(|forward| forward.message.payload_bytes().len()).sum();
         let mut allocated_bytes = 0;
@@ -103,14 +117,8 @@ impl PeerLinks {
         env.shared.memory.of_worker(env.index).note_links(allocated_bytes);
         bytes
     }
-}
 
-/// Puts requests on links. It runs no command and handles no response.
-pub(crate) struct Sender<'w> {
-    pub(super) peers: &'w mut PeerLinks,
-    pub(super) env: &'w Env,
-    pub(super) queues: &'w mut Queues,
-    pub(super) notify: &'w mut Notifications,
-    pub(super) fan_outs: &'w FanOuts,
-    pub(super) blocking: &'w BlockedCommands,
+    pub(crate) fn in_flight_version(&self, env: &Env, connection: &Connection) -> u64 {
+        if connection.in_flight == 0 { self.hop_version(env) } else { connection.in_flight_version }
+    }
 }

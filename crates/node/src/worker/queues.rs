@@ -1,17 +1,20 @@
 //! The queues of a worker's turn.
 
-use crate::base::{Delivery, Outgoing, Owner, ReplyTo, SlabId};
-use crate::partition::Blocker;
+use crate::base::{Delivery, IdHasher, Outgoing, Owner, ReplyTo, SlabId};
+use crate::execute::NodeHost;
+use crate::partition::{Blocker, State};
 use crate::shared::Mail;
 use crate::wire::calls::Calls;
 use crate::wire::query::SubscriptionChange;
+use crate::wire::replica_reads::Ask;
+use crate::worker::env::Env;
 use crate::worker::fan_out::FanOut;
 use crate::worker::observe::Observer;
-use crate::worker::peer::read_leases::ForPrimaries;
-use crate::worker::{Env, Flush};
+use crate::worker::request::log_denial;
 use commands::acl::Refused;
-use std::collections::VecDeque;
-use stdx::PartitionId;
+use std::collections::{HashMap, VecDeque};
+use std::hash::BuildHasherDefault;
+use stdx::{NodeId, PartitionId};
 
 /// Work that is due in this turn or the next. Parts of a worker queue it instead of calling each other.
 #[derive(Default)]
@@ -53,6 +56,26 @@ pub(crate) struct Queues {
     pub(super) subscription_changes: Vec<SubscriptionChange>,
 }
 
+/// Something a driver has to write out or close.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Flush {
+    /// A client connection.
+    Connection(SlabId),
+    /// A link.
+    Link(SlabId),
+}
+
+/// What a worker has yet to tell each primary.
+pub(crate) type ForPrimaries = HashMap<NodeId, ForPrimary, BuildHasherDefault<IdHasher>>;
+
+/// What it has yet to tell one.
+#[derive(Default)]
+pub(crate) struct ForPrimary {
+    pub(crate) asks: Vec<Ask>,
+    /// Encoded [`Read`]s.
+    pub(crate) reads: Vec<u8>,
+}
+
 impl Queues {
     /// Tells workers that locks which they wait for were released.
     pub(crate) fn wake_workers(&mut self, env: &Env, mut workers: Vec<(u16, PartitionId)>) {
@@ -68,10 +91,54 @@ impl Queues {
 
     /// Logs a script's ACL denial on the node that its client is connected to.
     #[cold]
-    pub(super) fn note_denial(&mut self, env: &Env, reply_to: ReplyTo, refused: Refused) {
+    pub(crate) fn note_denial(&mut self, env: &Env, reply_to: ReplyTo, refused: Refused) {
         match reply_to.owner {
             Owner::Link(link) => self.denials.push((link, refused)),
-            _ => env.refused(refused),
+            _ => log_denial(env, refused),
         }
+    }
+
+    pub(crate) fn host<'a>(&'a mut self, env: &'a Env, connection: Option<SlabId>) -> NodeHost<'a> {
+        self.host_answering(env, connection, None)
+    }
+
+    /// Like `host`, for a command that may be answered later.
+    pub(crate) fn host_answering<'a>(
+        &'a mut self,
+        env: &'a Env,
+        connection: Option<SlabId>,
+        later: Option<(ReplyTo, protocol::Version)>,
+    ) -> NodeHost<'a> {
+        let worker = env.worker();
+        let later = later.map(|(reply_to, version)| (&env.shared, reply_to, version));
+        NodeHost {
+            connection,
+            later,
+            is_shard: env.is_shard_for(connection),
+            subscription_changes: Some(&mut self.subscription_changes),
+            ..NodeHost::new(&env.shared, worker, &mut self.outgoing, env.now)
+        }
+    }
+
+    /// Schedules the remaining input of a connection or link for the next turn, which starts at once.
+    pub(crate) fn go_on_next_turn(&mut self, place: Flush) {
+        if !self.unfinished.contains(&place) {
+            self.unfinished.push(place);
+        }
+    }
+
+    /// Runs `body`, and has any record that it logs sent to the replicas when the turn ends.
+    pub(crate) fn replicating<T>(
+        &mut self,
+        id: PartitionId,
+        state: &mut State,
+        body: impl FnOnce(&mut State) -> T,
+    ) -> T {
+        let before = state.last();
+        let result = body(state);
+        if state.last() != before && !std::mem::replace(&mut state.is_replication_queued, true) {
+            self.to_replicate.push(id);
+        }
+        result
     }
 }

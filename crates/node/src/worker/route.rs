@@ -1,45 +1,339 @@
-//! Where a command runs: on this node, on another, or later.
+//! Where a command runs: here, on another node, on several, or later.
+//!
+//! One attempt executes the command, forwards it, makes it a transaction, or finds that it cannot run now. In
+//! the last case nothing has happened yet, so it is deferred and retried when the map, the lease or a link
+//! has changed, until its deadline. So clients notice a failover or migration only if it takes too long.
 
-mod deferred;
-mod deliver;
-pub(crate) mod dispatch;
-mod notes;
-pub(crate) mod replica_reads;
-pub(crate) mod scripts;
-pub(crate) mod stale_reads;
+pub(crate) mod blocking;
+pub(crate) mod fan_out;
+pub(crate) mod invalidate;
+pub(crate) mod metadata;
+pub(crate) mod notes;
+pub(crate) mod order;
+pub(crate) mod outcome;
+pub(crate) mod pause;
+mod peer_messages;
+pub(crate) mod peer_queries;
+pub(crate) mod peer_requests;
+pub(crate) mod redirect;
+pub(crate) mod reroute;
+pub(crate) mod retry;
+mod scan;
+mod scatter;
+pub(crate) mod stores;
 
-use crate::worker::{Deferred, Env, Eviction, Notifications, Queues, ScriptRuns};
-use std::collections::VecDeque;
+use self::blocking::attempt_blocking;
+use self::fan_out::send_to_node;
+use self::invalidate::begin_invalidation;
+use self::metadata::attempt_agreed;
+use self::redirect::{answers_as_shard, partitions_for};
+use self::scan::attempt_scan;
+use self::scatter::{scatter_nodes, scatter_partitions};
+use crate::base::{CLUSTER_DOWN, Counter, NO_QUORUM, Owner, SlabId};
+use crate::partition::Refusal;
+use crate::shared::Destination;
+use crate::wire::{Request, Route, Scope};
+use crate::worker::Worker;
+use crate::worker::admit::stores::pass_stores;
+use crate::worker::connection::{Connection, knows_cluster};
+use crate::worker::env::Env;
+use crate::worker::execute::replica_reads::{ReplicaReader, handler};
+use crate::worker::execute::stale_reads::link_to_copies;
+use crate::worker::fan_out::FanOut;
+use crate::worker::fan_out::then::AfterQuery;
+use crate::worker::request::{
+    Invocation, Meta, Outcome, Routes, allows_replica_reads, only_reads, partitions_of, refuse,
+};
+use crate::worker::scripts::{script_of, whole};
+use crate::worker::transaction::scheduling::Hints;
+use commands::fast_op::Client;
+use commands::generic::sort;
+use commands::other_nodes::Question;
+use commands::table::{Scripted, lookup};
+use commands::{Args, Gather, Merge, Properties, Run};
+use protocol::Reply;
+use smallvec::SmallVec;
+use std::borrow::Cow;
+use std::ops::ControlFlow;
+use stdx::{PartitionId, Random, planted};
 
-/// Commands that cannot run yet.
-#[derive(Default)]
-pub(crate) struct DeferredCommands {
-    commands: VecDeque<Deferred>,
-    /// Whether other nodes have returned commands unexecuted since `deferred` was last retried.
-    is_unsorted: bool,
+/// Most deferred commands per worker; further ones are refused at once.
+const DEFERRED_MAX: usize = 100_000;
+
+/// Runs, forwards or defers a command.
+pub(crate) fn submit(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>) -> Outcome {
+    let Invocation { args, meta, reply_to, .. } = *call;
+    let mark = out.len();
+    if let Some(outcome) = attempt(worker, call, out) {
+        return outcome;
+    }
+    out.truncate(mark);
+    if worker.deferred.commands.len() >= DEFERRED_MAX {
+        out.extend_from_slice(CLUSTER_DOWN);
+        return Outcome::Ready;
+    }
+    if worker.env.shared.serving.is_cut_off() {
+        out.extend_from_slice(NO_QUORUM);
+        return Outcome::Ready;
+    }
+    worker.deferred.defer(&worker.env, &mut worker.queues, meta.request(args), reply_to, meta.deadline);
+    Outcome::Deferred
 }
 
-impl DeferredCommands {
-    pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = &Deferred> {
-        self.commands.iter()
+fn attempt(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
+    let Invocation { command, args, meta, reply_to } = *call;
+    if let ControlFlow::Break(outcome) = pass_stores(&worker.env, call, out) {
+        return outcome;
     }
-
-    /// Adds a command that another node has returned. `is_reordered`: its connection may have later ones here.
-    pub(super) fn take_back(&mut self, deferred: Deferred, is_reordered: bool) {
-        self.is_unsorted |= is_reordered;
-        self.commands.push_back(deferred);
+    if worker.env.shared.serving.is_cut_off()
+        && let Some(outcome) = attempt_copies(worker, call, out)
+    {
+        return Some(outcome);
     }
-
-    pub(super) fn remove(&mut self, is_it: impl Fn(&Deferred) -> bool) -> Option<Deferred> {
-        self.commands.remove(self.commands.iter().position(is_it)?)
+    match (meta.scope, command.run) {
+        (Scope::Keys, Run::Partitions { merge, validate, .. }) => match validate(args) {
+            Ok(()) if command.has(Properties::INVALIDATES) => begin_invalidation(worker, call, out),
+            Ok(()) => {
+                let partitions = partitions_for(&worker.env, command, answers_as_shard(worker, reply_to));
+                if partitions.is_empty() && worker.env.routing.partitions() > 0 {
+                    let nothing = Gather::new(Random::seeded(worker.env.random.next_u64()));
+                    nothing.finish(merge, &mut Reply::new(out, meta.version));
+                    return Some(Outcome::Ready);
+                }
+                if needs_transaction(&worker.env, &partitions, merge) {
+                    let mut runner = worker.transaction_runner();
+                    return Some(runner.begin_transaction(call, Hints::default(), out));
+                }
+                let meta = Meta { scope: Scope::Partitions, partitions: &partitions, ..*meta };
+                scatter_partitions(worker, &Invocation { meta: &meta, ..*call }, merge, out)
+            }
+            Err(text) => Some(refuse(&text, meta, out)),
+        },
+        // A share that returned unexecuted: its partitions may have different primaries by now.
+        (scope, Run::Partitions { merge, .. }) if scope.is_share() => {
+            scatter_partitions(worker, call, merge, out)
+        }
+        (Scope::Keys | Scope::Partitions, Run::Scan) => attempt_scan(worker, call, out),
+        (Scope::Keys, Run::Blocking(blocking)) => attempt_blocking(worker, call, blocking, out),
+        (Scope::Keys, Run::Script(scripted)) => attempt_script(worker, call, scripted, out),
+        // A cluster-aware client asks every node itself.
+        (Scope::Keys, Run::Nodes { .. })
+            if command.has(Properties::PER_SHARD) && answers_as_shard(worker, reply_to) =>
+        {
+            run_here(worker, &Invocation { meta: &Meta { scope: Scope::Node, ..*meta }, ..*call }, &[], out)
+                .ok()
+        }
+        (Scope::Keys, Run::Nodes { merge, .. }) => Some(scatter_nodes(worker, call, merge, out)),
+        (Scope::Keys, Run::Agree(plan)) => attempt_agreed(worker, call, plan, out),
+        (Scope::Node, _) => {
+            match worker.fan_outs.node_of_part(reply_to).filter(|_| !planted("publish-again-at-home")) {
+                // Another node returned its part unexecuted; this node has already run its own.
+                Some(node) => {
+                    send_to_node(
+                        worker,
+                        node,
+                        Cow::Owned(meta.request(args).into()),
+                        reply_to,
+                        meta.deadline,
+                    );
+                    Some(Outcome::Elsewhere)
+                }
+                None => run_here(worker, call, &[], out).ok(),
+            }
+        }
+        (Scope::Copy, _) => {
+            attempt(worker, &Invocation { meta: &Meta { scope: Scope::Keys, ..*meta }, ..*call }, out)
+        }
+        _ => attempt_routed(worker, call, out),
     }
 }
 
-/// Runs requests on this node's partitions. It routes nothing, and knows no connection or link.
-pub(crate) struct LocalRunner<'w> {
-    pub(super) env: &'w mut Env,
-    pub(super) queues: &'w mut Queues,
-    pub(super) notify: &'w mut Notifications,
-    pub(super) scripts: &'w mut ScriptRuns,
-    pub(super) eviction: &'w mut Eviction,
+fn attempt_routed(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
+    let Invocation { command, args, meta, reply_to } = *call;
+    let mut partitions = partitions_of(&worker.env, command, args, meta)?;
+    let derives_keys = meta.scope == Scope::Keys
+        && command.derives_keys()
+        && sort::derives_keys(args)
+        && worker.env.routing.layout().home(meta.db).is_none();
+    if derives_keys {
+        partitions = SmallVec::from_vec(worker.env.routing.all());
+    }
+    let destination = match (reply_to.owner, worker.env.routing.destination(&partitions)) {
+        (Owner::Connection(key), _) if worker.transactions.has_open_group(key) => Destination::Split,
+        _ if worker.notify.tracker_of_script(&worker.fan_outs, reply_to).is_some() => Destination::Split,
+        (_, Destination::There(_) | Destination::Nowhere) if derives_keys => Destination::Split,
+        (_, destination) => destination,
+    };
+    let routes = |env: &Env| match partitions[..] {
+        [id] => Routes::from_buf([env.routing.route(id)]),
+        _ => partitions.iter().map(|id| env.routing.route(*id)).collect(),
+    };
+    match destination {
+        Destination::Here => run_here(worker, call, &routes(&worker.env), out).ok(),
+        Destination::There(node) => {
+            let hop = worker.sender().next_hop(node, reply_to)?;
+            let routes = routes(&worker.env);
+            worker.sender().forward(hop, routes, meta.request(args).into(), reply_to, meta.deadline);
+            Some(Outcome::Elsewhere)
+        }
+        Destination::Nowhere => None,
+        Destination::Split => {
+            Some(worker.transaction_runner().begin_transaction(call, Hints::default(), out))
+        }
+    }
+}
+
+/// Runs a request on local partitions, as one step or else as a transaction. `Err` if it did not run.
+#[inline]
+fn run_here(
+    worker: &mut Worker,
+    call: &Invocation<'_>,
+    routes: &[Route],
+    out: &mut Vec<u8>,
+) -> Result<Outcome, Refusal> {
+    run_here_for(worker, call, 0, routes, out)
+}
+
+/// Like [`Worker::run_here`], for the client that has this number on the link of the request.
+fn run_here_for(
+    worker: &mut Worker,
+    call: &Invocation<'_>,
+    client_tag: u32,
+    routes: &[Route],
+    out: &mut Vec<u8>,
+) -> Result<Outcome, Refusal> {
+    let Invocation { command, args, meta, .. } = *call;
+    let mark = out.len();
+    let evicts_after =
+        worker.eviction.make_room_for_value(&worker.env, &mut worker.queues, command, args, meta.db);
+    let has_several_keys = || {
+        matches!(meta.scope, Scope::Keys | Scope::Attempt | Scope::Reattempt | Scope::LastAttempt)
+            && (routes.len() > 1 || command.key_positions(args).nth(1).is_some())
+    };
+    worker.queues.calls.is_monitored = worker.peers.is_monitored(&worker.env, call.reply_to);
+    let ran = worker.local().run_one_step(call, client_tag, routes, out);
+    match ran {
+        Ok(_) => worker.peers.report_calls(&worker.env, &mut worker.queues, call.reply_to),
+        // They were undone.
+        Err(_) => worker.queues.calls.clear(),
+    }
+    if let Some(patience) = evicts_after {
+        worker.eviction.make_room(&worker.env, &mut worker.queues, patience);
+    }
+    match ran {
+        // One key is unlocked sooner or later; several might never be unlocked at the same time.
+        Err(Refusal::Locked(blocker)) if !has_several_keys() => {
+            worker.queues.blocker = Some(blocker);
+            Err(Refusal::Locked(blocker))
+        }
+        Err(refusal @ (Refusal::Locked(_) | Refusal::NeedsTransaction)) => {
+            out.truncate(mark);
+            let hints = Hints { refusal: Some(refusal), ..Hints::default() };
+            Ok(worker.transaction_runner().begin_transaction(call, hints, out))
+        }
+        ran => ran,
+    }
+}
+
+/// Serves a stale read; `None` if stale reads are off or do not apply, or if no replica is reachable.
+fn attempt_copies(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
+    let Invocation { command, args, meta, reply_to } = *call;
+    let is_wanted = worker.env.limits.stale_reads && meta.scope == Scope::Keys;
+    if !is_wanted || !only_reads(command) {
+        return None;
+    }
+    let partitions = partitions_of(&worker.env, command, args, meta)?;
+    if worker.local().read_copies(call, &partitions, out) {
+        worker.env.stat(Counter::StaleReads, 1);
+        return Some(Outcome::Ready);
+    }
+    let link = link_to_copies(&worker.peers, &worker.env, &partitions)?;
+    let request = Request { scope: Scope::Copy, ..meta.request(args) };
+    worker.sender().forward(link, Routes::new(), request.into(), reply_to, meta.deadline);
+    Some(Outcome::Elsewhere)
+}
+
+/// Runs or forwards a script. A digest is replaced by the script's body, which the primary may lack.
+fn attempt_script(
+    worker: &mut Worker,
+    call: &Invocation<'_>,
+    scripted: Scripted,
+    out: &mut Vec<u8>,
+) -> Option<Outcome> {
+    let Invocation { mut command, args, meta, .. } = *call;
+    let script = match script_of(&worker.env, scripted, args)? {
+        Ok(script) => script,
+        Err(text) if text == scripting::Refusal::NoScript.text() && worker.env.routing.has_partners() => {
+            let then = AfterQuery::Script {
+                request: meta.request(args),
+                reply_to: call.reply_to,
+                deadline: meta.deadline,
+            };
+            worker.queues.fan_outs.push(FanOut::of_question(
+                &worker.env,
+                Question::Scripts(&[args.at(1)]).into(),
+                then,
+            ));
+            return Some(Outcome::Deferred);
+        }
+        Err(text) => return Some(refuse(&text, meta, out)),
+    };
+    let mut argv;
+    let args = match &script {
+        Some(script) => {
+            argv = SmallVec::<[&[u8]; 8]>::from_slice(args.as_slice());
+            (argv[0], argv[1]) = (whole(scripted), script.body());
+            command = lookup(argv[0]).expect("EVAL is in the table");
+            Args::new(&argv)
+        }
+        None => args,
+    };
+    attempt_routed(worker, &Invocation { command, args, ..*call }, out)
+}
+
+/// Whether a command over these partitions needs a transaction. Not if it only counts and one node has
+/// them all, nor if a cluster-aware client asks each node for its own.
+fn needs_transaction(env: &Env, partitions: &[PartitionId], merge: Merge) -> bool {
+    let (destination, is_count) =
+        (env.routing.destination(partitions), matches!(merge, Merge::Sum | Merge::AnyOne));
+    match destination {
+        _ if partitions.is_empty() || partitions.len() < usize::from(env.routing.partitions()) => false,
+        Destination::Here => !is_count || env.shared.read_leases.has_readers(env.now),
+        _ => true,
+    }
+}
+
+/// On the general path: answers a read of one key from this node's replica, if it may.
+#[inline]
+pub(crate) fn read_replica(
+    worker: &mut Worker,
+    call: &Invocation<'_>,
+    (conn_id, connection): (SlabId, &Connection),
+    out: &mut Vec<u8>,
+) -> bool {
+    let (Invocation { command, args, meta, .. }, env) = (*call, &worker.env);
+    let [location] = meta.locations else { return false };
+    if env.routing.followed(location.partition).is_none() || !allows_replica_reads(env) {
+        return false;
+    }
+    // Subcommands (OBJECT, MEMORY, XINFO) have their key later, and show the state of one copy.
+    let Some(read) = handler(command).filter(|_| command.key_positions(args).eq([1])) else {
+        // OBJECT FREQ and IDLETIME must count the client's earlier reads.
+        worker.peers.send_to_primaries(&mut worker.queues, matches!(command.run, Run::Read(_)));
+        return false;
+    };
+    let is_open = connection.deferred == 0
+        && connection.pending().admits_replica_read(location.locator.hash(), env.limits.has_strict_pipelines)
+        && connection.session.tracking.is_none()
+        && !knows_cluster(env, conn_id, connection)
+        && !env.shared.is_tracking_hot_keys()
+        && env.shared.may_serve(env.now);
+    let Some(handle) = env.partition_locks.get(location.partition).filter(|_| is_open) else {
+        return false;
+    };
+    let client = Client { db: meta.db, touch: meta.touch, now: env.wall };
+    let mut reader = ReplicaReader::new(env, &mut worker.queues.for_primaries);
+    let reply = &mut Reply::new(out, meta.version);
+    let lookups = reader.run((&mut handle.state.lock(), location), (read, args), client, reply);
+    lookups.inspect(|lookups| env.shared.stats.of(env.index).looked_up(meta.db, *lookups)).is_some()
 }

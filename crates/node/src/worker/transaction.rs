@@ -8,12 +8,9 @@ mod keyless;
 mod member;
 mod participant;
 mod recovery;
-mod scheduling;
+pub(crate) mod scheduling;
 mod scripts;
 mod split_read;
-
-pub(super) use self::recovery::Recovery;
-pub(super) use self::scheduling::Hints;
 
 use self::group::Group;
 use self::participant::WaitingStep;
@@ -22,10 +19,17 @@ use crate::base::{IdHasher, ReplyTo, Slab, SlabId, TransactionId};
 use crate::execute::Runner;
 use crate::execute::script::Interpreters;
 use crate::shared::Shared;
-use crate::worker::{
-    BlockedCommands, Clients, Env, Eviction, FanOuts, LocalRunner, Notifications, Notifier, PeerLinks,
-    Queues, ScriptRuns, Sender,
-};
+use crate::worker::blocked::BlockedCommands;
+use crate::worker::clients::Clients;
+use crate::worker::env::Env;
+use crate::worker::eviction::Eviction;
+use crate::worker::execute::LocalRunner;
+use crate::worker::fan_out::FanOuts;
+use crate::worker::notify::{Notifications, Notifier};
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
+use crate::worker::scripts::ScriptRuns;
+use crate::worker::send::Sender;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
 use stdx::PartitionId;
@@ -58,15 +62,29 @@ pub(crate) struct Transactions {
     recovering: BTreeSet<TransactionId>,
 }
 
+/// Coordinates transactions and takes part in them. It never routes a command or resumes a connection.
+pub(crate) struct TransactionRunner<'w> {
+    pub(super) transactions: &'w mut Transactions,
+    pub(super) env: &'w mut Env,
+    pub(super) queues: &'w mut Queues,
+    pub(super) clients: &'w mut Clients,
+    pub(super) peers: &'w mut PeerLinks,
+    pub(super) fan_outs: &'w mut FanOuts,
+    pub(super) blocking: &'w BlockedCommands,
+    pub(super) notify: &'w mut Notifications,
+    pub(super) scripts: &'w mut ScriptRuns,
+    pub(super) eviction: &'w mut Eviction,
+}
+
 impl TransactionRunner<'_> {
     /// Retries the steps and transactions whose wait ends without a notification.
-    pub(super) fn retry_transactions(&mut self) {
+    pub(crate) fn retry_transactions(&mut self) {
         self.retry_steps();
         self.transactions.start_overdue(self.env);
     }
 
     /// Periodic maintenance, about twenty times a second.
-    pub(super) fn maintain_transactions(&mut self) {
+    pub(crate) fn maintain_transactions(&mut self) {
         self.send_heartbeats();
         self.send_forgettable();
         self.sweep_branches();
@@ -93,7 +111,7 @@ impl TransactionRunner<'_> {
 }
 
 impl Transactions {
-    pub(super) fn new(shared: &Shared, worker: usize) -> Transactions {
+    pub(crate) fn new(shared: &Shared, worker: usize) -> Transactions {
         let started = mix64(shared.wall_origin) ^ shared.started.0;
         let coordinator = mix64(mix64(mix64(shared.me().0) ^ worker as u64) ^ started);
         Transactions {
@@ -113,39 +131,23 @@ impl Transactions {
     }
 
     /// Whether anything may have to be retried soon.
-    pub(super) fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         !self.groups.is_empty() || !self.waiting.is_empty()
     }
 
     /// Whether a transaction that this worker coordinates has a request that arrived before `since`.
-    pub(super) fn has_any_since(&self, since: stdx::Mono) -> bool {
+    pub(crate) fn has_any_since(&self, since: stdx::Mono) -> bool {
         let is_old = |key| matches!(self.groups.get(key), Some(Some(group)) if group.members.iter().any(|it| it.arrived_at < since));
         self.groups.keys().into_iter().any(is_old)
     }
 
     /// Whether a script waits for its next time slice.
-    pub(super) fn has_yielded(&self) -> bool {
+    pub(crate) fn has_yielded(&self) -> bool {
         !self.yielded.is_empty()
     }
-}
 
-/// Coordinates transactions and takes part in them. It never routes a command or resumes a connection.
-pub(crate) struct TransactionRunner<'w> {
-    pub(super) transactions: &'w mut Transactions,
-    pub(super) env: &'w mut Env,
-    pub(super) queues: &'w mut Queues,
-    pub(super) clients: &'w mut Clients,
-    pub(super) peers: &'w mut PeerLinks,
-    pub(super) fan_outs: &'w mut FanOuts,
-    pub(super) blocking: &'w BlockedCommands,
-    pub(super) notify: &'w mut Notifications,
-    pub(super) scripts: &'w mut ScriptRuns,
-    pub(super) eviction: &'w mut Eviction,
-}
-
-impl Transactions {
     /// The interpreters that are kept for scripts which run as transactions.
-    pub(super) fn idle_runners(&self) -> impl Iterator<Item = &Runner> {
+    pub(crate) fn idle_runners(&self) -> impl Iterator<Item = &Runner> {
         self.interpreters.idle()
     }
 }

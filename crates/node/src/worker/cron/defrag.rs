@@ -4,7 +4,8 @@
 
 use crate::base::Counter;
 use crate::shared::defrag::{Defrag, LOOK_PERIOD_MAX};
-use crate::worker::{Cron, Env};
+use crate::worker::cron::Cron;
+use crate::worker::env::Env;
 use std::time::Duration;
 
 /// How long an urgent step waits for a partition, and the pause after any lock was busy.

@@ -15,7 +15,10 @@
 
 use crate::base::wakes;
 use crate::partition::locks::PartitionHandle;
-use crate::worker::{Cron, Env, Notifications, Queues};
+use crate::worker::cron::Cron;
+use crate::worker::env::Env;
+use crate::worker::notify::Notifications;
+use crate::worker::queues::Queues;
 use commands::events::Event;
 use effect::INVALIDATED;
 use std::sync::Arc;

@@ -21,16 +21,16 @@ pub(crate) struct Operations<T> {
 }
 
 /// One operation.
-pub(super) struct Operation<T> {
-    pub(super) reply_to: ReplyTo,
-    pub(super) version: Version,
-    pub(super) then: T,
+pub(crate) struct Operation<T> {
+    pub(crate) reply_to: ReplyTo,
+    pub(crate) version: Version,
+    pub(crate) then: T,
     parts: Vec<Part>,
     /// How many parts are not done.
     open: usize,
     /// The node of each part; empty if the parts are routed.
-    pub(super) targets: Vec<Target>,
-    pub(super) repeat: Option<Arc<Repeat>>,
+    pub(crate) targets: Vec<Target>,
+    pub(crate) repeat: Option<Arc<Repeat>>,
 }
 
 enum Part {
@@ -44,17 +44,17 @@ enum Part {
 }
 
 /// The process that a part is for.
-pub(super) struct Target {
-    pub(super) node: NodeId,
+pub(crate) struct Target {
+    pub(crate) node: NodeId,
     /// `None` once it has been declared failed, or has restarted.
     incarnation: Option<u64>,
     is_sent: bool,
 }
 
 /// A query that is sent again whenever it is lost.
-pub(super) struct Repeat {
-    pub(super) query: Query,
-    pub(super) until: Mono,
+pub(crate) struct Repeat {
+    pub(crate) query: Query,
+    pub(crate) until: Mono,
 }
 
 impl<T> Default for Operations<T> {
@@ -79,7 +79,7 @@ impl<T: Continuation> Operations<T> {
     }
 
     /// Names the nodes of an operation that has just begun.
-    pub(super) fn address(&mut self, key: SlabId, targets: Vec<Target>, repeat: Option<Repeat>) {
+    pub(crate) fn address(&mut self, key: SlabId, targets: Vec<Target>, repeat: Option<Repeat>) {
         let operation = self.running.get_mut(key).expect("it has just begun");
         debug_assert_eq!(targets.len(), operation.open, "one node for each part");
         self.repeating.extend(repeat.is_some().then(|| key.to_bits()));
@@ -98,7 +98,7 @@ impl<T: Continuation> Operations<T> {
 
     /// Takes a delivery for a part; true if the operation is to end now.
     #[inline]
-    pub(super) fn collect(&mut self, key: SlabId, part: usize, delivery: Delivery) -> bool {
+    pub(crate) fn collect(&mut self, key: SlabId, part: usize, delivery: Delivery) -> bool {
         // An operation that has ended early still gets the replies of its other parts.
         let Some(operation) = self.running.get_mut(key) else { return false };
         let place = &mut operation.parts[part];
@@ -127,7 +127,7 @@ impl<T: Continuation> Operations<T> {
 
     /// Takes an operation out of the table.
     #[inline]
-    pub(super) fn remove(&mut self, key: SlabId) -> Option<Operation<T>> {
+    pub(crate) fn remove(&mut self, key: SlabId) -> Option<Operation<T>> {
         let operation = self.running.get(key)?;
         debug_assert_eq!(operation.open, operation.parts.iter().filter(|part| !part.is_done()).count());
         if operation.repeat.is_some() {
@@ -141,7 +141,7 @@ impl<T: Continuation> Operations<T> {
         self.remove(key);
     }
 
-    pub(super) fn get_mut(&mut self, key: SlabId) -> Option<&mut Operation<T>> {
+    pub(crate) fn get_mut(&mut self, key: SlabId) -> Option<&mut Operation<T>> {
         self.running.get_mut(key)
     }
 
@@ -151,7 +151,7 @@ impl<T: Continuation> Operations<T> {
     }
 
     /// The operations that need the timer.
-    pub(super) fn repeating(&self) -> Vec<SlabId> {
+    pub(crate) fn repeating(&self) -> Vec<SlabId> {
         self.repeating.iter().copied().map(SlabId::from_bits).collect()
     }
 
@@ -174,12 +174,12 @@ impl<T: Continuation> Operations<T> {
 }
 
 impl<T> Operation<T> {
-    pub(super) fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.open == 0
     }
 
     /// Stops waiting for the processes that are gone. `live_incarnation` is `None` for a node that is down.
-    pub(super) fn skip_failed(&mut self, live_incarnation: impl Fn(NodeId) -> Option<u64>) {
+    pub(crate) fn skip_failed(&mut self, live_incarnation: impl Fn(NodeId) -> Option<u64>) {
         for (part, target) in self.parts.iter_mut().zip(&mut self.targets) {
             if !part.is_done() && (target.is_gone() || live_incarnation(target.node) != target.incarnation) {
                 target.incarnation = None;
@@ -190,24 +190,24 @@ impl<T> Operation<T> {
     }
 
     /// The open parts that are not on their way, with their nodes.
-    pub(super) fn unsent(&self) -> Vec<(usize, NodeId)> {
+    pub(crate) fn unsent(&self) -> Vec<(usize, NodeId)> {
         self.open_targets()
             .filter(|(_, target)| !target.is_sent)
             .map(|(part, target)| (part, target.node))
             .collect()
     }
 
-    pub(super) fn mark_sent(&mut self, part: usize) {
+    pub(crate) fn mark_sent(&mut self, part: usize) {
         self.targets[part].is_sent = true;
     }
 
-    pub(super) fn has_parts_in_flight(&self) -> bool {
+    pub(crate) fn has_parts_in_flight(&self) -> bool {
         self.open_targets().any(|(_, target)| target.is_sent)
     }
 
     /// The reply of each part, which is empty if it has none.
     #[inline]
-    pub(super) fn take_replies(&mut self) -> Vec<Vec<u8>> {
+    pub(crate) fn take_replies(&mut self) -> Vec<Vec<u8>> {
         let reply = |part| if let Part::Done(reply) = part { reply } else { Vec::new() };
         std::mem::take(&mut self.parts).into_iter().map(reply).collect()
     }
@@ -224,11 +224,11 @@ impl Part {
 }
 
 impl Target {
-    pub(super) fn new(node: NodeId, incarnation: Option<u64>) -> Target {
+    pub(crate) fn new(node: NodeId, incarnation: Option<u64>) -> Target {
         Target { node, incarnation, is_sent: false }
     }
 
-    pub(super) fn is_gone(&self) -> bool {
+    pub(crate) fn is_gone(&self) -> bool {
         self.incarnation.is_none()
     }
 }

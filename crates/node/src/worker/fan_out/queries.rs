@@ -1,11 +1,11 @@
 //! The queries that go to several nodes: whom each asks, and for how long.
 
-use super::{AfterQuery, FanOut, Parts, Then};
-use crate::base::ReleasedBy;
-use crate::base::{Delivery, Invalidation, ReplyTo, SlabId};
+use crate::base::{Delivery, Invalidation, ReleasedBy, ReplyTo, SlabId};
 use crate::wire::Message;
 use crate::wire::query::{CommandQuery, Query};
-use crate::worker::Env;
+use crate::worker::env::Env;
+use crate::worker::fan_out::then::{AfterQuery, Then};
+use crate::worker::fan_out::{FanOut, Parts};
 use protocol::Version;
 use std::time::Duration;
 use stdx::{Mono, NodeId};
@@ -14,7 +14,7 @@ use stdx::{Mono, NodeId};
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl FanOut {
-    pub(super) fn of_query(
+    pub(crate) fn of_query(
         env: &Env,
         nodes: impl IntoIterator<Item = NodeId>,
         query: Query,
@@ -90,11 +90,11 @@ impl FanOut {
 }
 
 /// The other live nodes, without witnesses.
-pub(super) fn partners(env: &Env) -> impl Iterator<Item = NodeId> {
+pub(crate) fn partners(env: &Env) -> impl Iterator<Item = NodeId> {
     env.routing.map.partners_of(env.routing.me).map(|member| member.node)
 }
 
 /// This node, and then its [`partners`].
-pub(super) fn all_nodes(env: &Env) -> Vec<NodeId> {
+pub(crate) fn all_nodes(env: &Env) -> Vec<NodeId> {
     std::iter::once(env.routing.me).chain(partners(env)).collect()
 }

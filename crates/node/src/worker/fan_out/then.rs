@@ -1,12 +1,11 @@
 //! What follows when the parts of an operation have been answered.
 
-use super::invalidate::Invalidating;
-use super::operations::Continuation;
 use crate::base::{Argv, Delivery, ReplyTo, ScanPlan, SlabId, TransactionId};
 use crate::transaction::message::Response;
 use crate::wire::Request;
-use crate::worker::multi::ExecPlan;
-use crate::worker::transaction::Recovery;
+use crate::worker::exec_plan::ExecPlan;
+use crate::worker::fan_out::operations::Continuation;
+use crate::worker::request::Routes;
 use commands::{Command, Merge};
 use stdx::{Mono, NodeId, PartitionId};
 
@@ -70,6 +69,33 @@ pub(crate) enum AfterQuery {
     Usage,
     /// The other nodes have reported their `CLIENT PAUSE`.
     Pause { requested_at: Mono },
+}
+
+/// A transaction whose participants are being asked.
+pub(crate) struct Recovery {
+    pub(crate) id: TransactionId,
+    /// The partitions here that have a record of it.
+    pub(crate) routes: Routes,
+    pub(crate) is_undecided: bool,
+    pub(crate) participants: Vec<PartitionId>,
+}
+
+/// An invalidation whose parts are in flight.
+pub(crate) struct Invalidating {
+    pub(crate) command: &'static Command,
+    pub(crate) request: Request,
+    pub(crate) deadline: Mono,
+    pub(crate) progress: Progress,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Progress {
+    /// Passes that are complete.
+    pub(crate) passes: u32,
+    /// The sum of the digests of the last of them.
+    pub(crate) former: Option<u64>,
+    /// That of the current pass so far.
+    pub(crate) digest: u64,
 }
 
 impl Continuation for Then {

@@ -12,31 +12,33 @@
 
 mod admission;
 mod observation;
-mod replies;
+mod reads;
+mod replica_reads;
+pub(crate) mod replies;
 
-use self::observation::Ended;
-pub(crate) use self::replies::Replies;
-use self::replies::publish;
-use crate::wire::frame::ClientOptions;
-use crate::worker::observe::Tally;
-
-use super::parsed_batch::{FEW_ARGS, Step};
-use super::reads::is_due;
+use self::observation::{Ended, large_step};
+use self::reads::is_due;
+use self::replies::{Replies, publish};
 use crate::base::{Counter, KeyLocation, Owner, ReplyTo, SlabId, Wake, wakes};
 use crate::execute::access;
 use crate::partition::{CachedGuard, PartitionLocks, State};
 use crate::shared::shortcuts::BATCHED_BYTES_MAX;
 use crate::shared::store_limits::grown_database;
 use crate::shared::{Routing, Shared};
-use crate::worker::client::connection::Connection;
-use crate::worker::client::order::Path;
+use crate::wire::frame::ClientOptions;
+use crate::worker::connection::order::{Path, Pending};
+use crate::worker::connection::{Connection, RepliesToCome, knows_cluster};
+use crate::worker::env::Env;
+use crate::worker::execute::replica_reads::ReplicaReader;
+use crate::worker::fast_path::FastPath;
+use crate::worker::observe::Tally;
+use crate::worker::parse::{FEW_ARGS, ParsedBatch, Step};
 use crate::worker::peer::forwarder::Forwarder;
-use crate::worker::peer::outbox::PIECES_MIN;
-use crate::worker::route::replica_reads::ReplicaReader;
-use crate::worker::{Env, FastPath, ParsedBatch, Pending, RepliesToCome};
-use commands::fast_op::{self, Client};
+use crate::worker::peer::links::outbox::PIECES_MIN;
+use crate::worker::request::orders_by_commit;
+use commands::fast_op::Client;
 use commands::session::Session;
-use commands::{Args, Command, Placed, ReadCtx, Run, Shortcut, WriteCtx};
+use commands::{Args, Command, Placed, ReadCtx, Run, Shortcut, WriteCtx, fast_op};
 use protocol::{Reply, Version};
 use smallvec::SmallVec;
 use std::ops::Range;
@@ -114,7 +116,7 @@ impl FastPath<'_> {
             self.withhold(conn_id, to_come, base, &mut out, &mut replies);
         }
         if std::mem::take(&mut replies.ends_large) {
-            observation::large_step(self.env, connection, batch, input, steps.start + ran - 1, &out[base..]);
+            large_step(self.env, connection, batch, input, steps.start + ran - 1, &out[base..]);
         }
         publish(connection, direct, out, &replies, self.peers.hop_version(self.env));
         let waiting = replies.waiting();
@@ -171,7 +173,7 @@ impl FastPath<'_> {
         let stats = self.env.shared.stats.of(self.env.index);
         let mut tally = Tally::default();
         let reply_to = self.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
-        let knows_cluster = self.env.knows_cluster(conn_id, connection);
+        let knows_cluster = knows_cluster(self.env, conn_id, connection);
         let (mut pending, is_strict) = (connection.pending(), self.env.limits.has_strict_pipelines);
         let mut forwarder = self.peers.forwarder(self.env, reply_to.owner);
         let Session { db, no_touch, version, .. } = connection.session;
@@ -181,7 +183,7 @@ impl FastPath<'_> {
         let mut steps = batch.several(steps);
         while let Some((step, rest)) = steps.split_first().filter(|(step, _)| step.joins_batch()) {
             let is_unconfirmed =
-                replies.gated | u64::from(connection.gated) != 0 && self.env.orders_by_commit();
+                replies.gated | u64::from(connection.gated) != 0 && orders_by_commit(self.env);
             if is_unconfirmed || !pending.is_empty() {
                 let is_ordered = is_strict
                     || step.shortcut == Shortcut::GetMany
@@ -261,15 +263,6 @@ impl FastPath<'_> {
             stats.looked_up(db, lookups);
         }
         pending
-    }
-}
-
-/// Where a fast-path command goes.
-#[inline(always)]
-fn path_of(routing: &Routing, locations: &[KeyLocation]) -> Path {
-    match locations {
-        [location] if !location.here => routing.primary(location.partition).map_or(Path::Other, Path::Link),
-        _ => Path::Other,
     }
 }
 
@@ -512,5 +505,14 @@ impl CommitContext<'_> {
     fn waits_for(&mut self, state: &mut State, counter: u64, wrote: bool) -> bool {
         self.reply_to.slot = self.to_come.gated();
         state.wait_for(counter, self.reply_to, wrote)
+    }
+}
+
+/// Where a fast-path command goes.
+#[inline(always)]
+fn path_of(routing: &Routing, locations: &[KeyLocation]) -> Path {
+    match locations {
+        [location] if !location.here => routing.primary(location.partition).map_or(Path::Other, Path::Link),
+        _ => Path::Other,
     }
 }

@@ -8,18 +8,19 @@
 //! The fast path itself refuses and defers nothing. The general path handles a request that is deferred,
 //! stale or would overtake another (see `peer::requests`), and all other replication messages.
 
-use super::batch::{BatchRunner, CommandResult};
-use crate::base::Cause;
-use crate::base::{Delivery, IN_DOUBT, KeyLocation, Owner, ReplyTo, SlabId, TRY_AGAIN, wakes};
+use crate::base::{Cause, Delivery, IN_DOUBT, KeyLocation, Owner, ReplyTo, SlabId, TRY_AGAIN, wakes};
 use crate::partition::{CachedGuard, HeldAnswer};
 use crate::shared::shortcuts::BATCHED_BYTES_MAX;
 use crate::wire::{SingleKeyRequest, Status, frame};
+use crate::worker::connection::{PendingReply, RepliesToCome};
+use crate::worker::fast_path::FastPath;
+use crate::worker::fast_path::batch::{BatchRunner, CommandResult};
 use crate::worker::observe::Tally;
+use crate::worker::peer::links::outbox::whole_bytes_max;
 use crate::worker::peer::links::{Link, LinkPeer};
-use crate::worker::peer::requests::GatedReply;
-use crate::worker::peer::requests::SCRATCH_KEEP_BYTES;
+use crate::worker::peer::requests::{GatedReply, SCRATCH_KEEP_BYTES};
 use crate::worker::peer::timing::REPORTED_NANOS_MIN;
-use crate::worker::{Env, FastPath, PendingReply, RepliesToCome};
+use crate::worker::request::orders_by_commit;
 use cluster::Role;
 use commands::{Args, Command, Shortcut};
 use replication::Message;
@@ -29,8 +30,6 @@ use store::Garbage;
 
 /// Most frames of a batch.
 pub(crate) const FRAMES_MAX: usize = 64;
-/// Most keys prefetched at once: a few cache lines each must fit the L1 cache.
-const PREFETCH_KEYS_MAX: usize = 128;
 
 /// Frames that will be handled together: all are requests, or all are messages of replication.
 #[derive(Default)]
@@ -122,7 +121,7 @@ impl FastPath<'_> {
         let mut runner = BatchRunner::new(self.env, &mut self.queues.to_replicate, client, replies_to);
         let mut known = None;
         for (request, location) in requests.iter().zip(locations) {
-            if self.env.orders_by_commit()
+            if orders_by_commit(self.env)
                 && self
                     .peers
                     .link(link_id)
@@ -215,8 +214,7 @@ impl FastPath<'_> {
         if !replies.is_empty() && !self.env.shared.may_still_serve(self.env.now) {
             self.withhold_from_link(link_id, requests, &mut out, &mut replies);
         }
-        let (whole_bytes_max, mut long) =
-            (self.env.whole_bytes_max(), SmallVec::<[(u64, Vec<u8>); 1]>::new());
+        let (whole_bytes_max, mut long) = (whole_bytes_max(self.env), SmallVec::<[(u64, Vec<u8>); 1]>::new());
         if let Some(link) = self.peers.link_mut(link_id) {
             let mut start = 0;
             for (request, (end, result)) in requests.iter().zip(&replies) {
@@ -227,7 +225,7 @@ impl FastPath<'_> {
                         request.id,
                         GatedReply { reply: PendingReply::from_slice(reply), gates: 1, since: self.env.now },
                     );
-                    if self.env.orders_by_commit() {
+                    if orders_by_commit(self.env) {
                         link.note_unconfirmed(request.id, frame::split_era(request.era).1);
                     }
                 } else if reply.len() > whole_bytes_max && *end == out.len() {
@@ -300,27 +298,6 @@ impl FastPath<'_> {
         deferred.into_iter().for_each(|answer| self.env.shared.hold_answer(answer));
         if let Some(room) = room.filter(|_| has_declined) {
             self.eviction.warn_of_declined_copies(self.env, room);
-        }
-    }
-}
-
-impl Env {
-    /// Prefetches the keys of records, as for a pipeline; only speed depends on it.
-    pub(crate) fn prefetch_records(&self, messages: &[(PartitionId, Message<'_>)]) {
-        let mut places: SmallVec<[KeyLocation; PREFETCH_KEYS_MAX]> = SmallVec::new();
-        for (partition, message) in messages {
-            let Message::Records { records, .. } = message else { continue };
-            for (_, effects) in records.iter() {
-                if let Some(Ok(effect)) = effect::decode(effects).next()
-                    && let Some(key) = effect.key().filter(|_| places.len() < PREFETCH_KEYS_MAX)
-                {
-                    let (db, locator) = (effect.db(), self.shared.hash(key).into());
-                    places.push(KeyLocation { db, partition: *partition, locator, here: true });
-                }
-            }
-        }
-        if places.len() > 1 {
-            self.prefetch_key(&mut places);
         }
     }
 }

@@ -1,17 +1,16 @@
 //! Which invalidations tracking clients get, and when; see [`crate::worker::notify::tracking`].
 
-use super::tracking::{Part, Tracker};
-use super::tracking_table::Table;
 use crate::base::invalidation::{Change, Heard};
 use crate::base::{Invalidation, Owner, ReplyTo, SlabId};
 use crate::shared::{Mail, Routing};
-use crate::wire::changes::{self, Form};
-use crate::worker::fan_out::FanOut;
-use crate::worker::{Clients, Env, Notifier, Queues};
+use crate::wire::changes;
+use crate::wire::changes::Form;
+use crate::worker::notify::Notifier;
+use crate::worker::notify::tracking::{Part, Tracker};
+use crate::worker::notify::tracking_table::Table;
 use cluster::FeatureLevel;
-use commands::acl::{User, Users};
-use commands::client::tracking::{self as messages, Mode};
-use protocol::{Reply, Version};
+use commands::acl::Users;
+use commands::client::tracking::Mode;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,13 +23,6 @@ const FLUSH_MAX: Duration = Duration::from_millis(100);
 
 /// A change, with the client that made it if that is known (for NOLOOP).
 type ClientChange<'a> = Heard<'a, Option<SlabId>>;
-
-impl Tracker {
-    /// Its user, if that may not use every database. A deleted user's clients are being closed.
-    fn limited_user<'u>(&self, users: &'u Users) -> Option<&'u User> {
-        users.get(&self.user).map(Arc::as_ref).filter(|user| user.is_limited_to_databases())
-    }
-}
 
 impl Notifier<'_> {
     /// Handles changes on another node; false if the frame is malformed.
@@ -264,67 +256,4 @@ impl Notifier<'_> {
 fn distinct_keys<'a>(sorted: impl Iterator<Item = &'a [u8]>) -> Arc<[Vec<u8>]> {
     let mut last = None;
     sorted.filter(|key| last.replace(*key) != Some(*key)).map(<[u8]>::to_vec).collect()
-}
-
-impl Clients {
-    /// Sends the invalidations that waited for replies which are now out.
-    pub(crate) fn tell_due(&mut self, env: &Env, queues: &mut Queues, client: SlabId) {
-        let Some(connection) = self.get_mut(client) else { return };
-        for invalidated in connection.take_due() {
-            self.tell_now(env, queues, client, invalidated);
-        }
-    }
-
-    fn tell_now(&mut self, env: &Env, queues: &mut Queues, client: SlabId, invalidated: Invalidation) {
-        let Some(connection) = self.get_mut(client) else { return };
-        let Some(tracking) = &connection.session.tracking else { return };
-        let Some(id) = tracking.redirect else {
-            return self.send_invalidation(env, queues, client, &invalidated, false);
-        };
-        if let Some(node) = tracking.redirect_node {
-            return queues.fan_outs.push(FanOut::of_invalidation(env, client, node, id, &invalidated));
-        }
-        let place =
-            env.shared.clients.records.lock().get(&id).map(|record| (record.worker, record.connection));
-        match place {
-            Some((worker, other)) if usize::from(worker) == env.index => {
-                self.send_invalidation(env, queues, other, &invalidated, true);
-            }
-            Some((worker, other)) => {
-                env.shared.post(usize::from(worker), Mail::Invalidation(other, invalidated));
-            }
-            None => self.break_redirect(env, queues, client, id),
-        }
-    }
-
-    /// Tells a client that the connection `id` is gone, if it still redirects to that.
-    pub(crate) fn break_redirect(&mut self, env: &Env, queues: &mut Queues, client: SlabId, id: u64) {
-        let Some(session) = self.get_mut(client).map(|connection| &mut connection.session) else { return };
-        let Some(tracking) = session.tracking.as_mut().filter(|it| it.redirect == Some(id)) else { return };
-        tracking.is_redirect_broken = true;
-        let mut bytes = Vec::new();
-        if session.version == Version::Resp3 {
-            messages::redirect_broken(&mut Reply::new(&mut bytes, session.version), id);
-        }
-        self.note_active(client);
-        self.push(env, queues, client, &bytes);
-    }
-
-    /// Writes an invalidation to a connection: for its own cache, or for a client that `redirects` to it.
-    pub(crate) fn send_invalidation(
-        &mut self,
-        env: &Env,
-        queues: &mut Queues,
-        conn_id: SlabId,
-        invalidated: &Invalidation,
-        redirects: bool,
-    ) {
-        let Some(connection) = self.get_mut(conn_id) else { return };
-        let is_subscriber = redirects && connection.session.subscriptions.total() > 0;
-        let mut bytes = Vec::new();
-        let mut reply = Reply::new(&mut bytes, connection.session.version);
-        if messages::invalidation(&mut reply, invalidated.as_deref(), is_subscriber) {
-            self.push(env, queues, conn_id, &bytes);
-        }
-    }
 }

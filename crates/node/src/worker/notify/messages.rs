@@ -5,12 +5,11 @@
 //! The messages of a script or MULTI go to the other nodes from the worker that ran it. The client's next
 //! message may take another path, so the reply waits until the nodes with subscribers have confirmed them.
 
-use crate::base::ReleasedBy;
-use crate::base::{ArgvIter, Delivery, Published, ReplyTo};
-use crate::shared::Mail;
+use crate::base::{ArgvIter, Delivery, Published, ReleasedBy, ReplyTo};
+use crate::worker::env::Env;
 use crate::worker::fan_out::queries::QUERY_TIMEOUT;
-use crate::worker::fan_out::{AfterQuery, FanOut};
-use crate::worker::{Clients, Env, Notifications, Queues, Sender};
+use crate::worker::notify::Notifications;
+use crate::worker::queues::Queues;
 use commands::session::ChannelKind;
 use std::collections::BTreeSet;
 use stdx::NodeId;
@@ -18,9 +17,9 @@ use stdx::NodeId;
 /// Replies that wait for the messages which have not been sent yet.
 #[derive(Default)]
 pub(crate) struct HeldReplies {
-    deliveries: Vec<(ReplyTo, Delivery)>,
+    pub(crate) deliveries: Vec<(ReplyTo, Delivery)>,
     /// The nodes that have subscribers of those messages.
-    nodes: BTreeSet<NodeId>,
+    pub(crate) nodes: BTreeSet<NodeId>,
     /// Bytes of the unsent messages, of channels and of shard channels, whose subscribers have been looked up.
     examined: [usize; 2],
 }
@@ -76,42 +75,5 @@ impl Notifications {
             }
         }
         has_any
-    }
-}
-
-impl Sender<'_> {
-    /// Sends the pending events and messages, then asks for the confirmations that replies wait for.
-    #[inline]
-    pub(crate) fn send_messages(&mut self) {
-        if self.notify.has_unsent_messages() {
-            self.send_script_messages();
-        } else {
-            self.publish_events();
-        }
-        self.announce_new_channels();
-    }
-
-    #[inline(never)]
-    fn send_script_messages(&mut self) {
-        let messages = std::mem::take(&mut self.notify.published);
-        self.announce_messages(&messages);
-        self.notify.published = messages;
-        self.publish_events();
-        let HeldReplies { deliveries, nodes, .. } = std::mem::take(&mut self.notify.held);
-        if !deliveries.is_empty() {
-            self.queues.fan_outs.push(FanOut::of_receipt(self.env, nodes, AfterQuery::Deliver(deliveries)));
-        }
-    }
-}
-
-impl Clients {
-    /// Hands this worker's messages to the workers of their subscribers, and writes those for its own clients.
-    pub(crate) fn show_messages(&mut self, env: &Env, queues: &mut Queues) {
-        let mut idle = Vec::new();
-        let own = env.shared.registry.exchange(env.worker(), std::mem::take(&mut queues.outgoing), &mut idle);
-        for worker in idle {
-            env.shared.post(usize::from(worker), Mail::Publish(Vec::new()));
-        }
-        own.iter().for_each(|message| self.show(env, queues, message));
     }
 }

@@ -31,7 +31,7 @@ enum Half {
 
 /// The renames of which this node has seen one half, and the events that wait for them.
 #[derive(Default)]
-pub(super) struct Renames {
+pub(crate) struct Renames {
     held: BTreeMap<Key, VecDeque<Entry>>,
     /// A script that renames one key several times uses one id for all.
     halves: BTreeMap<u64, VecDeque<Half>>,
@@ -41,7 +41,7 @@ pub(super) struct Renames {
 
 impl Renames {
     /// Passes the `copies` of a message on to `out`, unless it is an event of a key that is held back.
-    pub(super) fn show(
+    pub(crate) fn show(
         &mut self,
         channel: &[u8],
         message: &[u8],
@@ -56,7 +56,7 @@ impl Renames {
     }
 
     /// Takes a mark in its place among the events of `key`.
-    pub(super) fn mark(&mut self, key: Key, mark: RenameMark, now: Mono, out: &mut Vec<Outgoing>) {
+    pub(crate) fn mark(&mut self, key: Key, mark: RenameMark, now: Mono, out: &mut Vec<Outgoing>) {
         let is_waiting = self.held.contains_key(&key);
         self.held.entry(key.clone()).or_default().push_back(Entry::Mark(mark));
         if !is_waiting {
@@ -66,7 +66,7 @@ impl Renames {
 
     /// Gives up the renames whose other half is overdue.
     #[inline]
-    pub(super) fn time_out(&mut self, now: Mono, out: &mut Vec<Outgoing>) {
+    pub(crate) fn time_out(&mut self, now: Mono, out: &mut Vec<Outgoing>) {
         while let Some((_, id)) = self.deadlines.pop_front_if(|(deadline, _)| *deadline <= now) {
             for half in self.halves.remove(&id).unwrap_or_default() {
                 if let Half::Awaited(key) = half {

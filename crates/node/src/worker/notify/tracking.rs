@@ -8,12 +8,18 @@
 //! A key is tracked before its read runs or is forwarded, and an invalidation is sent only after the replies
 //! that were in flight when it arrived. So, whichever arrives first, the client drops a stale value.
 
-use super::tracking_table::Table;
-use crate::base::{Invalidation, Owner, ReplyTo, SlabId};
+use crate::base::{Invalidation, Owner, Queued, ReplyTo, SlabId};
 use crate::shared::listeners::Listener;
 use crate::wire::changes;
-use crate::worker::client::connection::Connection;
-use crate::worker::{BlockedCommands, Env, FanOuts, Notifications, Notifier, PeerLinks, Queued, Queues};
+use crate::worker::blocked::BlockedCommands;
+use crate::worker::connection::Connection;
+use crate::worker::env::Env;
+use crate::worker::fan_out::FanOuts;
+use crate::worker::notify::tracking_table::Table;
+use crate::worker::notify::{Notifications, Notifier};
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
+use commands::acl::{User, Users};
 use commands::client::tracking::Mode;
 use commands::{Args, Command, ConnectionOp, Flags, Properties, Run};
 use std::collections::{BTreeMap, HashMap};
@@ -51,6 +57,15 @@ pub(crate) struct Tracker {
     follows_script: bool,
 }
 
+/// A unit of work done for a command.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum Part {
+    /// The request of this id.
+    Request(u64),
+    /// Any part of this multi-node operation.
+    FanOut(SlabId),
+}
+
 impl Trackers {
     /// Removes a client's tracking settings, but not the keys that it has read.
     fn leave(&mut self, key: SlabId) -> bool {
@@ -62,15 +77,6 @@ impl Trackers {
         });
         true
     }
-}
-
-/// A unit of work done for a command.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(crate) enum Part {
-    /// The request of this id.
-    Request(u64),
-    /// Any part of this multi-node operation.
-    FanOut(SlabId),
 }
 
 impl Notifier<'_> {
@@ -167,55 +173,6 @@ impl Notifier<'_> {
     }
 }
 
-impl Env {
-    /// This worker, or the peer of one of its links, as a listener for changes.
-    pub(crate) fn listener(&self, link: Option<SlabId>) -> Listener {
-        Listener { worker: self.worker(), link }
-    }
-}
-
-impl PeerLinks {
-    /// Subscribes to the key changes of all nodes, this one included, or unsubscribes.
-    fn hear_of_changes(&mut self, env: &Env, queues: &mut Queues, on: bool) {
-        env.shared.listen(env.listener(None), on);
-        for link in self.outbound().values().copied().collect::<Vec<_>>() {
-            self.ask_for_changes(queues, link, on);
-        }
-    }
-
-    fn ask_for_changes(&mut self, queues: &mut Queues, link_id: SlabId, on: bool) {
-        if let Some(link) = self.link_mut(link_id) {
-            changes::encode_listen(&mut link.output, on);
-            self.queue_link_flush(queues, link_id);
-        }
-    }
-}
-
-impl BlockedCommands {
-    /// Called once a tracking client's command has run or is in flight; `reads` says whether it reads keys.
-    pub(crate) fn await_reads(
-        &self,
-        conn_id: SlabId,
-        connection: &mut Connection,
-        (command, args): (&Command, Args<'_>),
-        reads: bool,
-    ) {
-        if connection.session.tracking.is_none() {
-            return;
-        }
-        if reads && self.has(conn_id) {
-            // It may block for long, and other invalidations cannot wait: invalidate its keys afterwards.
-            let argv = command.key_positions(args).filter_map(|at| args.get(at));
-            connection.invalidated.push((connection.next_slot(), Some(argv.map(<[u8]>::to_vec).collect())));
-        } else if reads {
-            connection.reads_until = connection.next_slot();
-        }
-        if !command.has(Properties::CLIENT_SUBCOMMAND) {
-            connection.session.end_caching();
-        }
-    }
-}
-
 impl Notifications {
     /// Applies a command's changes to the tracking settings of a connection.
     pub(crate) fn follow_tracking(
@@ -237,7 +194,7 @@ impl Notifications {
             return;
         }
         if self.trackers.clients.is_empty() {
-            peers.hear_of_changes(env, queues, true);
+            hear_of_changes(peers, env, queues, true);
         }
         self.trackers.leave(conn_id);
         for prefix in tracking.prefixes().into_iter().flatten() {
@@ -265,7 +222,7 @@ impl Notifications {
         }
         if self.trackers.clients.is_empty() {
             self.trackers = Trackers::default();
-            peers.hear_of_changes(env, queues, false);
+            hear_of_changes(peers, env, queues, false);
         }
         self.note_trackers(env);
     }
@@ -273,7 +230,7 @@ impl Notifications {
     /// Subscribes to changes on a new link, before any read is sent over it.
     pub(crate) fn begin_to_hear(&mut self, queues: &mut Queues, peers: &mut PeerLinks, link: SlabId) {
         if !self.trackers.clients.is_empty() {
-            peers.ask_for_changes(queues, link, true);
+            ask_for_changes(peers, queues, link, true);
         }
     }
 
@@ -305,5 +262,55 @@ impl Notifications {
             }
             self.trackers.own.insert(part, client);
         }
+    }
+}
+
+impl Tracker {
+    /// Its user, if that may not use every database. A deleted user's clients are being closed.
+    pub(crate) fn limited_user<'u>(&self, users: &'u Users) -> Option<&'u User> {
+        users.get(&self.user).map(Arc::as_ref).filter(|user| user.is_limited_to_databases())
+    }
+}
+
+/// This worker, or the peer of one of its links, as a listener for changes.
+pub(crate) fn listener(env: &Env, link: Option<SlabId>) -> Listener {
+    Listener { worker: env.worker(), link }
+}
+
+/// Subscribes to the key changes of all nodes, this one included, or unsubscribes.
+fn hear_of_changes(peers: &mut PeerLinks, env: &Env, queues: &mut Queues, on: bool) {
+    env.shared.listen(listener(env, None), on);
+    for link in peers.outbound().values().copied().collect::<Vec<_>>() {
+        ask_for_changes(peers, queues, link, on);
+    }
+}
+
+fn ask_for_changes(peers: &mut PeerLinks, queues: &mut Queues, link_id: SlabId, on: bool) {
+    if let Some(link) = peers.link_mut(link_id) {
+        changes::encode_listen(&mut link.output, on);
+        peers.queue_link_flush(queues, link_id);
+    }
+}
+
+/// Called once a tracking client's command has run or is in flight; `reads` says whether it reads keys.
+pub(crate) fn await_reads(
+    blocking: &BlockedCommands,
+    conn_id: SlabId,
+    connection: &mut Connection,
+    (command, args): (&Command, Args<'_>),
+    reads: bool,
+) {
+    if connection.session.tracking.is_none() {
+        return;
+    }
+    if reads && blocking.has(conn_id) {
+        // It may block for long, and other invalidations cannot wait: invalidate its keys afterwards.
+        let argv = command.key_positions(args).filter_map(|at| args.get(at));
+        connection.invalidated.push((connection.next_slot(), Some(argv.map(<[u8]>::to_vec).collect())));
+    } else if reads {
+        connection.reads_until = connection.next_slot();
+    }
+    if !command.has(Properties::CLIENT_SUBCOMMAND) {
+        connection.session.end_caching();
     }
 }

@@ -7,6 +7,7 @@ use stdx::PartitionId;
 
 /// The connections that have read a key; some may be closed.
 pub(crate) type Readers = SmallVec<[SlabId; 2]>;
+
 type Keys = HashMap<Box<[u8]>, Readers>;
 
 /// The table of one worker.

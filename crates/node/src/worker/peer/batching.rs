@@ -8,9 +8,11 @@
 //! That time follows the *queueing delay*, by which answers take longer than their link's quickest. Where nodes
 //! have time to spare it is near zero, and every turn sends its frames (docs/design/0028-writes-on-links.md).
 
-use super::links::Link;
 use crate::base::{Owner, SlabId};
-use crate::worker::{Env, PeerLinks, Queues, Worker};
+use crate::worker::env::Env;
+use crate::worker::peer::PeerLinks;
+use crate::worker::peer::links::Link;
+use crate::worker::queues::Queues;
 use std::time::Duration;
 use stdx::Mono;
 
@@ -38,12 +40,39 @@ const AGEING_SHARE: u64 = 256;
 const TIMED_BATCHES: u32 = 16;
 
 /// What a link has to do with batches.
-pub(super) struct LinkBatching {
+pub(crate) struct LinkBatching {
     /// Its output has frames of the open batch.
-    pub(super) is_waiting: bool,
+    pub(crate) is_waiting: bool,
     /// The number of the last batch of which a part left early, so that its answers tell no round trip.
     left_early: Option<u32>,
     quickest_nanos: u64,
+}
+
+/// The requests of a batch.
+#[derive(Default)]
+struct Requests {
+    len: u32,
+    unanswered: u32,
+    /// One bit for each client; many clients share bits.
+    clients: u64,
+}
+
+/// A worker's open batch, and what it knows of earlier ones.
+#[derive(Default)]
+pub(crate) struct Batching {
+    links: Vec<SlabId>,
+    /// The number of the open batch.
+    number: u32,
+    open: Requests,
+    previous: Requests,
+    /// The clients of all batches since the last call of `age`, and between the last two.
+    active: [u64; 2],
+    /// When the open batch goes at the latest, once it has begun to wait.
+    pub(crate) due_at: Option<Mono>,
+    /// It goes at the end of this turn.
+    is_urgent: bool,
+    sent_at: [Mono; TIMED_BATCHES as usize],
+    queueing_nanos: u64,
 }
 
 impl Default for LinkBatching {
@@ -58,15 +87,6 @@ impl LinkBatching {
     }
 }
 
-/// The requests of a batch.
-#[derive(Default)]
-struct Requests {
-    len: u32,
-    unanswered: u32,
-    /// One bit for each client; many clients share bits.
-    clients: u64,
-}
-
 impl Requests {
     /// How much of `wait_max` the next batch may use.
     fn share_of(&self, wait_max: Duration) -> Duration {
@@ -75,28 +95,10 @@ impl Requests {
     }
 }
 
-/// A worker's open batch, and what it knows of earlier ones.
-#[derive(Default)]
-pub(crate) struct Batching {
-    links: Vec<SlabId>,
-    /// The number of the open batch.
-    number: u32,
-    open: Requests,
-    previous: Requests,
-    /// The clients of all batches since the last call of `age`, and between the last two.
-    active: [u64; 2],
-    /// When the open batch goes at the latest, once it has begun to wait.
-    due_at: Option<Mono>,
-    /// It goes at the end of this turn.
-    is_urgent: bool,
-    sent_at: [Mono; TIMED_BATCHES as usize],
-    queueing_nanos: u64,
-}
-
 impl Batching {
     /// A link's newest frame goes with the open batch.
     #[inline]
-    pub(super) fn add(&mut self, link_id: SlabId, link: &mut Link) {
+    pub(crate) fn add(&mut self, link_id: SlabId, link: &mut Link) {
         if !std::mem::replace(&mut link.batching.is_waiting, true) {
             self.links.push(link_id);
         }
@@ -126,7 +128,7 @@ impl Batching {
 
     /// Learns the queueing delay from an answer to a request of this batch.
     #[inline]
-    pub(super) fn time_answer(&mut self, batch: u32, link: &mut LinkBatching, now: Mono) {
+    pub(crate) fn time_answer(&mut self, batch: u32, link: &mut LinkBatching, now: Mono) {
         let age = self.number.wrapping_sub(batch);
         if !(1..=TIMED_BATCHES).contains(&age) || link.left_early == Some(batch) {
             return;
@@ -139,7 +141,7 @@ impl Batching {
 
     /// Another node's request has run. Its records must not wait: that node's batch may be waiting for them.
     #[inline]
-    pub(super) fn hurry(&mut self) {
+    pub(crate) fn hurry(&mut self) {
         self.is_urgent = true;
     }
 
@@ -209,13 +211,6 @@ impl PeerLinks {
         if link.batching.is_waiting {
             link.batching.left_early = Some(self.batching.number);
         }
-    }
-}
-
-impl Worker {
-    /// Whether frames wait for [`Worker::next_tick`], which must then not be rounded up to milliseconds.
-    pub fn has_waiting_batch(&self) -> bool {
-        self.peers.batching.due_at.is_some()
     }
 }
 

@@ -3,23 +3,12 @@
 //! The node that runs them reports them on the request's link, ahead of the reply.
 
 use crate::base::{Owner, ReplyTo, SlabId};
-use crate::wire::query::Query;
-use crate::wire::{Message, Status};
+use crate::wire::Status;
+use crate::worker::env::Env;
 use crate::worker::observe;
-use crate::worker::{Env, PeerLinks, Queues, Sender};
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
 use cluster::FeatureLevel;
-
-impl Sender<'_> {
-    /// Tells a peer, ahead of the next request, that this node has got or lost its MONITOR clients.
-    pub(super) fn send_monitor_state(&mut self, link_id: SlabId) {
-        let is_monitored = self.env.shared.is_monitored();
-        if let Some(link) = self.peers.link_mut(link_id)
-            && std::mem::replace(&mut link.is_monitored, is_monitored) != is_monitored
-        {
-            self.tell(link_id, Message::Query(Query::Monitored(is_monitored)));
-        }
-    }
-}
 
 impl PeerLinks {
     /// Whether the calls of this request are wanted for MONITOR.
@@ -51,7 +40,7 @@ impl PeerLinks {
     }
 
     /// Takes the calls of a forwarded request; a relay passes them on.
-    pub(super) fn take_calls(&mut self, env: &Env, queues: &mut Queues, forward: SlabId, body: &[u8]) {
+    pub(crate) fn take_calls(&mut self, env: &Env, queues: &mut Queues, forward: SlabId, body: &[u8]) {
         let reply_to = self.forwards.get(forward).map_or_else(|| env.discarded_reply(), |it| it.reply_to);
         queues.calls.add_encoded(body);
         self.report_calls(env, queues, reply_to);

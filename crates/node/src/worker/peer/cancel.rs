@@ -1,36 +1,11 @@
 //! `CLIENT KILL` stops the client's script on whichever node it runs, and the commands pipelined after it.
 
-use crate::base::{Delivery, IN_DOUBT, Owner, SlabId, TRY_AGAIN};
-use crate::wire::{Message, Scope, Status};
-use crate::worker::{DeferredCommands, Env, Forward, PeerLinks, Queues, Sender};
-use commands::Run;
-
-impl Sender<'_> {
-    /// Cancels a killed client's in-flight requests if they may include a script.
-    pub(crate) fn cancel_scripts_of(&mut self, connection: SlabId) {
-        let is_theirs = |forward: &&Forward| {
-            forward.message.as_command().is_some()
-                && self.fan_outs.root(forward.reply_to).owner == Owner::Connection(connection)
-        };
-        let mut theirs: Vec<(u64, SlabId, bool)> = Vec::new();
-        for key in self.peers.forwards.keys() {
-            if let Some(forward) = self.peers.forwards.get(key).filter(is_theirs) {
-                theirs.push((self.fan_outs.root(forward.reply_to).slot, key, may_run_script(forward)));
-            }
-        }
-        if !theirs.iter().any(|(.., is_script)| *is_script) {
-            return;
-        }
-        // Last first, or ending the script would let later ones run.
-        theirs.sort_unstable_by_key(|(slot, ..)| std::cmp::Reverse(*slot));
-        for (_, key, _) in theirs {
-            if let Some(forward) = self.peers.take_forward(key) {
-                self.cancel_forward(key, &forward);
-                self.queues.deliveries.push_back((forward.reply_to, Delivery::Bytes(IN_DOUBT.to_vec())));
-            }
-        }
-    }
-}
+use crate::base::{Owner, SlabId, TRY_AGAIN};
+use crate::wire::{Message, Status};
+use crate::worker::deferred::{Deferred, DeferredCommands};
+use crate::worker::env::Env;
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
 
 impl PeerLinks {
     /// Handles a peer's [`Message::Cancel`]; false if the request is neither deferred nor in a transaction.
@@ -51,7 +26,7 @@ impl PeerLinks {
         if !link.deferred_routes.contains_key(&id) {
             return false;
         }
-        let is_it = |deferred: &crate::worker::Deferred| {
+        let is_it = |deferred: &Deferred| {
             deferred.reply_to == reply_to && !matches!(deferred.message, Message::Await { .. })
         };
         if deferred.remove(is_it).is_none() {
@@ -65,10 +40,4 @@ impl PeerLinks {
         self.respond(env, queues, link_id, id, Status::Done, TRY_AGAIN);
         true
     }
-}
-
-fn may_run_script(forward: &Forward) -> bool {
-    forward.message.as_command().is_some_and(|request| {
-        request.scope == Scope::Multi || request.command().is_some_and(|it| matches!(it.run, Run::Script(_)))
-    })
 }

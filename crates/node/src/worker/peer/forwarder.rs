@@ -5,10 +5,11 @@
 use crate::base::{IdHasher, Owner, ReplyTo, Slab, SlabId};
 use crate::shared::Routing;
 use crate::wire::frame;
+use crate::worker::env::Env;
 use crate::worker::peer::batching::Batching;
 use crate::worker::peer::forwards::tag_of;
 use crate::worker::peer::links::Link;
-use crate::worker::{Env, Forward, PeerLinks};
+use crate::worker::peer::{Forward, PeerLinks};
 use smallvec::{SmallVec, smallvec};
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;

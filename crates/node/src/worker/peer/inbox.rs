@@ -6,7 +6,9 @@
 use crate::base::SlabId;
 use crate::shared::{LARGE_BYTES, Mail, Reservation, STALL_MAX};
 use crate::wire::{Status, WITHDRAWN, frame};
-use crate::worker::{Env, PeerLinks, Queues};
+use crate::worker::env::Env;
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
 use stdx::{Mono, planted};
 
 /// A request is in its frame and in the record for replicas, and then in that and in the log.
@@ -20,7 +22,7 @@ pub(crate) struct Inbox {
     /// The reservation for that frame, if it is a request.
     pub(super) admission: Option<Admission>,
     /// Reservations of requests whose replies wait for commits, by id.
-    pub(super) unconfirmed: Vec<(u64, Reservation)>,
+    pub(crate) unconfirmed: Vec<(u64, Reservation)>,
 }
 
 pub(super) struct Admission {
@@ -96,7 +98,7 @@ impl PeerLinks {
     }
 
     /// Takes a piece. Returns its frame if that is whole now, with the memory reserved for it.
-    pub(super) fn take_piece(
+    pub(crate) fn take_piece(
         &mut self,
         env: &Env,
         queues: &mut Queues,

@@ -9,71 +9,17 @@ use crate::base::{ReplyTo, Subscriber};
 use crate::shared::Mail;
 use crate::transaction::multi::is_publish;
 use crate::wire::{Message, Notice, Scope};
-use crate::worker::{Env, FanOuts, PeerLinks, Sender};
+use crate::worker::env::Env;
+use crate::worker::fan_out::FanOuts;
+use crate::worker::peer::PeerLinks;
 use commands::session::ChannelKind;
 use stdx::{NodeId, planted};
 
 /// What one process may have missed.
 #[derive(Default)]
 pub(crate) struct Missed {
-    incarnation: u64,
-    channels: Channels,
-}
-
-impl Sender<'_> {
-    /// Notifies the nodes that are reachable again. A process that has ended has no subscribers left.
-    pub(crate) fn send_missed_channels(&mut self) {
-        for (node, missed) in std::mem::take(&mut self.peers.missed) {
-            let member =
-                self.env.routing.map.member(node).filter(|member| member.incarnation == missed.incarnation);
-            let Some(is_alive) = member.map(cluster::Member::is_alive) else { continue };
-            let Some(hop) = is_alive.then(|| self.next_hop(node, self.env.discarded_reply())).flatten()
-            else {
-                self.peers.missed.insert(node, missed);
-                continue;
-            };
-            let Missed { incarnation, channels } = missed;
-            self.tell(hop, Message::Notice(Notice::Missed { incarnation, channels }));
-        }
-        self.announce_on_new_links();
-    }
-}
-
-impl Env {
-    /// Disconnects the subscribers that, according to another node, may have missed messages.
-    pub(crate) fn take_missed(&self, incarnation: u64, channels: &Channels) {
-        let own = self.routing.map.member(self.routing.me).map(|member| member.incarnation);
-        if own == Some(incarnation) && !planted("keep-who-has-missed-messages") {
-            self.disconnect_subscribers_of(channels.iter());
-        }
-    }
-
-    /// Disconnects the subscribers of these channels, where `None` stands for all.
-    pub(super) fn disconnect_subscribers_of<'a>(&self, channels: impl Iterator<Item = Option<&'a [u8]>>) {
-        let registry = &self.shared.registry;
-        let mut subscribers = Vec::new();
-        for channel in channels {
-            let Some(channel) = channel else { return self.disconnect_subscribers(registry.subscribers()) };
-            for kind in [ChannelKind::Channel, ChannelKind::Shard] {
-                subscribers.extend(registry.receivers(kind, channel, &[]).into_iter().map(|it| it.to));
-            }
-        }
-        self.disconnect_subscribers(subscribers);
-    }
-
-    pub(super) fn disconnect_subscribers(&self, mut subscribers: Vec<Subscriber>) {
-        subscribers.sort_unstable_by_key(|it| (it.worker, it.connection.index, it.connection.generation));
-        subscribers.dedup();
-        if !subscribers.is_empty() {
-            tracing::warn!(
-                clients = subscribers.len(),
-                "subscribers may have missed messages of another node: disconnected"
-            );
-        }
-        subscribers
-            .into_iter()
-            .for_each(|it| self.shared.post(usize::from(it.worker), Mail::Kill(it.connection)));
-    }
+    pub(crate) incarnation: u64,
+    pub(crate) channels: Channels,
 }
 
 impl PeerLinks {
@@ -138,4 +84,37 @@ impl PeerLinks {
             self.note_missed(env, node, message);
         }
     }
+}
+
+/// Disconnects the subscribers that, according to another node, may have missed messages.
+pub(crate) fn take_missed(env: &Env, incarnation: u64, channels: &Channels) {
+    let own = env.routing.map.member(env.routing.me).map(|member| member.incarnation);
+    if own == Some(incarnation) && !planted("keep-who-has-missed-messages") {
+        disconnect_subscribers_of(env, channels.iter());
+    }
+}
+
+/// Disconnects the subscribers of these channels, where `None` stands for all.
+pub(super) fn disconnect_subscribers_of<'a>(env: &Env, channels: impl Iterator<Item = Option<&'a [u8]>>) {
+    let registry = &env.shared.registry;
+    let mut subscribers = Vec::new();
+    for channel in channels {
+        let Some(channel) = channel else { return disconnect_subscribers(env, registry.subscribers()) };
+        for kind in [ChannelKind::Channel, ChannelKind::Shard] {
+            subscribers.extend(registry.receivers(kind, channel, &[]).into_iter().map(|it| it.to));
+        }
+    }
+    disconnect_subscribers(env, subscribers);
+}
+
+pub(super) fn disconnect_subscribers(env: &Env, mut subscribers: Vec<Subscriber>) {
+    subscribers.sort_unstable_by_key(|it| (it.worker, it.connection.index, it.connection.generation));
+    subscribers.dedup();
+    if !subscribers.is_empty() {
+        tracing::warn!(
+            clients = subscribers.len(),
+            "subscribers may have missed messages of another node: disconnected"
+        );
+    }
+    subscribers.into_iter().for_each(|it| env.shared.post(usize::from(it.worker), Mail::Kill(it.connection)));
 }

@@ -1,30 +1,21 @@
 //! Read leases and reports of reads on links (docs/design/0027-replica-reads.md).
 
-use crate::base::{Counter, IdHasher, KeyLocation, SlabId};
+use crate::base::{Counter, KeyLocation, SlabId};
 use crate::partition::CachedGuard;
 use crate::wire::Malformed;
 use crate::wire::replica_reads::{Ask, Grant, Message, Read, Settings};
-use crate::worker::{Env, PeerLinks, Queues};
+use crate::worker::env::Env;
+use crate::worker::parse::prefetch::prefetch_keys;
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::{ForPrimary, Queues};
+use crate::worker::request::allows_replica_reads;
 use smallvec::SmallVec;
-use std::collections::HashMap;
-use std::hash::BuildHasherDefault;
 use stdx::{NodeId, planted};
 
 /// Reports of this size get a write of their own; smaller ones wait for another, or for the timer.
 const UNSENT_BYTES_MAX: usize = 16 * 1024;
 /// Reported keys that are prefetched together.
 const PREFETCHED_MAX: usize = 32;
-
-/// What a worker has yet to tell each primary.
-pub(crate) type ForPrimaries = HashMap<NodeId, ForPrimary, BuildHasherDefault<IdHasher>>;
-
-/// What it has yet to tell one.
-#[derive(Default)]
-pub(crate) struct ForPrimary {
-    pub(crate) asks: Vec<Ask>,
-    /// Encoded [`Read`]s.
-    pub(crate) reads: Vec<u8>,
-}
 
 impl PeerLinks {
     /// Sends this node's settings on the links that do not have them.
@@ -72,7 +63,7 @@ impl PeerLinks {
     }
 
     /// Handles a frame about reads at replicas.
-    pub(super) fn take_replica_reads(
+    pub(crate) fn take_replica_reads(
         &mut self,
         env: &Env,
         link_id: SlabId,
@@ -87,7 +78,7 @@ impl PeerLinks {
                 }
             }
             Message::Ask(ask) => {
-                if let Some(grant) = env.grant_read_lease(link.peer.node, ask) {
+                if let Some(grant) = grant_read_lease(env, link.peer.node, ask) {
                     Message::Grant(grant).encode(&mut link.output);
                 }
             }
@@ -100,55 +91,48 @@ impl PeerLinks {
                     .take_read_lease(&grant);
             }
             Message::Reads(_) if planted("ignore-reads-at-replicas") => {}
-            Message::Reads(reads) => env.count_reads(reads)?,
+            Message::Reads(reads) => count_reads(env, reads)?,
         }
         Ok(())
     }
 }
 
-impl Env {
-    fn grant_read_lease(&self, node: NodeId, ask: Ask) -> Option<Grant> {
-        let mut state =
-            self.partition_locks.get(ask.partition).filter(|_| self.allows_replica_reads())?.state.lock();
-        let now = self.shared.clock.mono();
-        let map = &self.routing.map;
-        let assignment = self.routing.map.assignment(ask.partition)?;
-        // A replica is about to be dropped, perhaps by a plan that the leader made below feature level 7.
-        let has_surplus = assignment.in_sync.len() > usize::from(map.replication_factor)
-            || assignment.replicas().any(|node| !map.may_hold(node) || map.draining.contains(&node));
-        if !self.shared.may_serve(now) || assignment.epoch != ask.epoch || has_surplus {
-            return None;
-        }
-        let waits = |node| self.shared.read_leases.waits_for_in_sync(map, node);
-        state.grant_read_lease(node, ask, now, self.shared.expect_readers(now)?, waits)
+fn grant_read_lease(env: &Env, node: NodeId, ask: Ask) -> Option<Grant> {
+    let mut state =
+        env.partition_locks.get(ask.partition).filter(|_| allows_replica_reads(env))?.state.lock();
+    let now = env.shared.clock.mono();
+    let map = &env.routing.map;
+    let assignment = env.routing.map.assignment(ask.partition)?;
+    // A replica is about to be dropped, perhaps by a plan that the leader made below feature level 7.
+    let has_surplus = assignment.in_sync.len() > usize::from(map.replication_factor)
+        || assignment.replicas().any(|node| !map.may_hold(node) || map.draining.contains(&node));
+    if !env.shared.may_serve(now) || assignment.epoch != ask.epoch || has_surplus {
+        return None;
     }
+    let waits = |node| env.shared.read_leases.waits_for_in_sync(map, node);
+    state.grant_read_lease(node, ask, now, env.shared.expect_readers(now)?, waits)
+}
 
-    /// Counts the reads that a replica has answered as accesses to the keys here.
-    fn count_reads(&self, mut encoded: &[u8]) -> Result<(), Malformed> {
-        while !encoded.is_empty() {
-            let mut reads: SmallVec<[Read<'_>; PREFETCHED_MAX]> = SmallVec::new();
-            let mut places: SmallVec<[KeyLocation; PREFETCHED_MAX]> = SmallVec::new();
-            while !encoded.is_empty() && reads.len() < PREFETCHED_MAX {
-                let read @ Read { db, partition, key, is_hit } = Read::decode(&mut encoded)?;
-                places.push(KeyLocation {
-                    db,
-                    partition,
-                    locator: self.shared.hash(key).into(),
-                    here: is_hit,
-                });
-                reads.push(read);
-            }
-            if places.len() > 1 {
-                self.prefetch_key(&mut places);
-            }
-            let mut lock = CachedGuard::default();
-            for (read, place) in reads.iter().zip(&places) {
-                if let Some(state) = lock.switch_to(&self.partition_locks, read.partition) {
-                    state.store.note_read(read.db, read.key, place.locator, read.is_hit, self.wall);
-                }
-            }
-            self.stat(Counter::ReplicaReadsReported, reads.len() as u64);
+/// Counts the reads that a replica has answered as accesses to the keys here.
+fn count_reads(env: &Env, mut encoded: &[u8]) -> Result<(), Malformed> {
+    while !encoded.is_empty() {
+        let mut reads: SmallVec<[Read<'_>; PREFETCHED_MAX]> = SmallVec::new();
+        let mut places: SmallVec<[KeyLocation; PREFETCHED_MAX]> = SmallVec::new();
+        while !encoded.is_empty() && reads.len() < PREFETCHED_MAX {
+            let read @ Read { db, partition, key, is_hit } = Read::decode(&mut encoded)?;
+            places.push(KeyLocation { db, partition, locator: env.shared.hash(key).into(), here: is_hit });
+            reads.push(read);
         }
-        Ok(())
+        if places.len() > 1 {
+            prefetch_keys(env, &mut places);
+        }
+        let mut lock = CachedGuard::default();
+        for (read, place) in reads.iter().zip(&places) {
+            if let Some(state) = lock.switch_to(&env.partition_locks, read.partition) {
+                state.store.note_read(read.db, read.key, place.locator, read.is_hit, env.wall);
+            }
+        }
+        env.stat(Counter::ReplicaReadsReported, reads.len() as u64);
     }
+    Ok(())
 }

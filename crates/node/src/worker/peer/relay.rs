@@ -12,14 +12,10 @@
 //!
 //! Requests of tracking clients are not relayed: this node would get no invalidations (`notify::tracking`).
 
-use crate::base::{Owner, ReplyTo, SlabId};
-use crate::wire::{Message, Status};
-use crate::worker::{DeferredRoutes, Env, PeerLinks, Sender};
-use std::time::Duration;
+use crate::base::SlabId;
+use crate::worker::env::Env;
+use crate::worker::peer::PeerLinks;
 use stdx::{Mono, NodeId};
-
-/// How long to wait for a link before relaying: a failed node is failed over by then, or soon after.
-const RELAY_DELAY: Duration = Duration::from_secs(1);
 
 /// How a request goes to its node.
 #[derive(Clone, Copy)]
@@ -29,77 +25,18 @@ pub(crate) enum NextHop {
     Relay(SlabId, NodeId),
 }
 
-impl From<SlabId> for NextHop {
-    fn from(link: SlabId) -> NextHop {
-        NextHop::Link(link)
-    }
-}
-
 /// A node that is not linked.
 #[derive(Clone, Copy)]
 pub(crate) struct Relay {
     /// When the link was first found missing.
-    missed: Mono,
+    pub(crate) missed: Mono,
     /// The node that relays requests to it.
-    over: Option<NodeId>,
+    pub(crate) over: Option<NodeId>,
 }
 
-impl Sender<'_> {
-    /// The next hop to a node for a request of `reply_to`; `None` if there is none now.
-    pub(crate) fn next_hop(&mut self, node: NodeId, reply_to: ReplyTo) -> Option<NextHop> {
-        if let Some(link) = self.peers.link_to(node) {
-            return Some(NextHop::Link(link));
-        }
-        let Relay { missed, over } =
-            *self.peers.relays.entry(node).or_insert(Relay { missed: self.env.now, over: None });
-        if self.env.now.since(missed) < RELAY_DELAY {
-            return None;
-        }
-        if let Owner::Connection(client) = self.fan_outs.root(reply_to).owner
-            && self.notify.is_tracking(client)
-        {
-            return None;
-        }
-        let link = over.and_then(|over| self.peers.link_to(over));
-        let link = link.or_else(|| self.peers.begin_relay(self.env, node, over))?;
-        Some(NextHop::Relay(link, node))
-    }
-
-    /// The next hop for events and the messages of scripts; `None` also if they could overtake earlier ones.
-    pub(crate) fn next_hop_in_order(&mut self, node: NodeId) -> Option<NextHop> {
-        let hop = self.next_hop(node, self.env.discarded_reply())?;
-        let PeerLinks { relayed_messages, forwards, .. } = &mut *self.peers;
-        match (hop, relayed_messages.contains(&node)) {
-            (NextHop::Relay(..), false) => relayed_messages.push(node),
-            (NextHop::Link(_), true) => {
-                let mut in_flight = forwards.keys().into_iter().filter_map(|key| forwards.get(key));
-                if in_flight.any(|it| it.relay == Some(node) && it.message.is_notice()) {
-                    return None;
-                }
-                relayed_messages.retain(|other| *other != node);
-            }
-            _ => {}
-        }
-        Some(hop)
-    }
-
-    /// Relays a request to its destination; refuses it if there is no link to that node.
-    pub(crate) fn relay_request(
-        &mut self,
-        from: SlabId,
-        id: u64,
-        routes: DeferredRoutes,
-        to: NodeId,
-        message: Message,
-    ) {
-        if !self.peers.overtakes(from, &routes)
-            && let Some(link) = self.peers.link_to(to)
-        {
-            let reply_to = self.env.reply_to(Owner::Link(from), id);
-            self.forward(link, routes.routes, message, reply_to, self.env.deadline());
-        } else {
-            self.peers.refuse_for_link(self.env, self.queues, from, id, &routes.routes, Status::Stale);
-        }
+impl From<SlabId> for NextHop {
+    fn from(link: SlabId) -> NextHop {
+        NextHop::Link(link)
     }
 }
 
@@ -111,7 +48,7 @@ impl PeerLinks {
     }
 
     /// Chooses the next relay node, round-robin after `last`.
-    fn begin_relay(&mut self, env: &Env, node: NodeId, last: Option<NodeId>) -> Option<SlabId> {
+    pub(crate) fn begin_relay(&mut self, env: &Env, node: NodeId, last: Option<NodeId>) -> Option<SlabId> {
         let partners = env.routing.map.partners_of(env.routing.me);
         let others: Vec<NodeId> = partners.map(|member| member.node).filter(|other| *other != node).collect();
         let (before, after): (Vec<NodeId>, Vec<NodeId>) =

@@ -1,34 +1,22 @@
 //! Requests forwarded by other nodes: run at once, deferred, refused or waiting for their commits.
 
-use super::timing;
-use crate::admit::{Entrance, NotAdmitted, Source};
-use crate::base::Cause;
-use crate::base::{Delivery, IdHasher, KeyLocation, Owner, ReplyTo, SlabId};
-use crate::partition::Refusal;
-use crate::shared::Reservation;
-use crate::wire::{
-    Frame, RESPONSE_HEADER_BYTES, Received, RequestRef, Route, Scope, SingleKeyRequest, Status, frame,
-};
-use crate::worker::admit::admit_command;
-use crate::worker::fast_path::peer_batch::FRAMES_MAX;
-use crate::worker::observe;
-use crate::worker::peer::links::LinkPeer;
-use crate::worker::{
-    Deferred, DeferredCommands, Env, FrameRun, Invocation, Meta, Outcome, PeerLinks, PendingReply, Queues,
-    Routes, Worker,
-};
-use commands::{Args, Command};
-use protocol::Reply;
+use crate::base::{Delivery, IdHasher, Owner, ReplyTo, SlabId};
+use crate::wire::{Route, Status, frame};
+use crate::worker::connection::PendingReply;
+use crate::worker::deferred::DeferredCommands;
+use crate::worker::env::Env;
+use crate::worker::peer::PeerLinks;
+use crate::worker::peer::links::outbox::whole_bytes_max;
+use crate::worker::peer::timing::report;
+use crate::worker::queues::Queues;
 use smallvec::SmallVec;
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::hash::BuildHasherDefault;
-use std::time::Duration;
 use stdx::Mono;
 
 /// Capacity that a link's reply buffer keeps between replies.
 pub(crate) const SCRATCH_KEEP_BYTES: usize = 16 * 1024;
-
 /// How many times per request timeout other nodes are told that their requests are still in progress.
 const WORKING_SHARE: u32 = 8;
 
@@ -46,10 +34,10 @@ pub(crate) type GatedReplies = HashMap<u64, GatedReply, BuildHasherDefault<IdHas
 /// How a deferred request was routed.
 #[derive(Default)]
 pub(crate) struct DeferredRoutes {
-    era: u64,
+    pub(crate) era: u64,
     /// Since when it has waited without a report to its sender.
-    since: Mono,
-    pub(super) client: u32,
+    pub(crate) since: Mono,
+    pub(crate) client: u32,
     pub(crate) routes: SmallVec<[Route; 1]>,
 }
 
@@ -58,350 +46,6 @@ impl DeferredRoutes {
     pub(crate) fn new(era: u64, routes: SmallVec<[Route; 1]>) -> DeferredRoutes {
         let (era, client) = frame::split_era(era);
         DeferredRoutes { era, since: Mono::default(), client, routes }
-    }
-}
-
-impl Worker {
-    /// Runs a peer's request here, only under the primary epochs that it was routed by.
-    pub(crate) fn serve_request(
-        &mut self,
-        link_id: SlabId,
-        id: u64,
-        routes: DeferredRoutes,
-        received: Received<'_>,
-    ) {
-        let reply_to = self.env.reply_to(Owner::Link(link_id), id);
-        self.peers.batching.hurry();
-        let message = match received {
-            Received::Relay { to, message } => {
-                return self.sender().relay_request(link_id, id, routes, to, *message);
-            }
-            Received::Transaction(body) => {
-                return self.transaction_runner().take_remote_message(
-                    body,
-                    routes.routes,
-                    routes.client,
-                    reply_to,
-                );
-            }
-            Received::Command(request) => {
-                // A stale read promises no order.
-                let has_turn = request.scope == Scope::Copy || self.has_turn(link_id, routes.client);
-                if has_turn && self.try_command(link_id, &routes, &request, reply_to) {
-                    return;
-                }
-                request.to_request(&routes.routes).into()
-            }
-            Received::Other(message) => {
-                if self.serve_at_once(link_id, &message, reply_to)
-                    || (self.has_turn(link_id, routes.client)
-                        && self.try_message(link_id, &routes, &message, reply_to))
-                {
-                    return;
-                }
-                *message
-            }
-        };
-        if !self.has_turn(link_id, routes.client) {
-            // This request was not tried, so the recorded blocker is another request's.
-            self.queues.blocker.take();
-        }
-        if let Some(link) = self.peers.links.get_mut(link_id) {
-            link.waiting.defer(routes.client);
-            link.deferred_routes.insert(id, DeferredRoutes { since: self.env.now, ..routes });
-        }
-        self.deferred.defer(&self.env, &mut self.queues, message, reply_to, self.env.deadline_for_link());
-    }
-
-    /// Whether no earlier request of this client of a link is deferred or in a transaction.
-    fn has_turn(&self, link_id: SlabId, client: u32) -> bool {
-        self.peers.links.get(link_id).is_none_or(|link| !link.waiting.has(client))
-    }
-
-    /// One attempt at a command of a peer; false if it cannot run now.
-    pub(super) fn try_command(
-        &mut self,
-        link_id: SlabId,
-        routes: &DeferredRoutes,
-        request: &RequestRef<'_>,
-        reply_to: ReplyTo,
-    ) -> bool {
-        let argv: SmallVec<[&[u8]; 16]> = request.argv().collect();
-        let args = Args::new(&argv);
-        let id = reply_to.slot;
-        let link = self.peers.links.get_mut(link_id);
-        let mut out = link.map(|link| std::mem::take(&mut link.scratch)).unwrap_or_default();
-        let command = request.scope.command(args);
-        let is_plain = matches!(request.scope, Scope::Keys | Scope::Multi);
-        let result = if self.peers.overtakes(link_id, routes) {
-            Err(Refusal::Stale)
-        } else if is_plain && self.peers.throttles(&self.env, link_id, routes.client) {
-            return self.peers.throttle(&self.env, &mut self.queues, link_id, id, routes, &[]);
-        } else if self.peers.awaits_confirmation(
-            &self.env,
-            link_id,
-            routes.client,
-            request.scope,
-            command,
-            args,
-        ) {
-            Err(Refusal::NotNow)
-        } else {
-            self.run_for_peer(command, args, request, routes, reply_to, &mut out)
-        };
-
-        let may_wait = is_plain
-            && matches!(result, Ok(Outcome::Ready | Outcome::Gated(_)))
-            && command.is_some_and(crate::worker::route::stale_reads::only_reads);
-        if result.is_ok() && !self.peers.admits_reply(&self.env, link_id, routes.client, out.len(), may_wait)
-        {
-            let size = (out.len() as u64).to_le_bytes();
-            return self.peers.throttle(&self.env, &mut self.queues, link_id, id, routes, &size);
-        }
-        let result = match result {
-            // An attempt's empty result is not sent to the client yet, so it need not wait.
-            Ok(Outcome::Gated(_)) if out.is_empty() && request.scope != Scope::LastAttempt => {
-                Ok(Outcome::Ready)
-            }
-            other => other,
-        };
-        let is_taken = self.answer_link(link_id, id, routes, result, &mut out);
-        self.peers.give_scratch_back(link_id, out);
-        is_taken
-    }
-
-    /// Runs a peer's request, and counts it in the statistics.
-    fn run_for_peer(
-        &mut self,
-        command: Option<&'static Command>,
-        args: Args<'_>,
-        request: &RequestRef<'_>,
-        DeferredRoutes { routes, client, .. }: &DeferredRoutes,
-        reply_to: ReplyTo,
-        out: &mut Vec<u8>,
-    ) -> Result<Outcome, Refusal> {
-        let RequestRef { scope, db, version, touch, .. } = *request;
-        let started = self.env.now;
-        let Some(command) = command.filter(|_| scope.is_for_node() || !routes.is_empty()) else {
-            out.extend_from_slice(b"-ERR a node sent a command that this version does not know\r\n");
-            return Ok(Outcome::Ready);
-        };
-        let source = Source { entrance: Entrance::Peer, user: None, db };
-        match admit_command(&self.env, &mut self.queues, &mut self.eviction, source, command, args) {
-            Ok(()) => {}
-            Err(NotAdmitted::Wait) => return Err(Refusal::NotNow),
-            Err(NotAdmitted::Rejected { error, .. }) => {
-                Reply::new(out, version).error(&error);
-                return Ok(Outcome::Ready);
-            }
-        }
-        let meta = Meta {
-            scope,
-            db,
-            version,
-            touch,
-            partitions: &[],
-            locations: &[],
-            caller: request.caller.as_ref(),
-            deadline: started,
-        };
-        let call = Invocation { command, args, meta: &meta, reply_to };
-        if !self.env.agrees_with_routes(command, args, &meta, routes) {
-            return Err(Refusal::Stale);
-        }
-        let outcome = self.run_here_for(&call, *client, routes, out)?;
-        observe::ran_for_peer(&mut self.env, command, scope, started, out);
-        if let Owner::Link(link_id) = reply_to.owner {
-            self.peers.report_time(
-                &self.env,
-                &self.queues.observer,
-                link_id,
-                reply_to.slot,
-                Cause::EXECUTION,
-                started,
-            );
-        }
-        Ok(outcome)
-    }
-
-    /// Answers an attempted request, now or after its commits; false if it could not run now.
-    pub(super) fn answer_link(
-        &mut self,
-
-        key: SlabId,
-        id: u64,
-        routes: &DeferredRoutes,
-        result: Result<Outcome, Refusal>,
-        out: &mut Vec<u8>,
-    ) -> bool {
-        let Worker { env, queues, peers, .. } = self;
-        match result {
-            Ok(Outcome::Ready) if out.len() > env.whole_bytes_max() => {
-                peers.send_reply(env, queues, key, id, std::mem::take(out));
-            }
-            Ok(Outcome::Ready) => peers.respond(env, queues, key, id, Status::Done, out),
-
-            Ok(Outcome::Gated(gates)) => {
-                peers.gate_reply(env, key, id, PendingReply::from_slice(out), gates);
-                if let Some(link) = peers.links.get_mut(key).filter(|_| env.orders_by_commit()) {
-                    link.note_unconfirmed(id, routes.client);
-                }
-            }
-            Ok(Outcome::Elsewhere) => {}
-            Ok(Outcome::Deferred) => {
-                if let Some(link) = peers.links.get_mut(key) {
-                    link.waiting.begin_transaction(id, routes.client);
-                    link.reported_until.insert(id, env.now);
-                }
-            }
-            Err(Refusal::Stale) => {
-                if routes.routes.len() > 1 {
-                    peers.remember_refusal(key, &routes.routes);
-                }
-                peers.refuse_client(key, routes.client);
-                peers.respond(env, queues, key, id, Status::Stale, &[]);
-            }
-            Err(Refusal::Behind | Refusal::NotNow | Refusal::Locked(_) | Refusal::NeedsTransaction) => {
-                return false;
-            }
-        }
-        true
-    }
-
-    /// Retries a peer's deferred request.
-    pub(crate) fn retry_for_link(&mut self, link_id: SlabId, mut deferred: Deferred) -> Option<Deferred> {
-        let (id, timeout) = (deferred.reply_to.slot, self.env.shared.config.forward_timeout);
-        let mut routes = self.peers.links.get_mut(link_id)?.deferred_routes.remove(&id)?;
-        if deferred.blocker.is_none()
-            || self.peers.report_time(
-                &self.env,
-                &self.queues.observer,
-                link_id,
-                id,
-                Cause::LOCK,
-                routes.since,
-            )
-        {
-            routes.since = self.env.now;
-        }
-        // It waits for a lock as long as a local client would; the sender gets `Status::Working` meanwhile.
-        let is_over =
-            self.env.now >= deferred.deadline + deferred.blocker.map_or(Duration::ZERO, |_| timeout / 2);
-        match deferred.blocker {
-            Some(blocker) if is_over => self.peers.respond(
-                &self.env,
-                &mut self.queues,
-                link_id,
-                id,
-                Status::Done,
-                crate::partition::key_locks::locked_out(blocker),
-            ),
-            _ if is_over || self.env.shared.serving.is_cut_off() => {
-                self.peers.refuse_client(link_id, routes.client);
-                self.peers.refuse_for_link(
-                    &self.env,
-                    &mut self.queues,
-                    link_id,
-                    id,
-                    &routes.routes,
-                    Status::Stale,
-                );
-            }
-            _ if self.try_message(link_id, &routes, &deferred.message, deferred.reply_to) => {}
-            _ => {
-                deferred.blocker = self.queues.blocker.take();
-                self.peers.links.get_mut(link_id)?.deferred_routes.insert(id, routes);
-                return Some(deferred);
-            }
-        }
-        self.peers.links.get_mut(link_id)?.waiting.undefer(routes.client);
-        None
-    }
-
-    /// Handles the frames of a batch, and leaves it empty.
-    pub(crate) fn handle_run(
-        &mut self,
-        key: SlabId,
-        peer: LinkPeer,
-        run: &mut FrameRun<'_>,
-        released: &mut Vec<ReplyTo>,
-    ) {
-        if !run.requests.is_empty() {
-            self.peers.batching.hurry();
-            self.serve_requests(key, &run.requests);
-            run.requests.clear();
-        }
-        if !run.messages.is_empty() {
-            if peer.outbound {
-                self.fast_path().hear(peer, run.messages.drain(..), released);
-            } else {
-                self.env.prefetch_records(&run.messages);
-                self.fast_path().follow(key, run.messages.drain(..));
-            }
-        }
-    }
-
-    fn serve_requests(&mut self, key: SlabId, requests: &[SingleKeyRequest<'_>]) {
-        let (seed, layout) = (self.env.shared.hash_seed(), self.env.routing.layout());
-        let place = |request: &SingleKeyRequest<'_>| {
-            let (slot, hash) = stdx::key::slot_and_hash(seed, request.key);
-            let partition = layout.slot_map(request.db).partition_of(slot);
-            // Otherwise it is no key, but the text of a script, say.
-            let here = partition == request.route.partition;
-            KeyLocation { db: request.db, partition, locator: hash.into(), here }
-        };
-        let mut locations: SmallVec<[KeyLocation; FRAMES_MAX]> = requests.iter().map(place).collect();
-        if locations.len() > 1 {
-            self.env.prefetch_key(&mut locations);
-        }
-        let mut next = 0;
-        while let (Some(rest), Some(places)) = (requests.get(next..), locations.get(next..)) {
-            let ran = self.fast_path().run_requests(key, rest, places);
-            next += ran;
-            if ran > 0 {
-                continue;
-            }
-            let Some(request) = rest.first() else { return };
-            let routes = DeferredRoutes::new(request.era, Routes::from_buf([request.route]));
-            self.serve_request(key, request.id, routes, Received::Command(request.request()));
-            next += 1;
-        }
-    }
-
-    /// Handles a frame that has arrived in pieces; false if it is malformed.
-    pub(super) fn handle_long_frame(
-        &mut self,
-        link_id: SlabId,
-        mut whole: Vec<u8>,
-        reservation: Option<Reservation>,
-    ) -> bool {
-        match frame::decode(&whole) {
-            Ok(Some((Frame::Response { id, status: Status::Done, .. }, len))) if len == whole.len() => {
-                if let Some(forward) = self.peers.take_forward(SlabId::from_bits(id)) {
-                    whole.drain(..RESPONSE_HEADER_BYTES);
-                    self.observe_response(&forward, Some(&whole));
-                    self.deliver(forward.reply_to, Delivery::Bytes(whole));
-                }
-            }
-            Ok(Some((Frame::Request { id, era, routes, message }, len))) if len == whole.len() => {
-                self.serve_request(link_id, id, DeferredRoutes::new(era, routes), message);
-                drop(whole);
-                if let Some(link) =
-                    self.peers.links.get_mut(link_id).filter(|link| link.gated.contains_key(&id))
-                {
-                    link.inbox.unconfirmed.extend(reservation.map(|reservation| (id, reservation)));
-                }
-            }
-            _ => return false,
-        }
-        true
-    }
-}
-
-impl Env {
-    /// When a peer's request is returned: well before the sender times out, so it learns that nothing ran.
-    pub(crate) fn deadline_for_link(&self) -> Mono {
-        self.now + self.shared.config.forward_timeout / 2
     }
 }
 
@@ -456,7 +100,7 @@ impl PeerLinks {
     }
 
     /// Refuses a request, and its client's later ones, until they are resent. Returns true: it is answered.
-    fn throttle(
+    pub(crate) fn throttle(
         &mut self,
         env: &Env,
         queues: &mut Queues,
@@ -470,7 +114,7 @@ impl PeerLinks {
         true
     }
 
-    fn give_scratch_back(&mut self, link_id: SlabId, mut out: Vec<u8>) {
+    pub(crate) fn give_scratch_back(&mut self, link_id: SlabId, mut out: Vec<u8>) {
         if let Some(link) = self.links.get_mut(link_id) {
             out.clear();
             out.shrink_to(SCRATCH_KEEP_BYTES);
@@ -479,7 +123,7 @@ impl PeerLinks {
     }
 
     /// Call before refusing a request: its client's later ones are refused too, until the sender knows.
-    fn refuse_client(&mut self, link_id: SlabId, client: u32) {
+    pub(crate) fn refuse_client(&mut self, link_id: SlabId, client: u32) {
         if let Some(link) = self.links.get_mut(link_id).filter(|_| client != 0) {
             link.refused_clients.insert(client, link.refusals + 1);
         }
@@ -529,7 +173,7 @@ impl PeerLinks {
         status: Status,
         reply: &[u8],
     ) {
-        if status == Status::Done && reply.len() > env.whole_bytes_max() {
+        if status == Status::Done && reply.len() > whole_bytes_max(env) {
             return self.send_reply(env, queues, link_id, id, reply.to_vec());
         }
         if let Some(link) = self.links.get_mut(link_id) {
@@ -566,7 +210,7 @@ impl PeerLinks {
                 let Some(link) = self.links.get_mut(link_id) else { return };
                 let Entry::Occupied(mut gated) = link.gated.entry(id) else { return };
                 let since = std::mem::replace(&mut gated.get_mut().since, env.now);
-                timing::report(env, &queues.observer, &mut link.output, id, by.into(), since);
+                report(env, &queues.observer, &mut link.output, id, by.into(), since);
                 gated.get_mut().gates -= 1;
                 if gated.get().gates > 0 {
                     return;

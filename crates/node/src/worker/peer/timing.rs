@@ -3,12 +3,13 @@
 //! Only long phases are reported, so most requests cost no further frame. The client's node counts the time
 //! that is not reported as a wait for this node.
 
-use super::PeerLinks;
-use super::links::Link;
 use crate::base::{Cause, SlabId};
 use crate::wire::timing::Message;
+use crate::worker::env::Env;
 use crate::worker::observe::{Note, Observer};
-use crate::worker::{Env, Queues};
+use crate::worker::peer::PeerLinks;
+use crate::worker::peer::links::Link;
+use crate::worker::queues::Queues;
 use cluster::FeatureLevel;
 use std::time::Duration;
 use stdx::Mono;
@@ -25,40 +26,6 @@ const PROBE_PERIOD: Duration = Duration::from_millis(100);
 pub(super) struct Probes {
     due_at: Mono,
     sent: usize,
-}
-
-/// Appends to a link's output that a request has spent the time from `since` on `cause`; false if that is too
-/// short to report. The frame leaves with the response.
-#[inline(always)]
-pub(crate) fn report(
-    env: &Env,
-    observer: &Observer,
-    output: &mut Vec<u8>,
-    request: u64,
-    cause: Cause,
-    since: Mono,
-) -> bool {
-    let nanos = env.now.0.saturating_sub(since.0);
-    let is_long = nanos >= nanos_min(cause);
-    if is_long {
-        // A stall of this node is not the fault of its replica or disk.
-        let stalled = if cause == Cause::EXECUTION { 0 } else { observer.stalls.within(since, env.now) };
-        send(env, output, request, cause, nanos - stalled);
-    }
-    is_long
-}
-
-#[inline(always)]
-fn nanos_min(cause: Cause) -> u64 {
-    if cause == Cause::EXECUTION { EXECUTION_NANOS_MIN } else { REPORTED_NANOS_MIN }
-}
-
-#[cold]
-fn send(env: &Env, output: &mut Vec<u8>, request: u64, cause: Cause, nanos: u64) {
-    if env.routing.map.feature_level() >= FeatureLevel::V0_2 {
-        let cause = Cause { node: cause.location(env.routing.me), ..cause };
-        Message::Spent { request, nanos, cause }.encode(output);
-    }
 }
 
 impl PeerLinks {
@@ -126,7 +93,7 @@ impl PeerLinks {
     }
 
     /// Handles such a frame.
-    pub(super) fn take_timing(
+    pub(crate) fn take_timing(
         &mut self,
         env: &Env,
         observer: &mut Observer,
@@ -152,5 +119,39 @@ impl PeerLinks {
                 }
             }
         }
+    }
+}
+
+/// Appends to a link's output that a request has spent the time from `since` on `cause`; false if that is too
+/// short to report. The frame leaves with the response.
+#[inline(always)]
+pub(super) fn report(
+    env: &Env,
+    observer: &Observer,
+    output: &mut Vec<u8>,
+    request: u64,
+    cause: Cause,
+    since: Mono,
+) -> bool {
+    let nanos = env.now.0.saturating_sub(since.0);
+    let is_long = nanos >= nanos_min(cause);
+    if is_long {
+        // A stall of this node is not the fault of its replica or disk.
+        let stalled = if cause == Cause::EXECUTION { 0 } else { observer.stalls.within(since, env.now) };
+        send(env, output, request, cause, nanos - stalled);
+    }
+    is_long
+}
+
+#[inline(always)]
+fn nanos_min(cause: Cause) -> u64 {
+    if cause == Cause::EXECUTION { EXECUTION_NANOS_MIN } else { REPORTED_NANOS_MIN }
+}
+
+#[cold]
+fn send(env: &Env, output: &mut Vec<u8>, request: u64, cause: Cause, nanos: u64) {
+    if env.routing.map.feature_level() >= FeatureLevel::V0_2 {
+        let cause = Cause { node: cause.location(env.routing.me), ..cause };
+        Message::Spent { request, nanos, cause }.encode(output);
     }
 }

@@ -1,7 +1,7 @@
 //! A peer's clients whose requests have not taken effect here yet: their later requests wait behind those.
 
 use crate::base::{IdHasher, Owner, ReplyTo};
-use crate::worker::PeerLinks;
+use crate::worker::peer::PeerLinks;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::hash::BuildHasherDefault;

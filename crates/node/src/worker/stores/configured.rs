@@ -4,9 +4,9 @@
 //! is missing; once its result is in this node's map, so are the store's current rules. The second lays the
 //! named rules over those and records them as configured, so that the next start leaves `STORE SET` alone.
 
-use super::proposal::{Failure, Proposal};
 use crate::shared::shortcuts::Reason;
-use crate::worker::Env;
+use crate::worker::env::Env;
+use crate::worker::stores::proposal::{Failure, Proposal};
 use cluster::StoreError;
 use commands::stores::definition::StoreLine;
 use std::collections::VecDeque;
@@ -21,7 +21,7 @@ const LATE_RETRY_PAUSE: Duration = Duration::from_secs(10);
 const FAILURES_MAX: u32 = 40;
 
 /// The configured stores that are not known to be in force. Only the first worker has any.
-pub(super) struct Configured {
+pub(crate) struct Configured {
     left: VecDeque<StoreLine>,
     /// That of the first one.
     proposal: Option<Proposal>,
@@ -43,7 +43,7 @@ impl Configured {
         }
     }
 
-    pub(super) fn advance(&mut self, env: &mut Env) {
+    pub(crate) fn advance(&mut self, env: &mut Env) {
         if self.left.is_empty() || env.routing.partitions() == 0 || env.now < self.retry_at {
             return;
         }

@@ -1,7 +1,7 @@
 //! One request about stores, from its proposal until the map has its result.
 
 use crate::base::ProposalOutcome;
-use crate::worker::Env;
+use crate::worker::env::Env;
 use cluster::{MapCommand, StoreCommand, StoreError};
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -13,7 +13,7 @@ use stdx::stores::StoreRequest;
 const PATIENCE: Duration = Duration::from_secs(15);
 
 /// A request whose result is not known yet.
-pub(super) struct Proposal {
+pub(crate) struct Proposal {
     ticket: u64,
     request: StoreRequest,
     deadline: Mono,
@@ -22,7 +22,7 @@ pub(super) struct Proposal {
 }
 
 /// Why a request has failed. Its text is the whole error reply.
-pub(super) enum Failure {
+pub(crate) enum Failure {
     Refused(StoreError),
     /// It never had its turn.
     Busy,
@@ -40,12 +40,12 @@ impl fmt::Display for Failure {
 }
 
 impl Proposal {
-    pub(super) fn new(env: &mut Env, request: StoreRequest) -> Proposal {
+    pub(crate) fn new(env: &mut Env, request: StoreRequest) -> Proposal {
         Proposal { ticket: env.random.next_u64(), request, deadline: env.now + PATIENCE, answer: None }
     }
 
     /// Proposes it if it `is_next` and no other change is under way; returns its result once there is one.
-    pub(super) fn advance(&mut self, env: &Env, is_next: bool) -> Option<Result<(), Failure>> {
+    pub(crate) fn advance(&mut self, env: &Env, is_next: bool) -> Option<Result<(), Failure>> {
         let is_over = env.now >= self.deadline;
         // Raft answers once the other members have the request, even those without a data link to this node.
         let is_answered = self.answer.as_ref().is_some_and(|answer| answer.get().is_some());

@@ -1,22 +1,25 @@
 //! The coordinator sends a transaction's rounds and acts on the results: continue, commit, retry or fail.
 
-use super::early_locks::EarlyLocks;
-use super::execution::Pause;
-use super::group::{Attempt, Group, Phase};
-use super::member::Member;
-use crate::base::Cause;
 use crate::base::{
-    CLUSTER_DOWN, Counter, Delivery, FENCED, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId, TRY_AGAIN,
+    CLUSTER_DOWN, Cause, Counter, Delivery, FENCED, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId, TRY_AGAIN,
 };
-use crate::partition::{NO_REPLICAS, locked_out};
+use crate::partition::NO_REPLICAS;
+use crate::partition::locked_out;
 use crate::transaction::Rounds;
 use crate::transaction::message::{End, Header, Kind, Refused, Response};
 use crate::wire::frame::Argv;
 use crate::wire::{Message, Route, Scope};
-use crate::worker::fan_out::{AfterQuery, Commit, FanOut, Then};
+use crate::worker::env::Env;
+use crate::worker::fan_out::FanOut;
+use crate::worker::fan_out::then::{AfterQuery, Commit, Then};
 use crate::worker::notify::tracking::Part;
 use crate::worker::observe::Note;
-use crate::worker::{Env, TransactionRunner, Transactions};
+use crate::worker::transaction::early_locks::EarlyLocks;
+use crate::worker::transaction::execution::Pause;
+use crate::worker::transaction::group::{Attempt, Group, Phase};
+use crate::worker::transaction::member::Member;
+use crate::worker::transaction::scripts::note_script_outcome;
+use crate::worker::transaction::{TransactionRunner, Transactions};
 use commands::Args;
 use commands::error::TOO_MUCH;
 use protocol::Version;
@@ -137,7 +140,7 @@ impl TransactionRunner<'_> {
             Err(_) if is_slow && group.client().is_none() => return Turn::Retry(Refused::Unavailable),
             Err(Pause::Failed(_)) if group.client().is_none() => return Turn::Retry(Refused::Unavailable),
             Err(Pause::Failed(reply)) => return Turn::Fail(reply),
-            _ if self.env.has_lost_database(&group.attempt) => return Turn::Retry(Refused::Unavailable),
+            _ if has_lost_database(self.env, &group.attempt) => return Turn::Retry(Refused::Unavailable),
             Err(Pause::Yield) => return Turn::Wait(Phase::Yielded),
             Err(Pause::Keyless) => {
                 self.begin_pause(key, group);
@@ -187,7 +190,7 @@ impl TransactionRunner<'_> {
             uses_time: orders_time && rounds.uses_time,
             is_continued: orders_time && rounds.has_used_time,
             read_time: group.attempt.script_clock.map(|clock| clock.read).filter(|_| orders_time),
-            patience: if client.is_some() { self.env.step_patience() } else { SHARED_TIMEOUT },
+            patience: if client.is_some() { step_patience(self.env) } else { SHARED_TIMEOUT },
             ..Header::of(Kind::Step(end), group.attempt.id)
         };
         let op = self.fan_outs.begin(asker, Version::Resp2, Then::Round(key), addressed.len());
@@ -276,7 +279,7 @@ impl TransactionRunner<'_> {
                 }
             });
             self.peers.report_calls(self.env, self.queues, member.reply_to);
-            self.env.note_script_outcome(member, &group.attempt, is_prepared);
+            note_script_outcome(self.env, member, &group.attempt, is_prepared);
             self.answer_member(member, reply);
         }
         if group.attempt.wakes_mover {
@@ -434,21 +437,6 @@ impl TransactionRunner<'_> {
     }
 }
 
-impl Env {
-    /// How long the step of one client may wait at a participant.
-    pub(super) fn step_patience(&self) -> Duration {
-        self.shared.config.forward_timeout * 3 / 4
-    }
-
-    /// Whether a database of this attempt is closed, or has been: its locks may be in the wrong partitions.
-    fn has_lost_database(&self, attempt: &Attempt) -> bool {
-        let (layout, stores) = (self.routing.layout(), self.routing.map.stores());
-        let is_lost =
-            |db| layout.closed() == Some(db) || stores.emptied_at(db) >= attempt.stores_version.max(1);
-        !layout.is_original() && attempt.rounds.databases.iter().any(is_lost)
-    }
-}
-
 impl Transactions {
     pub(super) fn take_group(&mut self, key: SlabId) -> Option<Box<Group>> {
         self.groups.get_mut(key)?.take()
@@ -477,6 +465,18 @@ impl Transactions {
         }
         Turn::Plan
     }
+}
+
+/// How long the step of one client may wait at a participant.
+pub(super) fn step_patience(env: &Env) -> Duration {
+    env.shared.config.forward_timeout * 3 / 4
+}
+
+/// Whether a database of this attempt is closed, or has been: its locks may be in the wrong partitions.
+fn has_lost_database(env: &Env, attempt: &Attempt) -> bool {
+    let (layout, stores) = (env.routing.layout(), env.routing.map.stores());
+    let is_lost = |db| layout.closed() == Some(db) || stores.emptied_at(db) >= attempt.stores_version.max(1);
+    !layout.is_original() && attempt.rounds.databases.iter().any(is_lost)
 }
 
 /// Whether values that were `unchanged` for this long when read were all current when the round trip began.

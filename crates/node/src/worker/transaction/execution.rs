@@ -1,15 +1,17 @@
 //! A coordinator turns the requests of a transaction into operations, as far as it can without results.
 
-use super::early_locks::EarlyLocks;
-use super::group::{Attempt, Group};
-use super::member::{Member, Statement};
 use crate::base::transaction_id::Mode;
 use crate::base::{OUT_OF_MEMORY, ReplyTo};
 use crate::transaction::message::Action;
 use crate::transaction::plan::Next;
 use crate::transaction::{Operation, Planner, Rounds, encode_token};
 use crate::wire::Scope;
-use crate::worker::{Env, TransactionRunner};
+use crate::worker::env::Env;
+use crate::worker::transaction::TransactionRunner;
+use crate::worker::transaction::early_locks::{EarlyLocks, lock_early};
+use crate::worker::transaction::group::{Attempt, Group};
+use crate::worker::transaction::keyless::{lock_named_keys, plan_without_keys};
+use crate::worker::transaction::member::{Member, Statement};
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Command, Flags};
 use protocol::Reply;
@@ -49,7 +51,7 @@ impl TransactionRunner<'_> {
             // The lock of a conflict comes first, while the attempt holds nothing.
             if let Some(why) = group.attempt.early_locks.take_if(|_| group.conflict.is_none()) {
                 let base = context_of(&group.members[0], 0, Mode::Shared, (Wall(0), until)).operation;
-                if self.env.lock_early(group, why, base) {
+                if lock_early(self.env, group, why, base) {
                     return Err(Pause::Round);
                 }
             }
@@ -101,7 +103,7 @@ impl TransactionRunner<'_> {
             return Err(Pause::Failed(format!("-{}\r\n", commands::stores::placement::CLOSED).into_bytes()));
         }
         if !std::mem::replace(&mut member.progress.has_begun, true) {
-            self.env.begin_member(member, &mut attempt.rounds, context)?;
+            begin_member(self.env, member, &mut attempt.rounds, context)?;
         }
         let progress = &mut member.progress;
         if progress.comparisons.drain(..).any(|slot| attempt.rounds.take(slot).is_empty()) {
@@ -110,7 +112,7 @@ impl TransactionRunner<'_> {
         while let Some(statement) =
             member.statements.get(progress.answers.len()).filter(|_| progress.refusal.is_none())
         {
-            if let Some(answer) = self.env.plan_without_keys(statement, attempt)? {
+            if let Some(answer) = plan_without_keys(self.env, statement, attempt)? {
                 progress.answers.push(answer);
                 continue;
             }
@@ -129,7 +131,7 @@ impl TransactionRunner<'_> {
             }
             let argv = statement.arguments();
             let mut planner =
-                self.env.planner(&mut attempt.rounds, statement.command, Args::new(&argv), context);
+                planner(self.env, &mut attempt.rounds, statement.command, Args::new(&argv), context);
             match progress.plan.take().map(|plan| planner.resume(plan)).unwrap_or_else(|| planner.begin()) {
                 Next::Done(answer) => progress.answers.push(answer),
                 Next::Wait(plan) => {
@@ -142,61 +144,60 @@ impl TransactionRunner<'_> {
     }
 }
 
-impl Env {
-    /// Checks memory, and queues the comparison of the watched keys.
-    fn begin_member(&self, member: &mut Member, rounds: &mut Rounds, context: Context) -> Result<(), Pause> {
-        let mut statements = member.statements.iter().take_while(|_| self.shared.store_limits.exist());
-        let error = match member.needs_room() && member.is_full {
-            true => Some(OUT_OF_MEMORY.to_owned()),
-            false => statements
-                .find_map(|it| self.shared.store_refusal(it.command, Args::new(&it.arguments()), it.db)),
-        };
-        if let Some(error) = error {
-            let prefix = if member.scope == Scope::Multi { EXEC_REFUSED } else { "" };
-            let refusal = member.progress.refusal.insert(Vec::new());
-            Reply::new(refusal, member.version).error(&format!("{prefix}{error}"));
-            return Ok(());
+/// Checks memory, and queues the comparison of the watched keys.
+fn begin_member(env: &Env, member: &mut Member, rounds: &mut Rounds, context: Context) -> Result<(), Pause> {
+    let mut statements = member.statements.iter().take_while(|_| env.shared.store_limits.exist());
+    let error = match member.needs_room() && member.is_full {
+        true => Some(OUT_OF_MEMORY.to_owned()),
+        false => {
+            statements.find_map(|it| env.shared.store_refusal(it.command, Args::new(&it.arguments()), it.db))
         }
-        rounds.needs_room |= member.needs_room();
-        if member.has_pauses {
-            self.lock_named_keys(member, rounds, context.operation, Mode::Exclusive);
-        }
-        if member.watches.is_empty() {
-            return Ok(());
-        }
-        let mode = Mode::exclusive_if(member.writes());
-        for watched in &member.watches {
-            let partition = self.routing.layout().partition_of(watched.db, &watched.key);
-            let participant = rounds.include(&self.routing, partition);
-            let operation = Operation { action: Action::Watch, db: watched.db, mode, ..context.operation };
-            let argv = [&encode_token(&watched.token)[..], &watched.key];
-            member.progress.comparisons.push(rounds.push(participant, operation, &argv));
-        }
-        Err(Pause::Round)
+    };
+    if let Some(error) = error {
+        let prefix = if member.scope == Scope::Multi { EXEC_REFUSED } else { "" };
+        let refusal = member.progress.refusal.insert(Vec::new());
+        Reply::new(refusal, member.version).error(&format!("{prefix}{error}"));
+        return Ok(());
     }
+    rounds.needs_room |= member.needs_room();
+    if member.has_pauses {
+        lock_named_keys(env, member, rounds, context.operation, Mode::Exclusive);
+    }
+    if member.watches.is_empty() {
+        return Ok(());
+    }
+    let mode = Mode::exclusive_if(member.writes());
+    for watched in &member.watches {
+        let partition = env.routing.layout().partition_of(watched.db, &watched.key);
+        let participant = rounds.include(&env.routing, partition);
+        let operation = Operation { action: Action::Watch, db: watched.db, mode, ..context.operation };
+        let argv = [&encode_token(&watched.token)[..], &watched.key];
+        member.progress.comparisons.push(rounds.push(participant, operation, &argv));
+    }
+    Err(Pause::Round)
+}
 
-    pub(super) fn planner<'a>(
-        &'a self,
-        rounds: &'a mut Rounds,
-        command: &'static Command,
-        args: Args<'a>,
-        context: Context,
-    ) -> Planner<'a> {
-        Planner {
-            rounds,
-            routing: &self.routing,
-            wall: context.wall,
-            hash_seed: self.shared.hash_seed(),
-            command,
-            args,
-            scope: context.scope,
-            repeats: context.repeats,
-            operation: Operation {
-                mode: context.operation.mode.max(Mode::of(command)),
-                is_uncounted: Mode::of(command) == Mode::Exclusive && !command.flags.has(Flags::READONLY),
-                ..context.operation
-            },
-        }
+pub(super) fn planner<'a>(
+    env: &'a Env,
+    rounds: &'a mut Rounds,
+    command: &'static Command,
+    args: Args<'a>,
+    context: Context,
+) -> Planner<'a> {
+    Planner {
+        rounds,
+        routing: &env.routing,
+        wall: context.wall,
+        hash_seed: env.shared.hash_seed(),
+        command,
+        args,
+        scope: context.scope,
+        repeats: context.repeats,
+        operation: Operation {
+            mode: context.operation.mode.max(Mode::of(command)),
+            is_uncounted: Mode::of(command) == Mode::Exclusive && !command.flags.has(Flags::READONLY),
+            ..context.operation
+        },
     }
 }
 

@@ -5,13 +5,13 @@
 //! except a conflict, splits it by client, so that no request fails because of another. A group is also cut
 //! in two where a request wakes blocked clients that have to be served before a later one.
 
-use super::early_locks::EarlyLocks;
-use super::member::Member;
 use crate::base::{Outgoing, Published, ReplyTo, SlabId, TransactionId};
 use crate::transaction::message::End;
 use crate::transaction::round::Slot;
 use crate::transaction::time::{LateLocks, ScriptClock};
 use crate::transaction::{Conflict, Rounds};
+use crate::worker::transaction::early_locks::EarlyLocks;
+use crate::worker::transaction::member::Member;
 use smallvec::SmallVec;
 use std::time::Duration;
 use stdx::Mono;
@@ -22,7 +22,6 @@ const MEMBERS_MAX: usize = 128;
 const BYTES_MAX: usize = 1024 * 1024;
 /// Or this share of the limit of a store that it adds to: its keys cannot be evicted before it ends.
 const STORE_LIMIT_SHARE: u64 = 256;
-
 /// How many successors first take the lock that aborted a transaction.
 const CONTENDED_SUCCESSORS: u8 = 16;
 

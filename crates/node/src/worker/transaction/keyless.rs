@@ -4,17 +4,21 @@
 //! empty reply, on which the worker runs them, and then goes on under a new recipient. They cannot be undone,
 //! so all named keys are locked before the first pause, and an attempt that starts again skips past pauses.
 
-use super::execution::Pause;
-use super::group::{Attempt, Group};
-use super::member::{Member, Statement};
 use crate::base::transaction_id::Mode;
 use crate::base::{Delivery, Published, ReplyTo, SlabId};
 use crate::execute::NodeHost;
 use crate::transaction::message::Action;
 use crate::transaction::plan::Answer;
 use crate::transaction::{Conflict, Operation, Rounds};
-use crate::worker::client::connection::Connection;
-use crate::worker::{Env, TransactionRunner, Transactions};
+use crate::worker::admit::acl::refusal_in_exec;
+use crate::worker::connection::Connection;
+use crate::worker::env::Env;
+use crate::worker::transaction::coordinator::SLICE;
+use crate::worker::transaction::early_locks::{EarlyLocks, script_time_us};
+use crate::worker::transaction::execution::Pause;
+use crate::worker::transaction::group::{Attempt, Group};
+use crate::worker::transaction::member::{Member, Statement};
+use crate::worker::transaction::{TransactionRunner, Transactions};
 use commands::Args;
 use protocol::Reply;
 
@@ -52,7 +56,8 @@ impl TransactionRunner<'_> {
             if statement.is_script() {
                 statement.caller.clone_from(&caller);
             }
-            let refusal = self.env.refusal_in_exec(
+            let refusal = refusal_in_exec(
+                self.env,
                 connection,
                 statement.db,
                 statement.command,
@@ -78,71 +83,68 @@ impl TransactionRunner<'_> {
         let member = &mut group.expect("a paused transaction stays").members[0];
         member.reply_to = reply_to;
         member.statements[member.progress.answers.len()].follows_pause = false;
-        self.resume(key, self.env.now + super::coordinator::SLICE);
+        self.resume(key, self.env.now + SLICE);
     }
 }
 
-impl Env {
-    /// Takes the locks of all keys that a request names: shared ones, or those of `mode_max` if it writes.
-    pub(super) fn lock_named_keys(
-        &self,
-        member: &Member,
-        rounds: &mut Rounds,
-        base: Operation,
-        mode_max: Mode,
-    ) {
-        let mode = Mode::exclusive_if(member.writes()).min(mode_max);
-        for statement in &member.statements {
-            let argv = statement.arguments();
-            let lock = Operation { action: Action::Lock, db: statement.db, mode, ..base };
-            for key in statement.command.key_positions(Args::new(&argv)).filter_map(|at| argv.get(at)) {
-                let partition = self.routing.layout().partition_of(statement.db, key);
-                let participant = rounds.include(&self.routing, partition);
-                rounds.push_blind(
-                    participant,
-                    lock,
-                    &[&Conflict { partition, key: self.shared.hash(key) }.to_bytes()],
-                );
-            }
+/// Takes the locks of all keys that a request names: shared ones, or those of `mode_max` if it writes.
+pub(super) fn lock_named_keys(
+    env: &Env,
+    member: &Member,
+    rounds: &mut Rounds,
+    base: Operation,
+    mode_max: Mode,
+) {
+    let mode = Mode::exclusive_if(member.writes()).min(mode_max);
+    for statement in &member.statements {
+        let argv = statement.arguments();
+        let lock = Operation { action: Action::Lock, db: statement.db, mode, ..base };
+        for key in statement.command.key_positions(Args::new(&argv)).filter_map(|at| argv.get(at)) {
+            let partition = env.routing.layout().partition_of(statement.db, key);
+            let participant = rounds.include(&env.routing, partition);
+            rounds.push_blind(
+                participant,
+                lock,
+                &[&Conflict { partition, key: env.shared.hash(key) }.to_bytes()],
+            );
         }
     }
+}
 
-    /// Plans a statement that needs no operations, or has to wait; `None` for any other.
-    #[inline]
-    pub(super) fn plan_without_keys(
-        &self,
-        statement: &Statement,
-        attempt: &mut Attempt,
-    ) -> Result<Option<Answer>, Pause> {
-        if statement.follows_pause {
-            // The commands of the pause must see the effects of those before them.
-            return Err(if attempt.rounds.queued_bytes() > 0 { Pause::Round } else { Pause::Keyless });
-        }
-        if statement.refusal.is_none() && statement.command.has(commands::Properties::READS_CLOCK) {
-            let member = u16::try_from(attempt.at).expect("a group is small");
-            let Some(time_us) = self.script_time_us(attempt, member) else {
-                attempt.early_locks = Some(super::early_locks::EarlyLocks::Time);
-                return Err(Pause::Round);
-            };
-            let mut bytes = Vec::new();
-            commands::server::reply_time(time_us, &mut Reply::new(&mut bytes, statement.version));
-            return Ok(Some(Answer::Known(bytes)));
-        }
-        if statement.refusal.is_none() && !crate::transaction::multi::is_publish(statement.command) {
-            return Ok(None);
-        }
-        let mut bytes = Vec::new();
-        let mut reply = Reply::new(&mut bytes, statement.version);
-        match &statement.refusal {
-            Some(error) => reply.error(error),
-            None => NodeHost::new(&self.shared, self.worker(), &mut attempt.outgoing, self.now)
-                .run_for_all_nodes(
-                    statement.command,
-                    Args::new(&statement.arguments()),
-                    &mut attempt.published,
-                    &mut reply,
-                ),
-        }
-        Ok(Some(Answer::Known(bytes)))
+/// Plans a statement that needs no operations, or has to wait; `None` for any other.
+#[inline]
+pub(super) fn plan_without_keys(
+    env: &Env,
+    statement: &Statement,
+    attempt: &mut Attempt,
+) -> Result<Option<Answer>, Pause> {
+    if statement.follows_pause {
+        // The commands of the pause must see the effects of those before them.
+        return Err(if attempt.rounds.queued_bytes() > 0 { Pause::Round } else { Pause::Keyless });
     }
+    if statement.refusal.is_none() && statement.command.has(commands::Properties::READS_CLOCK) {
+        let member = u16::try_from(attempt.at).expect("a group is small");
+        let Some(time_us) = script_time_us(env, attempt, member) else {
+            attempt.early_locks = Some(EarlyLocks::Time);
+            return Err(Pause::Round);
+        };
+        let mut bytes = Vec::new();
+        commands::server::reply_time(time_us, &mut Reply::new(&mut bytes, statement.version));
+        return Ok(Some(Answer::Known(bytes)));
+    }
+    if statement.refusal.is_none() && !crate::transaction::multi::is_publish(statement.command) {
+        return Ok(None);
+    }
+    let mut bytes = Vec::new();
+    let mut reply = Reply::new(&mut bytes, statement.version);
+    match &statement.refusal {
+        Some(error) => reply.error(error),
+        None => NodeHost::new(&env.shared, env.worker(), &mut attempt.outgoing, env.now).run_for_all_nodes(
+            statement.command,
+            Args::new(&statement.arguments()),
+            &mut attempt.published,
+            &mut reply,
+        ),
+    }
+    Ok(Some(Answer::Known(bytes)))
 }

@@ -9,7 +9,8 @@ use crate::transaction::round::Slot;
 use crate::transaction::{Rounds, Watched, decode_transaction};
 use crate::wire::Scope;
 use crate::wire::calls::Calls;
-use crate::worker::{Env, Invocation, Meta};
+use crate::worker::env::Env;
+use crate::worker::request::{Invocation, Meta};
 use commands::generic::sort;
 use commands::{Args, Command, ConnectionOp, Flags, Merge, Properties, Run};
 use protocol::{Reply, Version};
@@ -79,37 +80,6 @@ impl Statement {
     pub(crate) fn is_script(&self) -> bool {
         matches!(self.command.run, Run::Script(_))
     }
-}
-
-/// The watched keys and the commands of a request of this scope; `None` if it is malformed.
-fn statements_of(
-    command: &'static Command,
-    args: Args<'_>,
-    meta: &Meta<'_>,
-) -> Option<(Vec<Watched>, Vec<Statement>)> {
-    let Meta { scope, db, version, touch, .. } = *meta;
-    let statement = |command, db, argv: &[&[u8]], caller| Statement {
-        command,
-        db,
-        argv: Argv::copy_of(argv),
-        caller,
-        libraries: None,
-        version,
-        touch,
-        refusal: None,
-        follows_pause: false,
-    };
-    if scope != Scope::Multi {
-        return Some((Vec::new(), vec![statement(command, db, args.as_slice(), meta.caller.cloned())]));
-    }
-    let multi = decode_transaction(args)?;
-    let watches =
-        multi.watches.iter().map(|(db, key, token)| Watched { db: *db, key: key.to_vec(), token: *token });
-    let statements = multi
-        .commands
-        .iter()
-        .map(|it| Some(statement(*it.command.as_ref().ok()?, it.db, it.argv, it.caller.clone())));
-    Some((watches.collect(), statements.collect::<Option<_>>()?))
 }
 
 impl Member {
@@ -216,4 +186,35 @@ impl Member {
         }
         bytes
     }
+}
+
+/// The watched keys and the commands of a request of this scope; `None` if it is malformed.
+fn statements_of(
+    command: &'static Command,
+    args: Args<'_>,
+    meta: &Meta<'_>,
+) -> Option<(Vec<Watched>, Vec<Statement>)> {
+    let Meta { scope, db, version, touch, .. } = *meta;
+    let statement = |command, db, argv: &[&[u8]], caller| Statement {
+        command,
+        db,
+        argv: Argv::copy_of(argv),
+        caller,
+        libraries: None,
+        version,
+        touch,
+        refusal: None,
+        follows_pause: false,
+    };
+    if scope != Scope::Multi {
+        return Some((Vec::new(), vec![statement(command, db, args.as_slice(), meta.caller.cloned())]));
+    }
+    let multi = decode_transaction(args)?;
+    let watches =
+        multi.watches.iter().map(|(db, key, token)| Watched { db: *db, key: key.to_vec(), token: *token });
+    let statements = multi
+        .commands
+        .iter()
+        .map(|it| Some(statement(*it.command.as_ref().ok()?, it.db, it.argv, it.caller.clone())));
+    Some((watches.collect(), statements.collect::<Option<_>>()?))
 }

@@ -1,13 +1,17 @@
 //! Handles coordinators' messages. A step that has to wait does so here, without blocking its link.
 
-use crate::base::Cause;
-use crate::base::{ArgvIter, Counter, Delivery, Owner, ReplyTo, SlabId};
+use crate::base::{ArgvIter, Cause, Counter, Delivery, Owner, ReplyTo, SlabId};
 use crate::execute::Stop;
 use crate::execute::participant::Step;
 use crate::transaction::message::{Header, Kind, Refused, Response, decode_outcome};
 use crate::wire::frame::Argv;
+use crate::worker::connection::PendingReply;
+use crate::worker::env::Env;
 use crate::worker::observe::Note;
-use crate::worker::{Env, PendingReply, Queues, Routes, TransactionRunner, Transactions};
+use crate::worker::queues::Queues;
+use crate::worker::request::{Routes, new_meta};
+use crate::worker::transaction::split_read::serve_split_read;
+use crate::worker::transaction::{TransactionRunner, Transactions};
 use protocol::Version;
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -35,7 +39,7 @@ impl TransactionRunner<'_> {
         reply_to: ReplyTo,
     ) {
         let started = self.env.now;
-        let taken = match self.env.serve_split_read(argv, &routes) {
+        let taken = match serve_split_read(self.env, argv, &routes) {
             Some(response) => Some((response, 0)),
             None => self.take_transaction_message(argv, routes, SmallVec::new(), client_tag, reply_to),
         };
@@ -92,7 +96,7 @@ impl TransactionRunner<'_> {
 
     /// `None` unless this node is the primary of all these partitions.
     fn take_commit(&mut self, header: &Header, routes: &Routes, reply_to: ReplyTo) -> Option<Taken> {
-        let meta = self.env.new_meta(0, Version::Resp2);
+        let meta = new_meta(self.env, 0, Version::Resp2);
         let gates = self
             .local()
             .executor(&meta, reply_to, |executor| executor.commit(header.id, routes, header.is_awaited))?;
@@ -113,7 +117,7 @@ impl TransactionRunner<'_> {
         let mut body = ArgvIter { bytes: argv };
         let unavailable = || (Response::refusal(Refused::Unavailable), 0);
         let Some(header) = body.next().and_then(Header::decode) else { return Some(unavailable()) };
-        let (id, meta) = (header.id, self.env.new_meta(0, Version::Resp2));
+        let (id, meta) = (header.id, new_meta(self.env, 0, Version::Resp2));
         if header.needs_room && self.env.shared.store_limits.exist() {
             self.eviction.keep_store_limits(self.env, self.queues);
         }
@@ -172,7 +176,7 @@ impl TransactionRunner<'_> {
 
     /// `None` if the step must wait and has not timed out.
     fn run_step(&mut self, step: &mut Step, body: &[u8], reply_to: ReplyTo, until: Mono) -> Option<Taken> {
-        let meta = self.env.new_meta(0, Version::Resp2);
+        let meta = new_meta(self.env, 0, Version::Resp2);
         let refused = match self.local().executor(&meta, reply_to, |executor| executor.step(step, body)) {
             Ok(gates) => return Some((std::mem::take(&mut step.out), gates)),
             Err(Stop::Refused(refused)) => refused,

@@ -17,8 +17,10 @@ use crate::partition::branch::Branch;
 use crate::partition::{State, Vote, Votes};
 use crate::transaction::message::{Header, Kind, Response, encode_outcome};
 use crate::wire::Route;
-use crate::worker::fan_out::Then;
-use crate::worker::{Env, Routes, TransactionRunner, Transactions};
+use crate::worker::env::Env;
+use crate::worker::fan_out::then::{Recovery, Then};
+use crate::worker::request::{Routes, new_meta};
+use crate::worker::transaction::{TransactionRunner, Transactions};
 use protocol::Version;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,15 +35,6 @@ const PREPARED_SILENCE_MAX: Duration = Duration::from_secs(1);
 const OUTCOME_AGE_MAX: Duration = Duration::from_secs(2);
 /// Most transactions whose outcomes one worker asks about at a time.
 const OUTCOMES_ASKED_MAX: usize = 1_024;
-
-/// A transaction whose participants are being asked.
-pub(crate) struct Recovery {
-    id: TransactionId,
-    /// The partitions here that have a record of it.
-    routes: Routes,
-    is_undecided: bool,
-    participants: Vec<PartitionId>,
-}
 
 #[derive(Default)]
 struct Found {
@@ -64,7 +57,7 @@ impl TransactionRunner<'_> {
                 shared.note_no_transactions(id);
             }
         }
-        let (meta, discarded_reply) = (self.env.new_meta(0, Version::Resp2), self.env.discarded_reply());
+        let (meta, discarded_reply) = (new_meta(self.env, 0, Version::Resp2), self.env.discarded_reply());
         for (id, route) in found.silent {
             self.env.stat(Counter::TransactionRecoveries, 1);
             self.local().executor(&meta, discarded_reply, |executor| executor.abort(id, &[route], true));
@@ -74,7 +67,7 @@ impl TransactionRunner<'_> {
 
     fn ask_participants(&mut self, mut recovery: Recovery) {
         recovery.participants.sort_unstable();
-        let (id, shares) = (recovery.id, self.env.routes_by_primary(recovery.participants.iter().copied()));
+        let (id, shares) = (recovery.id, routes_by_primary(self.env, recovery.participants.iter().copied()));
         // Partitions without a primary form one more part, which gives no vote.
         let then = Then::Recovery(Box::new(recovery));
         let op = self.fan_outs.begin(self.env.discarded_reply(), Version::Resp2, then, shares.len());
@@ -103,7 +96,7 @@ impl TransactionRunner<'_> {
                 _ => is_complete &= planted("commit-without-all-votes"),
             }
         }
-        let (meta, discarded_reply) = (self.env.new_meta(0, Version::Resp2), self.env.discarded_reply());
+        let (meta, discarded_reply) = (new_meta(self.env, 0, Version::Resp2), self.env.discarded_reply());
         if !is_undecided {
             if is_complete && !votes.has(Vote::Prepared) {
                 self.transactions.forgettable.extend(routes.iter().map(|route| (route.partition, *id)));
@@ -123,7 +116,7 @@ impl TransactionRunner<'_> {
         let mut outcomes = std::mem::take(&mut self.transactions.forgettable);
         outcomes.sort_unstable();
         let partitions = outcomes.chunk_by(|a, b| a.0 == b.0).map(|of_one| of_one[0].0);
-        for (node, routes) in self.env.routes_by_primary(partitions) {
+        for (node, routes) in routes_by_primary(self.env, partitions) {
             let Some(node) = node else { continue };
             let mut argv = Header::of(Kind::Forget, TransactionId::default()).message();
             let theirs =
@@ -131,20 +124,6 @@ impl TransactionRunner<'_> {
             theirs.for_each(|(partition, id)| argv.push(&encode_outcome(*partition, *id)));
             self.send_message(node, routes, argv, self.env.discarded_reply());
         }
-    }
-}
-
-impl Env {
-    /// `partitions` must be in ascending order.
-    fn routes_by_primary(
-        &self,
-        partitions: impl Iterator<Item = PartitionId>,
-    ) -> BTreeMap<Option<NodeId>, Routes> {
-        let mut shares: BTreeMap<Option<NodeId>, Routes> = BTreeMap::new();
-        for partition in partitions {
-            shares.entry(self.routing.primary(partition)).or_default().push(self.routing.route(partition));
-        }
-        shares
     }
 }
 
@@ -182,6 +161,18 @@ impl Transactions {
         let old = state.branches.outcomes.iter().take_while(|(_, at)| env.now.since(*at) >= OUTCOME_AGE_MAX);
         old.for_each(|(id, _)| ask(*id, false));
     }
+}
+
+/// `partitions` must be in ascending order.
+fn routes_by_primary(
+    env: &Env,
+    partitions: impl Iterator<Item = PartitionId>,
+) -> BTreeMap<Option<NodeId>, Routes> {
+    let mut shares: BTreeMap<Option<NodeId>, Routes> = BTreeMap::new();
+    for partition in partitions {
+        shares.entry(env.routing.primary(partition)).or_default().push(env.routing.route(partition));
+    }
+    shares
 }
 
 /// For how long a branch has not heard from its coordinator.

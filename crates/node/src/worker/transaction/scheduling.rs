@@ -1,11 +1,13 @@
 //! Which transaction a request joins, and when that starts: see [`crate::worker::transaction::group`].
 
-use super::group::{Group, Phase};
-use super::member::Member;
 use crate::base::{Counter, Owner, SlabId};
 use crate::partition::Refusal;
-use crate::worker::client::connection::Connection;
-use crate::worker::{Env, Invocation, Outcome, TransactionRunner, Transactions, refuse};
+use crate::worker::connection::Connection;
+use crate::worker::env::Env;
+use crate::worker::request::{Invocation, Outcome, refuse};
+use crate::worker::transaction::group::{Group, Phase};
+use crate::worker::transaction::member::Member;
+use crate::worker::transaction::{TransactionRunner, Transactions};
 use commands::Args;
 use scripting::Libraries;
 use smallvec::SmallVec;
@@ -76,19 +78,6 @@ impl TransactionRunner<'_> {
     }
 }
 
-impl Env {
-    fn keys_of(&self, member: &Member) -> SmallVec<[u64; KEYS_MAX]> {
-        let mut keys: SmallVec<[u64; KEYS_MAX]> = SmallVec::new();
-        keys.extend(member.watches.iter().take(KEYS_MAX).map(|watched| self.shared.hash(&watched.key)));
-        for statement in member.statements.iter().take(KEYS_MAX) {
-            let argv = statement.arguments();
-            let named = statement.command.key_positions(Args::new(&argv)).filter_map(|at| argv.get(at));
-            keys.extend(named.take(KEYS_MAX - keys.len()).map(|key| self.shared.hash(key)));
-        }
-        keys
-    }
-}
-
 impl Transactions {
     /// Whether the next request of a connection may join the transaction of those before it.
     pub(crate) fn has_open_group(&self, connection: SlabId) -> bool {
@@ -125,7 +114,7 @@ impl Transactions {
     }
 
     fn enqueue(&mut self, env: &Env, member: Member, needs_locks: bool) {
-        let keys = if member.goes_first() { SmallVec::new() } else { env.keys_of(&member) };
+        let keys = if member.goes_first() { SmallVec::new() } else { keys_of(env, &member) };
         let connection = if let Owner::Connection(key) = member.reply_to.owner { Some(key) } else { None };
         let leads_pipeline = !member.has_scripts();
         let others = || keys.iter().filter_map(|key| self.by_key.get(key).copied());
@@ -212,4 +201,15 @@ impl Transactions {
             }
         }
     }
+}
+
+fn keys_of(env: &Env, member: &Member) -> SmallVec<[u64; KEYS_MAX]> {
+    let mut keys: SmallVec<[u64; KEYS_MAX]> = SmallVec::new();
+    keys.extend(member.watches.iter().take(KEYS_MAX).map(|watched| env.shared.hash(&watched.key)));
+    for statement in member.statements.iter().take(KEYS_MAX) {
+        let argv = statement.arguments();
+        let named = statement.command.key_positions(Args::new(&argv)).filter_map(|at| argv.get(at));
+        keys.extend(named.take(KEYS_MAX - keys.len()).map(|key| env.shared.hash(key)));
+    }
+    keys
 }

@@ -1,10 +1,6 @@
 //! Scripts in transactions. A worker cannot wait for another node inside Lua, so such a script has its own
 //! stack and is suspended, for a call's results and between time slices, while other clients are served.
 
-use super::early_locks::EarlyLocks;
-use super::execution::{Context, Pause};
-use super::group::Attempt;
-use super::member::{Member, Statement};
 use crate::base::{Owner, ReplyTo, SlabId};
 use crate::execute::script::{Called, Question, Step, Verdict, prepare};
 use crate::execute::{INLINE_MAX, NodeHost, Rules, Suspended};
@@ -12,7 +8,12 @@ use crate::transaction::Operation;
 use crate::transaction::plan::{Answer, Next};
 use crate::wire::Scope;
 use crate::wire::calls::Calls;
-use crate::worker::{Env, TransactionRunner, Transactions};
+use crate::worker::env::Env;
+use crate::worker::transaction::early_locks::{EarlyLocks, script_time_us};
+use crate::worker::transaction::execution::{Context, Pause, planner};
+use crate::worker::transaction::group::Attempt;
+use crate::worker::transaction::member::{Member, Statement};
+use crate::worker::transaction::{TransactionRunner, Transactions};
 use commands::{Args, Command, Flags, Properties, Run, Shortcut};
 use protocol::Reply;
 use smallvec::SmallVec;
@@ -112,7 +113,7 @@ impl TransactionRunner<'_> {
             self.begin_call(script, called, attempt, context)?;
         }
         loop {
-            self.env.go_on_with_call(&mut self.queues.calls, script, attempt, context)?;
+            go_on_with_call(self.env, &mut self.queues.calls, script, attempt, context)?;
             let question = match script.resume(&mut self.transactions.interpreters) {
                 Step::Ended(reply) => {
                     script.last_error.end(&mut self.queues.calls, &reply);
@@ -182,7 +183,7 @@ impl TransactionRunner<'_> {
         }
         let reads_clock = command.has(Properties::READS_CLOCK);
         let script_time_us =
-            reads_clock.then(|| self.env.script_time_us(attempt, context.operation.member)).flatten();
+            reads_clock.then(|| script_time_us(self.env, attempt, context.operation.member)).flatten();
         if reads_clock && script_time_us.is_none() {
             drop(argv);
             (script.time_call, attempt.early_locks) = (Some(called), Some(EarlyLocks::Time));
@@ -202,11 +203,11 @@ impl TransactionRunner<'_> {
             script.rules.ask_node(host, &mut script.db, &mut attempt.published, (command, args), &mut reply);
             Next::Done(Answer::Known(bytes))
         } else if command.shortcut_for(args.len()) == Shortcut::Set {
-            self.env.planner(&mut attempt.rounds, command, args, context).write_blindly();
+            planner(self.env, &mut attempt.rounds, command, args, context).write_blindly();
             reply.ok();
             Next::Done(Answer::Known(bytes))
         } else {
-            self.env.planner(&mut attempt.rounds, command, args, context).begin()
+            planner(self.env, &mut attempt.rounds, command, args, context).begin()
         };
         drop(argv);
         take_next(self.env, &mut self.queues.calls, script, attempt, (command, called, first_slot), next)
@@ -230,41 +231,6 @@ impl TransactionRunner<'_> {
     }
 }
 
-impl Env {
-    /// Continues a call whose round has finished.
-    fn go_on_with_call(
-        &self,
-        calls: &mut Calls,
-        script: &mut Suspended,
-        attempt: &mut Attempt,
-        context: Context,
-    ) -> Result<(), Pause> {
-        let Some((call, next)) = script.call.take() else { return Ok(()) };
-        let next = match next {
-            Next::Done(answer) => {
-                Next::Done(Answer::Known(answer.resolve(&mut attempt.rounds, call.1.version)))
-            }
-            Next::Wait(plan) => {
-                let argv: SmallVec<[&[u8]; 16]> = call.1.argv.iter().collect();
-                let context = context_of_call(context, script, call.0, &call.1);
-                self.planner(&mut attempt.rounds, call.0, Args::new(&argv), context).resume(plan)
-            }
-        };
-        take_next(self, calls, script, attempt, call, next)
-    }
-
-    /// Records whether a script needed a transaction, so its next run can skip a futile one-step attempt.
-    pub(super) fn note_script_outcome(&self, member: &Member, attempt: &Attempt, was_prepared: bool) {
-        if let ([statement], false) = (&member.statements[..], member.scope == Scope::Multi)
-            && let Some(arg) = statement.argv.iter().nth(1).filter(|_| statement.is_script())
-        {
-            let is_remote = attempt.rounds.participants.iter().any(|it| it.node != self.routing.me);
-            let was_needed = was_prepared || is_remote || attempt.script_time > INLINE_MAX;
-            self.shared.scripts.of(self.index).note_transactional(arg, was_needed);
-        }
-    }
-}
-
 impl Transactions {
     /// Ends a script, however far it has come.
     pub(super) fn abandon_script(&mut self, env: &Env, script: Suspended) {
@@ -274,6 +240,37 @@ impl Transactions {
     /// The transaction whose script gets the next time slice.
     pub(crate) fn next_yielded(&mut self) -> Option<SlabId> {
         self.yielded.pop_front()
+    }
+}
+
+/// Continues a call whose round has finished.
+fn go_on_with_call(
+    env: &Env,
+    calls: &mut Calls,
+    script: &mut Suspended,
+    attempt: &mut Attempt,
+    context: Context,
+) -> Result<(), Pause> {
+    let Some((call, next)) = script.call.take() else { return Ok(()) };
+    let next = match next {
+        Next::Done(answer) => Next::Done(Answer::Known(answer.resolve(&mut attempt.rounds, call.1.version))),
+        Next::Wait(plan) => {
+            let argv: SmallVec<[&[u8]; 16]> = call.1.argv.iter().collect();
+            let context = context_of_call(context, script, call.0, &call.1);
+            planner(env, &mut attempt.rounds, call.0, Args::new(&argv), context).resume(plan)
+        }
+    };
+    take_next(env, calls, script, attempt, call, next)
+}
+
+/// Records whether a script needed a transaction, so its next run can skip a futile one-step attempt.
+pub(super) fn note_script_outcome(env: &Env, member: &Member, attempt: &Attempt, was_prepared: bool) {
+    if let ([statement], false) = (&member.statements[..], member.scope == Scope::Multi)
+        && let Some(arg) = statement.argv.iter().nth(1).filter(|_| statement.is_script())
+    {
+        let is_remote = attempt.rounds.participants.iter().any(|it| it.node != env.routing.me);
+        let was_needed = was_prepared || is_remote || attempt.script_time > INLINE_MAX;
+        env.shared.scripts.of(env.index).note_transactional(arg, was_needed);
     }
 }
 

@@ -5,9 +5,6 @@
 //! executor. The coordinator turns anything unusual into an ordinary transaction, and a participant into an
 //! ordinary step; neither knows which path the other takes.
 
-use super::coordinator::{outlasts, response_of};
-use super::group::Group;
-use super::member::Member;
 use crate::base::merge::interleave;
 use crate::base::transaction_id::Mode;
 use crate::base::{ArgvIter, Counter, Delivery, KeyLocation, Owner, SlabId};
@@ -15,10 +12,16 @@ use crate::partition::CachedGuard;
 use crate::transaction::Operation;
 use crate::transaction::message::{Action, End, Header, Kind, Refused, Response};
 use crate::wire::{Message, Route};
-use crate::worker::fan_out::Then;
-use crate::worker::{Env, Invocation, Meta, Routes, TransactionRunner};
-use commands::Shortcut;
-use commands::fast_op::{self, Client};
+use crate::worker::env::Env;
+use crate::worker::fan_out::then::Then;
+use crate::worker::parse::prefetch::prefetch_keys;
+use crate::worker::request::{Invocation, Meta, Routes};
+use crate::worker::transaction::TransactionRunner;
+use crate::worker::transaction::coordinator::{outlasts, response_of, step_patience};
+use crate::worker::transaction::group::Group;
+use crate::worker::transaction::member::Member;
+use commands::fast_op::Client;
+use commands::{Shortcut, fast_op};
 use protocol::Reply;
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -79,7 +82,7 @@ impl TransactionRunner<'_> {
             keys.zip(&sources).filter(move |(_, source)| **source == part).map(|(key, _)| key)
         };
         let (member, operation) = (Member::new(self.env, call)?, operation_of(meta));
-        let own = self.env.read_share(operation, share(0), |id| self.env.routing.own_primary_epoch(id))?;
+        let own = read_share(self.env, operation, share(0), |id| self.env.routing.own_primary_epoch(id))?;
         let then = Then::SplitRead(self.transactions.split_reads.next_key());
         let op = self.fan_outs.begin(reply_to, meta.version, then, others.len());
         self.transactions.last_id.sequence += 1;
@@ -110,7 +113,7 @@ impl TransactionRunner<'_> {
         partitions.sort_unstable();
         partitions.dedup();
         let header = Header::of(Kind::Step(End::Unlocked), self.transactions.last_id);
-        let mut argv = Header { patience: self.env.step_patience(), ..header }.message();
+        let mut argv = Header { patience: step_patience(self.env), ..header }.message();
         // Only a step that prepares names the participants.
         argv.push(&[]);
         operation.encode(&arguments, &mut argv);
@@ -157,85 +160,83 @@ impl SplitRead {
     }
 }
 
-impl Env {
-    /// The response to a coordinator's message, if that is one MGET without locks which can be read at once.
-    pub(super) fn serve_split_read(&self, message: &[u8], routes: &[Route]) -> Option<Vec<u8>> {
-        let mut argv = ArgvIter { bytes: message };
-        Header::decode(argv.next()?).filter(|header| header.kind == Kind::Step(End::Unlocked))?;
-        let _participants = argv.next()?;
-        let (operation, arguments) = Operation::decode(&mut argv)?;
-        let [MGET, keys @ ..] = &arguments[..] else { return None };
-        let is_plain = operation.action == Action::Run && !operation.is_uncounted && argv.bytes.is_empty();
-        if !is_plain || keys.len() > KEYS_MAX || self.partition_locks.len() == 0 {
-            return None;
-        }
-        let (seed, slots) = (self.shared.hash_seed(), self.routing.layout().slot_map(operation.db));
-        let locate = |key: &&[u8]| {
-            let (slot, hash) = stdx::key::slot_and_hash(seed, key);
-            KeyLocation {
-                db: operation.db,
-                partition: slots.partition_of(slot),
-                locator: hash.into(),
-                here: true,
-            }
-        };
-        let mut locations: SmallVec<[KeyLocation; FEW_KEYS]> = keys.iter().map(locate).collect();
-        self.prefetch_key(&mut locations);
-        self.read_share(operation, keys.iter().copied().zip(&locations), |id| {
-            Some(routes[routes.binary_search_by_key(&id, |route| route.partition).ok()?].primary_epoch)
-        })
+/// The response to a coordinator's message, if that is one MGET without locks which can be read at once.
+pub(super) fn serve_split_read(env: &Env, message: &[u8], routes: &[Route]) -> Option<Vec<u8>> {
+    let mut argv = ArgvIter { bytes: message };
+    Header::decode(argv.next()?).filter(|header| header.kind == Kind::Step(End::Unlocked))?;
+    let _participants = argv.next()?;
+    let (operation, arguments) = Operation::decode(&mut argv)?;
+    let [MGET, keys @ ..] = &arguments[..] else { return None };
+    let is_plain = operation.action == Action::Run && !operation.is_uncounted && argv.bytes.is_empty();
+    if !is_plain || keys.len() > KEYS_MAX || env.partition_locks.len() == 0 {
+        return None;
     }
+    let (seed, slots) = (env.shared.hash_seed(), env.routing.layout().slot_map(operation.db));
+    let locate = |key: &&[u8]| {
+        let (slot, hash) = stdx::key::slot_and_hash(seed, key);
+        KeyLocation {
+            db: operation.db,
+            partition: slots.partition_of(slot),
+            locator: hash.into(),
+            here: true,
+        }
+    };
+    let mut locations: SmallVec<[KeyLocation; FEW_KEYS]> = keys.iter().map(locate).collect();
+    prefetch_keys(env, &mut locations);
+    read_share(env, operation, keys.iter().copied().zip(&locations), |id| {
+        Some(routes[routes.binary_search_by_key(&id, |route| route.partition).ok()?].primary_epoch)
+    })
+}
 
-    /// Reads keys by the serving rule, into the response to a step. `None` if that would have to wait.
-    ///
-    /// One partition is locked at a time: every key counts as unchanged only up to its own read.
-    fn read_share<'a>(
-        &self,
-        Operation { db, touch, version, .. }: Operation,
-        keys: impl Iterator<Item = (&'a [u8], &'a KeyLocation)> + Clone,
-        primary_epoch_of: impl Fn(PartitionId) -> Option<Epoch>,
-    ) -> Option<Vec<u8>> {
-        if !self.shared.may_serve(self.now)
-            || self.routing.layout().closed().is_some()
-            || !self.shared.shortcuts.are_open_to_reads()
+/// Reads keys by the serving rule, into the response to a step. `None` if that would have to wait.
+///
+/// One partition is locked at a time: every key counts as unchanged only up to its own read.
+fn read_share<'a>(
+    env: &Env,
+    Operation { db, touch, version, .. }: Operation,
+    keys: impl Iterator<Item = (&'a [u8], &'a KeyLocation)> + Clone,
+    primary_epoch_of: impl Fn(PartitionId) -> Option<Epoch>,
+) -> Option<Vec<u8>> {
+    if !env.shared.may_serve(env.now)
+        || env.routing.layout().closed().is_some()
+        || !env.shared.shortcuts.are_open_to_reads()
+    {
+        return None;
+    }
+    let count = keys.clone().count();
+    let mut out = Response::with_room(count * VALUE_BYTES);
+    out.extend_from_slice(&[0; 4]);
+    let (start, client) = (out.len(), Client { db, touch, now: env.wall });
+    Reply::new(&mut out, version).array(count);
+    let (mut lock, mut hits, mut unchanged) = (CachedGuard::default(), 0, Duration::MAX);
+    for (key, location) in keys {
+        let (state, hash) =
+            (lock.switch_to(&env.partition_locks, location.partition)?, location.locator.hash());
+        if !state.serves(primary_epoch_of(location.partition)?)
+            || state.dirty_counter(db, hash) > 0
+            || state.store.due_since(db, key, hash, env.wall).is_some()
         {
             return None;
         }
-        let count = keys.clone().count();
-        let mut out = Response::with_room(count * VALUE_BYTES);
-        out.extend_from_slice(&[0; 4]);
-        let (start, client) = (out.len(), Client { db, touch, now: self.wall });
-        Reply::new(&mut out, version).array(count);
-        let (mut lock, mut hits, mut unchanged) = (CachedGuard::default(), 0, Duration::MAX);
-        for (key, location) in keys {
-            let (state, hash) =
-                (lock.switch_to(&self.partition_locks, location.partition)?, location.locator.hash());
-            if !state.serves(primary_epoch_of(location.partition)?)
-                || state.dirty_counter(db, hash) > 0
-                || state.store.due_since(db, key, hash, self.wall).is_some()
-            {
-                return None;
-            }
-            // Another worker may have written since this one read the clock.
-            state.change_times.stamp(|| self.shared.clock.mono());
-            unchanged = unchanged.min(state.unchanged_for(hash, self.now));
-            let (at, mut reply) = (out.len(), Reply::new(&mut out, version));
-            hits += u64::from(fast_op::get(&state.store, client, key, location.locator, &mut reply));
-            if out.get(at) == Some(&b'-') {
-                // GET and MGET differ about values that are no strings.
-                return None;
-            }
-        }
-        drop(lock);
-        if !self.shared.may_still_serve(self.shared.clock.mono()) {
+        // Another worker may have written since this one read the clock.
+        state.change_times.stamp(|| env.shared.clock.mono());
+        unchanged = unchanged.min(state.unchanged_for(hash, env.now));
+        let (at, mut reply) = (out.len(), Reply::new(&mut out, version));
+        hits += u64::from(fast_op::get(&state.store, client, key, location.locator, &mut reply));
+        if out.get(at) == Some(&b'-') {
+            // GET and MGET differ about values that are no strings.
             return None;
         }
-        let len = u32::try_from(out.len() - start).ok()?;
-        out[start - 4..start].copy_from_slice(&len.to_le_bytes());
-        Response::complete(&mut out, false, unchanged);
-        self.shared.stats.of(self.index).looked_up(db, (hits, count as u64 - hits));
-        Some(out)
     }
+    drop(lock);
+    if !env.shared.may_still_serve(env.shared.clock.mono()) {
+        return None;
+    }
+    let len = u32::try_from(out.len() - start).ok()?;
+    out[start - 4..start].copy_from_slice(&len.to_le_bytes());
+    Response::complete(&mut out, false, unchanged);
+    env.shared.stats.of(env.index).looked_up(db, (hits, count as u64 - hits));
+    Some(out)
 }
 
 fn operation_of(&Meta { db, version, touch, .. }: &Meta<'_>) -> Operation {

@@ -1,8 +1,8 @@
 //! Which commands may take the fast path. The rest take the general path, which refuses or reports them.
 
-use crate::worker::client::connection::Connection;
-use crate::worker::fast_path::parsed_batch::Argv;
-use crate::worker::{FastPath, ParsedBatch};
+use crate::worker::connection::Connection;
+use crate::worker::fast_path::FastPath;
+use crate::worker::parse::{Argv, ParsedBatch};
 use commands::acl::{User, check_command};
 use commands::session::ReplyMode;
 use commands::{Args, Flags, Shortcut};

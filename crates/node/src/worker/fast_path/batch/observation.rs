@@ -1,9 +1,11 @@
 //! Hands a batch that has run to the [observation](crate::worker::observe).
 
-use crate::worker::client::connection::Connection;
-use crate::worker::fast_path::parsed_batch::{Argv, Step};
-use crate::worker::observe::{self, Batch};
-use crate::worker::{Env, FastPath, ParsedBatch};
+use crate::worker::connection::Connection;
+use crate::worker::env::Env;
+use crate::worker::fast_path::FastPath;
+use crate::worker::observe;
+use crate::worker::observe::Batch;
+use crate::worker::parse::{Argv, ParsedBatch, Step};
 use commands::{Args, Command};
 use std::ops::Range;
 use stdx::Mono;

@@ -1,10 +1,10 @@
 //! The replies of a batch, withheld until the lease has been checked.
 
-use super::CommandResult;
 use crate::base::{Delivery, IN_DOUBT, Owner, SlabId, TRY_AGAIN};
-use crate::worker::client::connection::Connection;
-use crate::worker::fast_path::parsed_batch::COMMANDS_MAX;
-use crate::worker::{FastPath, RepliesToCome};
+use crate::worker::connection::{Connection, RepliesToCome};
+use crate::worker::fast_path::FastPath;
+use crate::worker::fast_path::batch::CommandResult;
+use crate::worker::parse::COMMANDS_MAX;
 
 /// The replies of a batch; most need only be counted.
 #[derive(Default)]

@@ -1,0 +1,115 @@
+//! Keeps requests away from a closed database, and from partitions that no longer have their keys.
+
+use crate::transaction::decode_transaction;
+use crate::wire::{Message, Request, Route, Scope};
+use crate::worker::env::Env;
+use crate::worker::request::{Invocation, Meta, Outcome, refuse};
+use commands::stores::placement::CLOSED;
+use commands::table::lookup;
+use commands::{Args, Command};
+use smallvec::SmallVec;
+use std::ops::ControlFlow;
+use stdx::PartitionId;
+
+/// Visits each use of a database by a request: its command, or the commands and watched keys of its MULTI.
+fn each_use(
+    (scope, db): (Scope, u8),
+    command: &Command,
+    args: Args<'_>,
+    mut visit: impl FnMut(u8, &Command, Args<'_>),
+) {
+    match scope {
+        Scope::Multi => {
+            let Some(plan) = decode_transaction(args) else { return };
+            for (db, key, _) in plan.watches {
+                visit(db, lookup(b"watch").expect("WATCH is in the table"), Args::new(&[b"watch", key]));
+            }
+            for queued in plan.commands {
+                let own = Args::new(queued.argv);
+                queued.command.into_iter().for_each(|command| visit(queued.db, command, own));
+            }
+        }
+        _ if command.uses_database() => visit(db, command, args),
+        _ => {}
+    }
+}
+
+/// Whether a request reads or writes this database.
+pub(crate) fn uses(message: &Message, db: u8) -> bool {
+    let request = match message {
+        Message::Command(request) => request,
+        Message::Await { request, .. } => request,
+        _ => return false,
+    };
+    let (argv, mut is_used) = (request.argv.iter().collect::<Vec<_>>(), false);
+    if let Some(command) = request.scope.command(Args::new(&argv)) {
+        each_use((request.scope, request.db), command, Args::new(&argv), |used, _, _| is_used |= used == db);
+    }
+    is_used
+}
+
+/// At the client's node: breaks with what becomes of a request that cannot be routed now.
+#[inline]
+pub(crate) fn pass_stores(
+    env: &Env,
+    call: &Invocation<'_>,
+    out: &mut Vec<u8>,
+) -> ControlFlow<Option<Outcome>> {
+    let (Invocation { command, args, meta, .. }, layout) = (*call, env.routing.layout());
+    if env.is_configuring || layout.closed().is_some() {
+        let (mut waits, mut is_dropped) = (false, false);
+        each_use((meta.scope, meta.db), command, args, |db, _, _| {
+            waits |= env.is_configuring || layout.closed() == Some(db);
+            is_dropped |= env.routing.dropped() == Some(db);
+        });
+        if waits {
+            return ControlFlow::Break(is_dropped.then(|| refuse(CLOSED, meta, out)));
+        }
+    }
+    match command.refusal_between_databases(args, layout, meta.db) {
+        Some(error) => ControlFlow::Break(Some(refuse(error, meta, out))),
+        None => ControlFlow::Continue(()),
+    }
+}
+
+/// At the primary: whether another node has routed a request as this one would.
+#[inline]
+pub(crate) fn agrees_with_routes(
+    env: &Env,
+    command: &Command,
+    args: Args<'_>,
+    meta: &Meta<'_>,
+    routes: &[Route],
+) -> bool {
+    let layout = env.routing.layout();
+    if layout.is_original() || meta.scope.is_for_node() {
+        return true;
+    }
+    let mut agrees = command.refusal_between_databases(args, layout, meta.db).is_none();
+    let mut needed: SmallVec<[PartitionId; 8]> = SmallVec::new();
+    each_use((meta.scope, meta.db), command, args, |db, command, args| {
+        agrees &= layout.closed() != Some(db);
+        if !meta.scope.is_share() && env.routing.map.stores().emptied_at(db) > 0 {
+            command.add_partitions(args, layout, db, &mut needed);
+        }
+    });
+    agrees && needed.iter().all(|id| routes.binary_search_by_key(id, |route| route.partition).is_ok())
+}
+
+/// Finds the partitions of a MULTI again, because a store may have been placed since EXEC.
+pub(crate) fn route_again(env: &Env, request: &mut Request) {
+    let layout = env.routing.layout();
+    if request.scope != Scope::Multi || layout.is_original() {
+        return;
+    }
+    let (argv, mut partitions) = (request.argv.iter().collect::<Vec<_>>(), Vec::new());
+    let exec = lookup(b"exec").expect("EXEC is in the table");
+    each_use((request.scope, request.db), exec, Args::new(&argv), |db, command, args| {
+        command.add_partitions(args, layout, db, &mut partitions);
+    });
+    partitions.sort_unstable();
+    partitions.dedup();
+    if !partitions.is_empty() {
+        request.partitions = partitions;
+    }
+}

@@ -1,0 +1,170 @@
+//! The clients that wait in blocking commands. `route::blocking` takes them through their steps.
+
+pub(crate) mod lookups;
+
+use self::lookups::Lookup;
+use crate::base::{Delivery, Owner, ReplyTo, Slab, SlabId, wakes};
+use crate::wire::frame::Argv;
+use crate::wire::{Request, Scope};
+use crate::worker::env::Env;
+use crate::worker::queues::Queues;
+use crate::worker::request::Routes;
+use commands::Command;
+use commands::table::Blocking;
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, HashMap};
+use stdx::Mono;
+
+/// Up to this many timeout entries are kept without pruning those of answered commands.
+const DEADLINES_MIN: usize = 1_024;
+
+/// A client in a blocking command.
+pub(crate) struct Blocked {
+    pub(crate) command: &'static Command,
+    pub(crate) blocking: &'static Blocking,
+    pub(crate) request: Request,
+    pub(crate) reply_to: ReplyTo,
+    /// When the command times out, if ever.
+    pub(crate) until: Option<Mono>,
+    /// When it blocked, which is its position in every wait queue.
+    pub(crate) since: u64,
+
+    /// Number of the current or last attempt; deliveries for any other are stale.
+    pub(crate) round: u64,
+    /// The command split by primary, in key order: these parts are awaited.
+    pub(crate) parts: Vec<Argv>,
+    /// Where it is queued.
+    pub(crate) awaits: Vec<Await>,
+    /// Lookups needed before the first attempt, last key first.
+    pub(crate) lookups: Vec<Lookup>,
+    /// Results of those lookups, by key position.
+    pub(crate) answers: Vec<(usize, Vec<u8>)>,
+    pub(crate) state: State,
+    /// Set when the wait is to end as soon as no attempt is in flight.
+    pub(crate) end: Option<End>,
+}
+
+pub(crate) enum State {
+    /// The lookups before the first attempt are running, one at a time.
+    LookingUp,
+    Attempting,
+    /// The result waits for `gates` commits.
+    Gated {
+        reply: Vec<u8>,
+        gates: u32,
+        by: By,
+    },
+    /// Waiting for data.
+    Awaiting,
+}
+
+/// A part of the command that is queued at its primary.
+pub(crate) struct Await {
+    pub(crate) request: Request,
+    pub(crate) routes: Routes,
+    pub(crate) reply_to: ReplyTo,
+    /// The link and the id of the request, if the primary is another node.
+    pub(crate) sent: Option<(SlabId, SlabId)>,
+}
+
+/// What produced a result: an attempt, or a lookup of [`State::LookingUp`].
+pub(crate) enum By {
+    Attempt,
+    Lookup,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum End {
+    TimedOut,
+    Nothing,
+    Error,
+}
+
+/// Blocking commands that wait for data.
+#[derive(Default)]
+pub(crate) struct BlockedCommands {
+    /// Blocked clients, with indexes by timeout and by connection.
+    pub(crate) blocked: Slab<Blocked>,
+    pub(crate) deadlines: BinaryHeap<Reverse<(Mono, u32, u32)>>,
+    pub(crate) by_connection: HashMap<SlabId, SlabId>,
+    /// Blocked clients to retry soon.
+    retries: Vec<ReplyTo>,
+}
+
+impl BlockedCommands {
+    /// Prunes the timeout entries of answered commands once they are the majority.
+    pub(crate) fn forget_answered(&mut self) {
+        if self.deadlines.len() > DEADLINES_MIN.max(self.blocked.len() * 2) {
+            let mut deadlines = std::mem::take(&mut self.deadlines).into_vec();
+            deadlines.retain(|Reverse((_, index, generation))| {
+                self.blocked.get(SlabId { index: *index, generation: *generation }).is_some()
+            });
+            self.deadlines = deadlines.into();
+        }
+    }
+
+    /// Whether no data has been popped for a blocked client, and no attempt is in flight that could pop any.
+    pub(crate) fn has_nothing(&self, conn_id: SlabId) -> bool {
+        let Some(key) = self.by_connection.get(&conn_id) else { return false };
+        self.blocked.get(*key).is_none_or(|blocked| matches!(blocked.state, State::Awaiting))
+    }
+
+    /// Schedules a retry: the map, a lease or a link is about to change.
+    pub(crate) fn wake_later(&mut self, reply_to: ReplyTo) {
+        self.retries.push(reply_to);
+    }
+
+    /// Runs the scheduled retries.
+    pub(crate) fn retry_blocked(&mut self, queues: &mut Queues) {
+        for reply_to in std::mem::take(&mut self.retries) {
+            queues.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new())));
+        }
+    }
+
+    /// Whether a connection is in a blocking command.
+    pub(crate) fn has(&self, conn_id: SlabId) -> bool {
+        self.by_connection.contains_key(&conn_id)
+    }
+
+    pub(crate) fn has_retries(&self) -> bool {
+        !self.retries.is_empty()
+    }
+
+    /// The earlier of `next` and the first timeout.
+    pub(crate) fn next_tick(&self, next: Mono) -> Mono {
+        self.deadlines.peek().map_or(next, |Reverse((until, ..))| next.min(*until))
+    }
+
+    /// Holds an attempt's result until the writes it saw have committed.
+    pub(crate) fn gate_blocked(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        key: SlabId,
+        reply: Vec<u8>,
+        gates: u32,
+    ) {
+        let is_last =
+            self.blocked.get(key).is_some_and(|blocked| blocked.request.scope == Scope::LastAttempt);
+        if reply.is_empty() && !is_last {
+            // An empty result is not sent to the client yet, so it need not wait.
+            let round = self.blocked.get(key).map_or(0, |blocked| blocked.round);
+            let reply_to = env.reply_to(Owner::Blocked(key), round);
+            return queues.deliveries.push_back(wakes(crate::base::Wake::Waiter(reply_to)));
+        }
+        if let Some(blocked) = self.blocked.get_mut(key) {
+            let by = match &mut blocked.state {
+                State::LookingUp => By::Lookup,
+                State::Attempting => By::Attempt,
+                _ => return,
+            };
+            blocked.state = State::Gated { reply, gates, by };
+        }
+    }
+
+    /// The final recipient of the reply, if `reply_to` is an attempt of a blocking command.
+    pub(crate) fn client_of(&self, reply_to: ReplyTo) -> ReplyTo {
+        let Owner::Blocked(key) = reply_to.owner else { return reply_to };
+        self.blocked.get(key).map_or(reply_to, |blocked| blocked.reply_to)
+    }
+}

@@ -1,0 +1,62 @@
+//! Limits on one connection: its share of a turn, unread output, and idle time.
+
+use crate::base::{Counter, SlabId};
+use crate::worker::clients::Clients;
+use crate::worker::connection::Connection;
+use crate::worker::env::Env;
+use crate::worker::queues::{Flush, Queues};
+
+impl Clients {
+    /// Closes clients that have read too slowly for too long.
+    pub(crate) fn close_slow(&mut self, env: &Env, queues: &mut Queues) {
+        for key in self.connections.keys() {
+            let Some(connection) = self.get_mut(key) else { continue };
+            let limit = match connection.session.subscriptions.total() {
+                0 => env.limits.output_soft_normal,
+                _ => env.limits.output_soft_pubsub,
+            };
+            if limit.bytes == 0 || connection.unsent_bytes() <= limit.bytes {
+                connection.slow_since = None;
+                continue;
+            }
+            let since = *connection.slow_since.get_or_insert(env.now);
+            if env.now.since(since).as_secs() >= limit.seconds {
+                self.kill(env, queues, key);
+                env.stat(Counter::OutputLimitCloses, 1);
+            }
+        }
+    }
+
+    /// Closes clients that were idle too long.
+    pub(crate) fn close_idle(&mut self, env: &Env, queues: &mut Queues) {
+        let (now, idle_max) = (env.now, env.limits.idle_seconds_max);
+        if idle_max == 0 {
+            return;
+        }
+        for key in self.connections.keys() {
+            let Some(connection) = self.get(key) else { continue };
+            let session = &connection.session;
+            let quiet = now.since(session.last_interaction).as_secs();
+            let waits =
+                session.blocked || session.monitoring || connection.deferred > 0 || connection.stalled;
+            if quiet > idle_max && session.subscriptions.total() == 0 && !waits {
+                self.kill(env, queues, key);
+            }
+        }
+    }
+}
+
+/// Whether this connection must yield before its next command; if so, schedules it to resume.
+pub(crate) fn yields(queues: &mut Queues, env: &Env, conn_id: SlabId, connection: &mut Connection) -> bool {
+    let has_woken = std::mem::take(&mut queues.has_woken);
+    if env.is_turn_over() {
+        queues.go_on_next_turn(Flush::Connection(conn_id));
+    } else if has_woken {
+        // Pending deliveries run first.
+        queues.ready.push(conn_id);
+    } else {
+        return false;
+    }
+    connection.stalled = true;
+    true
+}

@@ -1,0 +1,75 @@
+//! What a connection has in flight to other nodes, which its later commands may have to wait for.
+
+use crate::partition::read_lease::bucket;
+use crate::worker::connection::Connection;
+use stdx::{NodeId, planted};
+
+/// Where a command goes, as far as its order is concerned.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Path {
+    /// Over the link to this node, which keeps the order.
+    Link(NodeId),
+    /// Over the links to all nodes.
+    Broadcast,
+    /// Any other path, or several.
+    Other,
+}
+
+/// What a connection has in flight to other nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Pending {
+    /// `None` if there is nothing.
+    path: Option<Path>,
+    /// Whether it includes a script.
+    has_script: bool,
+    /// The buckets of its keys, as far as this node has replicas of them.
+    keys: u64,
+}
+
+impl Pending {
+    #[inline(always)]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.path.is_none()
+    }
+
+    #[inline(always)]
+    pub(crate) fn add(&mut self, path: Path, is_script: bool) {
+        self.path = Some(if self.path.is_none_or(|others| others == path) { path } else { Path::Other });
+        self.has_script |= is_script;
+    }
+
+    /// Notes the key of a command that was forwarded past this node's replica.
+    #[inline(always)]
+    pub(crate) fn add_key(&mut self, hash: u64) {
+        self.keys |= bucket(hash);
+    }
+
+    /// Whether a read of this key at this node's replica would overtake nothing that it must follow.
+    #[inline(always)]
+    pub(crate) fn admits_replica_read(&self, hash: u64, is_strict: bool) -> bool {
+        self.is_empty() || !is_strict && self.keys & bucket(hash) == 0 || planted("overtake-at-the-replica")
+    }
+
+    /// Whether a command may go now. `is_ordered`: it must not overtake any other.
+    #[inline(always)]
+    pub(crate) fn admits(&self, is_ordered: bool, path: impl FnOnce() -> Path) -> bool {
+        self.path.is_none_or(|pending| {
+            !(is_ordered || self.has_script) || (pending != Path::Other && pending == path())
+        })
+    }
+}
+
+impl Connection {
+    /// What it has in flight.
+    #[inline]
+    pub(crate) fn pending(&self) -> Pending {
+        if self.in_flight == 0 { Pending::default() } else { self.sent }
+    }
+
+    /// Records a command that is about to be sent.
+    pub(crate) fn note_sent(&mut self, path: Path, is_script: bool) {
+        self.sent = self.pending();
+        self.sent.add(path, is_script);
+        self.sent.keys = u64::MAX;
+    }
+}

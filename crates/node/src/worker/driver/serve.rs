@@ -1,0 +1,448 @@
+//! Serving a connection: from bytes to commands to replies in order.
+
+mod queue;
+
+use self::queue::queue_in_multi;
+use crate::admit::NotAdmitted;
+use crate::base::{KeyLocation, Owner, SlabId};
+use crate::shared::LARGE_BYTES;
+use crate::wire::Scope;
+use crate::worker::admit::acl::refresh_user;
+use crate::worker::admit::{admit_command, find_command, source_of, translate};
+use crate::worker::clients::back_pressure::{expect_input, keeps_reply};
+use crate::worker::clients::limits::yields;
+use crate::worker::connection::answers::{answer_error, limit_output, limit_query};
+use crate::worker::connection::{Connection, end_transaction, refresh_record, slot_map_of};
+use crate::worker::env::Env;
+use crate::worker::notify::tracking::await_reads;
+use crate::worker::observe::{Ran, Shown};
+use crate::worker::parse::prefetch::prefetched_locations;
+use crate::worker::parse::{Argv, ParsedBatch, Tail, parse_input};
+use crate::worker::queues::Queues;
+use crate::worker::request::{Invocation, Meta, Outcome, only_reads};
+use crate::worker::route::order::{awaits_own_messages, follows_replies, must_wait, path_of, would_overtake};
+use crate::worker::route::outcome::{room_for_reply, take_outcome};
+use crate::worker::route::redirect::answer_in_place;
+use crate::worker::route::{read_replica, submit};
+use crate::worker::session::multi::run_connection;
+use crate::worker::session::run_session;
+use crate::worker::{Worker, observe};
+use commands::acl::without_token;
+use commands::session::ReplyMode;
+use commands::{Args, Command, Properties, Run, transaction as texts};
+use std::ops::Range;
+use std::time::Duration;
+
+/// What to do after a command.
+enum Next {
+    Continue,
+    /// The command did not start: retry it later.
+    Wait,
+}
+
+/// A connection's replies before a command.
+struct Replies {
+    unsent_bytes: usize,
+    unknown: u32,
+}
+
+impl Worker {
+    /// Runs the commands that have arrived on a connection, as far as they can be run now.
+    pub fn process(&mut self, conn_id: SlabId) {
+        let Some(mut connection) = self.clients.take(conn_id) else {
+            return;
+        };
+        if connection.flow.has_overflow() {
+            connection.refill_input();
+        }
+        let mut input = std::mem::take(&mut connection.input);
+        let mut batch = self.buffers.take_batch();
+        (connection.stalled, self.queues.has_woken) = (false, false);
+        if !std::mem::replace(&mut connection.active, true) {
+            self.clients.active.push(conn_id);
+        }
+        let (mut at, mut missing) = (0, 0);
+        while !connection.closing {
+            if must_wait(&self.peers, &mut self.env, &self.transactions, conn_id, &mut connection) {
+                connection.stalled = true;
+                break;
+            }
+            let prepared = if at == 0 { batch.take_client_range(conn_id) } else { None };
+            let slot_map = slot_map_of(&self.env, &connection);
+            let prepared = prepared.filter(|range| range.slot_map == slot_map);
+            let is_own = prepared.is_none();
+            let client_range = match prepared {
+                Some(client_range) => client_range,
+                None => parse_input(&self.env, &mut batch, conn_id, &mut connection, &input, at),
+            };
+            at = client_range.at;
+            let complete =
+                run_steps(self, conn_id, &mut connection, &batch, &input, client_range.steps, &mut at);
+            connection.took(at - client_range.at);
+            if !complete {
+                // What was parsed and not run is parsed again when its turn comes.
+                connection.parser.reset();
+                connection.parsed.clear();
+                if slot_map_of(&self.env, &connection) != slot_map {
+                    // A SELECT has changed where its keys are.
+                    self.queues.ready.push(conn_id);
+                }
+                break;
+            }
+            match client_range.tail {
+                Tail::Open if at == input.len() => break,
+                Tail::Open if yields(&mut self.queues, &self.env, conn_id, &mut connection) => break,
+                Tail::Open => {}
+                Tail::Incomplete { .. } if at == input.len() => break,
+                // `prepare` keeps no parser state for a partial command, so parse it again.
+                Tail::Incomplete { .. } if !is_own => {}
+                Tail::Incomplete { needed } => {
+                    // A large value arrives in many pieces.
+                    missing = needed;
+                    limit_query(&self.env, &mut connection, input.len() - at);
+                    break;
+                }
+                Tail::Broken(error) => {
+                    let mode = connection.session.reply_mode;
+                    answer_error(&self.env, &mut connection, &format!("ERR {}", error.message()), mode);
+                    connection.closing = true;
+                }
+            }
+        }
+        self.buffers.put_back(batch);
+        input.drain(..at);
+        connection.timeline.consume(at, input.len(), self.env.turn_began);
+        connection.input = input;
+        settle_input(self, conn_id, &mut connection, at, missing);
+        limit_output(&mut connection, &self.env.limits, self.env.shared.stats.of(self.env.index));
+        self.clients.put_back(conn_id, connection);
+        self.clients.queue_flush(&self.env, &mut self.queues, conn_id);
+    }
+
+    /// Parses the input of as many of these connections as fit in a batch, prefetches their keys, and returns
+    /// how many. Call [`Worker::process`] for each of them next, in this order.
+    pub fn prepare(&mut self, keys: &[SlabId]) -> usize {
+        let mut batch = self.buffers.take_batch();
+        let prepared = batch.prepare(&self.env, &self.clients, keys);
+        self.buffers.put_back(batch);
+        prepared
+    }
+}
+
+impl Replies {
+    fn of(connection: &Connection) -> Replies {
+        Replies {
+            unsent_bytes: connection.unsent_bytes(),
+            unknown: connection.in_flight + connection.deferred,
+        }
+    }
+
+    /// The size of that command's reply, if it is known by now.
+    fn bytes_added(&self, connection: &Connection) -> Option<usize> {
+        let now = Replies::of(connection);
+        (now.unknown <= self.unknown).then(|| now.unsent_bytes.saturating_sub(self.unsent_bytes))
+    }
+}
+
+/// Answers a command that was not admitted. That spoils an open transaction, and a refused EXEC ends it.
+fn answer_rejected(env: &Env, connection: &mut Connection, args: Args<'_>, mut error: String) -> Next {
+    let ends = args.is(0, "exec") && connection.transaction.is_some();
+    if ends && !error.starts_with(texts::EXEC_REFUSED) {
+        error.insert_str(0, texts::EXEC_REFUSED);
+    }
+    if error.starts_with(texts::EXEC_REFUSED) {
+        // Tokens of a pipelined WATCH that come later would outlive it.
+        if connection.watches_to_come > 0 {
+            return Next::Wait;
+        }
+        end_transaction(connection);
+    } else if let Some(transaction) = &mut connection.transaction {
+        transaction.spoiled = true;
+    }
+    let mode = connection.session.reply_mode;
+    answer_error(env, connection, &error, mode);
+    Next::Continue
+}
+
+/// Runs commands that were parsed ahead; false if it stopped early. Advances `at` past those that ran.
+fn run_steps(
+    worker: &mut Worker,
+    conn_id: SlabId,
+    connection: &mut Connection,
+    batch: &ParsedBatch,
+    input: &[u8],
+    steps: Range<usize>,
+    at: &mut usize,
+) -> bool {
+    let mut next = steps.start;
+    while let Some(step) = batch.step(next).filter(|_| next < steps.end && !connection.closing) {
+        if next > steps.start
+            && must_wait(&worker.peers, &mut worker.env, &worker.transactions, conn_id, connection)
+        {
+            connection.stalled = true;
+            return false;
+        }
+        connection.timeline.begin(step.span.end, worker.env.turn_began);
+        let ran = worker.fast_path().run_fast_path(conn_id, connection, batch, input, next..steps.end);
+        if ran > 0 {
+            next += ran;
+            connection.session.traffic.commands += ran as u64;
+            *at = batch.step(next - 1).map_or(*at, |step| step.span.end);
+            if next < steps.end
+                && is_woken_before(&worker.queues, batch, next)
+                && yields(&mut worker.queues, &worker.env, conn_id, connection)
+            {
+                return false;
+            }
+            continue;
+        }
+        let mut argv = Argv::new();
+        batch.argv(next, input, &mut argv);
+        let locations = prefetched_locations(&worker.env, batch, step);
+        if step.command.is_none() && !translate(&worker.env, connection, &mut argv) {
+            (*at, next) = (step.span.end, next + 1);
+            continue;
+        }
+        let args = Args::new(&argv);
+        let command = step.command.or_else(|| commands::find(args).ok());
+        let slot_map = slot_map_of(&worker.env, connection);
+        let started = worker.env.now;
+        let before = Replies::of(connection);
+        let is_last = step.span.end == input.len();
+        if let Next::Wait = handle_command(worker, conn_id, connection, args, command, &locations, is_last) {
+            connection.stalled = true;
+            return false;
+        }
+        if let Some(command) = command {
+            let added = before.bytes_added(connection);
+            observe::sizes(&worker.env, &connection.observed(), command, args, step.span.len(), added);
+        }
+        (*at, next) = (step.span.end, next + 1);
+        connection.session.traffic.commands += 1;
+        if slot_map_of(&worker.env, connection) != slot_map {
+            return false;
+        }
+        let is_over = || is_woken_before(&worker.queues, batch, next) || worker.env.ended_turn(started);
+        if next < steps.end && is_over() && yields(&mut worker.queues, &worker.env, conn_id, connection) {
+            return false;
+        }
+    }
+    true
+}
+
+/// Runs one command of a connection, or queues it in its transaction. `is_last`: no input follows it.
+fn handle_command(
+    worker: &mut Worker,
+    conn_id: SlabId,
+    connection: &mut Connection,
+    args: Args<'_>,
+    command: Option<&'static Command>,
+    locations: &[KeyLocation],
+    is_last: bool,
+) -> Next {
+    let mode = connection.session.reply_mode;
+    refresh_user(&worker.blocking, &worker.env, conn_id, connection);
+    if connection.closing || closes_for_http(connection, args) {
+        return Next::Continue;
+    }
+
+    let found = command.map_or_else(|| find_command(&worker.env, args, connection.transaction.is_some()), Ok);
+    let admitted = found.and_then(|command| {
+        connection.session.last_command = command.name;
+        let source = source_of(&worker.env, conn_id, connection);
+        admit_command(&worker.env, &mut worker.queues, &mut worker.eviction, source, command, args)
+            .map(|()| command)
+    });
+    let command = match admitted {
+        Ok(command) => command,
+        Err(NotAdmitted::Wait) => return Next::Wait,
+        Err(NotAdmitted::Rejected { error, .. }) => {
+            return answer_rejected(&worker.env, connection, args, error);
+        }
+    };
+    if follows_replies(command, connection)
+        || would_overtake(
+            &worker.peers,
+            &worker.env,
+            &worker.transactions,
+            conn_id,
+            connection,
+            command,
+            args,
+        )
+        || awaits_own_messages(&mut worker.queues, conn_id, connection, command)
+    {
+        return Next::Wait;
+    }
+    let reduced = without_token(&connection.session.user, connection.next_db(), command, args);
+    let args = reduced.as_deref().map_or(args, Args::new);
+    if connection.transaction.is_some() && !command.has(Properties::NOT_QUEUED) {
+        worker.queues.observer.sample(&mut worker.env, command, args);
+        return queue_in_multi(&worker.env, connection, command, args, mode);
+    }
+    let is_script = matches!(command.run, Run::Script(_));
+    if is_script {
+        show_to_monitors(worker, conn_id, connection, command, args);
+    }
+    let (started, reads) =
+        (worker.env.now, worker.notifier().remember_reads(conn_id, connection, command, args));
+    let slot = connection.next_slot();
+    let ran = match command.run {
+        Run::Session(run) => Some(run_session(worker, conn_id, connection, command, run, args, mode)),
+        Run::Connection(op) => run_connection(worker, conn_id, connection, op, args, mode),
+        _ => run_routed(worker, conn_id, connection, command, (args, locations), mode, is_last),
+    };
+    if !worker.queues.observer.monitor.is_empty() {
+        worker
+            .queues
+            .observer
+            .monitor
+            .end_request(&worker.env.shared, conn_id, |slot| connection.awaits(slot));
+    }
+    let Some(has_failed) = ran else { return Next::Wait };
+    await_reads(&worker.blocking, conn_id, connection, (command, args), reads);
+    if !is_script {
+        show_to_monitors(worker, conn_id, connection, command, args);
+    }
+    let progress = connection.progress_of(slot);
+    end_command(worker, conn_id, connection, slot, Ran { command, args, started, progress, has_failed });
+    Next::Continue
+}
+
+#[inline]
+fn show_to_monitors(
+    worker: &mut Worker,
+    conn_id: SlabId,
+    connection: &Connection,
+    command: &Command,
+    args: Args<'_>,
+) {
+    if worker.env.shared.is_monitored() {
+        let shown = Shown { time: worker.env.wall, db: connection.session.db, command, args };
+        worker.queues.observer.monitor.add(
+            &worker.env.shared,
+            conn_id,
+            &connection.session.addr,
+            connection.next_slot(),
+            shown,
+        );
+    }
+}
+
+/// Runs a command that is routed by its keys, partitions or nodes; true if it answered with an error at
+/// once. `None` for a read that must wait for memory for its reply.
+fn run_routed(
+    worker: &mut Worker,
+    conn_id: SlabId,
+    connection: &mut Connection,
+    command: &'static Command,
+    (args, locations): (Args<'_>, &[KeyLocation]),
+    mode: ReplyMode,
+    is_last: bool,
+) -> Option<bool> {
+    let (mut out, mark, direct) = room_for_reply(connection);
+    let reply_to = worker.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
+    // What a script calls is checked where it runs.
+    let is_script = matches!(command.run, Run::Script(_));
+    let caller = if is_script { worker.scripts.caller_of(&worker.env, connection) } else { None };
+    let session = &connection.session;
+    let meta = Meta {
+        scope: Scope::Keys,
+        caller: caller.as_ref(),
+        db: session.db,
+        version: session.version,
+        touch: !session.no_touch,
+        partitions: &[],
+        locations,
+        deadline: worker.env.deadline(),
+    };
+    let call = Invocation { command, args, meta: &meta, reply_to };
+    // The MGETs of a pipeline share one transaction instead.
+    let is_alone = is_last && locations.len() > 1 && connection.deferred == 0 && session.tracking.is_none();
+    let outcome = match answer_in_place(&mut worker.local(), &call, conn_id, connection, &mut out) {
+        true => Outcome::Ready,
+        false if read_replica(worker, &call, (conn_id, connection), &mut out) => Outcome::Ready,
+        false if is_alone && worker.transaction_runner().begin_split_read(&call).is_some() => {
+            Outcome::Deferred
+        }
+        false => submit(worker, &call, &mut out),
+    };
+    if outcome == Outcome::Elsewhere {
+        connection.note_sent(path_of(&worker.peers, &worker.env, meta.db, command, args), is_script);
+    }
+    let may_wait = matches!(outcome, Outcome::Ready | Outcome::Gated(_))
+        && out.len() - mark > LARGE_BYTES
+        && only_reads(command);
+    if may_wait
+        && connection.session.tracking.is_none()
+        && !keeps_reply(&mut worker.env, conn_id, connection, out.len() - mark)
+    {
+        if direct {
+            connection.output = out[..mark].to_vec();
+        }
+        if let Outcome::Gated(gates) = outcome {
+            // The commit notifications will still arrive for this slot.
+            connection.gate(&[], gates);
+        }
+        return None;
+    }
+    Some(take_outcome(worker, conn_id, connection, outcome, (out, mark, direct), mode))
+}
+
+/// Observes a command that has just run, before which `slot` was the next, and updates its session.
+fn end_command(worker: &mut Worker, conn_id: SlabId, connection: &mut Connection, slot: u64, ran: Ran<'_>) {
+    let request = worker.env.reply_to(Owner::Connection(conn_id), slot);
+    worker.queues.observer.ran(&mut worker.env, connection.observed(), request, ran);
+    connection.session.last_command = ran.command.name;
+    connection.session.last_interaction = worker.env.now;
+    if !ran.command.has(Properties::SETS_ASKING) {
+        connection.session.asking = false;
+    }
+    if ran.command.has(Properties::CHANGES_CLIENT_INFO) {
+        refresh_record(&worker.env, connection);
+    }
+}
+
+/// After `taken` bytes of input have been run, with `missing` bytes of the next command still to come.
+#[inline]
+fn settle_input(
+    worker: &mut Worker,
+    conn_id: SlabId,
+    connection: &mut Connection,
+    taken: usize,
+    mut missing: usize,
+) {
+    if taken > 0 {
+        connection.session.traffic.pipelines += 1;
+        connection.spend_room();
+    } else if connection.stalled {
+        // Nothing was parsed.
+        missing = connection.flow.expected_bytes.saturating_sub(connection.input.len());
+    }
+    expect_input(&mut worker.queues, &worker.env, conn_id, connection, missing);
+    if taken > LARGE_BYTES {
+        // Evict now: the next write may never come.
+        worker.eviction.make_room(&worker.env, &mut worker.queues, Duration::ZERO);
+    }
+}
+
+/// Whether a woken client must be served before the next step. Not between XADDs: a stream reader removes
+/// nothing, and can read several entries at once.
+fn is_woken_before(queues: &Queues, batch: &ParsedBatch, next: usize) -> bool {
+    let appends = |at: usize| {
+        batch.step(at).and_then(|step| step.command).is_some_and(|it| it.has(Properties::APPENDS_ENTRY))
+    };
+    queues.has_woken && !(appends(next) && appends(next - 1))
+}
+
+/// Closes a connection on which a web page has sent an HTTP request (Redis's `securityWarningCommand`).
+#[inline]
+fn closes_for_http(connection: &mut Connection, args: Args<'_>) -> bool {
+    let is_http = args.is(0, "post") || args.is(0, "host:");
+    if is_http {
+        let client = &connection.session.addr;
+        tracing::warn!(client, "an HTTP request on the port for Redis clients: closed");
+        (connection.killed, connection.closing) = (true, true);
+    }
+    is_http
+}

@@ -1,0 +1,42 @@
+//! Queues a command in its MULTI.
+
+use crate::base::Queued;
+use crate::wire::frame::Argv;
+use crate::worker::connection::Connection;
+use crate::worker::connection::answers::limit_query;
+use crate::worker::driver::serve::Next;
+use crate::worker::env::Env;
+use commands::session::ReplyMode;
+use commands::{Args, Command, Properties, Run};
+
+pub(super) fn queue_in_multi(
+    env: &Env,
+    connection: &mut Connection,
+    command: &'static Command,
+    args: Args<'_>,
+    mode: ReplyMode,
+) -> Next {
+    let Some(transaction) = &mut connection.transaction else { return Next::Continue };
+    let db = transaction.db;
+    if command.has(Properties::SELECTS_DB) {
+        let chosen = args.get(1).and_then(protocol::parse_i64).and_then(|db| u8::try_from(db).ok());
+        transaction.db = chosen.or_else(|| Some(env.shared.stores().named(args.at(1))?.db)).unwrap_or(db);
+    }
+    let argv = Argv::copy_of(args.as_slice());
+    transaction.bytes += argv.len_bytes();
+    if let Run::Script(scripted) = command.run
+        && scripted.is_by_digest()
+    {
+        // The script's body is sent to the node that runs it.
+        transaction.bytes +=
+            env.shared.scripts.get(env.index, args.at(1)).map_or(0, |script| script.body().len());
+    }
+    // Like Redis, count queued commands against the query buffer limit.
+    let bytes = transaction.bytes;
+    transaction.queue.push(Queued { command, db, argv });
+    connection.session.multi_len = transaction.queue.len();
+    if limit_query(env, connection, bytes) && !connection.discards(mode) {
+        connection.reply(protocol::reply::QUEUED);
+    }
+    Next::Continue
+}

@@ -1,0 +1,145 @@
+//! Enforcing `maxmemory`: before commands that need memory, and between turns.
+
+use crate::base::Counter;
+use crate::partition::data_meter::Pool;
+use crate::shared::{LARGE_BYTES, Room};
+use crate::worker::env::Env;
+use crate::worker::eviction::Eviction;
+use crate::worker::eviction::reclaim::reclaim;
+use crate::worker::queues::Queues;
+use commands::table::Stores;
+use commands::{Args, Command, Flags};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// How long a command waits for eviction while data far exceeds the limit.
+pub(super) const EVICTING_MAX: Duration = Duration::from_millis(5);
+/// A command with a large value waits `EVICTING_MAX` for each this many bytes of it.
+const EVICTING_BYTES: u64 = 1024 * 1024;
+
+impl Eviction {
+    /// Whether memory is full and eviction cannot free any.
+    pub(crate) fn is_out_of_memory(&mut self, env: &Env, queues: &mut Queues) -> bool {
+        match self.make_room(env, queues, EVICTING_MAX) {
+            Room::Enough => false,
+            Room::Soon => {
+                // Otherwise writes could outrun the lazy-free thread.
+                env.shared.platform.yield_to_freeing();
+                false
+            }
+            Room::None => {
+                // Before replying OOM, check whether CONFIG SET changed limit or policy since the last tick.
+                let limits = env.shared.platform.limits();
+                env.shared.set_eviction_policy(limits.eviction);
+                env.shared.set_memory_limits(&limits);
+                env.shared.count_exactly();
+                self.make_room_for(env, queues, 0, limits.memory_bytes_max, EVICTING_MAX) == Room::None
+            }
+        }
+    }
+
+    /// Whether the next few commands may run without individual checks of data and transit memory.
+    #[inline]
+    pub(crate) fn has_room(&mut self, env: &mut Env, queues: &mut Queues) -> bool {
+        !env.limits.has_budget()
+            || (self.make_room(env, queues, EVICTING_MAX) == Room::Enough && !env.refresh_pressure_if_due())
+    }
+
+    /// Evicts for about `patience` if memory is over the limit. Any remaining excess is evicted in the next
+    /// turns.
+    pub(crate) fn make_room(&mut self, env: &Env, queues: &mut Queues, patience: Duration) -> Room {
+        self.make_room_for(env, queues, 0, env.limits.memory_bytes_max, patience)
+    }
+
+    /// Evicts before a large value is stored; otherwise request and value would both exceed the limit.
+    /// If the command may store nothing, it returns how long to evict once that has run.
+    #[inline]
+    pub(crate) fn make_room_for_value(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        command: &Command,
+        args: Args<'_>,
+        db: u8,
+    ) -> Option<Duration> {
+        if env.limits.memory_bytes_max == 0 || !command.flags.has(Flags::DENYOOM) {
+            return None;
+        }
+        let longest = args.as_slice().iter().map(|arg| arg.len()).max().unwrap_or(0);
+        if longest <= LARGE_BYTES {
+            return None;
+        }
+        let keys = command.key_positions(args).filter_map(|index| args.get(index));
+        let replaced: u64 = keys.map(|key| bytes_of_key(env, db, key)).sum();
+        let is_certain = match (command.stores)(args) {
+            Stores::Always => true,
+            Stores::UnlessWrongType => replaced == 0,
+            Stores::Perhaps => false,
+        };
+        if !is_certain {
+            return Some(patience_for(longest as u64));
+        }
+        let bytes = (longest as u64).saturating_sub(replaced);
+        self.make_room_for(env, queues, bytes, env.limits.memory_bytes_max, patience_for(bytes));
+        None
+    }
+
+    /// Like [`Eviction::make_room`], counting `bytes` that are about to be stored.
+    #[inline]
+    fn make_room_for(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        bytes: u64,
+        limit: u64,
+        patience: Duration,
+    ) -> Room {
+        self.is_evicting = false;
+        if limit == 0 {
+            return Room::Enough;
+        }
+        let aim = limit.saturating_sub(bytes).min(env.shared.eviction.allowed_bytes.load(Ordering::Relaxed));
+        let used = env.shared.memory_kept();
+        if used <= aim {
+            return env.shared.room_at_hand(limit);
+        }
+        // A replica's memory budget causes eviction, but never delays or refuses a command.
+        let patience = if used + bytes > limit { patience } else { Duration::ZERO };
+        let (room, count) = evict(env, queues, (Pool::Node, aim), patience);
+        self.is_evicting = count > 0 && env.shared.memory_kept() > aim;
+        if room == Room::Enough { room } else { env.shared.room_at_hand(limit) }
+    }
+}
+
+/// How long a command waits for eviction for a value of this size.
+fn patience_for(bytes: u64) -> Duration {
+    EVICTING_MAX * u32::try_from(bytes.div_ceil(EVICTING_BYTES)).unwrap_or(u32::MAX)
+}
+
+/// Whether this worker must register keys with the evictor between turns. Only one worker does.
+pub(super) fn registers_keys(env: &Env) -> bool {
+    env.index == 0 && env.shared.eviction.is_enrolling()
+}
+
+/// Evicts until a store or the node is down to a size, and returns how many keys that took.
+pub(super) fn evict(env: &Env, queues: &mut Queues, aim: (Pool, u64), patience: Duration) -> (Room, u64) {
+    if let Some(count) = reclaim(env, queues, aim, patience) {
+        return (Room::Enough, count);
+    }
+    let mut count = 0;
+    let (pool, limit) = aim;
+    let room = env.shared.make_room(pool, limit, env.now, patience, &mut |db, to_replicate| {
+        count += 1;
+        env.shared.stats.of(env.index).add_in(db, Counter::Evicted, 1);
+        queues.to_replicate.extend(to_replicate);
+    });
+    (room, count)
+}
+
+fn bytes_of_key(env: &Env, db: u8, key: &[u8]) -> u64 {
+    let Some(handle) = env.partition_locks.get(env.routing.layout().partition_of(db, key)) else {
+        return 0;
+    };
+    let store = &handle.state.lock().store;
+    store.peek(db, key, store.hash(key), env.wall).map_or(0, |entry| entry.memory_bytes())
+}

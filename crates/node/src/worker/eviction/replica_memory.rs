@@ -1,0 +1,111 @@
+//! Whether a node has memory for more replicas: under-replication beats an OOM kill of the last copies.
+
+use crate::partition::State;
+use crate::shared::Room;
+use crate::worker::env::Env;
+use crate::worker::eviction::Eviction;
+use crate::worker::queues::Queues;
+use cluster::{Assignment, ClusterMap};
+use replication::Message;
+use std::time::Duration;
+use stdx::Wall;
+
+/// Replicas may exceed the limit by the limit divided by this, so that a just-full primary's data fits.
+const LEEWAY_SHARE: u64 = 64;
+/// While a member may return or a slow replica recover, a new replica needs the limit divided by this free.
+const SPARE_SHARE: u64 = 8;
+/// How often to warn that there is no memory for replicas.
+const WARNING_PERIOD: Duration = Duration::from_secs(60);
+
+/// The inputs for accepting or declining new replicas, for one batch of messages.
+#[derive(Clone, Copy)]
+pub(crate) struct CopyRoom {
+    limit: u64,
+    /// The policy allows eviction for replicas, and there are keys to evict.
+    evicts: bool,
+    awaits_member: bool,
+}
+
+impl CopyRoom {
+    /// Whether keys are evicted for this replica: not while it may turn out to be unnecessary.
+    fn makes_room(self, assignment: &Assignment) -> bool {
+        self.evicts && !self.is_provisional(assignment)
+    }
+
+    fn is_provisional(self, assignment: &Assignment) -> bool {
+        self.awaits_member || assignment.slow.is_some()
+    }
+
+    /// Whether a sync may start while the node uses `kept` bytes.
+    fn begins(self, assignment: &Assignment, state: &State, kept: u64) -> bool {
+        let most = match self.is_provisional(assignment) {
+            true => self.limit - self.limit / SPARE_SHARE,
+            false => self.limit.saturating_add(self.limit / LEEWAY_SHARE),
+        };
+        // An aborted sync needs more than it had received. Doubling bounds the number of attempts.
+        let expected = if self.makes_room(assignment) { 0 } else { state.given_up_bytes * 2 };
+        kept + expected <= most
+    }
+
+    /// A learner's refusal, replacing `answer`, if `kept` bytes leave no memory for it. The primary retries.
+    pub(crate) fn declines(
+        self,
+        (assignment, state): (&Assignment, &mut State),
+        answer: Option<&Message<'_>>,
+        (kept, wall): (u64, Wall),
+    ) -> Option<Message<'static>> {
+        let is_overfull =
+            !self.makes_room(assignment) && kept > self.limit.saturating_add(self.limit / LEEWAY_SHARE);
+        match *answer? {
+            Message::Position { primary_epoch, stream, .. }
+                if state.store.is_empty() && !self.begins(assignment, state, kept) =>
+            {
+                Some(Message::Behind { primary_epoch, stream })
+            }
+            // Abort only the sync of a new replica: repairing an existing one takes no more memory.
+            Message::Ack { .. } if is_overfull && state.is_whole() == Some(false) && state.is_new_copy => {
+                let complaint = state.give_up_copy(wall);
+                state.count_data();
+                complaint
+            }
+            Message::Position { .. } => {
+                state.is_new_copy = state.store.is_empty();
+                None
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Eviction {
+    /// `None` if there is no limit.
+    pub(crate) fn copy_room(&mut self, env: &Env, queues: &mut Queues) -> Option<CopyRoom> {
+        let limit = Some(env.limits.memory_bytes_max).filter(|limit| *limit > 0)?;
+        let has_room = self.make_room(env, queues, Duration::ZERO) != Room::None;
+        let evicts = has_room && env.shared.eviction.evicts();
+        Some(CopyRoom { limit, evicts, awaits_member: self.awaits_member(env) })
+    }
+
+    /// Whether a member has gone down within `maxmemory-copy-delay`, and is not back.
+    fn awaits_member(&self, env: &Env) -> bool {
+        self.down_members.iter().any(|(_, at)| env.now.since(*at) < env.limits.copy_delay)
+    }
+
+    /// Records which members have gone down since the map `before`, and which are back.
+    pub(crate) fn note_down(&mut self, env: &Env, before: &ClusterMap) {
+        let is_down = |node| env.routing.map.member(node).is_some_and(|member| !member.is_alive());
+        self.down_members.extend(before.partners_of(env.routing.me).map(|member| (member.node, env.now)));
+        self.down_members.retain(|(node, _)| is_down(*node));
+    }
+
+    /// Warns that a replica was declined for lack of memory, unless eviction is about to free some.
+    pub(crate) fn warn_of_declined_copies(&mut self, env: &Env, room: CopyRoom) {
+        if env.now >= self.warn_at && (room.awaits_member || !room.evicts) {
+            self.warn_at = env.now + WARNING_PERIOD;
+            tracing::warn!(
+                within_maxmemory_copy_delay = room.awaits_member,
+                "no memory under maxmemory for more replicas: partitions stay under-replicated"
+            );
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Enforcing the `MAXMEMORY` of stores: before commands that add data, and at the end of a turn.
+
+use crate::partition::Refusal;
+use crate::partition::data_meter::Pool;
+use crate::shared::store_limits::{Verdict, grown_database};
+use crate::worker::env::Env;
+use crate::worker::eviction::Eviction;
+use crate::worker::eviction::maxmemory::{EVICTING_MAX, evict};
+use crate::worker::fan_out::FanOut;
+use crate::worker::queues::Queues;
+use commands::{Args, Command, Run};
+use std::time::Duration;
+
+impl Eviction {
+    /// Evicts a batch from every store that is above its limit, and starts a round if one is needed.
+    #[inline(never)]
+    pub(crate) fn keep_store_limits(&mut self, env: &Env, queues: &mut Queues) {
+        self.is_evicting_stores = false;
+        for db in env.shared.tight_stores().iter() {
+            if let Verdict::Evict(bytes) = env.shared.store_verdict(db) {
+                let (_, count) = evict(env, queues, (Pool::Store(db), bytes), Duration::ZERO);
+                self.is_evicting_stores |= count > 0 && env.shared.store_verdict(db) != Verdict::Go;
+            }
+        }
+        if env.routing.has_partners()
+            && let Some(report) = env.shared.begin_usage_round(env.now)
+        {
+            queues.fan_outs.push(FanOut::of_usage(env, &report));
+        }
+    }
+}
+
+/// Makes room for a command of a client in `db`. Returns its error if the store is full; `Err` if it has
+/// to wait for the other primaries' figures.
+pub(crate) fn admit_to_store(
+    env: &Env,
+    queues: &mut Queues,
+    (command, args): (&Command, Args<'_>),
+    db: u8,
+) -> Result<Option<String>, Refusal> {
+    // A script is refused only when it comes to add data.
+    let is_script = matches!(command.run, Run::Script(_));
+    let Some(grown) = grown_database(command, args, db).or(is_script.then_some(db)) else {
+        return Ok(None);
+    };
+    if env.shared.is_store_tight(grown) {
+        env.shared.count_exactly();
+    }
+    match env.shared.store_verdict(grown) {
+        Verdict::Go if !env.shared.store_limits.exceeds_store(grown, args.tail(1)) => return Ok(None),
+        Verdict::Wait => return Err(Refusal::NotNow),
+        Verdict::Evict(bytes) => drop(evict(env, queues, (Pool::Store(grown), bytes), EVICTING_MAX)),
+        Verdict::Go | Verdict::Full => {}
+    }
+    Ok(env.shared.store_refusal(command, args, db))
+}

@@ -1,0 +1,277 @@
+//! Blocking commands (BLPOP and similar).
+//!
+//! ```text
+//!  (first, for XREAD: what `$` stands for)
+//!  attempt: all keys, as a transaction if need be    -- found something -->  the reply
+//!     ^                    | nothing at all
+//!     |                    v
+//!     +---- woken ---- await: at every primary of the keys, until one of them is ready
+//! ```
+//! Only attempts change data, and a client has at most one in flight, so it gets at most one element,
+//! wherever its keys are. A wake-up carries no data: the primary reserves the key for the attempt
+//! ([`crate::partition::blocked_clients`]). So an await that ends for any reason (broken link, primary change,
+//! timeout) loses nothing and just leads to another attempt, after which the client awaits again at its old
+//! queue position. Awaits are cancelled only when the attempt has ended, which frees what it has not taken.
+//! A blocked client's later commands do not run.
+
+pub(crate) mod unblock;
+
+use self::unblock::{answer_blocked, cancel_awaits, stop_waiting};
+use crate::base::{Delivery, Owner, SlabId, unconfirmed};
+use crate::partition::Refusal;
+use crate::partition::blocked_clients::Client;
+use crate::shared::Destination;
+use crate::transaction::plan::parts_by_primary;
+use crate::wire::{Message, Request, Scope};
+use crate::worker::Worker;
+use crate::worker::admit::acl::refusal_of_waiting;
+use crate::worker::blocked::lookups::{Lookup, ids_in, keys_to_look_up, lookups_of};
+use crate::worker::blocked::{Await, Blocked, By, End, State};
+use crate::worker::observe::Note;
+use crate::worker::request::{Invocation, Meta, Outcome, Routes, meta_of, partitions_of};
+use crate::worker::route::{attempt_routed, submit};
+use commands::Args;
+use commands::table::{Blocking, Wait};
+use protocol::Reply;
+use smallvec::SmallVec;
+use std::cmp::Reverse;
+use std::time::Duration;
+use stdx::Mono;
+
+/// How long an await stays in flight at another node before it is renewed.
+const AWAIT_MAX: Duration = Duration::from_secs(30);
+
+/// Runs a blocking command. `None` if it cannot run now.
+pub(super) fn attempt_blocking(
+    worker: &mut Worker,
+    call: &Invocation<'_>,
+    blocking: &'static Blocking,
+    out: &mut Vec<u8>,
+) -> Option<Outcome> {
+    let Invocation { command, args, meta, .. } = *call;
+    let until = match (blocking.wait)(args) {
+        Err(text) => {
+            Reply::new(out, meta.version).error(&text);
+            return Some(Outcome::Ready);
+        }
+        Ok(Wait::No) => return attempt_routed(worker, call, out),
+        Ok(Wait::For(time)) => Some(worker.env.now + time),
+        Ok(Wait::Forever) => None,
+    };
+    let partitions = partitions_of(&worker.env, command, args, meta)?;
+    match worker.env.routing.destination(&partitions) {
+        Destination::Nowhere => return None,
+        Destination::Here if keys_to_look_up(command, blocking, args).is_empty() => {
+            let mark = out.len();
+            let routes: Routes = partitions.iter().map(|id| worker.env.routing.route(*id)).collect();
+            let meta = Meta { scope: Scope::Attempt, ..*meta };
+            match worker.local().run_one_step(&Invocation { meta: &meta, ..*call }, 0, &routes, out) {
+                Ok(outcome) if out.len() > mark => return Some(outcome),
+                Ok(_) | Err(Refusal::Locked(_) | Refusal::NeedsTransaction) => {}
+                Err(_) => return None,
+            }
+        }
+        Destination::Here | Destination::There(_) | Destination::Split => {}
+    }
+    Some(block(worker, call, blocking, until))
+}
+
+/// Blocks the client and starts the first round; `until` is its timeout.
+fn block(
+    worker: &mut Worker,
+    call: &Invocation<'_>,
+    blocking: &'static Blocking,
+    until: Option<Mono>,
+) -> Outcome {
+    let Invocation { command, args, meta, reply_to } = *call;
+    let blocked = Blocked {
+        command,
+        blocking,
+        request: Request { scope: Scope::Attempt, ..meta.request(args) },
+        reply_to,
+        until,
+        since: worker.env.shared.wall_origin.wrapping_add(worker.env.shared.clock.mono().0),
+
+        round: 0,
+        parts: Vec::new(),
+        awaits: Vec::new(),
+        lookups: lookups_of(command, blocking, args, worker.env.routing.map.feature_level()),
+        answers: Vec::new(),
+        state: State::LookingUp,
+        end: None,
+    };
+    let key = worker.blocking.blocked.insert(blocked);
+    if let Some(until) = until {
+        worker.blocking.deadlines.push(Reverse((until, key.index, key.generation)));
+        worker.blocking.forget_answered();
+    }
+    if let Owner::Connection(connection) = reply_to.owner {
+        worker.blocking.by_connection.insert(connection, key);
+    }
+    worker.clients.note_blocked(&worker.env, reply_to, true);
+    look_up(worker, key);
+    Outcome::Deferred
+}
+
+/// Routes the keys again and makes an attempt.
+fn begin_round(worker: &mut Worker, key: SlabId) {
+    let Some(blocked) = worker.blocking.blocked.get_mut(key) else { return };
+    if matches!(blocked.state, State::Awaiting) {
+        worker.queues.observer.note(blocked.reply_to, Note::BlockedUntil(worker.env.now));
+    }
+    blocked.round += 1;
+    blocked.parts.clear();
+    let (command, blocking, blocked_for) = (blocked.command, blocked.blocking, blocked.reply_to);
+    let request = blocked.request.clone();
+    let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+    let args = Args::new(&argv);
+    if let Some(error) =
+        refusal_of_waiting(&worker.clients, &worker.env, blocked_for, request.db, command, args)
+    {
+        let mut out = Vec::new();
+        Reply::new(&mut out, request.version).error(&error);
+        return answer_blocked(worker, key, out);
+    }
+    let parts = match blocking.on_some {
+        Some(on_some) => parts_by_primary(&worker.env.routing, request.db, command, args, on_some),
+        None => vec![request.argv.clone()],
+    };
+    let Some(blocked) = worker.blocking.blocked.get_mut(key) else { return };
+    (blocked.parts, blocked.state) = (parts, State::Attempting);
+    let round = blocked.round;
+    send_part(worker, key, round, &request, worker.env.deadline());
+}
+
+/// Runs a request of a blocked client here or elsewhere; the answer is delivered to it.
+fn send_part(worker: &mut Worker, key: SlabId, round: u64, request: &Request, deadline: Mono) {
+    let reply_to = worker.env.reply_to(Owner::Blocked(key), round);
+    let list: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+    let meta = meta_of(request, deadline);
+    let mut out = Vec::new();
+    let Some(command) = request.scope.command(Args::new(&list)) else {
+        Reply::new(&mut out, request.version).error("ERR the command cannot be run on a part of its keys");
+        return worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(out)));
+    };
+    match submit(worker, &Invocation { command, args: Args::new(&list), meta: &meta, reply_to }, &mut out) {
+        Outcome::Ready => worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(out))),
+        Outcome::Gated(gates) => {
+            worker.blocking.gate_blocked(&worker.env, &mut worker.queues, key, out, gates)
+        }
+        Outcome::Elsewhere | Outcome::Deferred => {}
+    }
+}
+
+/// Waits for data after an attempt found none.
+fn await_data(worker: &mut Worker, key: SlabId) {
+    cancel_awaits(worker, key, true);
+    if let Some(Owner::Connection(connection)) =
+        worker.blocking.blocked.get(key).map(|blocked| blocked.reply_to.owner)
+    {
+        // The client may have disconnected meanwhile.
+        worker.clients.flush_now(&mut worker.queues, connection);
+    }
+    let Some(blocked) = worker.blocking.blocked.get_mut(key) else { return };
+    let is_over = blocked.until.is_some_and(|until| until <= worker.env.now);
+    if let Some(end) = blocked.end.or(is_over.then_some(End::TimedOut)) {
+        return stop_waiting(worker, key, end);
+    }
+    blocked.request.scope = Scope::Reattempt;
+    let (command, blocking, round) = (blocked.command, blocked.blocking, blocked.round);
+    let (parts, request, since) = (blocked.parts.clone(), blocked.request.clone(), blocked.since);
+    blocked.state = State::Awaiting;
+    let reply_to = worker.env.reply_to(Owner::Blocked(key), round);
+    for argv in parts {
+        let request = Request { scope: Scope::Keys, argv, ..request.clone() };
+        let list: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+        let meta = meta_of(&request, worker.env.now);
+        let partitions = partitions_of(&worker.env, &command.awaited(), Args::new(&list), &meta);
+        let Some(partitions) = partitions else { return worker.blocking.wake_later(reply_to) };
+        let routes: Routes = partitions.iter().map(|id| worker.env.routing.route(*id)).collect();
+        let sent = match worker.env.routing.destination(&partitions) {
+            Destination::Here => {
+                let args = Args::new(&list);
+                let client = Client::new(blocking, args, since, reply_to, 0);
+                let awaited = worker.local().executor(&meta, reply_to, |executor| {
+                    executor.await_data(command, blocking, args, &routes, &client)
+                });
+                if awaited != Ok(false) {
+                    return worker.blocking.wake_later(reply_to);
+                }
+                drop(list);
+                None
+            }
+            Destination::There(node) => {
+                let Some(link) = worker.peers.link_to(node) else {
+                    return worker.blocking.wake_later(reply_to);
+                };
+                drop(list);
+                let message = Message::Await { request: Box::new(request.clone()), blocked_at: since };
+                let deadline = worker.env.now + AWAIT_MAX;
+                Some((link, worker.sender().forward(link, routes.clone(), message, reply_to, deadline)))
+            }
+            Destination::Nowhere | Destination::Split => return worker.blocking.wake_later(reply_to),
+        };
+        if let Some(blocked) = worker.blocking.blocked.get_mut(key) {
+            blocked.awaits.push(Await { request, routes, reply_to, sent });
+        }
+    }
+}
+
+pub(crate) fn deliver_to_blocked(worker: &mut Worker, key: SlabId, round: u64, delivery: Delivery) {
+    let Some(blocked) = worker.blocking.blocked.get_mut(key) else { return };
+    if blocked.round != round {
+        return;
+    }
+    match (&mut blocked.state, delivery) {
+        (State::Attempting, Delivery::Bytes(reply)) if reply.is_empty() => await_data(worker, key),
+        (State::Attempting, Delivery::Bytes(reply)) => answer_blocked(worker, key, reply),
+        (State::LookingUp, Delivery::Bytes(reply)) => looked_up(worker, key, reply),
+        (State::Awaiting, Delivery::Bytes(_)) => begin_round(worker, key),
+        (State::Gated { reply, gates, by }, Delivery::Released(_)) => {
+            *gates = gates.saturating_sub(1);
+            if *gates > 0 {
+                return;
+            }
+            let reply = std::mem::take(reply);
+            match by {
+                By::Lookup => {
+                    blocked.state = State::LookingUp;
+                    looked_up(worker, key, reply);
+                }
+                By::Attempt if reply.is_empty() => await_data(worker, key),
+                By::Attempt => answer_blocked(worker, key, reply),
+            }
+        }
+        (State::Gated { .. }, Delivery::Unconfirmed { wrote }) => {
+            answer_blocked(worker, key, unconfirmed(wrote).to_vec());
+        }
+        // Left over from an attempt that found nothing.
+        (_, Delivery::Bytes(_) | Delivery::Released(_) | Delivery::Unconfirmed { .. }) => {}
+    }
+}
+
+/// Runs the next lookup, last key first; makes the first attempt when none is left.
+fn look_up(worker: &mut Worker, key: SlabId) {
+    let deadline = worker.env.deadline();
+    let Some(blocked) = worker.blocking.blocked.get_mut(key) else { return };
+    let Some(Lookup { argv, .. }) = blocked.lookups.last() else {
+        blocked.take_answers();
+        return begin_round(worker, key);
+    };
+    blocked.state = State::LookingUp;
+    let Request { db, version, touch, .. } = blocked.request;
+    let (scope, argv) = (Scope::KeyLookup, argv.clone());
+    let partitions = blocked.request.partitions.clone();
+    let request = Request { scope, db, version, touch, partitions, argv, caller: None };
+    let round = blocked.round;
+    send_part(worker, key, round, &request, deadline);
+}
+
+/// Handles the result of the latest lookup of [`Worker::look_up`].
+fn looked_up(worker: &mut Worker, key: SlabId, reply: Vec<u8>) {
+    let Some(ids) = ids_in(&reply) else { return answer_blocked(worker, key, reply) };
+    let Some(blocked) = worker.blocking.blocked.get_mut(key) else { return };
+    let Some(Lookup { positions, .. }) = blocked.lookups.pop() else { return };
+    blocked.answers.extend(positions.into_iter().zip(ids));
+    look_up(worker, key);
+}

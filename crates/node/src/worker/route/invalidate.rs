@@ -1,0 +1,117 @@
+//! TAG.INVALIDATE and DELPREFIX outside transactions: they pass over the partitions, and lock no keys.
+//!
+//! In a *pass*, every primary runs the command in those of its partitions that can take it now, and names the
+//! others. Each of those then gets a request of its own, which waits for locks and handovers like any
+//! command.
+//!
+//! During a pass, old data may get from a partition that is still to come to one that is done: by a RENAME,
+//! or in a value that a client computes from it. So passes are repeated until no partition has seen a write
+//! of such a key between two of them ([`store::Partition::probe`]). No such key existed anywhere when the
+//! last pass began, and that pass has voided all earlier cache leases. If writes keep coming, a transaction
+//! ends it. Usually two passes do, because such writes and leases wait between the first and the second
+//! ([`crate::partition::running_invalidations`]).
+//!
+//! A primary answers with an array of little-endian numbers: two bytes for each partition that it has left
+//! out, and eight for a digest of the others' probes.
+
+use crate::base::{Delivery, IN_DOUBT, ReplyTo};
+use crate::wire::Scope;
+use crate::worker::Worker;
+use crate::worker::fan_out::then::{Invalidating, Progress, Then};
+use crate::worker::request::{Invocation, Meta, Outcome, meta_of};
+use crate::worker::route::fan_out::is_half_done;
+use crate::worker::route::scatter::{shares_of, start_shares};
+use crate::worker::transaction::scheduling::Hints;
+use cluster::FeatureLevel;
+use commands::Args;
+use protocol::{Reply, Value};
+use stdx::PartitionId;
+
+/// Passes before it resorts to a transaction.
+const PASSES_MAX: u32 = 4;
+
+/// Starts the first pass; `None` if there is no map yet.
+pub(super) fn begin_invalidation(
+    worker: &mut Worker,
+    call: &Invocation<'_>,
+    out: &mut Vec<u8>,
+) -> Option<Outcome> {
+    if worker.env.routing.partitions() == 0 {
+        return None;
+    }
+    if worker.env.limits.replicas_min > 0 {
+        // Only a transaction can be refused as a whole.
+        return Some(worker.transaction_runner().begin_transaction(call, Hints::default(), out));
+    }
+    start_pass(worker, call, Progress::default());
+    // A later write of the connection must not be hit by a later pass.
+    Some(Outcome::Deferred)
+}
+
+fn start_pass(worker: &mut Worker, call: &Invocation<'_>, progress: Progress) {
+    let routing = &worker.env.routing;
+    let partitions = routing.layout().home(call.meta.db).map_or_else(|| routing.all(), |home| vec![home]);
+    // While a partition has no primary, they wait as one share, which is split when it is retried.
+    let shares = shares_of(&worker.env, &partitions).unwrap_or_else(|| vec![partitions]);
+    send_invalidation(worker, call, shares, progress);
+}
+
+fn send_invalidation(
+    worker: &mut Worker,
+    call: &Invocation<'_>,
+    shares: Vec<Vec<PartitionId>>,
+    progress: Progress,
+) {
+    let Invocation { command, args, meta, .. } = *call;
+    let state = Invalidating { command, request: meta.request(args), deadline: meta.deadline, progress };
+    let routing = &worker.env.routing;
+    let holds_writes = progress.passes == 0
+        && routing.layout().width(meta.db) > 1
+        && routing.map.feature_level() >= FeatureLevel::V0_2;
+    let meta = Meta { scope: if holds_writes { Scope::FirstPass } else { Scope::Partitions }, ..*meta };
+    start_shares(worker, &Invocation { meta: &meta, ..*call }, shares, Then::Invalidation(Box::new(state)));
+}
+
+/// All parts in flight have answered.
+pub(crate) fn invalidation_answered(
+    worker: &mut Worker,
+    state: &Invalidating,
+    reply_to: ReplyTo,
+    parts: &[Vec<u8>],
+) {
+    let mut left = Vec::new();
+    let mut progress = state.progress;
+    for part in parts {
+        let Ok(Some((Value::Array(numbers), _))) = protocol::decode(part) else {
+            // Once any partition is done, "not executed" would be wrong.
+            let error = if progress != Progress::default() || is_half_done(parts) { IN_DOUBT } else { part };
+            return worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(error.to_vec())));
+        };
+        for number in numbers.iter().filter_map(Value::as_bytes) {
+            if let Ok(partition) = number.try_into() {
+                left.push(vec![PartitionId(u16::from_le_bytes(partition))]);
+            } else if let Ok(digest) = number.try_into() {
+                progress.digest = progress.digest.wrapping_add(u64::from_le_bytes(digest));
+            }
+        }
+    }
+    let argv: Vec<&[u8]> = state.request.argv.iter().collect();
+    let meta = meta_of(&state.request, state.deadline);
+    let call = Invocation { command: state.command, args: Args::new(&argv), meta: &meta, reply_to };
+    if !left.is_empty() {
+        return send_invalidation(worker, &call, left, progress);
+    }
+    let next = Progress { passes: progress.passes + 1, former: Some(progress.digest), digest: 0 };
+    let mut out = Vec::new();
+    // Equal digests: no such key was written between the two passes. One partition needs one pass.
+    if progress.former == next.former || worker.env.routing.layout().width(meta.db) == 1 {
+        Reply::new(&mut out, meta.version).ok();
+    } else if next.passes < PASSES_MAX {
+        return start_pass(worker, &call, next);
+    } else if worker.transaction_runner().begin_transaction(&call, Hints::default(), &mut out)
+        != Outcome::Ready
+    {
+        return;
+    }
+    worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(out)));
+}

@@ -1,0 +1,164 @@
+//! The order of one connection's pipeline.
+//!
+//! Commands for the same node take effect there in order. Commands for different nodes run concurrently,
+//! which another client can notice only by reading their keys. A command waits for all requests in flight to
+//! other nodes if it can wake or notify another client, if it has several keys, or under `pipeline-order
+//! strict`. Since a script may touch any key, every later command waits for it in the same way.
+//!
+//! While replicas answer reads, such a command also waits until the earlier ones are confirmed.
+
+use crate::base::{Counter, Queued, SlabId};
+use crate::shared::Destination;
+use crate::worker::clients::back_pressure::is_backed_up;
+use crate::worker::connection::Connection;
+use crate::worker::connection::order::Path;
+use crate::worker::env::Env;
+use crate::worker::peer::PeerLinks;
+use crate::worker::queues::Queues;
+use crate::worker::request::{is_ordered, orders_by_commit};
+use crate::worker::transaction::Transactions;
+use commands::{Args, Command, ConnectionOp, Properties, Run};
+use smallvec::SmallVec;
+use stdx::PartitionId;
+
+/// Whether a command that ends subscriptions must wait for its connection's earlier publishes.
+pub(crate) fn awaits_own_messages(
+    queues: &mut Queues,
+    conn_id: SlabId,
+    connection: &Connection,
+    command: &Command,
+) -> bool {
+    let is_on_the_way = connection.in_flight > 0 || !queues.outgoing.is_empty();
+    if !is_on_the_way
+        || !command.has(Properties::UNSUBSCRIBES)
+        || connection.session.subscriptions.total() == 0
+    {
+        return false;
+    }
+    if connection.in_flight == 0 {
+        // Messages are delivered before connections resume.
+        queues.ready.push(conn_id);
+    }
+    true
+}
+
+/// Whether a command has to wait for what its connection has sent before.
+pub(crate) fn would_overtake(
+    peers: &PeerLinks,
+    env: &Env,
+    transactions: &Transactions,
+    conn_id: SlabId,
+    connection: &Connection,
+    command: &Command,
+    args: Args<'_>,
+) -> bool {
+    let is_exec = command.is(ConnectionOp::Exec) && connection.transaction.is_some();
+    if connection.deferred > 0 {
+        // Deferred commands may belong to a transaction that has not started, which this one can join.
+        return !(transactions.may_extend_group(conn_id, connection) && may_join(connection, command, args));
+    }
+    let is_routed =
+        !matches!(command.run, Run::Session(_) | Run::Connection(_)) && connection.transaction.is_none();
+    if connection.gated > 0
+        && orders_by_commit(env)
+        && (is_exec || is_routed && is_ordered(env, command, args))
+    {
+        env.stat(Counter::ReplicaReadWaits, 1);
+        return true;
+    }
+    let path = || match is_exec {
+        true => path_of_multi(peers, env, connection),
+        false => path_of(peers, env, connection.session.db, command, args),
+    };
+    // The messages of a script that has run here may still be on their way to other nodes.
+    if connection.gated > 0
+        && env.now < env.awaits_messages_until
+        && (is_exec || is_routed && matches!(command.run, Run::Script(_)))
+        && matches!(path(), Path::Link(_))
+    {
+        return true;
+    }
+    if connection.in_flight == 0 || !(is_exec || is_routed || command.is(ConnectionOp::Watch)) {
+        return false;
+    }
+    !connection.pending().admits(is_exec || is_ordered(env, command, args), path)
+}
+
+pub(crate) fn path_of(peers: &PeerLinks, env: &Env, db: u8, command: &Command, args: Args<'_>) -> Path {
+    match command.run {
+        Run::Nodes { .. } if !peers.has_relays() => Path::Broadcast,
+        // It may be resent any number of times.
+        Run::Blocking(_) if !command.is_single_key_fast() || command.may_block(args) => Path::Other,
+        _ => path_to(peers, env, &env.routing.partitions_named(db, command, args)),
+    }
+}
+
+/// The path of a request on these partitions.
+pub(crate) fn path_to(peers: &PeerLinks, env: &Env, partitions: &[PartitionId]) -> Path {
+    match env.routing.destination(partitions) {
+        Destination::There(node) if peers.link_to(node).is_some() => Path::Link(node),
+        _ => Path::Other,
+    }
+}
+
+fn path_of_multi(peers: &PeerLinks, env: &Env, connection: &Connection) -> Path {
+    let mut partitions: Vec<_> =
+        connection.watches.iter().map(|it| env.routing.layout().partition_of(it.db, &it.key)).collect();
+    for queued in connection.transaction.iter().flat_map(|transaction| &transaction.queue) {
+        let argv: SmallVec<[&[u8]; 16]> = queued.argv.iter().collect();
+        let named = env.routing.partitions_named(queued.db, queued.command, Args::new(&argv));
+        if named.is_empty() {
+            return Path::Other;
+        }
+        partitions.extend(named);
+    }
+    path_to(peers, env, &partitions)
+}
+
+/// Whether a command may run while earlier ones of its connection wait for their transaction: it joins the
+/// transaction, or only builds a MULTI that can.
+fn may_join(connection: &Connection, command: &Command, args: Args<'_>) -> bool {
+    let is_plain =
+        |command: &Command| matches!(command.run, Run::Read(_) | Run::Write(_) | Run::Fanout { .. });
+    match (&connection.transaction, command.run) {
+        (Some(multi), Run::Connection(ConnectionOp::Exec)) => {
+            // None of them is refused, so all run together.
+            let is_sound =
+                |it: &Queued| is_plain(it.command) && it.command.check_words(it.argv.count as usize).is_ok();
+            connection.watches.is_empty()
+                && connection.session.user.is_unrestricted()
+                && multi.queue.iter().all(is_sound)
+        }
+        (Some(_), _) => is_plain(command),
+        (None, Run::Connection(ConnectionOp::Multi)) => true,
+        (None, _) => {
+            is_plain(command) && !connection.session.readonly && command.key_positions(args).nth(1).is_some()
+        }
+    }
+}
+
+/// Whether the next command has to wait for replies of earlier ones, or for its client to read them.
+#[inline]
+pub(crate) fn must_wait(
+    peers: &PeerLinks,
+    env: &mut Env,
+    transactions: &Transactions,
+    conn_id: SlabId,
+    connection: &mut Connection,
+) -> bool {
+    connection.flow.is_backed_up = is_backed_up(env, connection);
+    connection.flow.is_backed_up
+        || (connection.deferred > 0 && !transactions.may_extend_group(conn_id, connection))
+        || connection.is_saturated(env.is_pressed)
+        || (connection.in_flight > 0 && connection.in_flight_version != peers.hop_version(env))
+}
+
+/// Whether a command has to wait for what its client sent before it.
+pub(crate) fn follows_replies(command: &Command, connection: &Connection) -> bool {
+    match command.run {
+        // Users and functions change on all nodes at once: requests in flight must still see the old ones.
+        Run::Agree(_) => connection.in_flight > 0 && connection.transaction.is_none(),
+        // Tokens of a pipelined WATCH that come later would outlive it.
+        _ => command.has(Properties::RESETS_CONNECTION) && connection.watches_to_come > 0,
+    }
+}

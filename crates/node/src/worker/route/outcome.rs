@@ -1,0 +1,78 @@
+//! Hands what became of a command to its recipient: a reply, or a place that waits for one.
+
+use crate::base::{Cause, Owner, ReplyTo, SlabId};
+use crate::worker::connection::{Connection, PendingReply};
+use crate::worker::request::Outcome;
+use crate::worker::route::notes::charge_wait;
+use crate::worker::{Worker, observe};
+use commands::session::ReplyMode;
+
+/// The buffer for the next reply, the reply's offset in it, and whether it is the output itself.
+pub(crate) fn room_for_reply(connection: &mut Connection) -> (Vec<u8>, usize, bool) {
+    let direct = connection.is_direct();
+    let out = if direct { std::mem::take(&mut connection.output) } else { Vec::new() };
+    let mark = out.len();
+    (out, mark, direct)
+}
+
+/// Queues a reply, or opens a slot for it; returns whether it is an error.
+pub(crate) fn take_outcome(
+    worker: &mut Worker,
+    conn_id: SlabId,
+    connection: &mut Connection,
+    outcome: Outcome,
+    (mut out, mark, direct): (Vec<u8>, usize, bool),
+    mode: ReplyMode,
+) -> bool {
+    let discard = connection.discards(mode);
+    let is_known = matches!(outcome, Outcome::Ready | Outcome::Gated(_));
+    let failed = is_known && observe::error(&worker.env, &out[mark..]);
+    match outcome {
+        Outcome::Ready => {
+            if discard {
+                out.truncate(mark);
+            } else if !direct {
+                connection.reply(&out);
+            }
+        }
+        Outcome::Gated(gates) => connection.gate(if discard { &[] } else { &out[mark..] }, gates),
+        Outcome::Elsewhere | Outcome::Deferred => {
+            if connection.in_flight == 0 {
+                connection.in_flight_version = worker.peers.hop_version(&worker.env);
+            }
+            connection.await_reply(matches!(outcome, Outcome::Deferred), discard);
+            connection.session.blocked = worker.blocking.has(conn_id);
+        }
+    }
+    if direct {
+        if !matches!(outcome, Outcome::Ready) {
+            out.truncate(mark);
+        }
+        connection.output = out;
+    }
+    failed
+}
+
+/// A reply is known but waits for `gates` commits.
+pub(super) fn deliver_gated(worker: &mut Worker, reply_to: ReplyTo, reply: Vec<u8>, gates: u32) {
+    charge_wait(worker, reply_to, Cause::EXECUTION);
+    if let Some(client) = worker.clients.observed(reply_to.owner) {
+        observe::late::reply(&worker.env, client, reply_to.slot, &reply);
+    }
+    match reply_to.owner {
+        Owner::Connection(key) => {
+            if let Some(connection) = worker.clients.get_mut(key) {
+                connection.fill(reply_to.slot, PendingReply::from_vec(reply), gates);
+            }
+        }
+        Owner::Link(key) => {
+            worker.peers.gate_reply(&worker.env, key, reply_to.slot, PendingReply::from_vec(reply), gates);
+        }
+        Owner::FanOut(key) => worker.fan_outs.gate_part(key, reply_to.slot, reply, gates),
+        Owner::Blocked(key) => {
+            worker.blocking.gate_blocked(&worker.env, &mut worker.queues, key, reply, gates)
+        }
+        Owner::Call(key) => worker.clients.gate_call(key, reply, gates),
+        Owner::Retry => {}
+    }
+}

@@ -1,0 +1,220 @@
+//! Deferred commands: each is retried, in order, when something has changed, until its deadline.
+
+use crate::base::{CLUSTER_DOWN, Cause, Delivery, FENCED, NO_QUORUM, Owner, ReplyTo};
+use crate::partition::locked_out;
+use crate::wire::{Message, Request, Scope};
+use crate::worker::Worker;
+use crate::worker::admit::acl::{refresh_users, refusal_of_deferred};
+use crate::worker::admit::is_held_by_pause;
+use crate::worker::admit::stores::route_again;
+use crate::worker::clients::Clients;
+use crate::worker::connection::order::Path;
+use crate::worker::deferred::Deferred;
+use crate::worker::env::Env;
+use crate::worker::peer::PeerLinks;
+use crate::worker::request::{Invocation, Outcome, is_ordered, meta_of, orders_by_commit, refuse};
+use crate::worker::route::attempt;
+use crate::worker::route::metadata::answer_follow;
+use crate::worker::route::notes::charge_wait;
+use crate::worker::route::order::{path_of, path_to};
+use crate::worker::route::outcome::deliver_gated;
+use crate::worker::route::peer_requests::retry_for_link;
+use commands::{Args, Run};
+use smallvec::SmallVec;
+use std::collections::{HashMap, HashSet};
+use stdx::Mono;
+
+/// Retries deferred commands in order. A client's later commands wait behind one that stays deferred.
+pub(crate) fn retry_deferred(worker: &mut Worker) {
+    if std::mem::take(&mut worker.deferred.is_unsorted) {
+        worker.deferred.sort_deferred(&worker.fan_outs);
+    }
+    // Per client: whether its commands may proceed in this pass.
+    let mut may_go: HashMap<(Owner, u32), bool> = HashMap::new();
+    let mut blocked: HashSet<(Owner, u32)> = HashSet::new();
+    for _ in 0..worker.deferred.commands.len() {
+        let Some(mut deferred) = worker.deferred.commands.pop_front() else { break };
+        let root = worker.fan_outs.root(deferred.reply_to);
+        let client = (root.owner, worker.peers.client_on_link(root));
+        if let Owner::Link(link) = root.owner
+            && (blocked.contains(&client)
+                || worker.peers.link(link).is_some_and(|link| link.waiting.is_in_transaction(client.1)))
+        {
+            // Its timeout starts once the requests before it have stopped waiting for a transaction.
+            deferred.deadline = worker.env.deadline_for_link();
+            worker.deferred.commands.push_back(deferred);
+            continue;
+        }
+        if worker.env.shared.is_paused() && is_held_by_pause(&worker.env, &deferred) {
+            // Its timeout starts when the pause ends, and nothing of its client may overtake it.
+            deferred.deadline = worker.env.deadline();
+            may_go.insert(client, false);
+            worker.deferred.commands.push_back(deferred);
+            continue;
+        }
+        let goes =
+            may_go.entry(client).or_insert_with(|| is_quiet(&worker.clients, &worker.peers, root.owner));
+        *goes = *goes
+            && !worker.clients.is_barred(root.owner, root.slot)
+            && !would_overtake_again(&worker.clients, &worker.env, &worker.peers, &deferred);
+        *goes = *goes && !worker.clients.awaits_room(&worker.env, root);
+        if !*goes && worker.clients.is_throttled(root) {
+            // It waits for its own client, not for the cluster.
+            deferred.deadline = worker.env.deadline();
+        }
+        if !*goes && deferred.deadline > worker.env.now {
+            worker.deferred.commands.push_back(deferred);
+            continue;
+        }
+        let count = worker.deferred.commands.len();
+        if let Some(deferred) = retry(worker, deferred) {
+            blocked.extend(deferred.blocker.map(|_| client));
+            worker.clients.end_throttle(root);
+
+            worker.deferred.commands.push_back(deferred);
+        }
+        if worker.deferred.commands.len() > count {
+            // It, or one of its parts, is deferred: nothing may overtake it.
+            may_go.insert(client, false);
+        }
+    }
+}
+
+fn retry(worker: &mut Worker, deferred: Deferred) -> Option<Deferred> {
+    if let Owner::Link(link) = deferred.reply_to.owner {
+        return retry_for_link(worker, link, deferred);
+    }
+    let Deferred { mut message, reply_to, deadline, blocker } = deferred;
+    let mut out = Vec::new();
+    let cause = if blocker.is_some() { Cause::LOCK } else { Cause::CLUSTER };
+    charge_wait(worker, reply_to, cause);
+    let outcome = if worker.env.now >= deadline {
+        worker.peers.note_missed_part(&worker.env, &worker.fan_outs, reply_to, &message);
+        let error = blocker.map_or(CLUSTER_DOWN, locked_out);
+        out.extend_from_slice(if worker.env.shared.is_fenced() { FENCED } else { error });
+        Some(Outcome::Ready)
+    } else {
+        match &mut message {
+            Message::Command(request) => retry_command(worker, request, reply_to, deadline, &mut out),
+            Message::Follow { subject, version } => answer_follow(&worker.env, *subject, *version, &mut out),
+            _ => unreachable!("other messages are deferred only for links"),
+        }
+    };
+    match outcome {
+        None if worker.env.shared.serving.is_cut_off() => {
+            worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(NO_QUORUM.to_vec())));
+        }
+        None => {
+            return Some(Deferred { message, reply_to, deadline, blocker: worker.queues.blocker.take() });
+        }
+        Some(Outcome::Ready) => worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(out))),
+        Some(Outcome::Gated(gates)) => {
+            deliver_gated(worker, reply_to, out, gates);
+            worker.clients.wake_connection(&mut worker.queues, reply_to);
+        }
+        // It was split, and a part is deferred: its slot stays deferred until all parts are done.
+        Some(Outcome::Deferred) => {
+            if let ReplyTo { owner: Owner::Connection(key), slot, .. } = worker.fan_outs.root(reply_to)
+                && let Some(connection) = worker.clients.get_mut(key)
+            {
+                connection.barrier = Some(slot);
+            }
+        }
+        Some(Outcome::Elsewhere) => {
+            let request = message.as_command().expect("only a command is routed");
+            let version = worker.peers.hop_version(&worker.env);
+            let (_, path) = order_of(&worker.peers, &worker.env, request);
+            let may_be_script = request.scope == Scope::Multi
+                || request.command().is_some_and(|it| matches!(it.run, Run::Script(_)));
+            if let Owner::Connection(key) = reply_to.owner
+                && let Some(connection) = worker.clients.get_mut(key)
+            {
+                connection.note_sent(path, may_be_script);
+                connection.set_deferred(reply_to.slot, false);
+                connection.in_flight_version = version;
+            }
+            worker.clients.wake_connection(&mut worker.queues, reply_to);
+        }
+    }
+    None
+}
+
+/// Another attempt at a command of this node, whose user may have lost its permissions meanwhile.
+fn retry_command(
+    worker: &mut Worker,
+    request: &mut Request,
+    reply_to: ReplyTo,
+    deadline: Mono,
+    out: &mut Vec<u8>,
+) -> Option<Outcome> {
+    route_again(&worker.env, request);
+    let meta = meta_of(request, deadline);
+    if let Some(error) = refusal_without_auth(worker, reply_to) {
+        return Some(refuse(error, &meta, out));
+    }
+    let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+    let args = Args::new(&argv);
+    let Some(command) = meta.scope.command(args) else { return Some(Outcome::Ready) };
+    match refusal_of_deferred(&worker.clients, &worker.env, reply_to, meta.scope, meta.db, command, args) {
+        Some(error) => Some(refuse(&error, &meta, out)),
+        None => attempt(worker, &Invocation { command, args, meta: &meta, reply_to }, out),
+    }
+}
+
+/// Retries what has waited for locks that are free now; false if there is nothing.
+pub(crate) fn retry_unlocked(worker: &mut Worker) -> bool {
+    if worker.queues.unlocked.is_empty() && !std::mem::take(&mut worker.queues.should_retry) {
+        return false;
+    }
+    let (me, mut followers) = (worker.env.worker(), Vec::new());
+    for partition in std::mem::take(&mut worker.queues.unlocked) {
+        if let Some(handle) = worker.env.partition_locks.get(partition) {
+            handle.state.lock().branches.locks.unmark(me, |index| followers.push((index, partition)));
+        }
+    }
+    retry_deferred(worker);
+    worker.transaction_runner().retry_steps();
+    worker.queues.wake_workers(&worker.env, followers);
+    true
+}
+
+/// NOAUTH for a command deferred before the cluster's users were known, if its client must authenticate.
+fn refusal_without_auth(worker: &mut Worker, reply_to: ReplyTo) -> Option<&'static str> {
+    refresh_users(&mut worker.clients, &worker.env, &mut worker.queues, &worker.blocking);
+    let Owner::Connection(key) = worker.fan_outs.root(reply_to).owner else { return None };
+    let connection = worker.clients.get(key)?;
+    (!connection.session.authenticated).then_some(commands::connection::NOAUTH)
+}
+
+/// Whether a returned command must wait for earlier ones of its connection that are in flight again.
+fn would_overtake_again(clients: &Clients, env: &Env, peers: &PeerLinks, deferred: &Deferred) -> bool {
+    let Owner::Connection(key) = deferred.reply_to.owner else { return false };
+    let Some(connection) = clients.get(key) else { return false };
+    let is_unconfirmed = connection.gated > 0 && orders_by_commit(env);
+    if connection.in_flight == 0 && !is_unconfirmed {
+        return false;
+    }
+    let Message::Command(request) = &deferred.message else { return false };
+    let (is_ordered, path) = order_of(peers, env, request);
+    is_ordered && is_unconfirmed || !connection.pending().admits(is_ordered, || path)
+}
+
+/// Whether a connection has nothing in flight. A returned command waits for those sent after it: they are
+/// returned too, and then all proceed in order.
+fn is_quiet(clients: &Clients, peers: &PeerLinks, owner: Owner) -> bool {
+    let Owner::Connection(key) = owner else { return true };
+    let in_flight = clients.get(key).is_some_and(|connection| connection.in_flight > 0);
+    !in_flight && !peers.has_parts_of(key)
+}
+
+/// Whether a request must not overtake others, and where it goes.
+fn order_of(peers: &PeerLinks, env: &Env, request: &Request) -> (bool, Path) {
+    let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+    match request.scope.command(Args::new(&argv)).filter(|_| request.scope != Scope::Multi) {
+        Some(command) => (
+            is_ordered(env, command, Args::new(&argv)),
+            path_of(peers, env, request.db, command, Args::new(&argv)),
+        ),
+        None => (true, path_to(peers, env, &request.partitions)),
+    }
+}

@@ -1,0 +1,84 @@
+//! Takes changes of stores to the cluster, and follows those of the map.
+
+use crate::base::Delivery;
+use crate::shared::Routing;
+use crate::shared::shortcuts::Reason;
+use crate::worker::Worker;
+use crate::worker::admit::stores::uses;
+use crate::worker::request::{Invocation, Outcome};
+use crate::worker::route::blocking::unblock::wake_blocked_in;
+use crate::worker::route::metadata::await_followers;
+use crate::worker::stores::proposal::Proposal;
+use commands::agree::Subject;
+use std::sync::Arc;
+use stdx::stores::StoreRequest;
+
+/// Begins the change that a client asks for; `None` before there is a cluster.
+pub(super) fn change_stores(
+    worker: &mut Worker,
+    call: &Invocation<'_>,
+    request: StoreRequest,
+) -> Option<Outcome> {
+    if worker.env.routing.partitions() == 0
+        || worker.env.is_configuring
+        || worker.env.shared.serving.is_cut_off()
+    {
+        return None;
+    }
+    worker.stores.asked.push((Proposal::new(&mut worker.env, request), call.reply_to));
+    Some(Outcome::Deferred)
+}
+
+/// Applies what the new map has changed about stores.
+pub(crate) fn follow_stores(worker: &mut Worker, before: &Arc<Routing>) {
+    let (routing, former) = (Arc::clone(&worker.env.routing), before.map.stores());
+    let stores = routing.map.stores();
+    if stores.version() == former.version() {
+        return;
+    }
+    (worker.stores.closed_at, worker.stores.report_at) = (worker.env.now, worker.env.now);
+    if before.partitions() > 0 {
+        worker.clients.follow_stores(former, stores);
+    }
+    let emptied = stores.emptied_since(former.last_emptied_at()).map(|(db, _)| db);
+    wake_blocked_in(worker, emptied.chain(routing.layout().closed()).collect());
+    note_obeyed_stores(worker);
+}
+
+/// Advances every change.
+pub(crate) fn advance_stores(worker: &mut Worker) {
+    note_obeyed_stores(worker);
+    if worker.env.index == 0 {
+        worker.stores.report(&worker.env);
+        worker.stores.configured.advance(&mut worker.env);
+    }
+    worker.env.is_configuring = worker.env.shared.shortcuts.has(Reason::ConfiguringStores);
+    for (mut proposal, reply_to) in std::mem::take(&mut worker.stores.asked) {
+        match proposal.advance(&worker.env, worker.stores.asked.is_empty()) {
+            None => worker.stores.asked.push((proposal, reply_to)),
+            Some(Ok(())) => {
+                let version = worker.env.routing.map.stores().version();
+                await_followers(worker, Subject::Stores, version, reply_to, protocol::reply::OK.to_vec());
+            }
+            Some(Err(failure)) => {
+                let reply = format!("-{failure}\r\n").into_bytes();
+                worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(reply)));
+            }
+        }
+    }
+}
+
+/// A drop is obeyed only when no request for the store is left, which a later store could receive.
+fn note_obeyed_stores(worker: &Worker) {
+    let has_requests = worker.env.routing.dropped().is_some_and(|db| {
+        let mut requests = worker.deferred.iter().map(|it| &it.message).chain(worker.peers.forwarded());
+        requests.any(|request| uses(request, db)) || worker.transactions.use_database(db)
+    });
+    if !has_requests {
+        worker
+            .env
+            .shared
+            .store_progress
+            .note_obeyed(worker.env.index, worker.env.routing.map.stores().version());
+    }
+}

@@ -1,0 +1,137 @@
+//! A worker's script engine, and the checks of a script before it is routed.
+
+use crate::base::script_caller::{CallerDescription, Callers};
+use crate::base::{Queued, script_caller};
+use crate::execute::Runner;
+use crate::shared::DIGEST_CHARS;
+use crate::wire::frame::Argv;
+use crate::worker::connection::Connection;
+use crate::worker::env::Env;
+use ::scripting::{Refusal as Refused, Script};
+use commands::table::Scripted;
+use commands::{Args, Properties, Run, scripting};
+use std::sync::Arc;
+
+/// Replaces the digest of an unknown script; it matches no script on any node.
+const NO_DIGEST: &[u8] = &[b'-'; DIGEST_CHARS];
+
+/// What runs the scripts of a worker.
+#[derive(Default)]
+pub(crate) struct ScriptRuns {
+    /// The script engine, and the users that scripts run as.
+    engine: Option<Box<Runner>>,
+    callers: Callers,
+}
+
+impl ScriptRuns {
+    /// Describes a connection's user for its scripts; `None` if that user is unrestricted.
+    pub(crate) fn caller_of(&mut self, env: &Env, connection: &Connection) -> Option<Arc<CallerDescription>> {
+        let user = &connection.session.user;
+        if user.is_unrestricted() {
+            return None;
+        }
+        let client = commands::client::list::line(&connection.session.describe(env.now));
+        Some(Arc::new(CallerDescription {
+            user: user.name().to_vec(),
+            permissions: self.callers.describe(user).to_vec(),
+            client: client.trim_end().to_owned(),
+        }))
+    }
+
+    /// Gives the scripts of a transaction what their primary needs: the body instead of the digest. Returns
+    /// their caller, if there are any and their user is restricted.
+    pub(crate) fn complete_scripts(
+        &mut self,
+        env: &Env,
+        connection: &Connection,
+        queue: &mut [Queued],
+    ) -> Option<Arc<CallerDescription>> {
+        let (mut caller, mut loaded, mut is_flushed) = (None, Vec::<Script>::new(), false);
+        for queued in queue {
+            // These may run after the keyed commands, which must nevertheless see their effects.
+            let body_at = match queued.command.run {
+                Run::Script(it) if is_flushed && !it.is_function() && !it.is_by_digest() => Some(1),
+                _ => queued.command.has(Properties::LOADS_SCRIPT).then_some(2),
+            };
+            loaded.extend(body_at.and_then(|at| Script::new(queued.argv.iter().nth(at)?).ok()));
+            if queued.command.has(Properties::FLUSHES_SCRIPTS) {
+                (loaded, is_flushed) = (Vec::new(), true);
+            }
+            let Run::Script(scripted) = queued.command.run else { continue };
+            caller.get_or_insert_with(|| self.caller_of(env, connection));
+            let mut argv: Vec<&[u8]> = queued.argv.iter().collect();
+            // Any error is reported by the node that runs the script.
+            let is_sound = check_script(env, scripted, Args::new(&argv)).is_ok();
+            let known = || env.shared.scripts.get(env.index, argv[1]).filter(|_| !is_flushed);
+            let queued_before =
+                || loaded.iter().find(|script| script.sha().eq_ignore_ascii_case(argv[1])).cloned();
+            let script =
+                if is_sound && scripted.is_by_digest() { queued_before().or_else(known) } else { None };
+            match &script {
+                Some(script) => (argv[0], argv[1]) = (whole(scripted), script.body()),
+                None if is_sound && scripted.is_by_digest() => argv[1] = NO_DIGEST,
+                None => {}
+            }
+            let argv = Argv::copy_of(&argv);
+            queued.argv = argv;
+        }
+        caller.flatten()
+    }
+
+    pub(crate) fn engine(&mut self) -> &mut Option<Box<Runner>> {
+        &mut self.engine
+    }
+
+    /// The inverse of [`ScriptRuns::caller_of`], on any node.
+    pub(crate) fn read_caller(&mut self, env: &Env, caller: &CallerDescription) -> script_caller::Caller {
+        self.callers.read(caller, env.routing.map.stores())
+    }
+}
+
+/// Validates a script, in Redis's order, and caches it before it is sent anywhere.
+fn check_script(env: &Env, scripted: Scripted, args: Args<'_>) -> Result<(), String> {
+    if scripted.is_by_digest() && args.at(1).len() != DIGEST_CHARS {
+        return Err(Refused::NoScript.text().to_owned());
+    }
+    if scripted.is_function() && env.shared.libraries.of(env.index).function(args.at(1)).is_none() {
+        return Err(Refused::NoFunction.text().to_owned());
+    }
+    scripting::keys_and_arguments(scripted, args).map_err(|error| error.to_string())?;
+    if scripted.is_function() || scripted.is_by_digest() {
+        return Ok(());
+    }
+    let scripts = &env.shared.scripts;
+    if scripts.find(env.index, args.at(1)).is_none() {
+        scripts.add(args.at(1)).map_err(|error| String::from_utf8_lossy(error.text()).into_owned())?;
+    }
+    Ok(())
+}
+
+/// Validates a script, and finds it if it is given by digest. `None` if that cannot be decided now.
+pub(crate) fn script_of(
+    env: &Env,
+    scripted: Scripted,
+    args: Args<'_>,
+) -> Option<Result<Option<Script>, String>> {
+    Some(match check_script(env, scripted, args) {
+        // Without a lease this node may lack the newest libraries, as when it has just started.
+        Err(text) if text == Refused::NoFunction.text() && !env.shared.may_serve(env.now) => {
+            return None;
+        }
+        Err(text) => Err(text),
+        Ok(()) if !scripted.is_by_digest() => Ok(None),
+        Ok(()) => {
+            let script = env.shared.scripts.get(env.index, args.at(1));
+            // Before its first map, this node does not know whom to ask.
+            if script.is_none() && env.routing.partitions() == 0 {
+                return None;
+            }
+            script.map(Some).ok_or_else(|| Refused::NoScript.text().to_owned())
+        }
+    })
+}
+
+/// The command that takes the script itself instead of its digest.
+pub(crate) fn whole(scripted: Scripted) -> &'static [u8] {
+    if scripted.is_read_only() { b"EVAL_RO" } else { b"EVAL" }
+}

@@ -1,0 +1,164 @@
+//! Puts requests and notices on the links to other nodes.
+
+mod announcements;
+mod cancel;
+pub(crate) mod correlation;
+pub(crate) mod events;
+mod subscriptions;
+
+use crate::base::{Counter, Owner, ReplyTo, SlabId};
+use crate::wire::frame::Argv;
+use crate::wire::query::Query;
+use crate::wire::{Message, Request, Scope, Status};
+use crate::worker::blocked::BlockedCommands;
+use crate::worker::env::Env;
+use crate::worker::fan_out::FanOuts;
+use crate::worker::notify::Notifications;
+use crate::worker::notify::tracking::Part;
+use crate::worker::peer::forwards::tag_of;
+use crate::worker::peer::relay::{NextHop, Relay};
+use crate::worker::peer::requests::DeferredRoutes;
+use crate::worker::peer::{Forward, PeerLinks};
+use crate::worker::queues::Queues;
+use crate::worker::request::Routes;
+use std::time::Duration;
+use stdx::{Mono, NodeId};
+
+/// How long to wait for a link before relaying: a failed node is failed over by then, or soon after.
+const RELAY_DELAY: Duration = Duration::from_secs(1);
+
+/// Puts requests on links. It runs no command and handles no response.
+pub(crate) struct Sender<'w> {
+    pub(super) peers: &'w mut PeerLinks,
+    pub(super) env: &'w Env,
+    pub(super) queues: &'w mut Queues,
+    pub(super) notify: &'w mut Notifications,
+    pub(super) fan_outs: &'w FanOuts,
+    pub(super) blocking: &'w BlockedCommands,
+}
+
+impl Sender<'_> {
+    /// Forwards a request; its response will be delivered to `reply_to`.
+    pub(crate) fn forward(
+        &mut self,
+        hop: impl Into<NextHop>,
+        routes: Routes,
+        message: Message,
+        reply_to: ReplyTo,
+        deadline: Mono,
+    ) -> SlabId {
+        let (link, relay) = match hop.into() {
+            NextHop::Link(link) => (link, None),
+            NextHop::Relay(link, node) => (link, Some(node)),
+        };
+        if !matches!(message, Message::Query(_)) {
+            self.send_monitor_state(link);
+            self.env.stat(Counter::Forwarded, 1);
+        }
+        let root = self.fan_outs.root(reply_to);
+        let part_of = match (reply_to.owner, root.owner) {
+            _ if matches!(message, Message::Transaction(_)) => None,
+            (Owner::FanOut(_), Owner::Connection(connection)) => Some(connection),
+            _ => None,
+        };
+        if let Some(connection) = part_of {
+            *self.peers.parts_sent.entry(connection).or_insert(0) += 1;
+        }
+        let key = self.peers.forwards.insert(Forward {
+            message,
+            routes,
+            reply_to,
+            link,
+            deadline,
+            part_of,
+            relay,
+            batch: None,
+        });
+        let id = key.to_bits();
+        self.notify.note_part(self.fan_outs, Part::Request(id), reply_to);
+        let tag = tag_of(self.fan_outs.root(self.blocking.client_of(root)).owner);
+        self.peers.send_request(self.env, key, tag);
+        self.peers.queue_link_flush(self.queues, link);
+        key
+    }
+
+    /// Tells a peer, ahead of the next request, that this node has got or lost its MONITOR clients.
+    pub(super) fn send_monitor_state(&mut self, link_id: SlabId) {
+        let is_monitored = self.env.shared.is_monitored();
+        if let Some(link) = self.peers.link_mut(link_id)
+            && std::mem::replace(&mut link.is_monitored, is_monitored) != is_monitored
+        {
+            self.tell(link_id, Message::Query(Query::Monitored(is_monitored)));
+        }
+    }
+
+    /// Sends the scripts loaded cluster-wide to a node that may have just started.
+    pub(crate) fn tell_scripts_to(&mut self, link: SlabId) {
+        // One of the workers is enough.
+        if self.env.index != 0 {
+            return;
+        }
+        let loaded = self.env.shared.scripts.lock().loaded();
+        for script in loaded {
+            let argv = Argv::copy_of(&[&b"SCRIPT"[..], b"LOAD", script.body()]);
+            self.tell(link, Request::internal(Scope::Node, argv).into());
+        }
+    }
+
+    /// The next hop to a node for a request of `reply_to`; `None` if there is none now.
+    pub(crate) fn next_hop(&mut self, node: NodeId, reply_to: ReplyTo) -> Option<NextHop> {
+        if let Some(link) = self.peers.link_to(node) {
+            return Some(NextHop::Link(link));
+        }
+        let Relay { missed, over } =
+            *self.peers.relays.entry(node).or_insert(Relay { missed: self.env.now, over: None });
+        if self.env.now.since(missed) < RELAY_DELAY {
+            return None;
+        }
+        if let Owner::Connection(client) = self.fan_outs.root(reply_to).owner
+            && self.notify.is_tracking(client)
+        {
+            return None;
+        }
+        let link = over.and_then(|over| self.peers.link_to(over));
+        let link = link.or_else(|| self.peers.begin_relay(self.env, node, over))?;
+        Some(NextHop::Relay(link, node))
+    }
+
+    /// The next hop for events and the messages of scripts; `None` also if they could overtake earlier ones.
+    pub(crate) fn next_hop_in_order(&mut self, node: NodeId) -> Option<NextHop> {
+        let hop = self.next_hop(node, self.env.discarded_reply())?;
+        let PeerLinks { relayed_messages, forwards, .. } = &mut *self.peers;
+        match (hop, relayed_messages.contains(&node)) {
+            (NextHop::Relay(..), false) => relayed_messages.push(node),
+            (NextHop::Link(_), true) => {
+                let mut in_flight = forwards.keys().into_iter().filter_map(|key| forwards.get(key));
+                if in_flight.any(|it| it.relay == Some(node) && it.message.is_notice()) {
+                    return None;
+                }
+                relayed_messages.retain(|other| *other != node);
+            }
+            _ => {}
+        }
+        Some(hop)
+    }
+
+    /// Relays a request to its destination; refuses it if there is no link to that node.
+    pub(crate) fn relay_request(
+        &mut self,
+        from: SlabId,
+        id: u64,
+        routes: DeferredRoutes,
+        to: NodeId,
+        message: Message,
+    ) {
+        if !self.peers.overtakes(from, &routes)
+            && let Some(link) = self.peers.link_to(to)
+        {
+            let reply_to = self.env.reply_to(Owner::Link(from), id);
+            self.forward(link, routes.routes, message, reply_to, self.env.deadline());
+        } else {
+            self.peers.refuse_for_link(self.env, self.queues, from, id, &routes.routes, Status::Stale);
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! Runs the commands of a MULTI that have no keys, one by one, on the client's node.
+
+use crate::base::{Argv, Delivery, Owner, Queued, ReplyTo, SlabId};
+use crate::wire::query::CommandQuery;
+use crate::wire::{Request, Scope};
+use crate::worker::admit::acl::{refresh_user, refusal_in_exec};
+use crate::worker::clients::wait::answer_wait;
+use crate::worker::connection::refresh_record;
+use crate::worker::exec_plan::ExecPlan;
+use crate::worker::fan_out::FanOut;
+use crate::worker::fan_out::then::{AfterQuery, Then};
+use crate::worker::route::fan_out::route_part;
+use crate::worker::route::notes::pass_notes;
+use crate::worker::{Worker, observe};
+use commands::other_nodes::Answers;
+use commands::{Args, Command, ConnectionOp, Properties, Run};
+use protocol::{Reply, Version};
+use smallvec::SmallVec;
+use stdx::Mono;
+
+/// Handles the reply to one part of an EXEC: that of all keyed commands, or of one of the others.
+pub(crate) fn finish_exec(
+    worker: &mut Worker,
+    mut plan: ExecPlan,
+    reply_to: ReplyTo,
+    version: Version,
+    parts: Vec<Vec<u8>>,
+) {
+    let answer = parts.into_iter().next().unwrap_or_default();
+    if !plan.awaits_keyed() {
+        if let Some(command) = plan.running {
+            observe::queued_reply(&worker.env, command, &answer);
+        }
+        plan.rest.push(answer);
+    } else if let Some(transaction) = worker.transactions.take_paused(reply_to) {
+        plan.paused = Some(transaction);
+    } else if !plan.take_keyed(&answer) {
+        return end_exec(worker, plan.connection, reply_to, answer);
+    }
+    if std::mem::take(&mut plan.is_caching)
+        && let Some(tracking) =
+            worker.clients.get_mut(plan.connection).and_then(|it| it.session.tracking.as_mut())
+    {
+        tracking.caching = true;
+    }
+    run_rest(worker, plan, reply_to, version);
+}
+
+/// Runs commands until one has to wait. Then ends the pause of the keyed commands, or replies.
+fn run_rest(worker: &mut Worker, mut plan: ExecPlan, reply_to: ReplyTo, version: Version) {
+    while let Some(queued) = plan.next() {
+        let (connection, started) = (plan.connection, worker.env.shared.clock.mono());
+        if let Some(error) = late_refusal(worker, connection, &queued) {
+            plan.rest.push(format!("-{error}\r\n").into_bytes());
+            continue;
+        }
+        let Queued { command, db, argv } = queued;
+        plan.running = Some(command);
+        if matches!(command.run, Run::Session(_) | Run::Connection(_) | Run::Container) {
+            let (reply, query) = run_late(worker, connection, command, &argv, None);
+            observe_queued(worker, reply_to, command, &argv, started, &reply);
+            if let Some(query) = query {
+                let op = worker.fan_outs.begin(reply_to, version, Then::Exec(plan), 1);
+                let reply_to = worker.env.reply_to(Owner::FanOut(op), 0);
+                let then = AfterQuery::Rerun { conn_id: connection, command, argv, reply_to };
+                return worker.queues.fan_outs.push(FanOut::of_question(&worker.env, query, then));
+            }
+
+            plan.rest.push(reply);
+            continue;
+        }
+        observe_queued(worker, reply_to, command, &argv, started, &[]);
+        // An earlier HELLO may have changed it.
+        let version = worker.clients.get(connection).map_or(version, |it| it.session.version);
+        let op = worker.fan_outs.begin(reply_to, version, Then::Exec(plan), 1);
+        let request = Request {
+            scope: Scope::Keys,
+            db,
+            version,
+            touch: true,
+            partitions: Vec::new(),
+            argv,
+            caller: None,
+        };
+        let deferred = route_part(worker, op, 0, command, &request, worker.env.deadline());
+        if deferred && let Some(connection) = worker.clients.get_mut(connection) {
+            connection.set_deferred(reply_to.slot, true);
+        }
+
+        return;
+    }
+    let conn_id = plan.connection;
+    let Some(transaction) = plan.paused.take() else {
+        return end_exec(worker, conn_id, reply_to, plan.reply(version));
+    };
+    if let Some(mut connection) = worker.clients.take(conn_id) {
+        refresh_user(&worker.blocking, &worker.env, conn_id, &mut connection);
+        worker.transaction_runner().follow_client(transaction, conn_id, &mut connection);
+        worker.clients.put_back(conn_id, connection);
+    }
+    let op = worker.fan_outs.begin(reply_to, version, Then::Exec(plan), 1);
+    let part = worker.env.reply_to(Owner::FanOut(op), 0);
+    worker.transaction_runner().end_pause(transaction, part);
+}
+
+/// Reports a command as those with keys are. `reply` is empty if it is still to come.
+fn observe_queued(
+    worker: &mut Worker,
+    exec: ReplyTo,
+    command: &'static Command,
+    argv: &Argv,
+    started: Mono,
+    reply: &[u8],
+) {
+    worker.env.now = worker.env.shared.clock.mono();
+    let nanos = worker.env.now.0 - started.0;
+    let argv: SmallVec<[&[u8]; 16]> = argv.iter().collect();
+    worker.queues.calls.count(command, nanos, reply);
+    worker.queues.calls.count_nested(reply);
+    worker.queues.calls.log_if_slow(&worker.env.limits, command, Args::new(&argv), nanos);
+    worker.peers.report_calls(&worker.env, &mut worker.queues, exec);
+    // The next command may read or reset the slow log.
+    pass_notes(worker);
+}
+
+fn end_exec(worker: &mut Worker, conn_id: SlabId, reply_to: ReplyTo, reply: Vec<u8>) {
+    if let Some(connection) = worker.clients.get_mut(conn_id) {
+        connection.session.end_caching();
+    }
+    worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(reply)));
+}
+
+/// The error of a command that is not allowed after an earlier AUTH or ACL command of its MULTI.
+fn late_refusal(worker: &mut Worker, conn_id: SlabId, queued: &Queued) -> Option<String> {
+    let connection = worker.clients.get_mut(conn_id)?;
+    refresh_user(&worker.blocking, &worker.env, conn_id, connection);
+    let argv: SmallVec<[&[u8]; 16]> = queued.argv.iter().collect();
+    refusal_in_exec(&worker.env, connection, queued.db, queued.command, Args::new(&argv))
+}
+
+/// Runs a session command when its turn in a transaction has come, or the `answers` that it asked for.
+/// Returns its reply, which is empty if it has a query for the other nodes.
+pub(crate) fn run_late(
+    worker: &mut Worker,
+    conn_id: SlabId,
+    command: &'static Command,
+    argv: &Argv,
+    answers: Option<Answers>,
+) -> (Vec<u8>, Option<CommandQuery>) {
+    let Some(mut connection) = worker.clients.take(conn_id) else {
+        return (Vec::new(), None);
+    };
+    let list: SmallVec<[&[u8]; 16]> = argv.iter().collect();
+    let (mut bytes, mut query) = (Vec::new(), None);
+    let mut reply = Reply::new(&mut bytes, connection.session.version);
+    match command.run {
+        Run::Session(run) => {
+            let mut host = worker.queues.host(&worker.env, Some(conn_id));
+            host.answers = answers;
+            let mut ctx = commands::session::SessionCtx { session: &mut connection.session, host: &mut host };
+            run(&mut ctx, Args::new(&list), &mut reply);
+            query = host.query;
+        }
+        Run::Connection(ConnectionOp::Unwatch) => reply.ok(),
+        Run::Connection(ConnectionOp::Monitor) => reply.error(commands::server::monitor::DENIED),
+        // WAIT cannot block in a MULTI: reply with the current state.
+        _ => {
+            let op = if command.is(ConnectionOp::Wait) { ConnectionOp::Wait } else { ConnectionOp::WaitAof };
+            query = answer_wait(&worker.env, op, Args::new(&list), answers, &mut reply);
+        }
+    }
+    connection.closing |= connection.session.close_after_reply;
+    worker.notify.follow_tracking(&worker.env, &mut worker.queues, &mut worker.peers, conn_id, &connection);
+    if command.has(Properties::SETS_CONFIG) {
+        // The commands that follow see the change; other workers apply it on their next tick.
+        worker.env.refresh_limits();
+    }
+    if command.has(Properties::CHANGES_CLIENT_INFO) {
+        refresh_record(&worker.env, &mut connection);
+    }
+    worker.clients.put_back(conn_id, connection);
+    (bytes, query)
+}
