@@ -9,6 +9,7 @@ pub(crate) mod key_location;
 pub(crate) mod lease;
 pub(crate) mod local_call;
 pub(crate) mod log_arguments;
+mod lookup_counts;
 pub(crate) mod merge;
 pub(crate) mod platform;
 pub(crate) mod proposal;
@@ -28,6 +29,7 @@ pub(crate) use self::errors::{
 };
 pub(crate) use self::invalidation::Invalidation;
 pub(crate) use self::key_location::KeyLocation;
+pub(crate) use self::lookup_counts::LookupCounts;
 pub(crate) use self::merge::{ScanPlan, merge_parts};
 pub(crate) use self::platform::Limits;
 pub(crate) use self::proposal::{ProposalOutcome, difference};

@@ -113,7 +113,8 @@ impl<'a> Executor<'a> {
         &mut self,
         command: &Command,
         run: &Run,
-        (args, locations): (Args<'_>, &[KeyLocation]),
+        args: Args<'_>,
+        locations: &[KeyLocation],
         routes: &[Route],
         reply: &mut Reply<'_>,
     ) -> Result<Executed, Refusal> {
@@ -123,12 +124,12 @@ impl<'a> Executor<'a> {
         if routes.len() > 1 && self.writes_several(command, args) && self.shared.needs_prepare() {
             return Err(Refusal::NeedsTransaction);
         }
-        self.check_locks(&mut states, (command, args), Mode::of(command))?;
+        self.check_locks(&mut states, command, args, Mode::of(command))?;
         let finds_nothing = matches!(run, Run::Blocking(it) if self.finds_nothing(it, args, &mut states));
         let keys = command.key_positions(args).filter_map(|index| args.get(index));
         if !finds_nothing {
             let placed = place(routes, locations, keys.clone());
-            self.run_on((command, run), &mut states, &placed, args, reply);
+            self.run_on(command, run, &mut states, &placed, args, reply);
         }
         if self.scope.is_reattempt() {
             self.end_attempt(command, args, &mut states);
@@ -171,7 +172,7 @@ impl<'a> Executor<'a> {
         states.iter_mut().for_each(|(_, state)| state.hide_branches());
         let mut accesses: Vec<Access<'_>> =
             states.iter_mut().map(|(id, state)| access(*id, state, false)).collect();
-        self.run((command, &command.run), &mut accesses, &[], args, reply);
+        self.run(command, &command.run, &mut accesses, &[], args, reply);
         true
     }
 
@@ -180,10 +181,11 @@ impl<'a> Executor<'a> {
         &mut self,
         local: commands::table::PartitionFn,
         args: Args<'_>,
-        (route, mode): (Route, Mode),
+        route: Route,
+        mode: Mode,
         gather: &mut Gather,
     ) -> Result<Executed, Refusal> {
-        self.one((route, mode), |db, wall, partitions, access| {
+        self.one(route, mode, |db, wall, partitions, access| {
             local(&mut WriteCtx::new(db, wall, partitions, &mut [access]), args, gather);
         })
     }
@@ -203,7 +205,7 @@ impl<'a> Executor<'a> {
         route: Route,
         read: &mut dyn FnMut(&mut ReadCtx<'_>),
     ) -> Result<Executed, Refusal> {
-        self.one((route, Mode::Shared), |db, wall, partitions, access| {
+        self.one(route, Mode::Shared, |db, wall, partitions, access| {
             read(&mut ReadCtx::new(db, wall, partitions, &mut [access]));
         })
     }
@@ -231,7 +233,8 @@ impl<'a> Executor<'a> {
 
     fn one(
         &mut self,
-        (route, mode): (Route, Mode),
+        route: Route,
+        mode: Mode,
         run: impl FnOnce(u8, Wall, u16, Access<'_>),
     ) -> Result<Executed, Refusal> {
         let mut locked = self.lock(&[route])?;
@@ -298,27 +301,28 @@ impl<'a> Executor<'a> {
     /// Runs one `Read` or `Write` over the partitions of these states.
     pub(crate) fn run_on(
         &mut self,
-        command: (&Command, &Run),
+        command: &Command,
+        run: &Run,
         states: &mut [LockedState<'_>],
         placed: &[Placed<'_>],
         args: Args<'_>,
         reply: &mut Reply<'_>,
     ) {
-        if let Some(error) = command.0.refusal_between_databases(args, self.layout, self.db) {
+        if let Some(error) = command.refusal_between_databases(args, self.layout, self.db) {
             return reply.error(error);
         }
-        let home = command.0.home(self.layout, self.db);
+        let home = command.home(self.layout, self.db);
         let states = match home.and_then(|home| states.iter().position(|(id, _)| *id == home)) {
             Some(at) => &mut states[at..=at],
             None => states,
         };
         let encodes = self.encodes;
         match states {
-            [(id, state)] => self.run(command, &mut [access(*id, state, encodes)], placed, args, reply),
+            [(id, state)] => self.run(command, run, &mut [access(*id, state, encodes)], placed, args, reply),
             several => {
                 let mut all: Vec<Access<'_>> =
                     several.iter_mut().map(|(id, state)| access(*id, state, encodes)).collect();
-                self.run(command, &mut all, placed, args, reply);
+                self.run(command, run, &mut all, placed, args, reply);
             }
         }
     }
@@ -326,7 +330,8 @@ impl<'a> Executor<'a> {
     /// Runs one `Read` or `Write` over locked partitions.
     pub(crate) fn run<'g>(
         &mut self,
-        (command, run): (&Command, &Run),
+        command: &Command,
+        run: &Run,
         accesses: &'g mut [Access<'g>],
         placed: &'g [Placed<'g>],
         args: Args<'_>,
@@ -341,7 +346,7 @@ impl<'a> Executor<'a> {
                 self.ask_for_misses(context.lookups());
                 let mark = self.mark(reply);
                 read(&mut context, args, reply);
-                self.track((command, args), mark, reply);
+                self.track(command, args, mark, reply);
                 self.note_lookups(context.lookups());
             }
             // The transaction or script has already changed too much.
@@ -358,14 +363,14 @@ impl<'a> Executor<'a> {
                 context.place(placed);
                 let mark = self.mark(reply);
                 if self.notes_events {
-                    self.write_noting((command, *write), &mut context, args, reply);
+                    self.write_noting(command, *write, &mut context, args, reply);
                 } else {
                     write(&mut context, args, reply);
                     self.note_lookups(context.lookups());
                 }
-                self.track((command, args), mark, reply);
+                self.track(command, args, mark, reply);
             }
-            Run::Fanout { local, .. } => self.run((command, local), accesses, placed, args, reply),
+            Run::Fanout { local, .. } => self.run(command, local, accesses, placed, args, reply),
             Run::Blocking(blocking) => {
                 // Validate the timeout even where the command cannot block.
                 if !self.scope.is_attempt()
@@ -374,7 +379,7 @@ impl<'a> Executor<'a> {
                     return reply.error(&text);
                 }
                 let before = reply.len();
-                self.run((command, &blocking.attempt), accesses, placed, args, reply);
+                self.run(command, &blocking.attempt, accesses, placed, args, reply);
                 if reply.len() == before && !self.scope.is_attempt() {
                     (blocking.nothing)(reply, false);
                 }
@@ -407,7 +412,7 @@ impl<'a> Executor<'a> {
             true => reached.all(),
             false => reached.some(&ids),
         };
-        self.run_on((command, &command.run), &mut states, &[], args, reply);
+        self.run_on(command, &command.run, &mut states, &[], args, reply);
     }
 
     /// Runs `local` on each of the locked partitions.
@@ -436,7 +441,7 @@ impl<'a> Executor<'a> {
     }
 
     /// Charges the command's keys with the time and bytes since `mark`.
-    fn track(&self, (command, args): (&Command, Args<'_>), mark: Option<(Mono, usize)>, reply: &Reply<'_>) {
+    fn track(&self, command: &Command, args: Args<'_>, mark: Option<(Mono, usize)>, reply: &Reply<'_>) {
         if let Some((started, before)) = mark {
             self.shared.track_hot_keys(command, args, started, reply.len() - before);
         }

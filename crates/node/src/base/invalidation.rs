@@ -49,7 +49,7 @@ pub(crate) struct TrackingStats {
 
 impl TrackingStats {
     /// Overwrites all values.
-    pub(crate) fn set(&self, clients: usize, (keys, items): (u64, u64), prefixes: usize) {
+    pub(crate) fn set(&self, clients: usize, keys: u64, items: u64, prefixes: usize) {
         self.clients.store(clients as u64, Ordering::Relaxed);
         self.keys.store(keys, Ordering::Relaxed);
         self.items.store(items, Ordering::Relaxed);

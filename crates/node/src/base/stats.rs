@@ -8,6 +8,7 @@ mod latency;
 use self::latency::Latencies;
 pub use self::latency::LatencyTotals;
 pub(crate) use self::latency::distribution;
+use crate::base::LookupCounts;
 use commands::acl::Reason;
 use commands::info::CommandStats;
 use crossbeam_utils::CachePadded;
@@ -198,7 +199,7 @@ impl Stats {
 
     /// Counts the hits and misses of reads.
     #[inline]
-    pub(crate) fn looked_up(&self, db: u8, (hits, misses): (u64, u64)) {
+    pub(crate) fn looked_up(&self, db: u8, LookupCounts { hits, misses }: LookupCounts) {
         if hits > 0 {
             self.add_in(db, Counter::Hits, hits);
         }

@@ -1,5 +1,6 @@
 //! The keyspace events of commands (`notify-keyspace-events`), and the misses that they include.
 
+use crate::base::LookupCounts;
 use crate::execute::Executor;
 use commands::context::Lookups;
 use commands::events::{Before, events_of};
@@ -18,7 +19,7 @@ impl Executor<'_> {
     /// Takes the hits and misses of a command that has run.
     pub(super) fn note_lookups(&mut self, lookups: &mut Lookups) {
         if self.counts_lookups {
-            self.stats.looked_up(self.db, (lookups.hits, lookups.misses));
+            self.stats.looked_up(self.db, LookupCounts { hits: lookups.hits, misses: lookups.misses });
             if let Some(events) = &mut lookups.events {
                 self.events.append(events);
             }
@@ -28,7 +29,8 @@ impl Executor<'_> {
     /// Runs a `Write`, and notes what happens to keys.
     pub(super) fn write_noting(
         &mut self,
-        (command, write): (&Command, WriteFn),
+        command: &Command,
+        write: WriteFn,
         context: &mut WriteCtx<'_>,
         args: Args<'_>,
         reply: &mut Reply<'_>,

@@ -277,7 +277,7 @@ impl Executor<'_> {
                     }
                 }
                 Run::Blocking(it) if executor.finds_nothing(it, args, states) => {}
-                _ => executor.run_on((command, &run), states, &[], args, reply),
+                _ => executor.run_on(command, &run, states, &[], args, reply),
             }
         })?;
         if let Some(conflict) = invalidated {
@@ -345,7 +345,7 @@ impl Executor<'_> {
         let Run::Partitions { local, merge, .. } = command.run else {
             return self.with_locks(step, &locks, operation.mode, |executor, states, out| {
                 let reply = &mut Reply::new(out, operation.version);
-                executor.run_on((command, &command.run), states, &[], args, reply);
+                executor.run_on(command, &command.run, states, &[], args, reply);
             });
         };
         // Take all locks, then one mutex at a time: KEYS is slow, and the control plane needs the mutexes.

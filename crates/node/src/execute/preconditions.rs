@@ -29,13 +29,14 @@ impl Executor<'_> {
     pub(crate) fn check_locks(
         &mut self,
         states: &mut [LockedState<'_>],
-        (command, args): (&Command, Args<'_>),
+        command: &Command,
+        args: Args<'_>,
         mode: Mode,
     ) -> Result<(), Refusal> {
         if self.refuses_write(states, command)
             || states.len() > 1
                 && self.shared.read_leases.has_readers(self.now)
-                && self.outruns_readers(states, (command, args))
+                && self.outruns_readers(states, command, args)
         {
             return Err(Refusal::NeedsTransaction);
         }

@@ -15,7 +15,8 @@ impl Executor<'_> {
     pub(super) fn outruns_readers(
         &self,
         states: &[LockedState<'_>],
-        (command, args): (&Command, Args<'_>),
+        command: &Command,
+        args: Args<'_>,
     ) -> bool {
         let outruns = if Mode::of(command) == Mode::Exclusive {
             states.iter().any(|(_, state)| state.readers.exist(self.now))

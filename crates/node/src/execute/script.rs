@@ -191,14 +191,14 @@ impl<'a> Executor<'a> {
         let (db, shared) = (self.db, self.shared);
         let worker = usize::from(self.reply_to.worker);
         let libraries = shared.libraries.of(worker);
-        let prepared =
-            match prepare((shared, worker), &libraries, scripted, Args::new(call.argv), call.is_full) {
-                Ok(prepared) => prepared,
-                Err(text) => {
-                    reply.error(&text);
-                    return Ran::default();
-                }
-            };
+        let prepared = match prepare(shared, worker, &libraries, scripted, Args::new(call.argv), call.is_full)
+        {
+            Ok(prepared) => prepared,
+            Err(text) => {
+                reply.error(&text);
+                return Ran::default();
+            }
+        };
         let mut runner = self.engine.take().unwrap_or_else(|| Box::new(Runner::new()));
         let mut host =
             ScriptHost::new(self, reached, Rules::new(&prepared, call.caller.cloned(), call.is_full));
@@ -214,7 +214,8 @@ impl<'a> Executor<'a> {
 
 /// Looks up the code, keys and arguments of a call, or returns why it may not run now.
 pub(crate) fn prepare<'w>(
-    (shared, worker): (&Shared, usize),
+    shared: &Shared,
+    worker: usize,
     libraries: &Libraries,
     scripted: Scripted,
     args: Args<'w>,

@@ -107,7 +107,7 @@ impl LocalRunner<'_> {
         let mark = out.len();
         if self.env.shared.store_limits.exist()
             && (meta.scope == Scope::Keys || meta.scope.is_attempt())
-            && let Some(error) = admit_to_store(self.env, self.queues, (command, args), meta.db)?
+            && let Some(error) = admit_to_store(self.env, self.queues, command, args, meta.db)?
         {
             return Ok(refuse(&error, meta, out));
         }
@@ -144,7 +144,7 @@ impl LocalRunner<'_> {
                 let mut total = Executed::default();
                 for route in routes {
                     let done = match self.executor(meta, reply_to, |executor| {
-                        executor.partition(local, args, (*route, Mode::of(command)), &mut gather)
+                        executor.partition(local, args, *route, Mode::of(command), &mut gather)
                     }) {
                         Ok(done) => done,
                         Err(refusal) if !total.wrote && total.gates == 0 => return Err(refusal),
@@ -167,14 +167,14 @@ impl LocalRunner<'_> {
             (Scope::KeyLookup, Run::Blocking(Blocking { key_lookup: Some(key_lookup), .. })) => self
                 .executor(meta, reply_to, |executor| {
                     let mut reply = Reply::new(out, meta.version);
-                    executor.keys(command, &Run::Read(key_lookup.find), (args, &[]), routes, &mut reply)
+                    executor.keys(command, &Run::Read(key_lookup.find), args, &[], routes, &mut reply)
                 })?,
             (_, Run::Script(_)) => self.run_script(call, routes, out)?,
             (_, Run::Read(_) | Run::Write(_) | Run::Fanout { .. } | Run::Blocking(_)) => {
                 let mut reply = Reply::new(out, meta.version);
                 self.executor(meta, reply_to, |executor| {
                     executor.client_tag = client_tag;
-                    executor.keys(command, &command.run, (args, meta.locations), routes, &mut reply)
+                    executor.keys(command, &command.run, args, meta.locations, routes, &mut reply)
                 })?
             }
             _ => return Ok(refuse("ERR this command cannot be sent to another node", meta, out)),

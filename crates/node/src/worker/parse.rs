@@ -119,6 +119,15 @@ pub(crate) enum Tail {
     Broken(ProtocolError),
 }
 
+/// A connection's input from `at` on.
+struct Unparsed<'a> {
+    parser: &'a mut Parser,
+    /// The arguments of a first command that has arrived in part, now or earlier.
+    partial: &'a mut ParsedArgs,
+    input: &'a [u8],
+    at: usize,
+}
+
 /// What is needed to find a command and locate its keys.
 struct Placing<'a> {
     routing: &'a Routing,
@@ -147,7 +156,8 @@ impl Known {
     #[inline(always)]
     fn locate(
         &self,
-        (argv, input): (ShapedArgs, &[u8]),
+        argv: ShapedArgs,
+        input: &[u8],
         placing: &Placing<'_>,
         locations: &mut Vec<KeyLocation>,
         collections: &mut WantedCollections,
@@ -205,8 +215,13 @@ impl ParsedBatch {
             if let Some(connection) = clients.get(key)
                 && connection.parser.is_at_start()
             {
-                let own = (&mut Parser::new(), &mut scratch);
-                parse_batches(env, self, key, connection, own, (&connection.input, 0));
+                let unparsed = Unparsed {
+                    parser: &mut Parser::new(),
+                    partial: &mut scratch,
+                    input: &connection.input,
+                    at: 0,
+                };
+                parse_batches(env, self, key, connection, unparsed);
                 let is_left_out = |client_range: &ClientRange| {
                     client_range.steps.is_empty() && matches!(client_range.tail, Tail::Open)
                 };
@@ -318,16 +333,16 @@ impl ParsedBatch {
         }
     }
 
-    /// Parses up to `most` commands of `input` from `at` on, and finds their rows and key locations.
-    /// `partial` holds the arguments of a first command that has arrived in part, now or earlier.
+    /// Parses up to `most` commands, and finds their rows and key locations.
     fn parse(
         &mut self,
         key: SlabId,
-        (parser, partial): (&mut Parser, &mut ParsedArgs),
-        (input, mut at): (&[u8], usize),
-        (limits, most): (&ParseLimits, usize),
+        unparsed: Unparsed<'_>,
+        limits: &ParseLimits,
+        most: usize,
         placing: &Placing<'_>,
     ) {
+        let Unparsed { parser, partial, input, mut at } = unparsed;
         let first = self.steps.len();
         let end_max = first.saturating_add(most).min(COMMANDS_MAX);
         let (mut end, mut resumes, mut tail) = (at, !parser.is_at_start(), Tail::Open);
@@ -335,7 +350,7 @@ impl ParsedBatch {
             let rest = input.get(end..).unwrap_or_default();
             if !resumes && let Some((known, argv, consumed)) = self.shapes.find(rest, limits) {
                 let start = count(&self.locations);
-                known.locate((argv, rest), placing, &mut self.locations, &mut self.collections);
+                known.locate(argv, rest, placing, &mut self.locations, &mut self.collections);
                 self.steps.push(Step {
                     command: Some(known.command),
                     shortcut: known.shortcut,
@@ -465,7 +480,13 @@ pub(crate) fn parse_input(
     batch.clear();
     let (mut parser, mut partial) =
         (std::mem::take(&mut connection.parser), std::mem::take(&mut connection.parsed));
-    parse_batches(env, batch, conn_id, connection, (&mut parser, &mut partial), (input, at));
+    parse_batches(
+        env,
+        batch,
+        conn_id,
+        connection,
+        Unparsed { parser: &mut parser, partial: &mut partial, input, at },
+    );
     (connection.parser, connection.parsed) = (parser, partial);
     if batch.locations.len() > 1 {
         prefetch_batch(env, batch);
@@ -478,8 +499,7 @@ fn parse_batches(
     batch: &mut ParsedBatch,
     conn_id: SlabId,
     connection: &Connection,
-    parser: (&mut Parser, &mut ParsedArgs),
-    input: (&[u8], usize),
+    unparsed: Unparsed<'_>,
 ) {
     let limits = parse_limits(env, connection);
     // Authenticating changes the limits of what follows.
@@ -491,7 +511,7 @@ fn parse_batches(
         seed: env.shared.hash_seed(),
         db: connection.session.db,
     };
-    batch.parse(conn_id, parser, input, (&limits, most), &placing);
+    batch.parse(conn_id, unparsed, &limits, most, &placing);
 }
 
 fn parse_limits(env: &Env, connection: &Connection) -> ParseLimits {

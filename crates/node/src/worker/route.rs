@@ -308,7 +308,8 @@ fn needs_transaction(env: &Env, partitions: &[PartitionId], merge: Merge) -> boo
 pub(crate) fn read_replica(
     worker: &mut Worker,
     call: &Invocation<'_>,
-    (conn_id, connection): (SlabId, &Connection),
+    conn_id: SlabId,
+    connection: &Connection,
     out: &mut Vec<u8>,
 ) -> bool {
     let (Invocation { command, args, meta, .. }, env) = (*call, &worker.env);
@@ -334,6 +335,6 @@ pub(crate) fn read_replica(
     let client = Client { db: meta.db, touch: meta.touch, now: env.wall };
     let mut reader = ReplicaReader::new(env, &mut worker.queues.for_primaries);
     let reply = &mut Reply::new(out, meta.version);
-    let lookups = reader.run((&mut handle.state.lock(), location), (read, args), client, reply);
+    let lookups = reader.run(&mut handle.state.lock(), location, read, args, client, reply);
     lookups.inspect(|lookups| env.shared.stats.of(env.index).looked_up(meta.db, *lookups)).is_some()
 }

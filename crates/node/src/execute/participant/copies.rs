@@ -43,7 +43,7 @@ impl Executor<'_> {
         let own = states.iter_mut().map(|(id, state)| access(*id, state, true));
         let mut all: Vec<Access<'_>> = own.chain(scratches.iter_mut().map(Scratch::access)).collect();
         all.sort_by_key(|access| access.id);
-        self.run((command, run), &mut all, &[], args, &mut Reply::new(out, version));
+        self.run(command, run, &mut all, &[], args, &mut Reply::new(out, version));
         self.wall = wall;
         if self.routing.orders_time() {
             scratches.iter_mut().for_each(|scratch| scratch.mark_default_deadlines(now));

@@ -180,9 +180,9 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
             reply.error(crate::partition::min_replicas::NO_REPLICAS);
             return Some(());
         }
-        self.executor.check_locks(&mut states, (command, args), Mode::of(command)).ok()?;
+        self.executor.check_locks(&mut states, command, args, Mode::of(command)).ok()?;
         self.rules.has_written |= command.flags.has(Flags::WRITE);
-        self.executor.run_on((command, &run), &mut states, placed.as_slice(), args, reply);
+        self.executor.run_on(command, &run, &mut states, placed.as_slice(), args, reply);
         Some(())
     }
 
@@ -228,7 +228,7 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
             held: Some(RefCell::new(&mut self.reached.locked)),
             ..NodeHost::new(shared, reply_to.worker, outgoing, shared.clock.mono())
         };
-        self.rules.ask_node(&mut host, db, published, (command, args), reply);
+        self.rules.ask_node(&mut host, db, published, command, args, reply);
         self.ran.databases.insert(*db);
     }
 }

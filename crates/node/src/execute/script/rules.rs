@@ -81,7 +81,8 @@ impl Rules {
         host: &mut NodeHost<'_>,
         db: &mut u8,
         published: &mut Published,
-        (command, args): (&Command, Args<'_>),
+        command: &Command,
+        args: Args<'_>,
         reply: &mut Reply<'_>,
     ) {
         match command.run {

@@ -1,6 +1,7 @@
 //! A script on its own stack, which is suspended while its worker handles each of its calls.
 
 use super::fiber::{Fiber, Stack, Step};
+use crate::admit::NodeView;
 use crate::base::Argv;
 use crate::execute::{Prepared, Rules, Runner};
 use crate::shared::running_scripts::RunningScripts;
@@ -120,11 +121,15 @@ impl Suspended {
         prepared: Prepared<'_>,
         libraries: Arc<Libraries>,
         rules: Rules,
-        (db, version, began_at): (u8, Version, Mono),
-        (clock, dialect): (Clock, &Arc<Dialect>),
+        db: u8,
+        version: Version,
+        node: NodeView<'_>,
         interpreters: &mut Interpreters,
     ) -> io::Result<Suspended> {
         let Prepared { code, keys, arguments, is_read_only } = prepared;
+        let began_at = node.now;
+        let clock = node.shared.clock.clone();
+        let dialect = &node.shared.dialect;
         let name = (code.name().into(), code.is_function());
         let (mut argv, keys) = (Argv::copy_of(keys), keys.len());
         arguments.iter().for_each(|argument| argv.push(argument));

@@ -13,7 +13,8 @@ use stdx::PartitionId;
 
 /// Visits each use of a database by a request: its command, or the commands and watched keys of its MULTI.
 fn each_use(
-    (scope, db): (Scope, u8),
+    scope: Scope,
+    db: u8,
     command: &Command,
     args: Args<'_>,
     mut visit: impl FnMut(u8, &Command, Args<'_>),
@@ -43,7 +44,7 @@ pub(crate) fn uses(message: &Message, db: u8) -> bool {
     };
     let (argv, mut is_used) = (request.argv.iter().collect::<Vec<_>>(), false);
     if let Some(command) = request.scope.command(Args::new(&argv)) {
-        each_use((request.scope, request.db), command, Args::new(&argv), |used, _, _| is_used |= used == db);
+        each_use(request.scope, request.db, command, Args::new(&argv), |used, _, _| is_used |= used == db);
     }
     is_used
 }
@@ -58,7 +59,7 @@ pub(crate) fn pass_stores(
     let (Invocation { command, args, meta, .. }, layout) = (*call, env.routing.layout());
     if env.is_configuring || layout.closed().is_some() {
         let (mut waits, mut is_dropped) = (false, false);
-        each_use((meta.scope, meta.db), command, args, |db, _, _| {
+        each_use(meta.scope, meta.db, command, args, |db, _, _| {
             waits |= env.is_configuring || layout.closed() == Some(db);
             is_dropped |= env.routing.dropped() == Some(db);
         });
@@ -87,7 +88,7 @@ pub(crate) fn agrees_with_routes(
     }
     let mut agrees = command.refusal_between_databases(args, layout, meta.db).is_none();
     let mut needed: SmallVec<[PartitionId; 8]> = SmallVec::new();
-    each_use((meta.scope, meta.db), command, args, |db, command, args| {
+    each_use(meta.scope, meta.db, command, args, |db, command, args| {
         agrees &= layout.closed() != Some(db);
         if !meta.scope.is_share() && env.routing.map.stores().emptied_at(db) > 0 {
             command.add_partitions(args, layout, db, &mut needed);
@@ -104,7 +105,7 @@ pub(crate) fn route_again(env: &Env, request: &mut Request) {
     }
     let (argv, mut partitions) = (request.argv.iter().collect::<Vec<_>>(), Vec::new());
     let exec = lookup(b"exec").expect("EXEC is in the table");
-    each_use((request.scope, request.db), exec, Args::new(&argv), |db, command, args| {
+    each_use(request.scope, request.db, exec, Args::new(&argv), |db, command, args| {
         command.add_partitions(args, layout, db, &mut partitions);
     });
     partitions.sort_unstable();

@@ -258,7 +258,7 @@ pub(crate) fn expect_input(
     let expected = if missing == 0 { 0 } else { connection.input.len() + missing };
     let is_large = expected > LARGE_BYTES || connection.input.capacity() > CHOKE_BYTES;
     if is_large || env.is_pressed || connection.flow.reservation.is_some() || connection.flow.has_overflow() {
-        expect_large(queues, env, conn_id, connection, (expected, missing));
+        expect_large(queues, env, conn_id, connection, expected, missing);
     } else {
         connection.input.reserve(missing);
     }
@@ -271,7 +271,8 @@ fn expect_large(
     env: &Env,
     conn_id: SlabId,
     connection: &mut Connection,
-    (expected, missing): (usize, usize),
+    expected: usize,
+    missing: usize,
 ) {
     if connection.session.blocked {
         // A blocked client must not keep others waiting for memory.

@@ -16,7 +16,6 @@ use crate::worker::fan_out::then::AfterQuery;
 use crate::worker::queues::Queues;
 use cluster::FeatureLevel;
 use commands::other_nodes::Answers;
-use commands::session::ReplyMode;
 use commands::{Args, ConnectionOp};
 use protocol::{Reply, Version};
 use std::cell::OnceCell;
@@ -156,9 +155,10 @@ impl Clients {
         queues: &mut Queues,
         key: SlabId,
         connection: &mut Connection,
-        (op, args): (ConnectionOp, Args<'_>),
-        mode: ReplyMode,
+        op: ConnectionOp,
+        args: Args<'_>,
     ) -> Option<bool> {
+        let mode = connection.session.reply_mode;
         let (wanted, timeout) = match env.shared.parse_wait(op, args) {
             Ok(parsed) => parsed,
             Err(error) => return answer(env, connection, Err(&error), mode),

@@ -28,7 +28,6 @@ use crate::worker::session::multi::run_connection;
 use crate::worker::session::run_session;
 use crate::worker::{Worker, observe};
 use commands::acl::without_token;
-use commands::session::ReplyMode;
 use commands::{Args, Command, Properties, Run, transaction as texts};
 use std::ops::Range;
 use std::time::Duration;
@@ -290,7 +289,7 @@ fn handle_command(
     let ran = match command.run {
         Run::Session(run) => Some(run_session(worker, conn_id, connection, command, run, args, mode)),
         Run::Connection(op) => run_connection(worker, conn_id, connection, op, args, mode),
-        _ => run_routed(worker, conn_id, connection, command, (args, locations), mode, is_last),
+        _ => run_routed(worker, conn_id, connection, command, args, locations, is_last),
     };
     if !worker.queues.observer.monitor.is_empty() {
         worker
@@ -300,7 +299,7 @@ fn handle_command(
             .end_request(&worker.env.shared, conn_id, |slot| connection.awaits(slot));
     }
     let Some(has_failed) = ran else { return Next::Wait };
-    await_reads(&worker.blocking, conn_id, connection, (command, args), reads);
+    await_reads(&worker.blocking, conn_id, connection, command, args, reads);
     if !is_script {
         show_to_monitors(worker, conn_id, connection, command, args);
     }
@@ -336,11 +335,12 @@ fn run_routed(
     conn_id: SlabId,
     connection: &mut Connection,
     command: &'static Command,
-    (args, locations): (Args<'_>, &[KeyLocation]),
-    mode: ReplyMode,
+    args: Args<'_>,
+    locations: &[KeyLocation],
     is_last: bool,
 ) -> Option<bool> {
-    let (mut out, mark, direct) = room_for_reply(connection);
+    let mode = connection.session.reply_mode;
+    let mut buffer = room_for_reply(connection);
     let reply_to = worker.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
     // What a script calls is checked where it runs.
     let is_script = matches!(command.run, Run::Script(_));
@@ -359,26 +359,26 @@ fn run_routed(
     let call = Invocation { command, args, meta: &meta, reply_to };
     // The MGETs of a pipeline share one transaction instead.
     let is_alone = is_last && locations.len() > 1 && connection.deferred == 0 && session.tracking.is_none();
-    let outcome = match answer_in_place(&mut worker.local(), &call, conn_id, connection, &mut out) {
+    let outcome = match answer_in_place(&mut worker.local(), &call, conn_id, connection, &mut buffer.out) {
         true => Outcome::Ready,
-        false if read_replica(worker, &call, (conn_id, connection), &mut out) => Outcome::Ready,
+        false if read_replica(worker, &call, conn_id, connection, &mut buffer.out) => Outcome::Ready,
         false if is_alone && worker.transaction_runner().begin_split_read(&call).is_some() => {
             Outcome::Deferred
         }
-        false => submit(worker, &call, &mut out),
+        false => submit(worker, &call, &mut buffer.out),
     };
     if outcome == Outcome::Elsewhere {
         connection.note_sent(path_of(&worker.peers, &worker.env, meta.db, command, args), is_script);
     }
     let may_wait = matches!(outcome, Outcome::Ready | Outcome::Gated(_))
-        && out.len() - mark > LARGE_BYTES
+        && buffer.out.len() - buffer.mark > LARGE_BYTES
         && only_reads(command);
     if may_wait
         && connection.session.tracking.is_none()
-        && !keeps_reply(&mut worker.env, conn_id, connection, out.len() - mark)
+        && !keeps_reply(&mut worker.env, conn_id, connection, buffer.out.len() - buffer.mark)
     {
-        if direct {
-            connection.output = out[..mark].to_vec();
+        if buffer.direct {
+            connection.output = buffer.out[..buffer.mark].to_vec();
         }
         if let Outcome::Gated(gates) = outcome {
             // The commit notifications will still arrive for this slot.
@@ -386,7 +386,7 @@ fn run_routed(
         }
         return None;
     }
-    Some(take_outcome(worker, conn_id, connection, outcome, (out, mark, direct), mode))
+    Some(take_outcome(worker, conn_id, connection, outcome, buffer, mode))
 }
 
 /// Observes a command that has just run, before which `slot` was the next, and updates its session.

@@ -50,9 +50,11 @@ impl CopyRoom {
     /// A learner's refusal, replacing `answer`, if `kept` bytes leave no memory for it. The primary retries.
     pub(crate) fn declines(
         self,
-        (assignment, state): (&Assignment, &mut State),
+        assignment: &Assignment,
+        state: &mut State,
         answer: Option<&Message<'_>>,
-        (kept, wall): (u64, Wall),
+        kept: u64,
+        wall: Wall,
     ) -> Option<Message<'static>> {
         let is_overfull =
             !self.makes_room(assignment) && kept > self.limit.saturating_add(self.limit / LEEWAY_SHARE);

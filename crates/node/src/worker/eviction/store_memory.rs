@@ -35,7 +35,8 @@ impl Eviction {
 pub(crate) fn admit_to_store(
     env: &Env,
     queues: &mut Queues,
-    (command, args): (&Command, Args<'_>),
+    command: &Command,
+    args: Args<'_>,
     db: u8,
 ) -> Result<Option<String>, Refusal> {
     // A script is refused only when it comes to add data.

@@ -18,13 +18,21 @@ use commands::{Args, Run};
 use protocol::Reply;
 use stdx::Mono;
 
+/// What limits the scripts of a MULTI.
+struct ScriptRights<'a> {
+    /// `None` for an unrestricted user.
+    caller: Option<&'a Caller>,
+    /// The node is at `maxmemory`.
+    is_full: bool,
+}
+
 impl LocalRunner<'_> {
     /// Makes room in the stores that the commands add to; the error if one is full.
     fn admit_to_stores(&mut self, plan: &WirePlan<'_>) -> Result<Option<String>, Refusal> {
         for queued in plan.commands.iter().take_while(|_| self.env.shared.store_limits.exist()) {
             if let Ok(command) = queued.command
                 && let Some(error) =
-                    admit_to_store(self.env, self.queues, (command, Args::new(queued.argv)), queued.db)?
+                    admit_to_store(self.env, self.queues, command, Args::new(queued.argv), queued.db)?
             {
                 return Ok(Some(error));
             }
@@ -82,7 +90,7 @@ impl LocalRunner<'_> {
                 // Each begins when the one before it has ended.
                 let (mut started, mut keys) = (executor.shared.clock.mono(), Vec::new());
                 for command in &plan.commands {
-                    let scripts = (caller.as_ref(), is_full);
+                    let scripts = ScriptRights { caller: caller.as_ref(), is_full };
                     keys.extend(run_queued(
                         executor,
                         reached,
@@ -121,7 +129,7 @@ fn is_unlocked(executor: &mut Executor<'_>, reached: &mut LockSet<'_>, plan: &Wi
         && keyed.all(|(db, command, args)| {
             executor.db = db;
             !command.run.is_keyed()
-                || executor.check_locks(&mut states, (command, args), Mode::of(command)).is_ok()
+                || executor.check_locks(&mut states, command, args, Mode::of(command)).is_ok()
         })
 }
 
@@ -131,7 +139,7 @@ fn run_queued<'a>(
     executor: &mut Executor<'a>,
     reached: &mut LockSet<'a>,
     queued: &WireCommand<'_>,
-    (caller, is_full): (Option<&Caller>, bool),
+    ScriptRights { caller, is_full }: ScriptRights<'_>,
     names_keys: bool,
     started: &mut Mono,
     reply: &mut Reply<'_>,

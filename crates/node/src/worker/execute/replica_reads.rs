@@ -2,6 +2,7 @@
 //!
 //! Nothing here waits or fails: a read that a replica cannot answer now is forwarded.
 
+use crate::base::LookupCounts;
 use crate::base::{Counter, KeyLocation};
 use crate::execute::access;
 use crate::partition::State;
@@ -53,7 +54,7 @@ impl<'w> ReplicaReader<'w> {
 
     /// Counts a key that has been read, and reports it to its primary if that was an access.
     #[inline]
-    pub(crate) fn note(&mut self, client: Client, (partition, key): (PartitionId, &[u8]), is_hit: bool) {
+    pub(crate) fn note(&mut self, client: Client, partition: PartitionId, key: &[u8], is_hit: bool) {
         self.env.stat(Counter::ReplicaReads, 1);
         if let Some(primary) = self.env.routing.followed(partition).filter(|_| client.touch) {
             Read { partition, db: client.db, is_hit, key }
@@ -64,11 +65,13 @@ impl<'w> ReplicaReader<'w> {
     /// Runs the [`handler`] of a command if the replica may answer it; returns its hits and misses.
     pub(crate) fn run(
         &mut self,
-        (state, location): (&mut State, &KeyLocation),
-        (read, args): (ReadFn, Args<'_>),
+        state: &mut State,
+        location: &KeyLocation,
+        read: ReadFn,
+        args: Args<'_>,
         client: Client,
         reply: &mut Reply<'_>,
-    ) -> Option<(u64, u64)> {
+    ) -> Option<LookupCounts> {
         let key = args.at(1);
         self.admits(state, client.db, key, location).then_some(())?;
         let mut access = [access(location.partition, state, false)];
@@ -79,8 +82,8 @@ impl<'w> ReplicaReader<'w> {
         read(&mut context, args, reply);
         let (touch, lookups) = (context.touch, context.lookups());
         let touch = touch && !lookups.has_inspected && lookups.hits + lookups.misses > 0;
-        self.note(Client { touch, ..client }, (location.partition, key), lookups.hits > 0);
-        Some((lookups.hits, lookups.misses))
+        self.note(Client { touch, ..client }, location.partition, key, lookups.hits > 0);
+        Some(LookupCounts { hits: lookups.hits, misses: lookups.misses })
     }
 }
 

@@ -19,6 +19,7 @@ pub(crate) mod replies;
 use self::observation::{Ended, large_step};
 use self::reads::is_due;
 use self::replies::{Replies, publish};
+use crate::base::LookupCounts;
 use crate::base::{Counter, KeyLocation, Owner, ReplyTo, SlabId, Wake, wakes};
 use crate::execute::access;
 use crate::partition::{CachedGuard, PartitionLocks, State};
@@ -55,6 +56,13 @@ pub(crate) struct CommandResult {
     pub(crate) is_forwarded: bool,
 }
 
+/// The commands that a batch may run, and what their arguments point into.
+struct Commands<'a> {
+    batch: &'a ParsedBatch,
+    input: &'a [u8],
+    steps: &'a [Step],
+}
+
 /// State shared by the commands of a batch.
 pub(crate) struct BatchRunner<'w> {
     shared: &'w Shared,
@@ -62,7 +70,7 @@ pub(crate) struct BatchRunner<'w> {
     pub(crate) lock: CachedGuard<'w>,
     pub(crate) client: Client,
     pub(crate) version: Version,
-    pub(crate) lookups: (u64, u64),
+    pub(crate) lookups: LookupCounts,
     /// Keyspace events are on: a write to an expired key raises one, so it takes the general path.
     pub(crate) tells_expiry: bool,
     /// For what few commands need.
@@ -109,8 +117,8 @@ impl FastPath<'_> {
         let started = self.env.now;
         let mut replies = std::mem::take(&mut self.buffers.replies);
         replies.clear();
-        connection.sent =
-            self.run_batch(conn_id, connection, batch, (input, steps.clone()), (&mut out, &mut replies));
+        let commands = Commands { batch, input, steps: batch.several(steps.clone()) };
+        connection.sent = self.run_batch(conn_id, connection, commands, &mut out, &mut replies);
         let ran = replies.len;
         if ran > 0 && !self.env.shared.may_still_serve(self.env.now) {
             self.withhold(conn_id, to_come, base, &mut out, &mut replies);
@@ -161,15 +169,16 @@ impl FastPath<'_> {
     }
 
     /// Runs commands until anything unusual occurs, then reads the clock. Returns what is then in flight.
-    // long function: one loop, with all that it borrows before it and what that has gathered behind it.
+    // long function: the hottest loop, whose state must stay in registers.
     fn run_batch(
         &mut self,
         conn_id: SlabId,
         connection: &Connection,
-        batch: &ParsedBatch,
-        (input, steps): (&[u8], Range<usize>),
-        (out, replies): (&mut Vec<u8>, &mut Replies),
+        commands: Commands<'_>,
+        out: &mut Vec<u8>,
+        replies: &mut Replies,
     ) -> Pending {
+        let Commands { batch, input, mut steps } = commands;
         let stats = self.env.shared.stats.of(self.env.index);
         let mut tally = Tally::default();
         let reply_to = self.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
@@ -177,10 +186,16 @@ impl FastPath<'_> {
         let (mut pending, is_strict) = (connection.pending(), self.env.limits.has_strict_pipelines);
         let mut forwarder = self.peers.forwarder(self.env, reply_to.owner);
         let Session { db, no_touch, version, .. } = connection.session;
-        let (client, replies_to) = ((db, !no_touch, version), (reply_to, connection.replies_to_come()));
-        let mut runner = BatchRunner::new(self.env, &mut self.queues.to_replicate, client, replies_to);
+        let client = Client { db, touch: !no_touch, now: self.env.wall };
+        let mut runner = BatchRunner::new(
+            self.env,
+            &mut self.queues.to_replicate,
+            client,
+            version,
+            reply_to,
+            connection.replies_to_come(),
+        );
         let mut reader = ReplicaReader::new(self.env, &mut self.queues.for_primaries);
-        let mut steps = batch.several(steps);
         while let Some((step, rest)) = steps.split_first().filter(|(step, _)| step.joins_batch()) {
             let is_unconfirmed =
                 replies.gated | u64::from(connection.gated) != 0 && orders_by_commit(self.env);
@@ -219,7 +234,8 @@ impl FastPath<'_> {
                 [location] if !location.here => {
                     let has_replica = self.env.routing.followed(location.partition).is_some();
                     let read = (has_replica && step.shortcut != Shortcut::Set).then(|| {
-                        runner.read_replica(&mut reader, (batch, step, input), (location, &pending), out)
+                        pending.admits_replica_read(location.locator.hash(), is_strict).then_some(())?;
+                        runner.read_replica(&mut reader, batch, step, input, location, out)
                     });
                     read.flatten().or_else(|| {
                         let sent = runner.forward(&mut forwarder, batch, step, location, input)?;
@@ -231,12 +247,12 @@ impl FastPath<'_> {
                     })
                 }
                 several @ [_, _, ..] if !knows_cluster && several.iter().any(|location| !location.here) => {
-                    runner.read_replicas(&mut reader, (batch, step, input), out)
+                    runner.read_replicas(&mut reader, batch, step, input, out)
                 }
                 _ => runner.step(&self.env.routing, batch, step, input, out),
             };
             let Some(result) = result else { break };
-            replies.push((start, out.len()), result);
+            replies.push(start, out.len(), result);
             let failed = out.get(start) == Some(&b'-');
             if failed {
                 stats.error(out.get(start + 1..).unwrap_or_default());
@@ -267,21 +283,23 @@ impl FastPath<'_> {
 }
 
 impl<'w> BatchRunner<'w> {
-    /// A runner for commands in this database, that count as accesses or not, with replies of this version.
+    /// A runner for the commands of one client, with replies of this version.
     #[inline(always)]
     pub(super) fn new(
         env: &'w Env,
         to_replicate: &'w mut Vec<PartitionId>,
-        (db, touch, version): (u8, bool, Version),
-        (reply_to, to_come): (ReplyTo, RepliesToCome),
+        client: Client,
+        version: Version,
+        reply_to: ReplyTo,
+        to_come: RepliesToCome,
     ) -> BatchRunner<'w> {
         BatchRunner {
             shared: &env.shared,
             partition_locks: &env.partition_locks,
             lock: CachedGuard::default(),
-            client: Client { db, touch, now: env.wall },
+            client,
             version,
-            lookups: (0, 0),
+            lookups: LookupCounts::default(),
             tells_expiry: env.shared.events.enabled().is_on(),
             env,
             commit: CommitContext {
@@ -299,7 +317,7 @@ impl<'w> BatchRunner<'w> {
 
     /// Unlocks, and frees what was removed. Returns hits and misses, and the blocked clients to wake.
     #[inline(always)]
-    pub(super) fn finish(self) -> ((u64, u64), Vec<Wake>) {
+    pub(super) fn finish(self) -> (LookupCounts, Vec<Wake>) {
         drop(self.lock);
         self.commit.garbage.into_iter().for_each(|garbage| self.shared.free(garbage));
         (self.lookups, self.commit.woken)
@@ -321,7 +339,7 @@ impl<'w> BatchRunner<'w> {
                 let mut room = [&[][..]; FEW_ARGS];
                 let args = Args::new(batch.few_args(step, input, &mut room)?);
                 let primary_epoch = routing.own_primary_epoch(location.partition)?;
-                return self.by_context(command, args, (location, primary_epoch), out);
+                return self.by_context(command, args, location, primary_epoch, out);
             }
             Shortcut::GetMany => return self.get_many(routing, batch, step, input, out),
             Shortcut::Get | Shortcut::Set => {}
@@ -329,7 +347,7 @@ impl<'w> BatchRunner<'w> {
         }
         let (key, location) = batch.key(step, input)?;
         let primary_epoch = routing.own_primary_epoch(location.partition)?;
-        self.get_or_set(step.shortcut, (key, || batch.value(step, input)), (location, primary_epoch), out)
+        self.get_or_set(step.shortcut, key, || batch.value(step, input), location, primary_epoch, out)
     }
 
     /// Runs GET or SET at `location`, if this node serves it under `primary_epoch`. Only SET calls `value`.
@@ -337,8 +355,10 @@ impl<'w> BatchRunner<'w> {
     pub(crate) fn get_or_set<'a>(
         &mut self,
         shortcut: Shortcut,
-        (key, value): (&[u8], impl FnOnce() -> Option<&'a [u8]>),
-        (location, primary_epoch): (&KeyLocation, Epoch),
+        key: &[u8],
+        value: impl FnOnce() -> Option<&'a [u8]>,
+        location: &KeyLocation,
+        primary_epoch: Epoch,
         out: &mut Vec<u8>,
     ) -> Option<CommandResult> {
         let state = self
@@ -353,8 +373,8 @@ impl<'w> BatchRunner<'w> {
                 reply.truncate(start);
                 return None;
             }
-            self.lookups.0 += u64::from(hit);
-            self.lookups.1 += u64::from(!hit);
+            self.lookups.hits += u64::from(hit);
+            self.lookups.misses += u64::from(!hit);
         } else {
             if self.tells_expiry
                 && state.store.is_overdue(self.client.db, key, location.locator, self.client.now)
@@ -376,7 +396,8 @@ impl<'w> BatchRunner<'w> {
         &mut self,
         command: &Command,
         args: Args<'_>,
-        (location, primary_epoch): (&KeyLocation, Epoch),
+        location: &KeyLocation,
+        primary_epoch: Epoch,
         out: &mut Vec<u8>,
     ) -> Option<CommandResult> {
         let state = self
@@ -435,8 +456,8 @@ impl<'w> BatchRunner<'w> {
             reply.truncate(before);
             reply.raw(crate::base::IN_DOUBT);
         }
-        self.lookups.0 += hits;
-        self.lookups.1 += misses;
+        self.lookups.hits += hits;
+        self.lookups.misses += misses;
         Some(self.commit.conclude(state, db, location))
     }
 

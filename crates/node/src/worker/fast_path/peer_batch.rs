@@ -22,6 +22,7 @@ use crate::worker::peer::requests::{GatedReply, SCRATCH_KEEP_BYTES};
 use crate::worker::peer::timing::REPORTED_NANOS_MIN;
 use crate::worker::request::orders_by_commit;
 use cluster::Role;
+use commands::fast_op::Client;
 use commands::{Args, Command, Shortcut};
 use replication::Message;
 use smallvec::SmallVec;
@@ -116,9 +117,15 @@ impl FastPath<'_> {
         let reply_to = self.env.reply_to(Owner::Link(link_id), first.id);
         let stats = self.env.shared.stats.of(self.env.index);
         let mut tally = Tally::default();
-        let (client, replies_to) =
-            ((first.db, first.touch, first.version), (reply_to, RepliesToCome::by_id(first.id)));
-        let mut runner = BatchRunner::new(self.env, &mut self.queues.to_replicate, client, replies_to);
+        let client = Client { db: first.db, touch: first.touch, now: self.env.wall };
+        let mut runner = BatchRunner::new(
+            self.env,
+            &mut self.queues.to_replicate,
+            client,
+            first.version,
+            reply_to,
+            RepliesToCome::by_id(first.id),
+        );
         let mut known = None;
         for (request, location) in requests.iter().zip(locations) {
             if orders_by_commit(self.env)
@@ -273,9 +280,11 @@ impl FastPath<'_> {
             if let (Some(room), Some(assignment)) = (room, self.env.routing.map.assignment(partition))
                 && assignment.role_of(self.env.routing.me) != Role::InSync
                 && let Some(refusal) = room.declines(
-                    (assignment, state),
+                    assignment,
+                    state,
                     answer.as_ref(),
-                    (self.env.shared.memory_kept(), self.env.wall),
+                    self.env.shared.memory_kept(),
+                    self.env.wall,
                 )
             {
                 (answer, has_declined) = (Some(refusal), true);
@@ -332,7 +341,7 @@ fn run_peer_request<'a>(
     if location.partition != request.route.partition {
         return None;
     }
-    let place = (location, request.route.primary_epoch);
+    let primary_epoch = request.route.primary_epoch;
     let same = |known: &&Known<'_>| known.name == request.name && known.argc == request.count;
     let (command, shortcut) = match known.as_ref().filter(same) {
         Some(known) => (known.command, known.shortcut),
@@ -347,11 +356,11 @@ fn run_peer_request<'a>(
     };
     let result = match shortcut {
         Shortcut::Get | Shortcut::Set => {
-            runner.get_or_set(shortcut, (request.key, || request.third()), place, out)?
+            runner.get_or_set(shortcut, request.key, || request.third(), location, primary_epoch, out)?
         }
         _ => {
             let argv: SmallVec<[&[u8]; 16]> = request.request().argv().collect();
-            runner.by_context(command, Args::new(&argv), place, out)?
+            runner.by_context(command, Args::new(&argv), location, primary_epoch, out)?
         }
     };
     Some((command, result))

@@ -237,7 +237,8 @@ impl Notifications {
     /// Updates the tracking metrics of INFO.
     pub(crate) fn note_trackers(&self, env: &Env) {
         let Trackers { clients, table, prefixes, .. } = &self.trackers;
-        env.shared.listeners.figures[env.index].set(clients.len(), table.len(), prefixes.len());
+        let (keys, items) = table.len();
+        env.shared.listeners.figures[env.index].set(clients.len(), keys, items, prefixes.len());
     }
 
     /// The connection of `reply_to`, if the reads of its script are to be tracked.
@@ -297,7 +298,8 @@ pub(crate) fn await_reads(
     blocking: &BlockedCommands,
     conn_id: SlabId,
     connection: &mut Connection,
-    (command, args): (&Command, Args<'_>),
+    command: &Command,
+    args: Args<'_>,
     reads: bool,
 ) {
     if connection.session.tracking.is_none() {

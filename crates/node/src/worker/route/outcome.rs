@@ -7,12 +7,21 @@ use crate::worker::route::notes::charge_wait;
 use crate::worker::{Worker, observe};
 use commands::session::ReplyMode;
 
-/// The buffer for the next reply, the reply's offset in it, and whether it is the output itself.
-pub(crate) fn room_for_reply(connection: &mut Connection) -> (Vec<u8>, usize, bool) {
+/// Where a connection's next reply is written.
+pub(crate) struct ReplyBuffer {
+    pub(crate) out: Vec<u8>,
+    /// Where the reply begins in `out`.
+    pub(crate) mark: usize,
+    /// Whether `out` is the connection's output, which must be put back.
+    pub(crate) direct: bool,
+}
+
+/// Takes the connection's output if no earlier reply is open, which saves a copy.
+pub(crate) fn room_for_reply(connection: &mut Connection) -> ReplyBuffer {
     let direct = connection.is_direct();
     let out = if direct { std::mem::take(&mut connection.output) } else { Vec::new() };
     let mark = out.len();
-    (out, mark, direct)
+    ReplyBuffer { out, mark, direct }
 }
 
 /// Queues a reply, or opens a slot for it; returns whether it is an error.
@@ -21,9 +30,10 @@ pub(crate) fn take_outcome(
     conn_id: SlabId,
     connection: &mut Connection,
     outcome: Outcome,
-    (mut out, mark, direct): (Vec<u8>, usize, bool),
+    buffer: ReplyBuffer,
     mode: ReplyMode,
 ) -> bool {
+    let ReplyBuffer { mut out, mark, direct } = buffer;
     let discard = connection.discards(mode);
     let is_known = matches!(outcome, Outcome::Ready | Outcome::Gated(_));
     let failed = is_known && observe::error(&worker.env, &out[mark..]);

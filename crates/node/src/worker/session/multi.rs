@@ -76,7 +76,7 @@ pub(crate) fn run_connection(
         ConnectionOp::Exec => exec(worker, conn_id, connection, mode),
         ConnectionOp::Wait | ConnectionOp::WaitAof => {
             connection.in_flight_version = worker.peers.in_flight_version(&worker.env, connection);
-            worker.clients.wait(&worker.env, &mut worker.queues, conn_id, connection, (op, args), mode)
+            worker.clients.wait(&worker.env, &mut worker.queues, conn_id, connection, op, args)
         }
         ConnectionOp::Sync => begin_backup(worker, conn_id, connection, mode),
         // A second MONITOR gets no reply.
@@ -190,14 +190,17 @@ fn exec_keyed(
         caller: None,
         deadline: worker.env.deadline(),
     };
-    let (mut out, mark, direct) = room_for_reply(connection);
+    let mut buffer = room_for_reply(connection);
     let command = lookup(b"exec").expect("EXEC is in the table");
-    let outcome =
-        submit(worker, &Invocation { command, args: Args::new(&argv), meta: &meta, reply_to }, &mut out);
+    let outcome = submit(
+        worker,
+        &Invocation { command, args: Args::new(&argv), meta: &meta, reply_to },
+        &mut buffer.out,
+    );
     if outcome == Outcome::Elsewhere {
         connection.note_sent(path_to(&worker.peers, &worker.env, partitions), keyed.has_scripts);
     }
-    take_outcome(worker, conn_id, connection, outcome, (out, mark, direct), mode)
+    take_outcome(worker, conn_id, connection, outcome, buffer, mode)
 }
 
 /// Runs a MULTI that has commands for this node, or that this worker must coordinate.

@@ -50,7 +50,7 @@ impl TransactionRunner<'_> {
         loop {
             // The lock of a conflict comes first, while the attempt holds nothing.
             if let Some(why) = group.attempt.early_locks.take_if(|_| group.conflict.is_none()) {
-                let base = context_of(&group.members[0], 0, Mode::Shared, (Wall(0), until)).operation;
+                let base = context_of(&group.members[0], 0, Mode::Shared, Wall(0), until).operation;
                 if lock_early(self.env, group, why, base) {
                     return Err(Pause::Round);
                 }
@@ -65,9 +65,10 @@ impl TransactionRunner<'_> {
 
     fn plan_members(&mut self, group: &mut Group, until: Mono) -> Result<(), Pause> {
         let Group { members, attempt, .. } = group;
-        let times = (Wall(attempt.began_us / 1_000), until);
+        let began = Wall(attempt.began_us / 1_000);
         if let Some(conflict) = group.conflict.take() {
-            let operation = context_of(&members[0], 0, Mode::exclusive_if(group.writes), times).operation;
+            let operation =
+                context_of(&members[0], 0, Mode::exclusive_if(group.writes), began, until).operation;
             let participant = attempt.rounds.include(&self.env.routing, conflict.partition);
             let lock = Operation { action: Action::Lock, ..operation };
             attempt.rounds.push_blind(participant, lock, &[&conflict.to_bytes()]);
@@ -82,7 +83,7 @@ impl TransactionRunner<'_> {
             self.plan_member(
                 member,
                 attempt,
-                Context { repeats, ..context_of(member, attempt.at, mode, times) },
+                Context { repeats, ..context_of(member, attempt.at, mode, began, until) },
             )?;
             attempt.at += 1;
         }
@@ -202,7 +203,7 @@ pub(super) fn planner<'a>(
 }
 
 /// `mode` is the weakest mode in which its keys are locked.
-fn context_of(member: &Member, at: usize, mode: Mode, (wall, until): (Wall, Mono)) -> Context {
+fn context_of(member: &Member, at: usize, mode: Mode, wall: Wall, until: Mono) -> Context {
     let Member { version, touch, scope, reply_to, is_full, .. } = *member;
     let member = u16::try_from(at).expect("a group is small");
     Context {

@@ -43,7 +43,8 @@ impl TransactionRunner<'_> {
         let libraries =
             statement.libraries.clone().unwrap_or_else(|| self.env.shared.libraries.of(self.env.index));
         let prepared = prepare(
-            (&self.env.shared, self.env.index),
+            &self.env.shared,
+            self.env.index,
             &libraries,
             scripted,
             Args::new(&argv),
@@ -55,10 +56,15 @@ impl TransactionRunner<'_> {
             statement.caller.as_ref().map(|caller| self.scripts.read_caller(self.env, caller)),
             context.is_full,
         );
-        let at = (statement.db, context.operation.version, self.env.now);
-        let clock = (self.env.shared.clock.clone(), &self.env.shared.dialect);
-        let begun =
-            Suspended::new(prepared, libraries, rules, at, clock, &mut self.transactions.interpreters);
+        let begun = Suspended::new(
+            prepared,
+            libraries,
+            rules,
+            statement.db,
+            context.operation.version,
+            self.env.view(),
+            &mut self.transactions.interpreters,
+        );
         begun.map_err(|error| format!("ERR no memory for the script's stack: {error}"))
     }
 
@@ -200,7 +206,7 @@ impl TransactionRunner<'_> {
             let host =
                 NodeHost::new(&self.env.shared, context.reply_to.worker, &mut attempt.outgoing, self.env.now);
             let host = &mut NodeHost { script_time_us, ..host };
-            script.rules.ask_node(host, &mut script.db, &mut attempt.published, (command, args), &mut reply);
+            script.rules.ask_node(host, &mut script.db, &mut attempt.published, command, args, &mut reply);
             Next::Done(Answer::Known(bytes))
         } else if command.shortcut_for(args.len()) == Shortcut::Set {
             planner(self.env, &mut attempt.rounds, command, args, context).write_blindly();

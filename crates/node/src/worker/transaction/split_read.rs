@@ -5,6 +5,7 @@
 //! executor. The coordinator turns anything unusual into an ordinary transaction, and a participant into an
 //! ordinary step; neither knows which path the other takes.
 
+use crate::base::LookupCounts;
 use crate::base::merge::interleave;
 use crate::base::transaction_id::Mode;
 use crate::base::{ArgvIter, Counter, Delivery, KeyLocation, Owner, SlabId};
@@ -235,7 +236,7 @@ fn read_share<'a>(
     let len = u32::try_from(out.len() - start).ok()?;
     out[start - 4..start].copy_from_slice(&len.to_le_bytes());
     Response::complete(&mut out, false, unchanged);
-    env.shared.stats.of(env.index).looked_up(db, (hits, count as u64 - hits));
+    env.shared.stats.of(env.index).looked_up(db, LookupCounts::of(count, hits));
     Some(out)
 }
 

@@ -28,7 +28,7 @@ impl FastPath<'_> {
         if user.is_unrestricted() && !reads_only {
             return steps;
         }
-        steps.start..first_left_out((user, connection.session.db), reads_only, batch, input, steps)
+        steps.start..first_left_out(user, connection.session.db, reads_only, batch, input, steps)
     }
 
     /// Whether this connection may use the fast path: it is in no special state, and nothing needs to observe
@@ -53,7 +53,8 @@ impl FastPath<'_> {
 /// their end.
 #[inline(never)]
 fn first_left_out(
-    (user, db): (&User, u8),
+    user: &User,
+    db: u8,
     reads_only: bool,
     batch: &ParsedBatch,
     input: &[u8],

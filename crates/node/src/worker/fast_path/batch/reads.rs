@@ -42,8 +42,8 @@ impl BatchRunner<'_> {
                 out.truncate(start);
                 break;
             }
-            self.lookups.0 += u64::from(hit);
-            self.lookups.1 += u64::from(!hit);
+            self.lookups.hits += u64::from(hit);
+            self.lookups.misses += u64::from(!hit);
             self.commit.to_come.answered(false);
             ran += 1;
             if out.len() - start > BATCHED_BYTES_MAX {
@@ -90,8 +90,8 @@ impl BatchRunner<'_> {
             out.truncate(start);
             return None;
         };
-        self.lookups.0 += hits;
-        self.lookups.1 += locations.len() as u64 - hits;
+        self.lookups.hits += hits;
+        self.lookups.misses += locations.len() as u64 - hits;
         self.commit.to_come.answered(false);
         Some(CommandResult { waits: false, wrote: false, is_forwarded: false })
     }

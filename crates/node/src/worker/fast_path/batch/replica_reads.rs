@@ -1,8 +1,8 @@
 //! Fast-path reads of keys that this node has as an in-sync replica; see `route::replica_reads`.
 
 use crate::base::KeyLocation;
+use crate::base::LookupCounts;
 use crate::partition::CachedGuard;
-use crate::worker::connection::order::Pending;
 use crate::worker::execute::replica_reads::{ReplicaReader, handler};
 use crate::worker::fast_path::batch::{BatchRunner, CommandResult};
 use crate::worker::parse::{FEW_ARGS, ParsedBatch, Step};
@@ -17,13 +17,14 @@ impl BatchRunner<'_> {
     pub(super) fn read_replica(
         &mut self,
         reader: &mut ReplicaReader<'_>,
-        (batch, step, input): (&ParsedBatch, &Step, &[u8]),
-        (location, pending): (&KeyLocation, &Pending),
+        batch: &ParsedBatch,
+        step: &Step,
+        input: &[u8],
+        location: &KeyLocation,
         out: &mut Vec<u8>,
     ) -> Option<CommandResult> {
         let (client, is_strict) = (self.client, self.env.limits.has_strict_pipelines);
-        if !allows_replica_reads(self.env) || !pending.admits_replica_read(location.locator.hash(), is_strict)
-        {
+        if !allows_replica_reads(self.env) {
             return None;
         }
         if is_strict {
@@ -35,13 +36,13 @@ impl BatchRunner<'_> {
                 (batch.key(step, input)?, self.lock.switch_to(self.partition_locks, location.partition)?);
             reader.admits(state, client.db, key, location).then_some(())?;
             let is_hit = fast_op::get(&state.store, client, key, location.locator, &mut reply);
-            reader.note(client, (location.partition, key), is_hit);
-            (u64::from(is_hit), u64::from(!is_hit))
+            reader.note(client, location.partition, key, is_hit);
+            LookupCounts::of(1, u64::from(is_hit))
         } else {
             let (read, mut room) = (handler(step.command?)?, [&[][..]; FEW_ARGS]);
             let args = Args::new(batch.few_args(step, input, &mut room)?);
             let state = self.lock.switch_to(self.partition_locks, location.partition)?;
-            reader.run((state, location), (read, args), client, &mut reply)?
+            reader.run(state, location, read, args, client, &mut reply)?
         };
         Some(self.answered(lookups))
     }
@@ -51,7 +52,9 @@ impl BatchRunner<'_> {
     pub(super) fn read_replicas(
         &mut self,
         reader: &mut ReplicaReader<'_>,
-        (batch, step, input): (&ParsedBatch, &Step, &[u8]),
+        batch: &ParsedBatch,
+        step: &Step,
+        input: &[u8],
         out: &mut Vec<u8>,
     ) -> Option<CommandResult> {
         let (routing, client, locations) = (&self.env.routing, self.client, batch.locations(step));
@@ -84,15 +87,16 @@ impl BatchRunner<'_> {
             let wanted = Wanted { partition, key, hash: location.locator.hash() };
             let found = fast_op::get_many(std::iter::once(wanted), client, &mut reply);
             if !location.here {
-                reader.note(client, (location.partition, key), found > 0);
+                reader.note(client, location.partition, key, found > 0);
             }
             hits += found;
         }
-        Some(self.answered((hits, locations.len() as u64 - hits)))
+        Some(self.answered(LookupCounts::of(locations.len(), hits)))
     }
 
-    fn answered(&mut self, (hits, misses): (u64, u64)) -> CommandResult {
-        self.lookups = (self.lookups.0 + hits, self.lookups.1 + misses);
+    fn answered(&mut self, lookups: LookupCounts) -> CommandResult {
+        self.lookups.hits += lookups.hits;
+        self.lookups.misses += lookups.misses;
         self.commit.to_come.answered(false);
         CommandResult { waits: false, wrote: false, is_forwarded: false }
     }

@@ -34,7 +34,8 @@ impl Replies {
     #[inline(always)]
     pub(super) fn push(
         &mut self,
-        (start, end): (usize, usize),
+        start: usize,
+        end: usize,
         CommandResult { waits, wrote, is_forwarded }: CommandResult,
     ) {
         self.wrote |= u64::from(wrote) << self.len;
