@@ -222,7 +222,10 @@ impl<'a> Executor<'a> {
         let mut states = locked.states(routes);
         self.admit(routes, &states)?;
         states.iter_mut().try_for_each(|(_, state)| self.check_lock(state, ALL_KEYS, Mode::Shared))?;
-        let (db, wall, count, encodes) = (self.db, self.wall, self.partition_locks.len(), self.encodes);
+        let db = self.db;
+        let wall = self.wall;
+        let count = self.partition_locks.len();
+        let encodes = self.encodes;
         for (id, state) in &mut states {
             local(&mut WriteCtx::new(db, wall, count, &mut [access(*id, state, encodes)]), args, gather);
         }
@@ -240,7 +243,9 @@ impl<'a> Executor<'a> {
         let mut locked = self.lock(&[route])?;
         let mut states = locked.states(&[route]);
         self.admit(&[route], &states)?;
-        let (db, wall, partitions) = (self.db, self.wall, self.partition_locks.len());
+        let db = self.db;
+        let wall = self.wall;
+        let partitions = self.partition_locks.len();
         if let [(id, state)] = &mut states[..] {
             self.check_lock(state, ALL_KEYS, mode)?;
             if mode == Mode::Shared {
@@ -455,13 +460,16 @@ impl<'a> Executor<'a> {
         args: Args<'_>,
         reply: &mut Reply<'_>,
     ) {
-        let (layout, count) = (self.layout, self.layout.width(self.db));
+        let layout = self.layout;
+        let count = self.layout.width(self.db);
         let request = match scan::parse_scan(command, args, count) {
             Ok(request) => request,
             Err(text) => return reply.error(&text),
         };
         let (first, begin) = scan::split_cursor(request.cursor);
-        let (mut keys, mut looked_at, mut cursor) = (Vec::new(), 0, 0);
+        let mut keys = Vec::new();
+        let mut looked_at = 0;
+        let mut cursor = 0;
         for one in accesses.chunks_mut(1) {
             let Some(id) = layout.rank(self.db, one[0].id).filter(|id| *id >= first) else { continue };
             let budget = request.count.saturating_sub(looked_at).max(1);

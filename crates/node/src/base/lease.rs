@@ -51,7 +51,8 @@ mod tests {
 
     #[test]
     fn what_is_begun_last_has_time_to_end() {
-        let (lease, last) = (Lease::default(), Mono(1_000));
+        let lease = Lease::default();
+        let last = Mono(1_000);
         lease.extend(last + LAST_CALL + Duration::from_nanos(1));
         assert!(lease.holds(last) && lease.has_lasted(last + LAST_CALL));
         assert!(!lease.holds(last + Duration::from_nanos(1)));

@@ -23,7 +23,8 @@ pub(crate) struct ScanPlan {
 impl ScanPlan {
     /// Writes the keys found up to the first unfinished partition; the next step finds the rest again.
     pub(crate) fn merge(&self, parts: &[Vec<u8>], reply: &mut Reply<'_>) {
-        let (mut next, mut found) = (u64::MAX, Vec::new());
+        let mut next = u64::MAX;
+        let mut found = Vec::new();
         for (last, part) in self.lasts.iter().zip(parts) {
             let decoded = protocol::decode(part);
             let Ok(Some((Value::Array(items), _))) = decoded else {

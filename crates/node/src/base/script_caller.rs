@@ -67,7 +67,8 @@ mod tests {
         for rule in ["on", ">secret", "+get", "~a*", "(+set ~b)"] {
             user.apply(rule.as_bytes(), false).expect(rule);
         }
-        let (mut callers, user) = (Callers::default(), Arc::new(user));
+        let mut callers = Callers::default();
+        let user = Arc::new(user);
         let permissions = callers.describe(&user).to_vec();
         assert!(!permissions.contains(&b'#'), "{}", permissions.escape_ascii());
         let of = |permissions: &[u8], client: &str| CallerDescription {

@@ -375,7 +375,8 @@ impl AllStats {
     /// Hits, misses, expired and evicted keys of a database since its last reset.
     pub(crate) fn of_database(&self, db: u8) -> [u64; BY_DATABASE.len()] {
         let baselines = self.database_baselines.lock();
-        let (now, base) = (self.raw_database(db), baselines.get(&db).copied().unwrap_or_default());
+        let now = self.raw_database(db);
+        let base = baselines.get(&db).copied().unwrap_or_default();
         std::array::from_fn(|at| now[at] - base[at])
     }
 
@@ -470,7 +471,8 @@ impl CommandTotals {
 
     fn describe(&self, name: &'static str) -> CommandStats {
         let mut histogram: Vec<(u64, u64)> = Vec::new();
-        let (mut cumulative, mut bound_us) = (0, 1u64);
+        let mut cumulative = 0;
+        let mut bound_us = 1u64;
         for (bucket, count) in self.buckets.iter().enumerate().filter(|(_, count)| **count > 0) {
             cumulative += count;
             while bound_us * 1_000 < bound_of(bucket) {

@@ -22,7 +22,8 @@ impl Executor<'_> {
     /// Removes a key, or the fields of it, that have expired. No other transaction may have locked it.
     #[cold]
     pub(super) fn expire_key(&mut self, id: PartitionId, state: &mut State, key: &[u8]) {
-        let (db, wall) = (self.db, self.wall);
+        let db = self.db;
+        let wall = self.wall;
         self.remove(id, state, wall, |state, removal| state.remove_due(db, key, REMOVED_MAX, removal));
         if state.store.due_since(db, key, state.store.hash(key), wall).is_some() {
             state.branches.history.note_hidden(wall);

@@ -68,7 +68,11 @@ impl<'a> NodeHost<'a> {
         outgoing: &'a mut Vec<Outgoing>,
         now: Mono,
     ) -> NodeHost<'a> {
-        let (connection, later, held, script_time_us, libraries) = (None, None, None, None, None);
+        let connection = None;
+        let later = None;
+        let held = None;
+        let script_time_us = None;
+        let libraries = None;
         NodeHost {
             shared,
             worker,
@@ -133,7 +137,9 @@ impl NodeHost<'_> {
             return;
         }
         let partition = self.shared.routing().layout().partition_of_slot(0, slot);
-        let (mut cursor, mut more, now) = (0, true, self.shared.clock.wall());
+        let mut cursor = 0;
+        let mut more = true;
+        let now = self.shared.clock.wall();
         while more {
             let is_ours = self.shared.map().role_of(self.shared.me(), partition) != MapRole::None;
             more = false;
@@ -483,7 +489,8 @@ impl Host for NodeHost<'_> {
     }
 
     fn count_keys_in_slots(&self, slots: &[Slot]) -> Vec<u64> {
-        let (mut counts, routing) = (vec![0; slots.len()], self.shared.routing());
+        let mut counts = vec![0; slots.len()];
+        let routing = self.shared.routing();
         let partition_of = |slot: &Slot| routing.layout().partition_of_slot(0, *slot);
         for together in slots.chunk_by(|a, b| partition_of(a) == partition_of(b)) {
             self.scan_partition_of(together[0], &mut |slot, _| {

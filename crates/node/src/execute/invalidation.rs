@@ -23,7 +23,8 @@ impl Executor<'_> {
         let mut locked = self.lock(&[route])?;
         let mut states = locked.states(&[route]);
         self.admit(&[route], &states)?;
-        let (db, wall) = (self.db, self.wall);
+        let db = self.db;
+        let wall = self.wall;
         if let [(id, state)] = &mut states[..] {
             self.check_lock(state, ALL_KEYS, Mode::Exclusive)?;
             if state.has_reserved_key_of(target, self.reply_to.worker, wall) {

@@ -43,7 +43,8 @@ impl Executor<'_> {
         self.ask_for_misses(context.lookups());
         let origin = self.origin.unwrap_or(command);
         let before = Before::of(command, args, context, self.shared.events.enabled());
-        let (mut events, start) = (Vec::new(), reply.len());
+        let mut events = Vec::new();
+        let start = reply.len();
         context.noting_effects(
             |context| write(context, args, reply),
             |effects| before.events_of(origin, args, effects, &mut events),

@@ -474,7 +474,8 @@ impl Executor<'_> {
         mode: Mode,
         time: Wall,
     ) -> Result<(), Stop> {
-        let (Header { id, age_us, holds_locks, .. }, worker) = (step.header, self.reply_to.worker);
+        let Header { id, age_us, holds_locks, .. } = step.header;
+        let worker = self.reply_to.worker;
         let lock = wanted.lock;
         if step.is_unlocked() {
             step.unlocked.push((lock, self.db));

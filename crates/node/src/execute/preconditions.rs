@@ -40,7 +40,8 @@ impl Executor<'_> {
         {
             return Err(Refusal::NeedsTransaction);
         }
-        let (db, wall) = (self.db, self.wall);
+        let db = self.db;
+        let wall = self.wall;
         let is_plain = |state: &State| {
             state.access_state == AccessState::Open
                 && state.blocked.is_empty()

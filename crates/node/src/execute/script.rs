@@ -188,7 +188,8 @@ impl<'a> Executor<'a> {
         reply: &mut Reply<'_>,
     ) -> Ran {
         let Run::Script(scripted) = call.command.run else { return Ran::default() };
-        let (db, shared) = (self.db, self.shared);
+        let db = self.db;
+        let shared = self.shared;
         let worker = usize::from(self.reply_to.worker);
         let libraries = shared.libraries.of(worker);
         let prepared = match prepare(shared, worker, &libraries, scripted, Args::new(call.argv), call.is_full)

@@ -298,7 +298,8 @@ mod tests {
 
     #[test]
     fn a_waiting_command_goes_before_the_next_transaction() {
-        let (mut table, mut woken) = (LockTable::default(), Vec::new());
+        let mut table = LockTable::default();
+        let mut woken = Vec::new();
         assert_eq!(table.acquire(1, Mode::Exclusive, born(1, true), 0, Mono(0)), Ok(()));
         assert_eq!(table.check(1, Mode::Shared, 3, Mono(0)), Err(Blocker::Running));
         table.release(born(1, true).age.1, |worker| woken.push(worker));

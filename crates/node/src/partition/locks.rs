@@ -365,7 +365,8 @@ mod tests {
 
     #[test]
     fn partitions_in_any_order_are_locked_unless_one_is_taken() {
-        let (partition_locks, ids) = (PartitionLocks::new(8, 7, 2), [5, 1, 5, 7, 1].map(PartitionId));
+        let partition_locks = PartitionLocks::new(8, 7, 2);
+        let ids = [5, 1, 5, 7, 1].map(PartitionId);
         partition_locks.iter().for_each(|handle| handle.state.lock().epoch = Epoch(u64::from(handle.id.0)));
         let taken = partition_locks.lock(&routes(&[7]));
         assert!(partition_locks.try_lock_each(ids.into_iter()).is_none());
@@ -382,7 +383,8 @@ mod tests {
                 let partition_locks = &partition_locks;
                 scope.spawn(move || {
                     for round in 0..2_000 {
-                        let (a, b) = (round % 8, (round * 3 + thread) % 8);
+                        let a = round % 8;
+                        let b = (round * 3 + thread) % 8;
                         if thread % 2 == 0 {
                             // As a script: one, and then others in any order.
                             let mut locked = partition_locks.lock(&routes(&[a])).expect("there");
@@ -403,7 +405,8 @@ mod tests {
 
     #[test]
     fn of_two_that_want_each_others_partition_one_is_refused() {
-        let (partition_locks, both_hold) = (PartitionLocks::new(2, 7, 2), std::sync::Barrier::new(2));
+        let partition_locks = PartitionLocks::new(2, 7, 2);
+        let both_hold = std::sync::Barrier::new(2);
         let cross = |own: u16| {
             let mut locked = partition_locks.lock(&routes(&[own])).expect("there");
             both_hold.wait();

@@ -87,7 +87,8 @@ mod tests {
 
     #[test]
     fn a_key_is_noted_once_per_record_with_its_writer() {
-        let (link, other) = (SlabId { index: 3, generation: 9 }, SlabId { index: 4, generation: 9 });
+        let link = SlabId { index: 3, generation: 9 };
+        let other = SlabId { index: 4, generation: 9 };
         let mut invalidations = invalidations();
         invalidations.made_by(ReplyTo { worker: 0, owner: Owner::Link(link), slot: 77 });
         let mut changes = Vec::new();

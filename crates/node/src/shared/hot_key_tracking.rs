@@ -121,7 +121,8 @@ impl Shared {
         let now = self.clock_and_cpu();
         let tracking = self.telemetry.tracking.lock();
         let it = tracking.as_ref()?;
-        let ((from, before), (to, after)) = (&it.started, it.stopped.as_ref().unwrap_or(&now));
+        let (from, before) = &it.started;
+        let (to, after) = it.stopped.as_ref().unwrap_or(&now);
         Some(Report {
             options: it.options.clone(),
             is_active: it.stopped.is_none(),

@@ -135,7 +135,9 @@ mod tests {
 
     #[test]
     fn hot_keys_stand_out_of_any_number_of_others() {
-        let (mut hot, mut random, mut now) = (HotKeys::default(), Random::seeded(1), Mono(1));
+        let mut hot = HotKeys::default();
+        let mut random = Random::seeded(1);
+        let mut now = Mono(1);
         for _ in 0..60_000 {
             now = now + Duration::from_millis(1);
             // At 1,000 samples a second, two keys get 10% and 5%; the rest spread over a million keys.

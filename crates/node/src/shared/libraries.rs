@@ -170,8 +170,9 @@ mod tests {
 
     #[test]
     fn libraries_follow_the_map() {
-        let (clock, state, mut map) =
-            (Clock::manual(Wall(7)), LibraryState::default(), ClusterMap::default());
+        let clock = Clock::manual(Wall(7));
+        let state = LibraryState::default();
+        let mut map = ClusterMap::default();
         map.apply(&MapCommand::bootstrap(1, 1, 1));
         let mut agree = |entries: Vec<(&str, Option<String>)>| {
             let own = |(name, code): (&str, Option<String>)| {

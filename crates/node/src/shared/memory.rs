@@ -260,7 +260,8 @@ mod tests {
 
     #[test]
     fn only_what_lasts_and_is_in_no_buffer_is_overhead() {
-        let (memory, mut now) = (Memory::new(1), Mono(0));
+        let memory = Memory::new(1);
+        let mut now = Mono(0);
         let mut after = |seconds: u32, rest, transit| {
             for _ in 0..20 * seconds + 1 {
                 now = now + Duration::from_millis(50);

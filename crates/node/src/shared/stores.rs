@@ -61,7 +61,8 @@ impl Shared {
     /// Deletes void keys where this node stays primary. A new primary does so as it takes over.
     fn empty_databases(&self, map: &ClusterMap) {
         let partition_locks = self.partition_locks();
-        let (now, wall) = (self.clock.mono(), self.clock.wall());
+        let now = self.clock.mono();
+        let wall = self.clock.wall();
         for (handle, assignment) in partition_locks.iter().zip(&map.assignments) {
             let mut state = handle.state.lock();
             if state.primary_epoch != assignment.primary_epoch()
@@ -82,7 +83,8 @@ impl Shared {
 
     /// What this node can tell the cluster about the closed database that it has not told yet.
     pub(crate) fn report_on(&self, closed: &ClosedDatabase, routing: &Routing) -> Option<StoreCommand> {
-        let (&ClosedDatabase { db, since, .. }, node) = (closed, self.me());
+        let &ClosedDatabase { db, since, .. } = closed;
+        let node = self.me();
         if self.store_progress.obeyed() < since {
             return None;
         }

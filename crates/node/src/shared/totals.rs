@@ -106,8 +106,8 @@ impl Totals {
     pub(crate) fn add(&mut self, state: &mut State) {
         self.data_bytes += state.store.memory_bytes();
         for (db, ..) in state.store.lens().filter(|(_, keys, _)| *keys > 0) {
-            let (total, (main, expires)) =
-                (self.index_bytes.entry(db).or_default(), state.store.index_bytes(db));
+            let total = self.index_bytes.entry(db).or_default();
+            let (main, expires) = state.store.index_bytes(db);
             *total = (total.0 + main, total.1 + expires);
         }
         add_lag(&mut self.lags, state);

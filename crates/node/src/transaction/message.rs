@@ -481,7 +481,8 @@ mod tests {
         for (kind, action) in KINDS.into_iter().zip(ACTIONS) {
             let patience = Duration::from_millis(3_750);
             let header = Header { age_us: 9, elapsed: patience * 2, patience, ..Header::of(kind, id) };
-            let (mode, version) = (Mode::Exclusive, Version::Resp3);
+            let mode = Mode::Exclusive;
+            let version = Version::Resp3;
             let operation = Operation {
                 action,
                 db: 15,

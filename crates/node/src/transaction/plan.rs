@@ -89,7 +89,8 @@ impl Answer {
 impl Planner<'_> {
     /// Adds the first operations of the command.
     pub(crate) fn begin(&mut self) -> Next {
-        let (command, args) = (self.command, self.args);
+        let command = self.command;
+        let args = self.args;
         self.rounds.takes_locks = true;
         if let Some(error) = command.refusal_between_databases(args, self.routing.layout(), self.operation.db)
         {

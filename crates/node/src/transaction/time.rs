@@ -88,7 +88,8 @@ mod tests {
 
     #[test]
     fn time_stands_still_for_a_request_until_it_has_run_very_long() {
-        let (mut clock, after) = (ScriptClock::new(1_000, 0), Duration::from_secs);
+        let mut clock = ScriptClock::new(1_000, 0);
+        let after = Duration::from_secs;
         let times =
             [(0, 0), (0, 4), (3, 4), (3, 4), (3, 6)].map(|(member, at)| clock.time_us(member, after(at)));
         assert_eq!(times, [1_000, 1_000, 1_001, 1_001, 6_001_000]);
@@ -96,7 +97,8 @@ mod tests {
 
     #[test]
     fn changed_keys_lead_to_wider_locks_and_waits_do_not() {
-        let (mut late, lock) = (LateLocks::default(), |key| Conflict { partition: PartitionId(1), key });
+        let mut late = LateLocks::default();
+        let lock = |key| Conflict { partition: PartitionId(1), key };
         (0..9).for_each(|_| late.add(lock(7), Lateness::Waited));
         (1..5).for_each(|key| late.add(lock(key), Lateness::Changed));
         assert_eq!((&late.locks[..], late.needs_all), (&[7, 1, 2, ALL_KEYS].map(lock)[..], false));

@@ -166,9 +166,10 @@ pub(crate) fn begin_backup(
         tracing::info!(client = connection.session.addr, "backup started");
         worker.env.shared.backups.stats.lock().in_progress += 1;
         let command = commands::table::lookup(b"sync").expect("it is in the table");
-        let (argv, mut out) = ([&b"sync"[..], backup.end_mark.as_bytes()], Vec::new());
-        let (meta, reply_to) =
-            (new_meta(&worker.env, 0, Version::Resp2), reply_to_backup(worker, conn_id, None));
+        let argv = [&b"sync"[..], backup.end_mark.as_bytes()];
+        let mut out = Vec::new();
+        let meta = new_meta(&worker.env, 0, Version::Resp2);
+        let reply_to = reply_to_backup(worker, conn_id, None);
         let call = Invocation { command, args: Args::new(&argv), meta: &meta, reply_to };
         if worker.transaction_runner().begin_transaction(&call, Hints::default(), &mut out) == Outcome::Ready
         {

@@ -76,7 +76,8 @@ pub(crate) fn attach_peers(
     notify: &mut Notifications,
 ) {
     forget_abandoned_syncs(peers, env);
-    let (me, workers) = (env.index, env.shared.config.workers);
+    let me = env.index;
+    let workers = env.shared.config.workers;
     let partition_locks = &env.partition_locks;
     for handle in partition_locks.iter().skip(me).step_by(workers) {
         let wants = |peer: &replication::Peer, last, committed| match peer.stage {
@@ -121,8 +122,11 @@ fn replicate_partition<'c>(
         let mail = if attach { Mail::Attach(partition) } else { Mail::Replicate(partition) };
         return env.shared.post(sender, mail);
     }
-    let (links, outbound, batching) = (&mut peers.links, &peers.outbound, &mut peers.batching);
-    let (piece_bytes, mut has_sent_parts) = (env.limits.piece_bytes, false);
+    let links = &mut peers.links;
+    let outbound = &peers.outbound;
+    let batching = &mut peers.batching;
+    let piece_bytes = env.limits.piece_bytes;
+    let mut has_sent_parts = false;
     if let Some(primary) = state.primary() {
         primary.send_in_parts(piece_bytes);
     }

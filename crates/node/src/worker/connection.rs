@@ -491,7 +491,8 @@ impl Connection {
             && let Slot::Gated { reply, .. } = slot
         {
             // Only a discarded reply is empty, and stays so (`CLIENT REPLY OFF`).
-            let (dropped, error) = (reply.len(), if reply.is_empty() { &[] } else { error });
+            let dropped = reply.len();
+            let error = if reply.is_empty() { &[] } else { error };
             *slot = Slot::Ready(PendingReply::from_slice(error));
             self.slot_bytes = self.slot_bytes - dropped + error.len();
             self.gated -= 1;

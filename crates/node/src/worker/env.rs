@@ -157,7 +157,8 @@ impl Env {
 
     /// A waker that notifies this worker when a reservation is granted.
     pub(crate) fn waker(&self, mail: impl Fn() -> Mail + Send + Sync + 'static) -> Waker {
-        let (shared, worker) = (Arc::downgrade(&self.shared), self.index);
+        let shared = Arc::downgrade(&self.shared);
+        let worker = self.index;
         Box::new(move || shared.upgrade().into_iter().for_each(|shared| shared.post(worker, mail())))
     }
 }

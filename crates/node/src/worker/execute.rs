@@ -43,8 +43,10 @@ impl LocalRunner<'_> {
         reply_to: ReplyTo,
         run: impl FnOnce(&mut Executor<'_>) -> T,
     ) -> T {
-        let (mut woken, mut refused) = (Vec::new(), Vec::new());
-        let (mut unlocked, notes_events) = (Vec::new(), self.env.shared.events.enabled().is_on());
+        let mut woken = Vec::new();
+        let mut refused = Vec::new();
+        let mut unlocked = Vec::new();
+        let notes_events = self.env.shared.events.enabled().is_on();
         let (events, published) = self.notify.buffers();
         let mut executor = Executor {
             shared: &self.env.shared,

@@ -206,7 +206,8 @@ impl ParsedBatch {
     #[inline]
     pub(crate) fn prepare(&mut self, env: &Env, clients: &Clients, keys: &[SlabId]) -> usize {
         self.clear();
-        let (mut prepared, mut scratch) = (0, std::mem::take(&mut self.scratch));
+        let mut prepared = 0;
+        let mut scratch = std::mem::take(&mut self.scratch);
         for &key in keys {
             if self.steps.len() >= COMMANDS_MAX || self.locations.len() >= KEYS_MAX {
                 break;
@@ -345,7 +346,9 @@ impl ParsedBatch {
         let Unparsed { parser, partial, input, mut at } = unparsed;
         let first = self.steps.len();
         let end_max = first.saturating_add(most).min(COMMANDS_MAX);
-        let (mut end, mut resumes, mut tail) = (at, !parser.is_at_start(), Tail::Open);
+        let mut end = at;
+        let mut resumes = !parser.is_at_start();
+        let mut tail = Tail::Open;
         while self.steps.len() < end_max && self.locations.len() < KEYS_MAX {
             let rest = input.get(end..).unwrap_or_default();
             if !resumes && let Some((known, argv, consumed)) = self.shapes.find(rest, limits) {
@@ -399,7 +402,8 @@ impl ParsedBatch {
                 }
             }
         }
-        let (steps, slot_map) = (first..self.steps.len(), placing.slot_map);
+        let steps = first..self.steps.len();
+        let slot_map = placing.slot_map;
         self.client_ranges.push_back(ClientRange { key, steps, tail, slot_map, at });
     }
 
@@ -408,8 +412,11 @@ impl ParsedBatch {
     fn plan(&mut self, index: usize, input: &[u8], span: Range<usize>, placing: &Placing<'_>) -> bool {
         let ParsedBatch { parsed, steps, locations, shapes, .. } = self;
         let source = input.get(span.start..).unwrap_or_default();
-        let (parsed, start, from) = (&parsed[index], locations.len(), count(locations));
-        let (arg, argc) = (|index| parsed.get(source, index), parsed.len());
+        let parsed = &parsed[index];
+        let start = locations.len();
+        let from = count(locations);
+        let arg = |index| parsed.get(source, index);
+        let argc = parsed.len();
         let command = arg(0).and_then(|name| placing.dialect.find_untranslated(name, arg(1), argc));
         let mut shortcut = Shortcut::None;
         if let Some(command) = command {
@@ -478,8 +485,8 @@ pub(crate) fn parse_input(
     at: usize,
 ) -> ClientRange {
     batch.clear();
-    let (mut parser, mut partial) =
-        (std::mem::take(&mut connection.parser), std::mem::take(&mut connection.parsed));
+    let mut parser = std::mem::take(&mut connection.parser);
+    let mut partial = std::mem::take(&mut connection.parsed);
     parse_batches(
         env,
         batch,

@@ -294,8 +294,8 @@ fn attempt_script(
 /// Whether a command over these partitions needs a transaction. Not if it only counts and one node has
 /// them all, nor if a cluster-aware client asks each node for its own.
 fn needs_transaction(env: &Env, partitions: &[PartitionId], merge: Merge) -> bool {
-    let (destination, is_count) =
-        (env.routing.destination(partitions), matches!(merge, Merge::Sum | Merge::AnyOne));
+    let destination = env.routing.destination(partitions);
+    let is_count = matches!(merge, Merge::Sum | Merge::AnyOne);
     match destination {
         _ if partitions.is_empty() || partitions.len() < usize::from(env.routing.partitions()) => false,
         Destination::Here => !is_count || env.shared.read_leases.has_readers(env.now),
@@ -312,7 +312,8 @@ pub(crate) fn read_replica(
     connection: &Connection,
     out: &mut Vec<u8>,
 ) -> bool {
-    let (Invocation { command, args, meta, .. }, env) = (*call, &worker.env);
+    let Invocation { command, args, meta, .. } = *call;
+    let env = &worker.env;
     let [location] = meta.locations else { return false };
     if env.routing.followed(location.partition).is_none() || !allows_replica_reads(env) {
         return false;

@@ -46,7 +46,9 @@ impl ScriptRuns {
         connection: &Connection,
         queue: &mut [Queued],
     ) -> Option<Arc<CallerDescription>> {
-        let (mut caller, mut loaded, mut is_flushed) = (None, Vec::<Script>::new(), false);
+        let mut caller = None;
+        let mut loaded = Vec::<Script>::new();
+        let mut is_flushed = false;
         for queued in queue {
             // These may run after the keyed commands, which must nevertheless see their effects.
             let body_at = match queued.command.run {

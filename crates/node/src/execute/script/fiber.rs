@@ -110,7 +110,8 @@ mod tests {
                 drop(held);
             })
         };
-        let (unused, mut asking) = (make(), make());
+        let unused = make();
+        let mut asking = make();
         assert!(matches!(asking.resume(None), Step::Asks(())));
         assert_eq!(Arc::strong_count(&held), 3);
         drop((unused, asking));

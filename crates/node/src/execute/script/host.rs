@@ -42,7 +42,8 @@ pub(super) struct ScriptHost<'h, 'a> {
 impl Host for ScriptHost<'_, '_> {
     fn call(&mut self, argv: &[&[u8]], reply: &mut Reply<'_>) {
         let before = reply.len();
-        let (dialect, args) = (&self.executor.shared.dialect, Args::new(argv));
+        let dialect = &self.executor.shared.dialect;
+        let args = Args::new(argv);
         let ran = if let Some(command) = dialect.find_untranslated(args.name(), args.get(1), args.len()) {
             self.run(Some(command), args, reply)
         } else if let Some(argv) = dialect.translate(argv) {
@@ -94,8 +95,8 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         reached: &'h mut LockSet<'a>,
         rules: Rules,
     ) -> ScriptHost<'h, 'a> {
-        let (ran, now) =
-            (Ran { is_given_up: false, databases: DatabaseSet::from_iter([executor.db]) }, executor.now);
+        let ran = Ran { is_given_up: false, databases: DatabaseSet::from_iter([executor.db]) };
+        let now = executor.now;
         ScriptHost {
             executor,
             reached,
@@ -134,7 +135,8 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         let reduced =
             self.rules.caller.as_ref().and_then(|caller| without_token(&caller.user, *db, command, args));
         let args = reduced.as_deref().map_or(args, Args::new);
-        let (started, before) = (self.executor.shared.clock.mono(), reply.len());
+        let started = self.executor.shared.clock.mono();
+        let before = reply.len();
         let has_run = if command.run.is_keyed() {
             self.run_on_keys(command, args, reply).is_some()
         } else {
@@ -157,7 +159,8 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         args: Args<'_>,
         reply: &mut Reply<'_>,
     ) -> Option<()> {
-        let (layout, db) = (self.executor.layout, self.executor.db);
+        let layout = self.executor.layout;
+        let db = self.executor.db;
         if layout.closed() == Some(db) {
             return None;
         }

@@ -65,7 +65,9 @@ impl<'a> Executor<'a> {
         self.admit(routes, &states)?;
         let before = is_undoable.then(|| {
             states.iter_mut().for_each(|(_, state)| state.store.begin_new_undo());
-            let (events, outgoing, refused) = (self.events.len(), self.outgoing.len(), self.refused.len());
+            let events = self.events.len();
+            let outgoing = self.outgoing.len();
+            let refused = self.refused.len();
             let published = (!self.published.is_empty()).then(|| Box::new(std::mem::take(self.published)));
             Untold { events, outgoing, refused, published }
         });

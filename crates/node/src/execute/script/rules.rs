@@ -26,7 +26,8 @@ pub(crate) struct Rules {
 
 impl Rules {
     pub(crate) fn new(prepared: &Prepared<'_>, caller: Option<Caller>, is_full: bool) -> Rules {
-        let (is_read_only, allows_full) = (prepared.is_read_only, prepared.code.allows_full());
+        let is_read_only = prepared.is_read_only;
+        let allows_full = prepared.code.allows_full();
         Rules { caller, is_read_only, allows_full, is_full, has_written: false }
     }
 

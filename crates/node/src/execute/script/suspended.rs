@@ -131,7 +131,8 @@ impl Suspended {
         let clock = node.shared.clock.clone();
         let dialect = &node.shared.dialect;
         let name = (code.name().into(), code.is_function());
-        let (mut argv, keys) = (Argv::copy_of(keys), keys.len());
+        let mut argv = Argv::copy_of(keys);
+        let keys = keys.len();
         arguments.iter().for_each(|argument| argv.push(argument));
         let user = rules.caller.as_ref().map(|caller| Arc::clone(&caller.user));
         let dialect =
@@ -140,12 +141,15 @@ impl Suspended {
         let fiber = Fiber::new(stack, move |ask| {
             let argv: SmallVec<[&[u8]; 16]> = argv.iter().collect();
             let (keys, arguments) = argv.split_at(keys);
-            let (prepared, mut reply) = (Prepared { code, keys, arguments, is_read_only }, Vec::new());
+            let prepared = Prepared { code, keys, arguments, is_read_only };
+            let mut reply = Vec::new();
             let mut host = Asking { ask, user, db, clock, dialect, is_given_up: false };
             runner.run(&prepared, libraries, &mut host, &mut Reply::new(&mut reply, version));
             (runner, reply)
         });
-        let (answer, call, shown) = (None, None, None);
+        let answer = None;
+        let call = None;
+        let shown = None;
         Ok(Suspended {
             fiber: Some(fiber),
             answer,

@@ -58,7 +58,8 @@ impl Executor<'_> {
         if held.time.reached.is_empty() {
             return false;
         }
-        let (clock, read_us) = (&self.shared.clock, held.time.read_us);
+        let clock = &self.shared.clock;
+        let read_us = held.time.read_us;
         let mut is_too_early_for = |id: PartitionId, name: Option<&[u8]>| {
             let Some(at) = held.time.reached.iter().position(|reached| *reached == id) else { return false };
             let read_us = read_us.filter(|_| at >= held.time.reached_before_read);

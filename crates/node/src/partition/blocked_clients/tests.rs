@@ -76,7 +76,8 @@ impl Fixture {
     }
 
     fn leave(&mut self, client: &Client) -> Vec<u64> {
-        let (place, key) = (self.place, client.key.expect("it has a key"));
+        let place = self.place;
+        let key = client.key.expect("it has a key");
         self.woken_by(|state, woken| state.end_attempt(place, key, NOW, woken))
     }
 

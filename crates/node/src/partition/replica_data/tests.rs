@@ -53,7 +53,8 @@ impl Journal for Written {
 
 /// A partition with `keys` keys (a chunk holds far fewer than a thousand) and these records.
 fn partition(keys: u32, records: &[(u8, &[u8])]) -> Partition {
-    let (mut store, mut effects) = (Partition::new(1), RecordBuilder::new());
+    let mut store = Partition::new(1);
+    let mut effects = RecordBuilder::new();
     let value = &vec![b'v'; replication::CHUNK_BYTES / 200];
     for key in 0..keys {
         effects.push(&Effect::SetString { db: 0, key: &key.to_le_bytes(), value, expire_at: None });
@@ -121,7 +122,8 @@ fn the_last_piece_of_a_snapshot_has_the_records_and_no_other_byte_differs() {
     let pieces = |store: Partition| {
         let mut state = crate::partition::State::new(1);
         state.store = store;
-        let (mut pieces, mut cursor) = (Vec::new(), Some(Cursor::default()));
+        let mut pieces = Vec::new();
+        let mut cursor = Some(Cursor::default());
         while let Some((piece, next)) = cursor.map(|cursor| state.piece(cursor)) {
             pieces.push(piece);
             cursor = next;

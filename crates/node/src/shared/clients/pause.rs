@@ -215,7 +215,8 @@ mod tests {
     #[test]
     fn the_later_command_wins_whatever_the_clocks_and_the_order_of_reports() {
         for (paused_at, unpaused_at, expected) in [(910, 920, None), (920, 910, Some(Pause::All))] {
-            let (mut paused, mut unpaused) = (Pauses::default(), Pauses::default());
+            let mut paused = Pauses::default();
+            let mut unpaused = Pauses::default();
             paused.begin(PauseScope::Cluster, at(1_000), Pause::All, at(paused_at));
             unpaused.end(PauseScope::Cluster, at(unpaused_at));
             let reports = [paused.report(at(930)), unpaused.report(at(930))];
@@ -229,7 +230,8 @@ mod tests {
 
     #[test]
     fn a_report_that_crosses_an_unpause_pauses_no_client() {
-        let (mut other, mut own) = (Pauses::default(), Pauses::default());
+        let mut other = Pauses::default();
+        let mut own = Pauses::default();
         other.begin(PauseScope::Cluster, at(100), Pause::Write, at(10));
         own.end(PauseScope::Cluster, at(12));
         own.take_report(&other.report(at(11)), at(11), at(20));
@@ -238,7 +240,8 @@ mod tests {
 
     #[test]
     fn the_pause_of_one_shard_is_not_passed_on() {
-        let (mut other, mut own) = (Pauses::default(), Pauses::default());
+        let mut other = Pauses::default();
+        let mut own = Pauses::default();
         other.begin(PauseScope::Node, at(100), Pause::Write, at(10));
         own.take_report(&other.report(at(11)), at(11), at(11));
         assert_eq!([other, own].map(|it| it.in_force(at(11))), [Some(Pause::Write), None]);

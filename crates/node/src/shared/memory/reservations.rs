@@ -126,7 +126,8 @@ mod tests {
 
     #[test]
     fn room_is_granted_in_order_and_one_always_gets_it() {
-        let (all, woken) = (Arc::new(Reservations::default()), Arc::new(AtomicU64::new(0)));
+        let all = Arc::new(Reservations::default());
+        let woken = Arc::new(AtomicU64::new(0));
         let request = |bytes| {
             let woken = Arc::clone(&woken);
             all.request(bytes, Box::new(move || _ = woken.fetch_add(1, Release)), 100)

@@ -233,7 +233,8 @@ fn count_derived_reads(planner: &mut Planner<'_>, scratch: &Scratch, mut counted
 /// Has each primary run the command on its own keys, so that their TTL counts from its clock. A condition that
 /// holds for all keys holds for each share. `None` if the command cannot be split.
 fn run_shares(planner: &mut Planner<'_>) -> Option<()> {
-    let (command, args) = (planner.command, planner.args);
+    let command = planner.command;
+    let args = planner.args;
     for participant in 0..planner.rounds.participants.len() {
         let share = cross_shard::share(command, args, |key| planner.participant_of(key) == participant)?;
         if !share.pairs.is_empty() {

@@ -65,7 +65,8 @@ fn look_ahead(planner: &mut Planner<'_>, from: usize, look: &[u8], index: &[u8])
 
 fn push_and_pop(planner: &mut Planner<'_>, transfer: &Transfer, element: &[u8]) {
     let args = planner.args;
-    let (from, to) = (planner.participant_of(args.at(1)), planner.participant_of(args.at(2)));
+    let from = planner.participant_of(args.at(1));
+    let to = planner.participant_of(args.at(2));
     let operation = Operation { action: Action::Run, ..planner.operation };
     let take = [transfer.take, args.at(1), element];
     planner.rounds.push_blind(to, operation, &[transfer.add, args.at(2), element]);

@@ -25,15 +25,21 @@ pub(crate) fn decode_single_key(bytes: &[u8]) -> Option<(SingleKeyRequest<'_>, u
     }
     let argv = bytes.get(SINGLE_KEY_HEADER_BYTES..len + 4)?;
     let mut reader = Reader { bytes: header.get(5..)? };
-    let (id, era, _scope) = (reader.u64().ok()?, reader.u64().ok()?, reader.u8().ok()?);
-    let (db, bits, _routes) = (reader.u8().ok()?, reader.u8().ok()?, reader.u32().ok()?);
+    let id = reader.u64().ok()?;
+    let era = reader.u64().ok()?;
+    let _scope = reader.u8().ok()?;
+    let db = reader.u8().ok()?;
+    let bits = reader.u8().ok()?;
+    let _routes = reader.u32().ok()?;
     let route =
         Route { partition: PartitionId(reader.u16().ok()?), primary_epoch: Epoch(reader.u64().ok()?) };
     let count = reader.u32().ok()?;
     let mut iter = ArgvIter { bytes: argv };
-    let (name, key) = (iter.next()?, iter.next()?);
+    let name = iter.next()?;
+    let key = iter.next()?;
     let rest = iter.bytes;
-    let (mut left, mut seen) = (2u32, 0usize);
+    let mut left = 2u32;
+    let mut seen = 0usize;
     for arg in iter {
         left += 1;
         seen += arg.len() + 4;
@@ -108,7 +114,8 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
     }
     let count = reader.u32()?;
     let argv = reader.bytes;
-    let (mut left, mut seen) = (0u32, 0usize);
+    let mut left = 0u32;
+    let mut seen = 0usize;
     for arg in (ArgvIter { bytes: argv }) {
         left += 1;
         seen += arg.len() + 4;

@@ -42,7 +42,8 @@ pub(crate) fn uses(message: &Message, db: u8) -> bool {
         Message::Await { request, .. } => request,
         _ => return false,
     };
-    let (argv, mut is_used) = (request.argv.iter().collect::<Vec<_>>(), false);
+    let argv = request.argv.iter().collect::<Vec<_>>();
+    let mut is_used = false;
     if let Some(command) = request.scope.command(Args::new(&argv)) {
         each_use(request.scope, request.db, command, Args::new(&argv), |used, _, _| is_used |= used == db);
     }
@@ -56,9 +57,11 @@ pub(crate) fn pass_stores(
     call: &Invocation<'_>,
     out: &mut Vec<u8>,
 ) -> ControlFlow<Option<Outcome>> {
-    let (Invocation { command, args, meta, .. }, layout) = (*call, env.routing.layout());
+    let Invocation { command, args, meta, .. } = *call;
+    let layout = env.routing.layout();
     if env.is_configuring || layout.closed().is_some() {
-        let (mut waits, mut is_dropped) = (false, false);
+        let mut waits = false;
+        let mut is_dropped = false;
         each_use(meta.scope, meta.db, command, args, |db, _, _| {
             waits |= env.is_configuring || layout.closed() == Some(db);
             is_dropped |= env.routing.dropped() == Some(db);
@@ -103,7 +106,8 @@ pub(crate) fn route_again(env: &Env, request: &mut Request) {
     if request.scope != Scope::Multi || layout.is_original() {
         return;
     }
-    let (argv, mut partitions) = (request.argv.iter().collect::<Vec<_>>(), Vec::new());
+    let argv = request.argv.iter().collect::<Vec<_>>();
+    let mut partitions = Vec::new();
     let exec = lookup(b"exec").expect("EXEC is in the table");
     each_use(request.scope, request.db, exec, Args::new(&argv), |db, command, args| {
         command.add_partitions(args, layout, db, &mut partitions);

@@ -136,14 +136,16 @@ impl Clients {
         has_plenty: bool,
     ) -> usize {
         let Some(connection) = self.get_mut(conn_id) else { return 0 };
-        let (bytes, is_unread) = (connection.buffered_bytes(), connection.unread_bytes() > PRESSED_BYTES);
+        let bytes = connection.buffered_bytes();
+        let is_unread = connection.unread_bytes() > PRESSED_BYTES;
         if connection.session.blocked && !is_unread {
             self.survey_blocked(env, queues, conn_id, bytes);
             return bytes;
         }
         let owes_input =
             (connection.flow.expected_bytes > 0 || connection.transaction.is_some()) && !connection.stalled;
-        let (may_stay, flow) = (connection.session.no_evict, &mut connection.flow);
+        let may_stay = connection.session.no_evict;
+        let flow = &mut connection.flow;
         if std::mem::take(&mut flow.has_progressed) || !(is_unread || owes_input) {
             flow.stalled_since = None;
             if flow.is_backed_up && !is_unread {
@@ -193,7 +195,8 @@ impl Clients {
     /// Whether a client has sent far more than can be run.
     pub(crate) fn is_choked(&self, env: &Env, conn_id: SlabId) -> bool {
         let Some(connection) = self.get(conn_id) else { return false };
-        let (flow, unparsed) = (&connection.flow, connection.input.len());
+        let flow = &connection.flow;
+        let unparsed = connection.input.len();
         if flow.reads_on || (connection.session.blocked && unparsed > PRESSED_BYTES) {
             return connection.unparsed_bytes() > env.limits.query_bytes_max
                 || (env.limits.has_budget() && !env.shared.has_room_for_input());

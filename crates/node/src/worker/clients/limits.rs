@@ -29,7 +29,8 @@ impl Clients {
 
     /// Closes clients that were idle too long.
     pub(crate) fn close_idle(&mut self, env: &Env, queues: &mut Queues) {
-        let (now, idle_max) = (env.now, env.limits.idle_seconds_max);
+        let now = env.now;
+        let idle_max = env.limits.idle_seconds_max;
         if idle_max == 0 {
             return;
         }

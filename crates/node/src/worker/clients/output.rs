@@ -31,7 +31,8 @@ impl Clients {
     ) -> SlabId {
         let worker = env.worker();
         new.session.worker = worker;
-        let (info, is_authenticated) = (new.session.describe(env.now), new.session.authenticated);
+        let info = new.session.describe(env.now);
+        let is_authenticated = new.session.authenticated;
         let connection = self.connections.insert(Some(Box::new(new)));
         records
             .insert(info.id, ClientRecord { worker, connection, is_authenticated, info, described: env.now });

@@ -135,7 +135,8 @@ impl Clients {
         if self.waits.is_empty() {
             return;
         }
-        let (now, in_sync) = (env.now, OnceCell::new());
+        let now = env.now;
+        let in_sync = OnceCell::new();
         for wait in std::mem::take(&mut self.waits) {
             let confirmed = wait.confirmed(env, &in_sync);
             if wait.wanted.is_met_by(confirmed)
@@ -168,7 +169,8 @@ impl Clients {
         if connection.open_replies() > 0 {
             return None;
         }
-        let (slot, version) = (connection.next_slot(), connection.session.version);
+        let slot = connection.next_slot();
+        let version = connection.session.version;
         let reply_to = env.reply_to(Owner::Connection(key), slot);
         let discard = connection.discards(mode);
         connection.await_reply(true, discard);

@@ -136,12 +136,16 @@ impl Worker {
     /// Handles the frames that have arrived on a link.
     pub fn process_link(&mut self, link_id: SlabId) {
         let Some(link) = self.peers.link_mut(link_id) else { return };
-        let (peer, unsent) = (link.peer, link.output.len());
+        let peer = link.peer;
+        let unsent = link.output.len();
         let input = std::mem::take(&mut link.input);
         let mut released = std::mem::take(&mut self.queues.released);
-        let (mut run, mut at, began) = (FrameRun::default(), 0, self.env.shared.clock.mono());
+        let mut run = FrameRun::default();
+        let mut at = 0;
+        let began = self.env.shared.clock.mono();
         self.env.now = began;
-        let (mut frames, mut timed_to) = (0, 0);
+        let mut frames = 0;
+        let mut timed_to = 0;
         while let Some(bytes) = input.get(at..) {
             if let Some((request, len)) = frame::decode_single_key(bytes) {
                 if !run.takes_request(&request) {
@@ -335,7 +339,8 @@ fn handle_run(
 }
 
 fn serve_requests(worker: &mut Worker, key: SlabId, requests: &[SingleKeyRequest<'_>]) {
-    let (seed, layout) = (worker.env.shared.hash_seed(), worker.env.routing.layout());
+    let seed = worker.env.shared.hash_seed();
+    let layout = worker.env.routing.layout();
     let place = |request: &SingleKeyRequest<'_>| {
         let (slot, hash) = stdx::key::slot_and_hash(seed, request.key);
         let partition = layout.slot_map(request.db).partition_of(slot);

@@ -15,8 +15,10 @@ const PIECE_BYTES: usize = 64 * 1024;
 /// Takes up what the caller has done since the last time.
 pub(crate) fn serve_pipe(worker: &mut Worker, channel: &Arc<Channel>) {
     let mut state = channel.state.lock();
-    let (input, reservation) = (std::mem::take(&mut state.input), state.reservation.take());
-    let (known, is_dropped) = (state.connection, state.is_dropped);
+    let input = std::mem::take(&mut state.input);
+    let reservation = state.reservation.take();
+    let known = state.connection;
+    let is_dropped = state.is_dropped;
     if state.closed.is_some() {
         return;
     }
@@ -53,7 +55,8 @@ fn accept_pipe(worker: &mut Worker, channel: &Arc<Channel>) -> Result<SlabId, Pi
         worker.env.stat(Counter::RejectedConnections, 1);
         return Err(PipeClosed::TooManyClients);
     }
-    let (addr, laddr) = (channel.peer.to_string(), "?:0".to_owned());
+    let addr = channel.peer.to_string();
+    let laddr = "?:0".to_owned();
     let mut session = Session::new(shared.clients.next_id(), addr, laddr, worker.env.now, user);
     (session.authenticated, session.users_seen, session.name) = (true, generation, b"http".to_vec());
     let mut connection = Connection::new(session);

@@ -60,7 +60,8 @@ impl Worker {
         if !std::mem::replace(&mut connection.active, true) {
             self.clients.active.push(conn_id);
         }
-        let (mut at, mut missing) = (0, 0);
+        let mut at = 0;
+        let mut missing = 0;
         while !connection.closing {
             if must_wait(&self.peers, &mut self.env, &self.transactions, conn_id, &mut connection) {
                 connection.stalled = true;
@@ -283,8 +284,8 @@ fn handle_command(
     if is_script {
         show_to_monitors(worker, conn_id, connection, command, args);
     }
-    let (started, reads) =
-        (worker.env.now, worker.notifier().remember_reads(conn_id, connection, command, args));
+    let started = worker.env.now;
+    let reads = worker.notifier().remember_reads(conn_id, connection, command, args);
     let slot = connection.next_slot();
     let ran = match command.run {
         Run::Session(run) => Some(run_session(worker, conn_id, connection, command, run, args, mode)),

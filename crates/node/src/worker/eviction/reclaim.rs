@@ -14,7 +14,8 @@ const STEP_KEYS: usize = 16;
 /// Removes invalidated keys until a store or the node is down to a size, or there are none. Returns how
 /// many it removed if `patience` ran out first.
 pub(super) fn reclaim(env: &Env, queues: &mut Queues, aim: (Pool, u64), patience: Duration) -> Option<u64> {
-    let (mut count, mut until) = (0, None);
+    let mut count = 0;
+    let mut until = None;
     while let Some(id) = env.shared.eviction.next_to_reclaim()
         && env.shared.room_in(aim.0, aim.1) == Room::None
         && env.shared.may_serve(env.now)
@@ -54,7 +55,8 @@ fn reclaim_in(env: &Env, queues: &mut Queues, handle: PartitionHandle<'_>, pool:
     if state.has_peers() && !std::mem::replace(&mut state.is_replication_queued, true) {
         queues.to_replicate.push(handle.id);
     }
-    let (after, garbage) = (len(&state.store), state.store.take_garbage());
+    let after = len(&state.store);
+    let garbage = state.store.take_garbage();
     env.shared.events.note(&mut events);
     drop(state);
     env.shared.free(garbage);

@@ -67,8 +67,10 @@ impl LocalRunner<'_> {
         if !self.env.shared.clients.has_blocked.load(Ordering::Relaxed) {
             return;
         }
-        let (me, workers) = (self.env.index, self.env.shared.config.workers);
-        let (mut woken, mut any) = (Vec::new(), false);
+        let me = self.env.index;
+        let workers = self.env.shared.config.workers;
+        let mut woken = Vec::new();
+        let mut any = false;
         for handle in self.env.partition_locks.iter().skip(me).step_by(workers) {
             let Some(mut state) = handle.state.try_lock() else {
                 any = true;

@@ -88,7 +88,8 @@ impl LocalRunner<'_> {
                 // A script may come to need other partitions.
                 let is_settled = !has_scripts && reached.all().iter().all(|(_, state)| state.is_settled());
                 // Each begins when the one before it has ended.
-                let (mut started, mut keys) = (executor.shared.clock.mono(), Vec::new());
+                let mut started = executor.shared.clock.mono();
+                let mut keys = Vec::new();
                 for command in &plan.commands {
                     let scripts = ScriptRights { caller: caller.as_ref(), is_full };
                     keys.extend(run_queued(

@@ -80,7 +80,8 @@ impl<'w> ReplicaReader<'w> {
         context.touch = client.touch;
         context.place(&placed);
         read(&mut context, args, reply);
-        let (touch, lookups) = (context.touch, context.lookups());
+        let touch = context.touch;
+        let lookups = context.lookups();
         let touch = touch && !lookups.has_inspected && lookups.hits + lookups.misses > 0;
         self.note(Client { touch, ..client }, location.partition, key, lookups.hits > 0);
         Some(LookupCounts { hits: lookups.hits, misses: lookups.misses })

@@ -49,7 +49,8 @@ impl LocalRunner<'_> {
 
     /// The libraries as each command of a MULTI will see them, if it changes any and then calls a function.
     pub(crate) fn libraries_of(&mut self, entries: &[Entry]) -> Vec<Option<Arc<Libraries>>> {
-        let (mut changed, mut all) = (None::<Arc<Libraries>>, Vec::new());
+        let mut changed = None::<Arc<Libraries>>;
+        let mut all = Vec::new();
         for entry in entries {
             match entry {
                 Entry::Keyed { is_function, .. } => all.push(changed.clone().filter(|_| *is_function)),

@@ -183,7 +183,8 @@ impl FastPath<'_> {
         let mut tally = Tally::default();
         let reply_to = self.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
         let knows_cluster = knows_cluster(self.env, conn_id, connection);
-        let (mut pending, is_strict) = (connection.pending(), self.env.limits.has_strict_pipelines);
+        let mut pending = connection.pending();
+        let is_strict = self.env.limits.has_strict_pipelines;
         let mut forwarder = self.peers.forwarder(self.env, reply_to.owner);
         let Session { db, no_touch, version, .. } = connection.session;
         let client = Client { db, touch: !no_touch, now: self.env.wall };
@@ -404,7 +405,8 @@ impl<'w> BatchRunner<'w> {
             .lock
             .switch_to(self.partition_locks, location.partition)
             .filter(|state| state.serves(primary_epoch))?;
-        let (partitions, Client { db, touch, now }) = (self.partition_locks.len(), self.client);
+        let partitions = self.partition_locks.len();
+        let Client { db, touch, now } = self.client;
         if is_due(state, self.client, args.at(1), location)
             || self.tells_expiry && state.store.is_overdue(db, args.at(1), location.locator, now)
             || self.shared.topology.is_too_new(command, args)
@@ -473,7 +475,8 @@ impl<'w> BatchRunner<'w> {
     ) -> Option<CommandResult> {
         let mut room = [&[][..]; FEW_ARGS];
         let argv = batch.few_args(step, input, &mut room)?;
-        let (command, args) = (step.command?, Args::new(argv));
+        let command = step.command?;
+        let args = Args::new(argv);
         if self.shared.topology.is_too_new(command, args) || command.may_block(args) {
             return None;
         }

@@ -154,7 +154,8 @@ impl FastPath<'_> {
                 break;
             }
         }
-        let (db, (lookups, woken)) = (runner.client.db, runner.finish());
+        let db = runner.client.db;
+        let (lookups, woken) = runner.finish();
         self.queues.deliveries.extend(woken.into_iter().map(wakes));
         if !replies.is_empty() {
             let started = std::mem::replace(&mut self.env.now, self.env.shared.clock.mono());
@@ -221,7 +222,8 @@ impl FastPath<'_> {
         if !replies.is_empty() && !self.env.shared.may_still_serve(self.env.now) {
             self.withhold_from_link(link_id, requests, &mut out, &mut replies);
         }
-        let (whole_bytes_max, mut long) = (whole_bytes_max(self.env), SmallVec::<[(u64, Vec<u8>); 1]>::new());
+        let whole_bytes_max = whole_bytes_max(self.env);
+        let mut long = SmallVec::<[(u64, Vec<u8>); 1]>::new();
         if let Some(link) = self.peers.link_mut(link_id) {
             let mut start = 0;
             for (request, (end, result)) in requests.iter().zip(&replies) {
@@ -258,7 +260,8 @@ impl FastPath<'_> {
         key: SlabId,
         messages: impl Iterator<Item = (PartitionId, Message<'a>)>,
     ) {
-        let (room, mut has_declined) = (self.eviction.copy_room(self.env, self.queues), false);
+        let room = self.eviction.copy_room(self.env, self.queues);
+        let mut has_declined = false;
         let Some(link) = self.peers.link_mut(key) else { return };
         let mut garbage: SmallVec<[Garbage; 8]> = SmallVec::new();
         let mut deferred: SmallVec<[HeldAnswer; 1]> = SmallVec::new();
@@ -296,7 +299,8 @@ impl FastPath<'_> {
             match state.kept.as_ref().map(|kept| &kept.journal).filter(|journal| journal.confirms()) {
                 // What this node confirms has to survive its own restart.
                 Some(journal) => {
-                    let (position, worker) = (journal.position(), self.env.index);
+                    let position = journal.position();
+                    let worker = self.env.index;
                     deferred.push(HeldAnswer { position, worker, link: key, partition, answer });
                 }
                 None => frame::encode_replication(&mut link.output, partition, &answer),

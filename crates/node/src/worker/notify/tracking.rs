@@ -107,8 +107,10 @@ impl Notifier<'_> {
         if !is_broadcast && !tracking.remembers() {
             return false;
         }
-        let (mut reads, mut has_script) = (false, false);
-        let (count, table) = (self.env.routing.partitions().max(1), &mut self.notify.trackers.table);
+        let mut reads = false;
+        let mut has_script = false;
+        let count = self.env.routing.partitions().max(1);
+        let table = &mut self.notify.trackers.table;
         let mut note = |command: &Command, args: Args<'_>| {
             // A script may read any of its keys.
             let is_script = matches!(command.run, Run::Script(_));
@@ -200,7 +202,8 @@ impl Notifications {
         for prefix in tracking.prefixes().into_iter().flatten() {
             self.trackers.prefixes.entry(prefix.clone()).or_default().push(conn_id);
         }
-        let (mode, no_loop) = (tracking.mode.clone(), tracking.no_loop);
+        let mode = tracking.mode.clone();
+        let no_loop = tracking.no_loop;
         self.trackers.no_loops += usize::from(no_loop);
         self.trackers.clients.insert(
             conn_id,

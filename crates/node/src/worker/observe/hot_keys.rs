@@ -66,8 +66,11 @@ mod tests {
 
     /// Number and total weight of the samples in the tenth second, for commands in batches of `run`.
     fn samples(commands_per_second: u64, run: usize) -> (u64, u64) {
-        let (mut sampler, mut random, mut now) = (Sampler::default(), Random::seeded(1), Mono(1));
-        let (mut taken, mut stood_for) = (0, 0);
+        let mut sampler = Sampler::default();
+        let mut random = Random::seeded(1);
+        let mut now = Mono(1);
+        let mut taken = 0;
+        let mut stood_for = 0;
         let pause = Duration::from_nanos(1_000_000_000 * run as u64 / commands_per_second);
         for _ in 0..10 * commands_per_second / run as u64 {
             now = now + pause;

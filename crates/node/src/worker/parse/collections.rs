@@ -72,7 +72,8 @@ impl WantedCollections {
 
     #[inline(never)]
     fn pass(&mut self, partition_locks: &PartitionLocks, locations: &[KeyLocation], depth: usize) {
-        let (mut lock, mut kept) = (CachedGuard::default(), 0);
+        let mut lock = CachedGuard::default();
+        let mut kept = 0;
         for index in 0..self.0.len() {
             let (at, element) = self.0[index];
             let KeyLocation { db, partition, locator, .. } = locations[at];

@@ -89,7 +89,8 @@ pub(crate) fn prefetch_records(env: &Env, messages: &[(PartitionId, Message<'_>)
             if let Some(Ok(effect)) = effect::decode(effects).next()
                 && let Some(key) = effect.key().filter(|_| places.len() < PREFETCH_KEYS_MAX)
             {
-                let (db, locator) = (effect.db(), env.shared.hash(key).into());
+                let db = effect.db();
+                let locator = env.shared.hash(key).into();
                 places.push(KeyLocation { db, partition: *partition, locator, here: true });
             }
         }

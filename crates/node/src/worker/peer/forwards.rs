@@ -56,7 +56,8 @@ impl PeerLinks {
         let deadline = env.deadline();
         let Some(forward) = self.forwards.get_mut(key) else { return };
         forward.deadline = deadline;
-        let (link, reply_to) = (forward.link, forward.reply_to);
+        let link = forward.link;
+        let reply_to = forward.reply_to;
         self.take_reservation_status(env, queues, link, key, has_room);
         if let ReplyTo { owner: Owner::Link(link), slot, .. } = reply_to {
             self.respond(env, queues, link, slot, Status::Working, &[]);

@@ -121,7 +121,9 @@ fn begin_round(worker: &mut Worker, key: SlabId) {
     }
     blocked.round += 1;
     blocked.parts.clear();
-    let (command, blocking, blocked_for) = (blocked.command, blocked.blocking, blocked.reply_to);
+    let command = blocked.command;
+    let blocking = blocked.blocking;
+    let blocked_for = blocked.reply_to;
     let request = blocked.request.clone();
     let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
     let args = Args::new(&argv);
@@ -176,8 +178,12 @@ fn await_data(worker: &mut Worker, key: SlabId) {
         return stop_waiting(worker, key, end);
     }
     blocked.request.scope = Scope::Reattempt;
-    let (command, blocking, round) = (blocked.command, blocked.blocking, blocked.round);
-    let (parts, request, since) = (blocked.parts.clone(), blocked.request.clone(), blocked.since);
+    let command = blocked.command;
+    let blocking = blocked.blocking;
+    let round = blocked.round;
+    let parts = blocked.parts.clone();
+    let request = blocked.request.clone();
+    let since = blocked.since;
     blocked.state = State::Awaiting;
     let reply_to = worker.env.reply_to(Owner::Blocked(key), round);
     for argv in parts {
@@ -260,7 +266,8 @@ fn look_up(worker: &mut Worker, key: SlabId) {
     };
     blocked.state = State::LookingUp;
     let Request { db, version, touch, .. } = blocked.request;
-    let (scope, argv) = (Scope::KeyLookup, argv.clone());
+    let scope = Scope::KeyLookup;
+    let argv = argv.clone();
     let partitions = blocked.request.partitions.clone();
     let request = Request { scope, db, version, touch, partitions, argv, caller: None };
     let round = blocked.round;

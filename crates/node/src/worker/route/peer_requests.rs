@@ -229,7 +229,8 @@ pub(super) fn retry_for_link(
     link_id: SlabId,
     mut deferred: Deferred,
 ) -> Option<Deferred> {
-    let (id, timeout) = (deferred.reply_to.slot, worker.env.shared.config.forward_timeout);
+    let id = deferred.reply_to.slot;
+    let timeout = worker.env.shared.config.forward_timeout;
     let mut routes = worker.peers.link_mut(link_id)?.deferred_routes.remove(&id)?;
     if deferred.blocker.is_none()
         || worker.peers.report_time(

@@ -98,7 +98,8 @@ fn reroute(worker: &mut Worker, forward: Forward) {
         worker.peers.note_missed_part(&worker.env, &worker.fan_outs, reply_to, &message);
         return worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(NO_QUORUM.to_vec())));
     }
-    let (root, mut is_reordered) = (worker.fan_outs.root(reply_to), false);
+    let root = worker.fan_outs.root(reply_to);
+    let mut is_reordered = false;
     if let Owner::Connection(key) = root.owner
         && let Some(connection) = worker.clients.get_mut(key)
     {

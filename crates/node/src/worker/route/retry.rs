@@ -166,7 +166,8 @@ pub(crate) fn retry_unlocked(worker: &mut Worker) -> bool {
     if worker.queues.unlocked.is_empty() && !std::mem::take(&mut worker.queues.should_retry) {
         return false;
     }
-    let (me, mut followers) = (worker.env.worker(), Vec::new());
+    let me = worker.env.worker();
+    let mut followers = Vec::new();
     for partition in std::mem::take(&mut worker.queues.unlocked) {
         if let Some(handle) = worker.env.partition_locks.get(partition) {
             handle.state.lock().branches.locks.unmark(me, |index| followers.push((index, partition)));

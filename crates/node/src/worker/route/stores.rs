@@ -31,7 +31,8 @@ pub(super) fn change_stores(
 
 /// Applies what the new map has changed about stores.
 pub(crate) fn follow_stores(worker: &mut Worker, before: &Arc<Routing>) {
-    let (routing, former) = (Arc::clone(&worker.env.routing), before.map.stores());
+    let routing = Arc::clone(&worker.env.routing);
+    let former = before.map.stores();
     let stores = routing.map.stores();
     if stores.version() == former.version() {
         return;

@@ -244,13 +244,11 @@ fn exec_in_parts(
         caller: None,
     };
     if coordinates {
-        let (part, argv) =
-            (worker.env.reply_to(Owner::FanOut(op), 0), request.argv.iter().collect::<Vec<_>>());
-        let (meta, hints, mut out) = (
-            meta_of(&request, worker.env.deadline()),
-            Hints { libraries, pauses, refusal: None },
-            Vec::new(),
-        );
+        let part = worker.env.reply_to(Owner::FanOut(op), 0);
+        let argv = request.argv.iter().collect::<Vec<_>>();
+        let meta = meta_of(&request, worker.env.deadline());
+        let hints = Hints { libraries, pauses, refusal: None };
+        let mut out = Vec::new();
         if worker.transaction_runner().begin_transaction(
             &Invocation { command, args: Args::new(&argv), meta: &meta, reply_to: part },
             hints,

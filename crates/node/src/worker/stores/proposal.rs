@@ -67,7 +67,8 @@ impl Proposal {
     }
 
     fn propose(&mut self, env: &Env) {
-        let (request, databases) = (self.request.clone(), env.shared.dialect.databases());
+        let request = self.request.clone();
+        let databases = env.shared.dialect.databases();
         let command = MapCommand::Stores(StoreCommand::Request { ticket: self.ticket, request, databases });
         let answer = Arc::clone(self.answer.insert(Arc::default()));
         let keep = move |outcome| {

@@ -169,7 +169,8 @@ impl TransactionRunner<'_> {
     }
 
     fn send_round(&mut self, key: SlabId, group: &mut Group, end: End) -> Turn {
-        let (me, client) = (self.env.routing.me, group.client());
+        let me = self.env.routing.me;
+        let client = group.client();
         let rounds = &group.attempt.rounds;
         // This node first: if it refuses, the others need not be asked.
         let mut addressed = rounds.addressed(end);
@@ -199,7 +200,8 @@ impl TransactionRunner<'_> {
         for (part, at) in addressed.into_iter().enumerate() {
             let argv = group.attempt.rounds.step(at, header);
             let participant = &group.attempt.rounds.participants[at];
-            let (node, routes) = (participant.node, participant.routes.clone());
+            let node = participant.node;
+            let routes = participant.routes.clone();
             let reply_to = self.env.reply_to(Owner::FanOut(op), part as u64);
             if node != me {
                 self.send_message(node, routes, argv, reply_to);
@@ -224,7 +226,9 @@ impl TransactionRunner<'_> {
 
     fn take_responses(&mut self, group: &mut Group, end: End, responses: &[Vec<u8>]) -> Turn {
         let attempt = &mut group.attempt;
-        let (mut is_unknown, mut is_committed, mut unchanged) = (false, false, Duration::MAX);
+        let mut is_unknown = false;
+        let mut is_committed = false;
+        let mut unchanged = Duration::MAX;
         for (at, bytes) in attempt.addressed.iter().zip(responses) {
             match response_of(bytes) {
                 Response::Refused(refused) => return Turn::Retry(refused),
@@ -302,7 +306,8 @@ impl TransactionRunner<'_> {
         let asker = group.client().unwrap_or_else(|| self.env.discarded_reply());
         let op = self.fan_outs.begin(asker, Version::Resp2, then, rounds.participants.len());
         for (part, participant) in (0..).zip(&rounds.participants) {
-            let (argv, reply_to) = (header.message(), self.env.reply_to(Owner::FanOut(op), part));
+            let argv = header.message();
+            let reply_to = self.env.reply_to(Owner::FanOut(op), part);
             self.notify.note_part(self.fan_outs, Part::FanOut(op), reply_to);
             self.send_message(participant.node, participant.routes.clone(), argv, reply_to);
         }
@@ -474,7 +479,8 @@ pub(super) fn step_patience(env: &Env) -> Duration {
 
 /// Whether a database of this attempt is closed, or has been: its locks may be in the wrong partitions.
 fn has_lost_database(env: &Env, attempt: &Attempt) -> bool {
-    let (layout, stores) = (env.routing.layout(), env.routing.map.stores());
+    let layout = env.routing.layout();
+    let stores = env.routing.map.stores();
     let is_lost = |db| layout.closed() == Some(db) || stores.emptied_at(db) >= attempt.stores_version.max(1);
     !layout.is_original() && attempt.rounds.databases.iter().any(is_lost)
 }

@@ -117,7 +117,8 @@ impl TransactionRunner<'_> {
         let mut body = ArgvIter { bytes: argv };
         let unavailable = || (Response::refusal(Refused::Unavailable), 0);
         let Some(header) = body.next().and_then(Header::decode) else { return Some(unavailable()) };
-        let (id, meta) = (header.id, new_meta(self.env, 0, Version::Resp2));
+        let id = header.id;
+        let meta = new_meta(self.env, 0, Version::Resp2);
         if header.needs_room && self.env.shared.store_limits.exist() {
             self.eviction.keep_store_limits(self.env, self.queues);
         }
@@ -128,8 +129,8 @@ impl TransactionRunner<'_> {
             Kind::Step(_) => {
                 let link =
                     if let Owner::Link(link) = reply_to.owner { Some((reply_to.worker, link)) } else { None };
-                let (mut step, until) =
-                    (Step::new(header, routes, link, clients), self.env.now + header.patience);
+                let mut step = Step::new(header, routes, link, clients);
+                let until = self.env.now + header.patience;
                 step.client_tag = client_tag;
                 let taken = self.run_step(&mut step, body.bytes, reply_to, until);
                 if taken.is_none() {

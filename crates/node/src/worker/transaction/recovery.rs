@@ -45,8 +45,9 @@ struct Found {
 impl TransactionRunner<'_> {
     /// Finds orphaned branches and outcome records in the partitions that this worker replicates.
     pub(super) fn sweep_branches(&mut self) {
-        let (shared, partition_locks, mut found) =
-            (Arc::clone(&self.env.shared), Arc::clone(&self.env.partition_locks), Found::default());
+        let shared = Arc::clone(&self.env.shared);
+        let partition_locks = Arc::clone(&self.env.partition_locks);
+        let mut found = Found::default();
         for id in shared.partitions_with_transactions(self.env.index) {
             let Some(mut state) = partition_locks.get(id).and_then(|handle| handle.state.try_lock()) else {
                 continue;
@@ -57,7 +58,8 @@ impl TransactionRunner<'_> {
                 shared.note_no_transactions(id);
             }
         }
-        let (meta, discarded_reply) = (new_meta(self.env, 0, Version::Resp2), self.env.discarded_reply());
+        let meta = new_meta(self.env, 0, Version::Resp2);
+        let discarded_reply = self.env.discarded_reply();
         for (id, route) in found.silent {
             self.env.stat(Counter::TransactionRecoveries, 1);
             self.local().executor(&meta, discarded_reply, |executor| executor.abort(id, &[route], true));
@@ -67,7 +69,8 @@ impl TransactionRunner<'_> {
 
     fn ask_participants(&mut self, mut recovery: Recovery) {
         recovery.participants.sort_unstable();
-        let (id, shares) = (recovery.id, routes_by_primary(self.env, recovery.participants.iter().copied()));
+        let id = recovery.id;
+        let shares = routes_by_primary(self.env, recovery.participants.iter().copied());
         // Partitions without a primary form one more part, which gives no vote.
         let then = Then::Recovery(Box::new(recovery));
         let op = self.fan_outs.begin(self.env.discarded_reply(), Version::Resp2, then, shares.len());
@@ -89,14 +92,16 @@ impl TransactionRunner<'_> {
     pub(crate) fn recovery_ended(&mut self, recovery: &Recovery, responses: &[Vec<u8>]) {
         let Recovery { id, routes, is_undecided, .. } = recovery;
         self.transactions.recovering.remove(id);
-        let (mut votes, mut is_complete) = (Votes::default(), true);
+        let mut votes = Votes::default();
+        let mut is_complete = true;
         for response in responses {
             match Response::decode(response) {
                 Response::Votes(some) => votes.0 |= some.0,
                 _ => is_complete &= planted("commit-without-all-votes"),
             }
         }
-        let (meta, discarded_reply) = (new_meta(self.env, 0, Version::Resp2), self.env.discarded_reply());
+        let meta = new_meta(self.env, 0, Version::Resp2);
+        let discarded_reply = self.env.discarded_reply();
         if !is_undecided {
             if is_complete && !votes.has(Vote::Prepared) {
                 self.transactions.forgettable.extend(routes.iter().map(|route| (route.partition, *id)));
@@ -137,7 +142,8 @@ impl Transactions {
         }
         let State { branches, store, .. } = state;
         branches.outcomes.retain(|(id, _)| store.transaction(id.to_bytes()).is_some());
-        let (route, recovering) = (Route { partition, primary_epoch: state.primary_epoch }, &self.recovering);
+        let route = Route { partition, primary_epoch: state.primary_epoch };
+        let recovering = &self.recovering;
         let mut ask = |id: TransactionId, is_undecided: bool| {
             let has_room = is_undecided || recovering.len() + found.recoveries.len() < OUTCOMES_ASKED_MAX;
             if let Some(participants) =

@@ -167,7 +167,9 @@ impl TransactionRunner<'_> {
         context: Context,
     ) -> Result<(), Pause> {
         let argv: SmallVec<[&[u8]; 16]> = called.argv.iter().collect();
-        let (args, mut bytes, mut refused) = (Args::new(&argv), Vec::new(), Vec::new());
+        let args = Args::new(&argv);
+        let mut bytes = Vec::new();
+        let mut refused = Vec::new();
         let mut reply = Reply::new(&mut bytes, called.version);
         let found = script.rules.find(self.env.view(), script.db, args, &mut refused);
         refused.into_iter().for_each(|refused| self.queues.note_denial(self.env, context.reply_to, refused));

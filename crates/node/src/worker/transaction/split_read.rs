@@ -61,8 +61,8 @@ impl TransactionRunner<'_> {
         {
             return None;
         }
-        let (mut others, mut sources) =
-            (SmallVec::<[(NodeId, SlabId); 4]>::new(), SmallVec::<[u8; FEW_KEYS]>::new());
+        let mut others = SmallVec::<[(NodeId, SlabId); 4]>::new();
+        let mut sources = SmallVec::<[u8; FEW_KEYS]>::new();
         for location in meta.locations {
             let node = self.env.routing.primary(location.partition)?;
             let source = match others.iter().position(|(other, _)| *other == node) {
@@ -82,7 +82,8 @@ impl TransactionRunner<'_> {
             let keys = args.tail(1).iter().copied().zip(meta.locations);
             keys.zip(&sources).filter(move |(_, source)| **source == part).map(|(key, _)| key)
         };
-        let (member, operation) = (Member::new(self.env, call)?, operation_of(meta));
+        let member = Member::new(self.env, call)?;
+        let operation = operation_of(meta);
         let own = read_share(self.env, operation, share(0), |id| self.env.routing.own_primary_epoch(id))?;
         let then = Then::SplitRead(self.transactions.split_reads.next_key());
         let op = self.fan_outs.begin(reply_to, meta.version, then, others.len());
@@ -137,7 +138,8 @@ impl TransactionRunner<'_> {
 
 impl SplitRead {
     fn reply(&self, env: &Env, responses: &[Vec<u8>]) -> Result<Vec<u8>, Refused> {
-        let (mut arrays, mut unchanged) = (SmallVec::<[&[u8]; 8]>::new(), Duration::MAX);
+        let mut arrays = SmallVec::<[&[u8]; 8]>::new();
+        let mut unchanged = Duration::MAX;
         for bytes in std::iter::once(&self.own).chain(responses) {
             match response_of(bytes) {
                 Response::Done { unchanged_for, results, .. } => {
@@ -172,7 +174,8 @@ pub(super) fn serve_split_read(env: &Env, message: &[u8], routes: &[Route]) -> O
     if !is_plain || keys.len() > KEYS_MAX || env.partition_locks.len() == 0 {
         return None;
     }
-    let (seed, slots) = (env.shared.hash_seed(), env.routing.layout().slot_map(operation.db));
+    let seed = env.shared.hash_seed();
+    let slots = env.routing.layout().slot_map(operation.db);
     let locate = |key: &&[u8]| {
         let (slot, hash) = stdx::key::slot_and_hash(seed, key);
         KeyLocation {
@@ -207,12 +210,15 @@ fn read_share<'a>(
     let count = keys.clone().count();
     let mut out = Response::with_room(count * VALUE_BYTES);
     out.extend_from_slice(&[0; 4]);
-    let (start, client) = (out.len(), Client { db, touch, now: env.wall });
+    let start = out.len();
+    let client = Client { db, touch, now: env.wall };
     Reply::new(&mut out, version).array(count);
-    let (mut lock, mut hits, mut unchanged) = (CachedGuard::default(), 0, Duration::MAX);
+    let mut lock = CachedGuard::default();
+    let mut hits = 0;
+    let mut unchanged = Duration::MAX;
     for (key, location) in keys {
-        let (state, hash) =
-            (lock.switch_to(&env.partition_locks, location.partition)?, location.locator.hash());
+        let state = lock.switch_to(&env.partition_locks, location.partition)?;
+        let hash = location.locator.hash();
         if !state.serves(primary_epoch_of(location.partition)?)
             || state.dirty_counter(db, hash) > 0
             || state.store.due_since(db, key, hash, env.wall).is_some()
@@ -222,7 +228,8 @@ fn read_share<'a>(
         // Another worker may have written since this one read the clock.
         state.change_times.stamp(|| env.shared.clock.mono());
         unchanged = unchanged.min(state.unchanged_for(hash, env.now));
-        let (at, mut reply) = (out.len(), Reply::new(&mut out, version));
+        let at = out.len();
+        let mut reply = Reply::new(&mut out, version);
         hits += u64::from(fast_op::get(&state.store, client, key, location.locator, &mut reply));
         if out.get(at) == Some(&b'-') {
             // GET and MGET differ about values that are no strings.

@@ -23,7 +23,8 @@ impl BatchRunner<'_> {
         location: &KeyLocation,
         out: &mut Vec<u8>,
     ) -> Option<CommandResult> {
-        let (client, is_strict) = (self.client, self.env.limits.has_strict_pipelines);
+        let client = self.client;
+        let is_strict = self.env.limits.has_strict_pipelines;
         if !allows_replica_reads(self.env) {
             return None;
         }
@@ -32,14 +33,15 @@ impl BatchRunner<'_> {
         }
         let mut reply = Reply::new(out, self.version);
         let lookups = if step.shortcut == Shortcut::Get {
-            let ((key, _), state) =
-                (batch.key(step, input)?, self.lock.switch_to(self.partition_locks, location.partition)?);
+            let (key, _) = batch.key(step, input)?;
+            let state = self.lock.switch_to(self.partition_locks, location.partition)?;
             reader.admits(state, client.db, key, location).then_some(())?;
             let is_hit = fast_op::get(&state.store, client, key, location.locator, &mut reply);
             reader.note(client, location.partition, key, is_hit);
             LookupCounts::of(1, u64::from(is_hit))
         } else {
-            let (read, mut room) = (handler(step.command?)?, [&[][..]; FEW_ARGS]);
+            let read = handler(step.command?)?;
+            let mut room = [&[][..]; FEW_ARGS];
             let args = Args::new(batch.few_args(step, input, &mut room)?);
             let state = self.lock.switch_to(self.partition_locks, location.partition)?;
             reader.run(state, location, read, args, client, &mut reply)?
@@ -57,7 +59,9 @@ impl BatchRunner<'_> {
         input: &[u8],
         out: &mut Vec<u8>,
     ) -> Option<CommandResult> {
-        let (routing, client, locations) = (&self.env.routing, self.client, batch.locations(step));
+        let routing = &self.env.routing;
+        let client = self.client;
+        let locations = batch.locations(step);
         let is_held =
             |location: &KeyLocation| location.here || routing.followed(location.partition).is_some();
         if !locations.iter().all(is_held) || !allows_replica_reads(self.env) {
@@ -68,7 +72,8 @@ impl BatchRunner<'_> {
         routes.sort_unstable_by_key(|route| route.partition);
         routes.dedup();
         (self.lock, reader.now) = (CachedGuard::default(), None);
-        let (mut locked, mut are_readable) = (self.partition_locks.lock(&routes)?, true);
+        let mut locked = self.partition_locks.lock(&routes)?;
+        let mut are_readable = true;
         // No early exit: each replica asks for its lease.
         for (location, key) in locations.iter().zip(argv.from(source, 1)) {
             let state = locked.state(location.partition)?;
@@ -80,7 +85,8 @@ impl BatchRunner<'_> {
             };
         }
         are_readable.then_some(())?;
-        let (mut reply, mut hits) = (Reply::new(out, self.version), 0);
+        let mut reply = Reply::new(out, self.version);
+        let mut hits = 0;
         reply.array(locations.len());
         for (location, key) in locations.iter().zip(argv.from(source, 1)) {
             let partition = &locked.state(location.partition).expect("it was there above").store;

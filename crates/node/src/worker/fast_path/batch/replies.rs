@@ -68,7 +68,9 @@ impl Replies {
 
     /// The result of each command, in order.
     fn iter(&self) -> impl Iterator<Item = CommandResult> + use<> {
-        let (wrote, gated, is_forwarded) = (self.wrote, self.gated, self.is_forwarded);
+        let wrote = self.wrote;
+        let gated = self.gated;
+        let is_forwarded = self.is_forwarded;
         let is_in = |bits: u64, at: usize| bits >> at & 1 == 1;
         (0..self.len).map(move |at| CommandResult {
             waits: is_in(gated, at),

@@ -49,7 +49,8 @@ pub(crate) fn finish_exec(
 /// Runs commands until one has to wait. Then ends the pause of the keyed commands, or replies.
 fn run_rest(worker: &mut Worker, mut plan: ExecPlan, reply_to: ReplyTo, version: Version) {
     while let Some(queued) = plan.next() {
-        let (connection, started) = (plan.connection, worker.env.shared.clock.mono());
+        let connection = plan.connection;
+        let started = worker.env.shared.clock.mono();
         if let Some(error) = late_refusal(worker, connection, &queued) {
             plan.rest.push(format!("-{error}\r\n").into_bytes());
             continue;
@@ -151,7 +152,8 @@ pub(crate) fn run_late(
         return (Vec::new(), None);
     };
     let list: SmallVec<[&[u8]; 16]> = argv.iter().collect();
-    let (mut bytes, mut query) = (Vec::new(), None);
+    let mut bytes = Vec::new();
+    let mut query = None;
     let mut reply = Reply::new(&mut bytes, connection.session.version);
     match command.run {
         Run::Session(run) => {
