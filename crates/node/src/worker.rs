@@ -11,6 +11,7 @@
 //! mail:  receive_mail() whenever the waker was called
 //! ```
 //!
+//! A request passes `parse`, `admit`, `route`, `execute`, `commit` and `reply`; ARCHITECTURE.md has the map.
 //! Nothing here blocks, and nothing waits for another thread except for the short lock of a partition.
 
 mod admit;
@@ -109,7 +110,7 @@ struct Timers {
 }
 
 /// One worker. Each field owns one part of its state; methods of `Worker` itself are the driver's interface
-/// and the steps that join three or more of those parts.
+/// and the steps of a turn.
 pub struct Worker {
     env: Env,
     queues: Queues,
@@ -381,7 +382,7 @@ impl Worker {
                 Mail::Pipe(channel) => serve_pipe(self, &channel),
                 Mail::Agreed(answered) => take_agreement(self, *answered),
                 Mail::Correlation(primary, correlation) => {
-                    self.sender().send_correlation(primary, *correlation)
+                    self.sender().send_correlation(primary, *correlation);
                 }
                 Mail::Forget(node) => self.peers.drop_links_to(&mut self.queues, node),
                 Mail::Answer { link, partition, answer } => {

@@ -7,7 +7,7 @@
 //! same records as it does, so a watch outlives a change of primary. These records never reach the disk.
 //!
 //! The primary is not told when a watch ends. Workers renew their clients' watches every second
-//! (`worker::multi::watch`), and a sweep drops those that are not renewed.
+//! (`worker::session::watch`), and a sweep drops those that are not renewed.
 
 use crate::partition::{ALL_KEYS, State};
 use commands::context::Touched;

@@ -18,7 +18,7 @@
 //! The upper bits of the era identify the request's client. A request
 //! that waits or is refused then affects only the later requests of the same client.
 //!
-//! Long frames are sent in pieces, so that others can pass (`worker::peer::outbox`).
+//! Long frames are sent in pieces, so that others can pass (`worker::peer::links::outbox`).
 
 mod decode;
 

@@ -41,7 +41,7 @@ pub(crate) fn find_command(
 
 /// A connection as the source of its next command.
 #[inline(always)]
-pub(crate) fn source_of<'a>(env: &Env, id: SlabId, connection: &'a Connection) -> Source<'a> {
+fn source_of<'a>(env: &Env, id: SlabId, connection: &'a Connection) -> Source<'a> {
     let client = Client {
         id,
         session: &connection.session,
@@ -110,4 +110,20 @@ pub(crate) fn is_held_by_pause(env: &Env, Deferred { message, reply_to, .. }: &D
     was_missed
         && is_whole
         && request.scope.command(args).is_some_and(|it| pause::holds(env.view(), source, it, args))
+}
+
+/// Admits a connection's next command, whose row parsing may have found already.
+#[inline(always)]
+pub(crate) fn admit_on_connection(
+    env: &Env,
+    queues: &mut Queues,
+    eviction: &mut Eviction,
+    conn_id: SlabId,
+    connection: &mut Connection,
+    row: Option<&'static Command>,
+    args: Args<'_>,
+) -> Result<&'static Command, NotAdmitted> {
+    let command = row.map_or_else(|| find_command(env, args, connection.transaction.is_some()), Ok)?;
+    connection.session.last_command = command.name;
+    admit_command(env, queues, eviction, source_of(env, conn_id, connection), command, args).map(|()| command)
 }

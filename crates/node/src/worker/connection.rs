@@ -145,7 +145,7 @@ pub(crate) struct Connection {
     pub(crate) stalled: bool,
     /// In the worker's list of connections to flush.
     pub(crate) flush_queued: bool,
-    /// Until when its output waits for later replies; see `client::connections`.
+    /// Until when its output waits for later replies; see `clients::output`.
     pub(crate) corked: Option<Mono>,
     /// The client sends, or receives messages, while replies are open: it may never wait for all of them.
     pub(crate) is_streaming: bool,

@@ -403,8 +403,7 @@ impl ParsedBatch {
             }
         }
         let steps = first..self.steps.len();
-        let slot_map = placing.slot_map;
-        self.client_ranges.push_back(ClientRange { key, steps, tail, slot_map, at });
+        self.client_ranges.push_back(ClientRange { key, steps, tail, slot_map: placing.slot_map, at });
     }
 
     /// Adds a step for the command whose arguments are in vector `index`. Returns false and adds nothing if

@@ -194,7 +194,7 @@ fn run_here(
     run_here_for(worker, call, 0, routes, out)
 }
 
-/// Like [`Worker::run_here`], for the client that has this number on the link of the request.
+/// Like [`run_here`], for the client that has this number on the link of the request.
 fn run_here_for(
     worker: &mut Worker,
     call: &Invocation<'_>,

@@ -1,7 +1,7 @@
 //! `CLIENT PAUSE`, and how a node learns of one that it has missed.
 //!
 //! PAUSE and UNPAUSE go to the nodes that are alive at the time. A node that starts or returns therefore holds
-//! back commands on data until the others have reported their pauses (`worker::fan_out::pause`). Reports can
+//! back commands on data until the others have reported their pauses (`worker::route::pause`). Reports can
 //! cross a later UNPAUSE or come from a node that has missed one, so each says how long ago its node saw the
 //! last PAUSE and UNPAUSE, and the later command wins. Ages need no common clock.
 

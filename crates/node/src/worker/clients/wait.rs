@@ -60,7 +60,7 @@ impl Stage {
 }
 
 impl Wait {
-    /// As [`Env::confirmed_here`], for all nodes.
+    /// As [`confirmed_here`], for all nodes.
     fn confirmed(&self, env: &Env, known: &OnceCell<i64>) -> Confirmed {
         match self.progress {
             Progress::Local => confirmed_here(env, self.wanted, known),

@@ -1,4 +1,4 @@
-//! A connection's transit memory, and the state with which `client::connections::flow` bounds it.
+//! A connection's transit memory, and the state with which `clients::back_pressure` bounds it.
 
 use crate::base::Queued;
 use crate::shared::Reservation;

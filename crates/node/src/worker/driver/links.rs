@@ -302,7 +302,7 @@ fn handle_frame<'a>(
             }
         }
         Frame::Timing(message) => {
-            worker.peers.take_timing(&worker.env, &mut worker.queues.observer, link_id, message)
+            worker.peers.take_timing(&worker.env, &mut worker.queues.observer, link_id, message);
         }
         Frame::Changes(changes::Message::Listen(on)) => {
             worker.env.shared.listen(listener(&worker.env, Some(link_id)), on);

@@ -8,7 +8,8 @@ use crate::base::{KeyLocation, Owner, SlabId};
 use crate::shared::LARGE_BYTES;
 use crate::wire::Scope;
 use crate::worker::admit::acl::refresh_user;
-use crate::worker::admit::{admit_command, find_command, source_of, translate};
+use crate::worker::admit::admit_on_connection;
+use crate::worker::admit::translate;
 use crate::worker::clients::back_pressure::{expect_input, keeps_reply};
 use crate::worker::clients::limits::yields;
 use crate::worker::connection::answers::{answer_error, limit_output, limit_query};
@@ -102,11 +103,7 @@ impl Worker {
                     limit_query(&self.env, &mut connection, input.len() - at);
                     break;
                 }
-                Tail::Broken(error) => {
-                    let mode = connection.session.reply_mode;
-                    answer_error(&self.env, &mut connection, &format!("ERR {}", error.message()), mode);
-                    connection.closing = true;
-                }
+                Tail::Broken(error) => close_for_protocol_error(&self.env, &mut connection, error),
             }
         }
         self.buffers.put_back(batch);
@@ -246,13 +243,15 @@ fn handle_command(
         return Next::Continue;
     }
 
-    let found = command.map_or_else(|| find_command(&worker.env, args, connection.transaction.is_some()), Ok);
-    let admitted = found.and_then(|command| {
-        connection.session.last_command = command.name;
-        let source = source_of(&worker.env, conn_id, connection);
-        admit_command(&worker.env, &mut worker.queues, &mut worker.eviction, source, command, args)
-            .map(|()| command)
-    });
+    let admitted = admit_on_connection(
+        &worker.env,
+        &mut worker.queues,
+        &mut worker.eviction,
+        conn_id,
+        connection,
+        command,
+        args,
+    );
     let command = match admitted {
         Ok(command) => command,
         Err(NotAdmitted::Wait) => return Next::Wait,
@@ -280,6 +279,22 @@ fn handle_command(
         worker.queues.observer.sample(&mut worker.env, command, args);
         return queue_in_multi(&worker.env, connection, command, args, mode);
     }
+    run_admitted(worker, conn_id, connection, command, args, locations, is_last)
+}
+
+/// Runs a command that has been admitted, and shows it to all that observe commands.
+#[inline(always)]
+fn run_admitted(
+    worker: &mut Worker,
+    conn_id: SlabId,
+    connection: &mut Connection,
+    command: &'static Command,
+    args: Args<'_>,
+    locations: &[KeyLocation],
+    is_last: bool,
+) -> Next {
+    let mode = connection.session.reply_mode;
+    // As in Redis, MONITOR shows a script before its calls, and any other command once it has run.
     let is_script = matches!(command.run, Run::Script(_));
     if is_script {
         show_to_monitors(worker, conn_id, connection, command, args);
@@ -446,4 +461,12 @@ fn closes_for_http(connection: &mut Connection, args: Args<'_>) -> bool {
         (connection.killed, connection.closing) = (true, true);
     }
     is_http
+}
+
+/// Nothing behind such an error can be parsed, so the connection ends with it.
+#[cold]
+fn close_for_protocol_error(env: &Env, connection: &mut Connection, error: protocol::ProtocolError) {
+    let mode = connection.session.reply_mode;
+    answer_error(env, connection, &format!("ERR {}", error.message()), mode);
+    connection.closing = true;
 }

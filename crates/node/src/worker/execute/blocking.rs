@@ -1,4 +1,4 @@
-//! The primary's side of [`crate::worker::blocking`]: clients of any node blocked on this node's keys.
+//! The primary's side of [`crate::worker::route::blocking`]: clients of any node blocked on this node's keys.
 
 use crate::base::{ReplyTo, SlabId, wakes};
 use crate::partition::Refusal;

@@ -19,10 +19,10 @@ impl LocalRunner<'_> {
     pub(crate) fn take_notice(&mut self, notice: &Notice) {
         match notice {
             Notice::Published { is_shard: false, messages } => {
-                self.take_published(ChannelKind::Channel, messages)
+                self.take_published(ChannelKind::Channel, messages);
             }
             Notice::Published { is_shard: true, messages } => {
-                self.take_published(ChannelKind::Shard, messages)
+                self.take_published(ChannelKind::Shard, messages);
             }
             Notice::Missed { incarnation, channels } => take_missed(self.env, *incarnation, channels),
             Notice::Denial(refused) => log_denial(self.env, refused.clone()),

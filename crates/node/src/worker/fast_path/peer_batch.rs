@@ -161,20 +161,19 @@ impl FastPath<'_> {
             let started = std::mem::replace(&mut self.env.now, self.env.shared.clock.mono());
             let nanos = self.env.now.0 - started.0;
             tally.record_for_peer(stats, nanos / replies.len() as u64);
+            stats.looked_up(db, lookups);
             if nanos >= REPORTED_NANOS_MIN {
                 // The last request is the one that can be large.
                 let last = requests[replies.len() - 1].id;
-                self.peers.report_time(
-                    self.env,
-                    &self.queues.observer,
-                    link_id,
-                    last,
-                    Cause::EXECUTION,
-                    started,
-                );
+                self.report_execution(link_id, last, started);
             }
-            stats.looked_up(db, lookups);
         }
+    }
+
+    /// Tells the sender that a request has been executing since `started`.
+    #[cold]
+    fn report_execution(&mut self, link_id: SlabId, id: u64, started: stdx::Mono) {
+        self.peers.report_time(self.env, &self.queues.observer, link_id, id, Cause::EXECUTION, started);
     }
 
     /// Replaces the replies with errors after the lease expired during the batch: values read may be stale,

@@ -1,6 +1,6 @@
 //! Forwards single-key commands to other nodes without leaving the fast path.
 //!
-//! The frame and the bookkeeping are those of any other forwarded command; see `route::dispatch`.
+//! The frame and the bookkeeping are those of any other forwarded command; see `route`.
 
 use crate::base::{IdHasher, Owner, ReplyTo, Slab, SlabId};
 use crate::shared::Routing;

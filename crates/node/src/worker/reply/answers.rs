@@ -42,7 +42,7 @@ pub(super) fn take_answers(
             reply_after_query(worker, reply_to, reply);
         }
         AfterQuery::Script { request, reply_to, deadline } => {
-            retry_script(worker, request, reply_to, deadline)
+            retry_script(worker, request, reply_to, deadline);
         }
         AfterQuery::Exec(conn_id) => {
             if let Some(transaction) = worker.clients.get_mut(conn_id).and_then(|it| it.transaction.as_mut())

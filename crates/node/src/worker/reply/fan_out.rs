@@ -43,7 +43,7 @@ fn finish_fan_out(worker: &mut Worker, key: SlabId) {
         Then::Scan(plan) => plan.merge(&parts, &mut reply),
         Then::Reply(prepared) => reply.raw(&prepared),
         Then::Watch { connection, keys } => {
-            finish_watch(&mut worker.clients, connection, keys, &parts, &mut reply)
+            finish_watch(&mut worker.clients, connection, keys, &parts, &mut reply);
         }
         Then::Round(transaction) => return worker.transaction_runner().round_ended(transaction, parts),
         Then::SplitRead(read) => return worker.transaction_runner().split_read_ended(read, &parts),

@@ -157,7 +157,7 @@ fn send_part(worker: &mut Worker, key: SlabId, round: u64, request: &Request, de
     match submit(worker, &Invocation { command, args: Args::new(&list), meta: &meta, reply_to }, &mut out) {
         Outcome::Ready => worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(out))),
         Outcome::Gated(gates) => {
-            worker.blocking.gate_blocked(&worker.env, &mut worker.queues, key, out, gates)
+            worker.blocking.gate_blocked(&worker.env, &mut worker.queues, key, out, gates);
         }
         Outcome::Elsewhere | Outcome::Deferred => {}
     }
@@ -274,7 +274,7 @@ fn look_up(worker: &mut Worker, key: SlabId) {
     send_part(worker, key, round, &request, deadline);
 }
 
-/// Handles the result of the latest lookup of [`Worker::look_up`].
+/// Handles the result of the latest lookup of [`look_up`].
 fn looked_up(worker: &mut Worker, key: SlabId, reply: Vec<u8>) {
     let Some(ids) = ids_in(&reply) else { return answer_blocked(worker, key, reply) };
     let Some(blocked) = worker.blocking.blocked.get_mut(key) else { return };

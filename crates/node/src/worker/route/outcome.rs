@@ -80,7 +80,7 @@ pub(super) fn deliver_gated(worker: &mut Worker, reply_to: ReplyTo, reply: Vec<u
         }
         Owner::FanOut(key) => worker.fan_outs.gate_part(key, reply_to.slot, reply, gates),
         Owner::Blocked(key) => {
-            worker.blocking.gate_blocked(&worker.env, &mut worker.queues, key, reply, gates)
+            worker.blocking.gate_blocked(&worker.env, &mut worker.queues, key, reply, gates);
         }
         Owner::Call(key) => worker.clients.gate_call(key, reply, gates),
         Owner::Retry => {}

@@ -2,7 +2,7 @@
 //!
 //! The commands of a MULTI are queued on the client's node. Those on keys run in one step on their common
 //! primary, or else as a transaction ([`crate::transaction`]); whole-keyspace commands (FLUSHDB, DBSIZE ...)
-//! involve all partitions. [`plan`] says when those without keys run. WATCH asks the primary for a token;
+//! involve all partitions. `exec_plan` says when those without keys run. WATCH asks the primary for a token;
 //! EXEC sends the tokens back, and the primary compares them.
 
 pub(crate) mod keyless;

@@ -1,4 +1,4 @@
-//! The commands without keys in the transaction of a MULTI (`worker::multi::plan`).
+//! The commands without keys in the transaction of a MULTI (`worker::exec_plan`).
 //!
 //! A PUBLISH takes effect at the commit. For other commands the transaction pauses: it gives its request an
 //! empty reply, on which the worker runs them, and then goes on under a new recipient. They cannot be undone,

@@ -1,4 +1,4 @@
-//! Fast-path reads of keys that this node has as an in-sync replica; see `route::replica_reads`.
+//! Fast-path reads of keys that this node has as an in-sync replica; see `execute::replica_reads`.
 
 use crate::base::KeyLocation;
 use crate::base::LookupCounts;
