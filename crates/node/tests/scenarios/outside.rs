@@ -44,3 +44,18 @@ fn keys_of_http_calls_count_as_hot_keys() {
     let hot = cluster.call(client, "HOTKEYS");
     assert!(crate::harness::client::text(&hot).contains("front-page"), "{hot:?}");
 }
+
+#[test]
+fn http_calls_get_no_data_until_every_load_has_ended() {
+    let mut cluster = Cluster::settled(Setup { nodes: 1, copies: 1, ..Setup::default() });
+    let client = cluster.connect(0);
+    cluster.check(client, "SET k v", "OK");
+    let shared = Arc::clone(&cluster.nodes[0].shared);
+    [true, true, false].into_iter().for_each(|is_loading| shared.set_loading(is_loading));
+    assert_eq!(shared.read_now(0, b"k"), None);
+    let read = call(&cluster, 0, &["GET", "k"]);
+    cluster.run(Duration::from_millis(10));
+    assert!(read.lock().expect("no thread panics").starts_with(b"-LOADING "));
+    shared.set_loading(false);
+    assert_eq!(shared.read_now(0, b"k"), Some(Some(b"v".to_vec())));
+}
