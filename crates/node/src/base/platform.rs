@@ -93,7 +93,7 @@ pub trait Platform: Send + Sync {
     fn health(&self, node: NodeId) -> NodeHealth;
     /// Starts saving all data to disk. Another thread calls `ended` when the save has finished.
     fn save(&self, ended: Option<Ended>) -> Result<(), SaveError>;
-    /// Abandons the save in progress; false if there is none, or if somebody waits for it.
+    /// Abandons the save in progress; false if there is none, or if a client waits for it.
     fn cancel_save(&self) -> bool {
         false
     }

@@ -1,6 +1,6 @@
 //! A command that finds a key expired removes it, as in Redis, and its reply waits for that record.
 //!
-//! Otherwise the key would come back for whoever has an earlier time: a transaction that began before, another
+//! Otherwise the key would come back for a reader with an earlier time: a transaction that began before, another
 //! worker, the next primary, or this one after its clock was set back. The removal is a write, so it waits for
 //! every lock on the key. Fast paths leave such keys to the general path.
 

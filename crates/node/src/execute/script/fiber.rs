@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_dropped_comes_to_an_end() {
+    fn a_dropped_fiber_ends() {
         let held = Arc::new(());
         let make = || {
             let held = Arc::clone(&held);
