@@ -1,4 +1,4 @@
-//! Client connections: their buffers, the order of their commands, and their limits.
+//! Client connections: their output, their limits, and what they wait for.
 
 pub(crate) mod back_pressure;
 mod calls;
@@ -26,7 +26,7 @@ use stdx::{DatabaseSet, Mono};
 /// A worker's client connections, and its callers within the process.
 #[derive(Default)]
 pub(crate) struct Clients {
-    pub(crate) connections: Slab<Option<Box<Connection>>>,
+    connections: Slab<Option<Box<Connection>>>,
     /// Connections whose records for CLIENT LIST are out of date.
     pub(crate) active: Vec<SlabId>,
     /// Connections whose output waits for later replies, by flush deadline: one queue per time limit.
@@ -38,7 +38,7 @@ pub(crate) struct Clients {
     pub(crate) callers: Slab<Caller>,
     /// In-process calls suspended by CLIENT PAUSE.
     pub(crate) paused_calls: Vec<PostedCall>,
-    pub(crate) waits: Vec<Wait>,
+    waits: Vec<Wait>,
     /// Generation of the ACL users when connections were last checked against them.
     pub(crate) users_seen: u64,
 }
@@ -92,6 +92,21 @@ impl Clients {
         if let Some(place) = self.connections.get_mut(conn_id) {
             *place = Some(connection);
         }
+    }
+
+    /// Removes a connection, and its WAIT.
+    pub(super) fn remove(&mut self, conn_id: SlabId) -> Option<Box<Connection>> {
+        self.waits.retain(|wait| wait.connection != conn_id);
+        self.connections.remove(conn_id)?
+    }
+
+    pub(super) fn ids(&self) -> Vec<SlabId> {
+        self.connections.keys()
+    }
+
+    /// Whether a connection is in WAIT or WAITAOF.
+    pub(super) fn is_in_wait(&self, conn_id: SlabId) -> bool {
+        self.waits.iter().any(|wait| wait.connection == conn_id)
     }
 
     /// The keys that connections watch.

@@ -37,13 +37,13 @@ use stdx::{Mono, NodeId};
 pub(crate) struct PeerLinks {
     pub(crate) links: Slab<Link>,
     pub(crate) outbound: Peers,
-    pub(crate) relays: HashMap<NodeId, Relay>,
+    relays: HashMap<NodeId, Relay>,
     hop_changes: u64,
     pub(crate) forwards: Slab<Forward>,
     pub(crate) batching: Batching,
     probes: Probes,
     /// Per connection, the number of in-flight parts of split commands.
-    pub(crate) parts_sent: HashMap<SlabId, u32>,
+    parts_sent: HashMap<SlabId, u32>,
     /// Channels whose messages may not have reached other nodes.
     pub(crate) missed: BTreeMap<NodeId, Missed>,
     pub(crate) announcements: Announcements,
@@ -51,7 +51,7 @@ pub(crate) struct PeerLinks {
     /// When this worker's subscriptions are next sent to the nodes that have no link.
     pub(crate) relay_subscriptions_at: Mono,
     /// Nodes to which messages may be on their way through a relay.
-    pub(crate) relayed_messages: Vec<NodeId>,
+    relayed_messages: Vec<NodeId>,
     /// Queries that wait until the log is on disk up to a position, each with when its sender gives up.
     pub(crate) awaiting_disk: Vec<(u64, ReplyTo, Mono)>,
 }

@@ -16,16 +16,12 @@ use crate::worker::fan_out::FanOuts;
 use crate::worker::notify::Notifications;
 use crate::worker::notify::tracking::Part;
 use crate::worker::peer::forwards::tag_of;
-use crate::worker::peer::relay::{NextHop, Relay};
+use crate::worker::peer::relay::NextHop;
 use crate::worker::peer::requests::DeferredRoutes;
 use crate::worker::peer::{Forward, PeerLinks};
 use crate::worker::queues::Queues;
 use crate::worker::request::Routes;
-use std::time::Duration;
 use stdx::{Mono, NodeId};
-
-/// How long to wait for a link before relaying: a failed node is failed over by then, or soon after.
-const RELAY_DELAY: Duration = Duration::from_secs(1);
 
 /// Puts requests on links. It runs no command and handles no response.
 pub(crate) struct Sender<'w> {
@@ -61,10 +57,7 @@ impl Sender<'_> {
             (Owner::FanOut(_), Owner::Connection(connection)) => Some(connection),
             _ => None,
         };
-        if let Some(connection) = part_of {
-            *self.peers.parts_sent.entry(connection).or_insert(0) += 1;
-        }
-        let key = self.peers.forwards.insert(Forward {
+        let key = self.peers.add_forward(Forward {
             message,
             routes,
             reply_to,
@@ -110,37 +103,20 @@ impl Sender<'_> {
         if let Some(link) = self.peers.link_to(node) {
             return Some(NextHop::Link(link));
         }
-        let Relay { missed, over } =
-            *self.peers.relays.entry(node).or_insert(Relay { missed: self.env.now, over: None });
-        if self.env.now.since(missed) < RELAY_DELAY {
-            return None;
-        }
+        self.peers.miss_link(self.env, node);
         if let Owner::Connection(client) = self.fan_outs.root(reply_to).owner
             && self.notify.is_tracking(client)
         {
             return None;
         }
-        let link = over.and_then(|over| self.peers.link_to(over));
-        let link = link.or_else(|| self.peers.begin_relay(self.env, node, over))?;
+        let link = self.peers.relay_to(self.env, node)?;
         Some(NextHop::Relay(link, node))
     }
 
     /// The next hop for events and the messages of scripts; `None` also if they could overtake earlier ones.
     pub(crate) fn next_hop_in_order(&mut self, node: NodeId) -> Option<NextHop> {
         let hop = self.next_hop(node, self.env.discarded_reply())?;
-        let PeerLinks { relayed_messages, forwards, .. } = &mut *self.peers;
-        match (hop, relayed_messages.contains(&node)) {
-            (NextHop::Relay(..), false) => relayed_messages.push(node),
-            (NextHop::Link(_), true) => {
-                let mut in_flight = forwards.keys().into_iter().filter_map(|key| forwards.get(key));
-                if in_flight.any(|it| it.relay == Some(node) && it.message.is_notice()) {
-                    return None;
-                }
-                relayed_messages.retain(|other| *other != node);
-            }
-            _ => {}
-        }
-        Some(hop)
+        self.peers.keeps_message_order(node, hop).then_some(hop)
     }
 
     /// Relays a request to its destination; refuses it if there is no link to that node.

@@ -24,7 +24,7 @@ pub(crate) fn refresh_users(
     if std::mem::replace(&mut clients.users_seen, generation) == generation {
         return;
     }
-    for key in clients.connections.keys() {
+    for key in clients.ids() {
         let Some(mut connection) = clients.take(key) else { continue };
         refresh_user(blocking, env, key, &mut connection);
         let closes = connection.closing;

@@ -96,9 +96,7 @@ impl Worker {
         let Some(connection) = self.clients.get(conn_id) else { return true };
         // A blocked client that disconnects gets all earlier replies, and any data already popped for it.
         let has_nothing = self.blocking.has_nothing(conn_id) && connection.open_replies() == 1;
-        has_nothing
-            || self.clients.waits.iter().any(|wait| wait.connection == conn_id)
-            || (!connection.stalled && connection.is_direct())
+        has_nothing || self.clients.is_in_wait(conn_id) || (!connection.stalled && connection.is_direct())
     }
 
     /// Counts the bytes that the driver has received from and sent to a client.
@@ -130,7 +128,7 @@ impl Worker {
     /// Reports a closed socket. Fully received commands still run, unless the client was killed.
     pub fn closed(&mut self, conn_id: SlabId) {
         let is_over = self.is_closing(conn_id) || self.is_answered(conn_id);
-        let Some(Some(connection)) = self.clients.connections.get_mut(conn_id).filter(|_| !is_over) else {
+        let Some(connection) = self.clients.get_mut(conn_id).filter(|_| !is_over) else {
             return forget_connection(self, conn_id);
         };
         (connection.is_gone, connection.leaving, connection.flow.taken_bytes) = (true, 0, 0);
@@ -148,9 +146,7 @@ impl Worker {
     pub fn awaits_send(&self, place: Flush) -> bool {
         match place {
             Flush::Connection(key) => {
-                let Some(Some(Connection { flow, .. })) =
-                    self.clients.connections.get(key).map(Option::as_deref)
-                else {
+                let Some(Connection { flow, .. }) = self.clients.get(key) else {
                     return false;
                 };
                 flow.is_backed_up || flow.is_throttled || flow.is_spent
@@ -171,7 +167,7 @@ pub(crate) fn close_departed(worker: &mut Worker) {
 
 /// Removes a connection and its subscriptions.
 fn forget_connection(worker: &mut Worker, conn_id: SlabId) {
-    let Some(Some(connection)) = worker.clients.connections.remove(conn_id) else { return };
+    let Some(connection) = worker.clients.remove(conn_id) else { return };
     worker.env.shared.clients.records.lock().remove(&connection.session.id);
     let who = Subscriber { worker: worker.env.worker(), connection: conn_id };
     for kind in [ChannelKind::Channel, ChannelKind::Pattern, ChannelKind::Shard] {
@@ -186,7 +182,6 @@ fn forget_connection(worker: &mut Worker, conn_id: SlabId) {
     }
     end_monitoring(&worker.env, conn_id);
     worker.notify.stop_tracking(&worker.env, &mut worker.queues, &mut worker.peers, conn_id);
-    worker.clients.waits.retain(|wait| wait.connection != conn_id);
     worker.env.shared.clients.blocked.lock().remove(&(who.worker, conn_id));
     worker.env.shared.clients.pauses.lock().clients.remove(&(who.worker, conn_id));
     forget_blocked(worker, conn_id);

@@ -12,13 +12,8 @@ use crate::worker::env::{CHOKE_BYTES, TURN_TIME};
 use crate::worker::fast_path::peer_batch::{FRAMES_MAX, FrameRun};
 use crate::worker::notify::tracking::listener;
 use crate::worker::parse::prefetch::{prefetch_keys, prefetch_records};
-use crate::worker::peer::batching::LinkBatching;
-use crate::worker::peer::inbox::Inbox;
-use crate::worker::peer::links::outbox::Outbox;
-use crate::worker::peer::links::unconfirmed::Unconfirmed;
 use crate::worker::peer::links::{Link, LinkPeer, WantedLink};
-use crate::worker::peer::requests::{DeferredRoutes, GatedReplies};
-use crate::worker::peer::waiting_clients::WaitingClients;
+use crate::worker::peer::requests::DeferredRoutes;
 use crate::worker::queues::Flush;
 use crate::worker::reply::{deliver, deliver_response, release_all};
 use crate::worker::request::Routes;
@@ -26,7 +21,6 @@ use crate::worker::route::peer_requests::serve_request;
 use crate::worker::route::reroute::{lose_all, observe_response};
 use crate::worker::route::retry::retry_deferred;
 use smallvec::SmallVec;
-use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 
 /// Bytes of responses and replication messages that are handled between two readings of the clock.
@@ -45,31 +39,7 @@ impl Worker {
         if peer.outbound && present.is_some_and(|link| link.peer == peer && !link.closing) {
             return None;
         }
-        let key = self.peers.links.insert(Link {
-            peer,
-            input: Vec::new(),
-            output: Vec::new(),
-            outbox: Outbox::default(),
-            inbox: Inbox::default(),
-            gated: GatedReplies::default(),
-            unconfirmed: Unconfirmed::default(),
-            settings: None,
-            deferred_routes: HashMap::new(),
-            scratch: Vec::new(),
-            era: 0,
-            refusals: 0,
-            refused: HashMap::new(),
-            refused_clients: HashMap::new(),
-            waiting: WaitingClients::default(),
-            allowed_bytes: u64::MAX,
-            is_monitored: false,
-            has_subscriptions: false,
-            reported_until: HashMap::new(),
-            is_probed: false,
-            batching: LinkBatching::default(),
-            closing: false,
-            flush_queued: false,
-        });
+        let key = self.peers.links.insert(Link::new(peer));
         if peer.outbound {
             // Closed while it still is the peer's link, so that what it lost is known to be lost.
             if let Some(old) = self.peers.outbound.get(&peer.node).copied() {

@@ -25,6 +25,15 @@ impl Forward {
 }
 
 impl PeerLinks {
+    /// Adds a request to those in flight; [`PeerLinks::take_forward`] removes it.
+    #[inline]
+    pub(crate) fn add_forward(&mut self, forward: Forward) -> SlabId {
+        if let Some(connection) = forward.part_of {
+            *self.parts_sent.entry(connection).or_insert(0) += 1;
+        }
+        self.forwards.insert(forward)
+    }
+
     /// Sends a step that takes no locks with the next batch; its response will be delivered to `reply_to`.
     pub(crate) fn forward_in_batch(
         &mut self,

@@ -86,6 +86,36 @@ pub(crate) struct Link {
     pub(crate) flush_queued: bool,
 }
 
+impl Link {
+    pub(crate) fn new(peer: LinkPeer) -> Link {
+        Link {
+            peer,
+            input: Vec::new(),
+            output: Vec::new(),
+            outbox: Outbox::default(),
+            inbox: Inbox::default(),
+            gated: GatedReplies::default(),
+            unconfirmed: Unconfirmed::default(),
+            settings: None,
+            deferred_routes: HashMap::new(),
+            scratch: Vec::new(),
+            era: 0,
+            refusals: 0,
+            refused: HashMap::new(),
+            refused_clients: HashMap::new(),
+            waiting: WaitingClients::default(),
+            allowed_bytes: u64::MAX,
+            is_monitored: false,
+            has_subscriptions: false,
+            reported_until: HashMap::new(),
+            is_probed: false,
+            batching: LinkBatching::default(),
+            closing: false,
+            flush_queued: false,
+        }
+    }
+}
+
 impl PeerLinks {
     pub(crate) fn refuse(&mut self, link_id: SlabId, peer: LinkPeer) {
         tracing::error!(peer = %peer.node, "malformed frame, closing the link");

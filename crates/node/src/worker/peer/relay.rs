@@ -15,7 +15,11 @@
 use crate::base::SlabId;
 use crate::worker::env::Env;
 use crate::worker::peer::PeerLinks;
+use std::time::Duration;
 use stdx::{Mono, NodeId};
+
+/// How long to wait for a link before relaying: a failed node is failed over by then, or soon after.
+const RELAY_DELAY: Duration = Duration::from_secs(1);
 
 /// How a request goes to its node.
 #[derive(Clone, Copy)]
@@ -29,9 +33,9 @@ pub(crate) enum NextHop {
 #[derive(Clone, Copy)]
 pub(crate) struct Relay {
     /// When the link was first found missing.
-    pub(crate) missed: Mono,
+    missed: Mono,
     /// The node that relays requests to it.
-    pub(crate) over: Option<NodeId>,
+    over: Option<NodeId>,
 }
 
 impl From<SlabId> for NextHop {
@@ -41,6 +45,32 @@ impl From<SlabId> for NextHop {
 }
 
 impl PeerLinks {
+    /// The link that relays to a node, once its own has been missing for long enough.
+    pub(crate) fn relay_to(&mut self, env: &Env, node: NodeId) -> Option<SlabId> {
+        let Relay { missed, over } = *self.relays.get(&node)?;
+        if env.now.since(missed) < RELAY_DELAY {
+            return None;
+        }
+        over.and_then(|over| self.link_to(over)).or_else(|| self.begin_relay(env, node, over))
+    }
+
+    /// Notes that messages for a node take this hop; false if they could overtake relayed ones.
+    pub(crate) fn keeps_message_order(&mut self, node: NodeId, hop: NextHop) -> bool {
+        let PeerLinks { relayed_messages, forwards, .. } = self;
+        match (hop, relayed_messages.contains(&node)) {
+            (NextHop::Relay(..), false) => relayed_messages.push(node),
+            (NextHop::Link(_), true) => {
+                let mut in_flight = forwards.keys().into_iter().filter_map(|key| forwards.get(key));
+                if in_flight.any(|it| it.relay == Some(node) && it.message.is_notice()) {
+                    return false;
+                }
+                relayed_messages.retain(|other| *other != node);
+            }
+            _ => {}
+        }
+        true
+    }
+
     /// A version that changes whenever the paths of forwarded commands do.
     pub(crate) fn hop_version(&self, env: &Env) -> u64 {
         // Neither term ever decreases.
@@ -48,7 +78,7 @@ impl PeerLinks {
     }
 
     /// Chooses the next relay node, round-robin after `last`.
-    pub(crate) fn begin_relay(&mut self, env: &Env, node: NodeId, last: Option<NodeId>) -> Option<SlabId> {
+    fn begin_relay(&mut self, env: &Env, node: NodeId, last: Option<NodeId>) -> Option<SlabId> {
         let partners = env.routing.map.partners_of(env.routing.me);
         let others: Vec<NodeId> = partners.map(|member| member.node).filter(|other| *other != node).collect();
         let (before, after): (Vec<NodeId>, Vec<NodeId>) =
