@@ -528,3 +528,10 @@ pub struct CommandStats {
     /// which the count grows are listed.
     pub histogram: Vec<(u64, u64)>,
 }
+
+impl CommandStats {
+    /// Whether clients of this node have sent it. Only then do `commandstats` and the metrics list it.
+    pub fn is_used_here(&self) -> bool {
+        self.calls + self.rejected_calls > 0
+    }
+}

@@ -73,7 +73,7 @@ impl NodeBackend {
     fn commands(&self) -> Vec<CommandFigures> {
         let stats = self.shared.stats();
         let index_of = |name: &str| commands::table::all().iter().position(|row| row.name == name);
-        let ran = stats.commands().into_iter();
+        let ran = stats.commands().into_iter().filter(|command| command.is_used_here());
         ran.map(|command| {
             let (buckets, calls, nanos) =
                 index_of(command.name).map_or_else(Default::default, |at| stats.buckets(at));

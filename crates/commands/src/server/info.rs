@@ -193,7 +193,10 @@ fn write_section(out: &mut Text, section: Section, host: &dyn Host, data: &InfoD
         Section::Requests => requests(out, &data.requests, &host.command_stats()),
         // There are no modules.
         Section::Modules => {}
-        Section::CommandStats => host.command_stats().iter().for_each(|stats| command_stats(out, stats)),
+        Section::CommandStats => {
+            let all = host.command_stats();
+            all.iter().filter(|stats| stats.is_used_here()).for_each(|stats| command_stats(out, stats));
+        }
         Section::ErrorStats => {
             for (prefix, count) in host.error_stats() {
                 out.field(&format!("errorstat_{prefix}"), format_args!("count={count}"));
