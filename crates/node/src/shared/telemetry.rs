@@ -50,6 +50,18 @@ impl Telemetry {
         }
     }
 
+    /// Makes room in a full slow log for an entry that has only waited, by dropping an old one of that kind.
+    /// Otherwise the requests that wait behind a slow command would push that command out. The newer half is
+    /// spared, so that old slow commands cannot keep all waits out.
+    pub(crate) fn drop_old_wait(&self, len_max: usize, has_only_waited: impl Fn(&SlowlogEntry) -> bool) {
+        let entries = &mut self.logs[CommandLog::Slow as usize].lock().entries;
+        if entries.len() >= len_max
+            && let Some(at) = entries.iter().take(len_max / 2 + 1).position(has_only_waited)
+        {
+            entries.remove(at);
+        }
+    }
+
     /// Numbers an entry, and adds it to a log of at most `len_max`.
     pub(crate) fn log(&self, log: CommandLog, len_max: usize, entry: SlowlogEntry) {
         let Log { next_id, entries } = &mut *self.logs[log as usize].lock();
@@ -107,5 +119,34 @@ impl Shared {
                 entry(reply_bytes as u64, Breakdown::default()),
             );
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waits_leave_half_of_the_slow_log_to_slow_commands() {
+        const RAN: u64 = 0;
+        const WAITED: u64 = 1;
+        let telemetry = Telemetry::default();
+        for amount in [[RAN; 10], [WAITED; 10]].concat() {
+            if amount == WAITED {
+                telemetry.drop_old_wait(4, |entry| entry.amount == WAITED);
+            }
+            let entry = SlowlogEntry {
+                id: 0,
+                at: stdx::Wall(0),
+                amount,
+                arguments: Vec::new(),
+                addr: String::new(),
+                name: Vec::new(),
+                breakdown: Default::default(),
+            };
+            telemetry.log(CommandLog::Slow, 4, entry);
+        }
+        let log = telemetry.logs[CommandLog::Slow as usize].lock();
+        assert_eq!(log.entries.iter().map(|entry| entry.id).collect::<Vec<_>>(), [8, 9, 18, 19]);
     }
 }

@@ -69,6 +69,11 @@ pub(super) fn slow(
     let member = longest.location(env.routing.me).and_then(|node| env.routing.map.member(node));
     let breakdown = Breakdown { nanos, node: member.map(|it| it.name.clone()).unwrap_or_default(), commands };
     let entry = SlowlogEntry { breakdown, ..entry(env, client, arguments, duration(&nanos) / 1_000) };
+    let has_only_waited =
+        |it: &SlowlogEntry| !env.limits.is_for_slow_log(it.breakdown.nanos[Phase::Execution as usize]);
+    if has_only_waited(&entry) {
+        env.shared.telemetry.drop_old_wait(env.limits.slowlog_len_max, has_only_waited);
+    }
     env.shared.telemetry.log(CommandLog::Slow, env.limits.slowlog_len_max, entry);
 }
 
