@@ -33,6 +33,10 @@ pub trait Gate: Send + Sync + 'static {
     }
     /// Called after a wrong password.
     fn refused(&self, _refused: Refused) {}
+    /// Called when a request is refused because its user may not run `command`.
+    fn denied(&self, _command: &commands::Command, refused: Refused) {
+        self.refused(refused);
+    }
     /// The user of this name and password. Must compare in constant time.
     fn admits(&self, user: &[u8], password: &[u8]) -> Option<Arc<User>>;
 }
@@ -157,7 +161,7 @@ pub(crate) fn permits(user: &User, words: &[&[u8]]) -> bool {
     commands::find(args).is_ok_and(|command| check_command(user, DB, command, args).is_ok())
 }
 
-/// Refuses a request whose user may not run the equivalent command, and records that in ACL LOG.
+/// Refuses a request whose user may not run the equivalent command, and records that in ACL LOG and INFO.
 pub(crate) fn demand(server: &Server, user: &User, words: &[&[u8]]) -> Result<(), Failure> {
     if user.is_unrestricted() {
         return Ok(());
@@ -167,7 +171,7 @@ pub(crate) fn demand(server: &Server, user: &User, words: &[&[u8]]) -> Result<()
     let command = commands::find(args).map_err(|error| refused(&error.to_string()))?;
     check_command(user, DB, command, args).map_err(|denial| {
         let client = node::CALLER.to_owned();
-        server.gate.refused(Refused::command(&denial, user.name(), LogContext::Toplevel, client));
+        server.gate.denied(command, Refused::command(&denial, user.name(), LogContext::Toplevel, client));
         refused(&denial.error(user))
     })
 }

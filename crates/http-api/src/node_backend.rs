@@ -210,6 +210,10 @@ impl Gate for UsersGate {
         self.0.note_refused(refused);
     }
 
+    fn denied(&self, command: &commands::Command, refused: Refused) {
+        self.0.note_denied(command, refused);
+    }
+
     fn refuses(&self, peer: IpAddr) -> bool {
         self.0.refuses(peer)
     }

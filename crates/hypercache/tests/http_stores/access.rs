@@ -155,3 +155,18 @@ fn the_users_in_the_docs_can_change_only_their_stores() {
         }
     }
 }
+
+#[test]
+fn a_write_that_is_denied_before_its_body_is_counted_once() {
+    let api = Api::one_node(&[]);
+    api.redis(&[("ACL SETUSER reader on >pw ~* +get", "OK"), ("CONFIG RESETSTAT", "OK")]);
+    api.expect(403, "PUT /api/cache/k", "Authorization: Bearer reader:pw", r#"{"value":3}"#);
+    let info = api.nodes[0].client().ask(&["INFO", "everything"]);
+    for line in [
+        "cmdstat_set:calls=0,usec=0,usec_per_call=0.00,rejected_calls=1,",
+        "errorstat_NOPERM:count=1\r",
+        "acl_access_denied_cmd:1\r",
+    ] {
+        assert!(info.contains(line), "{line}: {info}");
+    }
+}

@@ -273,6 +273,14 @@ impl Stats {
         self.cell_in(db, lookup).fetch_add(1, Relaxed);
     }
 
+    /// Notes an ACL denial outside the workers, where several threads count in one set.
+    pub(crate) fn denied_outside(&self, command: usize, reason: Reason) {
+        self.commands[command].rejected.fetch_add(1, Relaxed);
+        self.counters[denied(reason) as usize].fetch_add(1, Relaxed);
+        self.counters[Counter::Errors as usize].fetch_add(1, Relaxed);
+        *self.errors.lock().entry("NOPERM".to_owned()).or_insert(0) += 1;
+    }
+
     /// Notes that a command was refused before it ran.
     pub fn rejected(&self, command: usize) {
         self.rejected_times(command, 1);

@@ -148,6 +148,12 @@ impl UserState {
 }
 
 impl Shared {
+    /// Counts and logs a command that was denied before it reached a worker.
+    pub fn note_denied(&self, command: &commands::Command, refused: Refused) {
+        self.stats.of(self.config.workers).denied_outside(command.index(), refused.reason);
+        self.note_refused(refused);
+    }
+
     /// Adds an entry to ACL LOG.
     pub fn note_refused(&self, refused: Refused) {
         let entries_max = self.platform.limits().acl_log_len_max;
