@@ -105,7 +105,7 @@ mod tests {
         check(nothing, &[(Emptied, 2, 0), (Effects, 1, 1)], Err("does not follow"));
         check(nothing, &[(Emptied, 1, 0), (CopyChunk, 1, 0)], Err("no copy has"));
         check(nothing, &[(Emptied, 1, 0), (State, 1, 1)], Err("not that of"));
-        check(nothing, &[(Emptied, 1, 0), (Kind::Chunk, 1, 0)], Err("no place"));
+        check(nothing, &[(Emptied, 1, 0), (Kind::Chunk, 1, 0)], Err("invalid in a log"));
         check(Track::UNKNOWN, &[(Effects, 4, 40), (Effects, 4, 41), (CopyEnded, 4, 41)], Ok(Hold::Unknown));
         check(Track::UNKNOWN, &[(Effects, 4, 40), (Effects, 4, 42)], Err("does not follow"));
     }
