@@ -124,8 +124,8 @@ pub(super) fn report(requests: &RequestsInfo) -> String {
     }
     if requests.stalls.count > 0 {
         text += &format!(
-            "This node stalled {} times ({}). It ran a long command, or its process was paused or short of CPU.\n\n",
-            requests.stalls.count,
+            "This node stalled {} ({}). It ran a long command, or its process was paused or short of CPU.\n\n",
+            counted(requests.stalls.count, "time"),
             summarize(&requests.stalls)
         );
     }
@@ -144,13 +144,13 @@ fn describe(Delay { node, phase, spikes }: &Delay) -> String {
     let (what, advice) = match phase {
         Phase::Node if node.is_empty() => ("waited for other nodes", "Check the log for a failover."),
         Phase::Execution => ("ran long on ", "Look for commands on large values in the slow log."),
-        Phase::Queue => ("were queued on ", "Check its CPU and slow log."),
+        Phase::Queue => ("queued on ", "Check its CPU and slow log."),
         Phase::Node => ("waited for ", HOST),
         Phase::Lock => ("waited for locked keys on ", "Look for long scripts and transactions."),
         Phase::Replica => ("waited for the replica on ", HOST),
         Phase::Disk => ("waited for the disk of ", "Check that disk, or use appendfsync everysec."),
     };
-    format!("{} requests {what}{node} ({}). {advice}", spikes.count, summarize(spikes))
+    format!("{} {what}{node} ({}). {advice}", counted(spikes.count, "request"), summarize(spikes))
 }
 
 fn summarize(spikes: &Spikes) -> String {
@@ -160,4 +160,8 @@ fn summarize(spikes: &Spikes) -> String {
         spikes.worst.as_millis(),
         spikes.age.as_secs()
     )
+}
+
+fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
