@@ -24,6 +24,14 @@ pub(super) fn write(text: &mut Text, requests: &RequestsInfo) {
         let labels = [("peer", delay.node.as_str()), ("phase", delay.phase.name())];
         text.sample_real(name, &labels, delay.spikes.total.as_secs_f64());
     }
+    // `rate()` misses the first delay of a series that does not begin at zero.
+    for (peer, _) in &requests.round_trips {
+        for phase in Phase::ALL.into_iter().filter(|phase| *phase != Phase::Queue) {
+            if !requests.delays.iter().any(|delay| delay.node == *peer && delay.phase == phase) {
+                text.sample_real(name, &[("peer", peer), ("phase", phase.name())], 0.0);
+            }
+        }
+    }
 
     let name = "hypercache_peer_round_trip_seconds";
     text.family(name, Kind::Histogram, "Round trips to another node on a data link.");
