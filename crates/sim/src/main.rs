@@ -23,6 +23,8 @@ const USAGE: &str = "usage: simulate [--seeds N] [--seed S | --trace S] [--nodes
 const SHOWN_MAX: usize = 3;
 /// One in this many seeds runs twice, to check the determinism that debugging a violation depends on.
 const REPEATED_EVERY: u64 = 20;
+/// A run takes about a second. One that takes this long loops while simulated time stands still.
+const RUN_TIME_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 struct Arguments {
@@ -157,6 +159,18 @@ impl Total {
     }
 }
 
+/// Runs one seed. If that does not end, names it and ends the program: a thread cannot be stopped.
+fn run_watched(setup: Setup) -> Report {
+    let (sender, receiver) = std::sync::mpsc::channel();
+    std::thread::scope(|scope| {
+        scope.spawn(move || sender.send(run_with(setup, None)).is_ok());
+        receiver.recv_timeout(RUN_TIME_MAX).unwrap_or_else(|_| {
+            println!("seed {}: the run has not ended after {RUN_TIME_MAX:?}", setup.seed);
+            std::process::exit(1)
+        })
+    })
+}
+
 /// Runs all seeds, one at a time on each processor, and prints the results.
 fn campaign(arguments: &Arguments) -> ExitCode {
     let clock = stdx::Clock::system();
@@ -167,7 +181,7 @@ fn campaign(arguments: &Arguments) -> ExitCode {
     let run_seeds = || {
         loop {
             let Some(seed) = seeds.lock().next() else { return };
-            let run = || run_with(arguments.setup(seed), None);
+            let run = || run_watched(arguments.setup(seed));
             let mut report = run();
             if cfg!(tokio_unstable) && seed % REPEATED_EVERY == 0 && run().trace != report.trace {
                 report.violations.push("a second run of this seed went differently".to_owned());
