@@ -3,8 +3,10 @@
 //! Each worker alone writes its own set, so counting costs an uncontended add; readers sum the sets.
 //! `CONFIG RESETSTAT` does not write to them either: it stores a baseline to subtract.
 
+mod command_totals;
 mod latency;
 
+use self::command_totals::CommandTotals;
 use self::latency::Latencies;
 pub use self::latency::LatencyTotals;
 pub(crate) use self::latency::distribution;
@@ -134,6 +136,9 @@ pub struct CommandCounters {
     nanos: AtomicU64,
     rejected: AtomicU64,
     failed: AtomicU64,
+    /// Those of `calls` that turned out to be refusals. They are subtracted for INFO, so that
+    /// no counter ever falls.
+    refused: AtomicU64,
     buckets: OnceLock<Box<[AtomicU64; BUCKETS]>>,
 }
 
@@ -162,6 +167,7 @@ impl Default for Stats {
             nanos: AtomicU64::new(0),
             rejected: AtomicU64::new(0),
             failed: AtomicU64::new(0),
+            refused: AtomicU64::new(0),
             buckets: OnceLock::new(),
         };
         Stats {
@@ -251,6 +257,11 @@ impl Stats {
         add(&self.commands[command].failed, 1);
     }
 
+    /// Turns a call into a rejected one.
+    pub(crate) fn refused(&self, command: usize) {
+        add(&self.commands[command].refused, 1);
+    }
+
     /// Notes `calls` for clients of another node, which counts them and their failures. They took `nanos` in all.
     #[inline]
     pub(crate) fn ran_for_peer(&self, command: usize, calls: u64, nanos: u64) {
@@ -335,16 +346,6 @@ struct Baseline {
     errors: BTreeMap<String, u64>,
 }
 
-#[derive(Clone, Debug, Default)]
-struct CommandTotals {
-    calls: u64,
-    calls_for_peers: u64,
-    nanos: u64,
-    rejected: u64,
-    failed: u64,
-    buckets: Vec<u64>,
-}
-
 impl AllStats {
     /// One set per worker and one for the control plane.
     pub fn new(workers: usize) -> AllStats {
@@ -413,6 +414,7 @@ impl AllStats {
             if let Some(base) = baseline.as_ref().and_then(|base| base.commands.get(index)) {
                 totals.subtract(base);
             }
+            totals.reject_refused();
             (totals.calls + totals.calls_for_peers + totals.rejected > 0).then(|| totals.describe(row.name))
         })
         .collect()
@@ -449,6 +451,7 @@ impl AllStats {
             totals.nanos += cell.nanos.load(Relaxed);
             totals.rejected += cell.rejected.load(Relaxed);
             totals.failed += cell.failed.load(Relaxed);
+            totals.refused += cell.refused.load(Relaxed);
             if let Some(buckets) = cell.buckets.get() {
                 totals.buckets.iter_mut().zip(buckets.iter()).for_each(|(sum, n)| *sum += n.load(Relaxed));
             }
@@ -464,43 +467,6 @@ impl AllStats {
             }
         }
         all
-    }
-}
-
-impl CommandTotals {
-    fn subtract(&mut self, base: &CommandTotals) {
-        self.calls -= base.calls;
-        self.calls_for_peers -= base.calls_for_peers;
-        self.nanos -= base.nanos;
-        self.rejected -= base.rejected;
-        self.failed -= base.failed;
-        self.buckets.iter_mut().zip(&base.buckets).for_each(|(now, then)| *now -= then);
-    }
-
-    fn describe(&self, name: &'static str) -> CommandStats {
-        let mut histogram: Vec<(u64, u64)> = Vec::new();
-        let mut cumulative = 0;
-        let mut bound_us = 1u64;
-        for (bucket, count) in self.buckets.iter().enumerate().filter(|(_, count)| **count > 0) {
-            cumulative += count;
-            while bound_us * 1_000 < bound_of(bucket) {
-                bound_us *= 2;
-            }
-            match histogram.last_mut() {
-                Some((bound, total)) if *bound == bound_us => *total = cumulative,
-                _ => histogram.push((bound_us, cumulative)),
-            }
-        }
-        CommandStats {
-            name,
-            calls: self.calls,
-            calls_for_peers: self.calls_for_peers,
-            usec: self.nanos / 1_000,
-            rejected_calls: self.rejected,
-            failed_calls: self.failed,
-            percentiles_us: percentiles_us(&self.buckets),
-            histogram,
-        }
     }
 }
 

@@ -33,6 +33,8 @@ use crate::wire::Scope;
 use crate::wire::calls::{Calls, SlowCall};
 use crate::worker::env::Env;
 use commands::latency::Phase;
+use commands::table::ConnectionOp;
+use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Command, Run};
 use std::fmt::Display;
 use std::ops::Range;
@@ -196,6 +198,30 @@ pub(crate) fn sizes(
 #[inline]
 pub(crate) fn error(env: &Env, reply: &[u8]) -> bool {
     reply.strip_prefix(b"-").inspect(|text| stats_of(env).error(text)).is_some()
+}
+
+/// Like [`error`], for the reply of a command that has been routed. A [`refusal`] is no failure.
+#[inline]
+pub(crate) fn routed_error(env: &Env, command: &Command, reply: &[u8]) -> bool {
+    error(env, reply) && !refusal(env, command, reply)
+}
+
+/// Counts a call as rejected if it has met a rule that only its primary can apply: that node's memory,
+/// a store's limit, or the lag of replicas. Says whether it has.
+#[cold]
+fn refusal(env: &Env, command: &Command, reply: &[u8]) -> bool {
+    let text = &reply[1..];
+    let cause = match command.run {
+        Run::Connection(ConnectionOp::Exec) => text.strip_prefix(EXEC_REFUSED.as_bytes()),
+        // A script has run, and passes on the refusal of one of its calls.
+        run => run.is_keyed().then_some(text),
+    };
+    let is_refusal =
+        cause.is_some_and(|cause| cause.starts_with(b"OOM ") || cause.starts_with(b"NOREPLICAS "));
+    if is_refusal {
+        stats_of(env).refused(command.index());
+    }
+    is_refusal
 }
 
 /// Counts what has gone wrong inside a script or MULTI.

@@ -293,8 +293,36 @@ fn a_write_that_its_full_primary_refuses_counts_as_rejected() {
     let (mut cluster, client) = cluster_with(Setup { limited, copies: 1, ..Setup::default() });
     cluster.nodes[1].allocated.store(2 << 30, Ordering::Relaxed);
     let_memory_count(&mut cluster);
-    assert!(text(&cluster.call(client, &format!("SET {} v", cluster.key_on(1, "k")))).starts_with("-OOM"));
-    assert!(text(&cluster.call(client, "INFO commandstats")).contains("rejected_calls=1,failed_calls=0"));
+    let [here, there] = [0, 1].map(|node| cluster.key_on(node, "k"));
+    for line in [format!("SET {there} v"), format!("LPUSH {there} v"), format!("MSET {here} v {there} v")] {
+        assert!(text(&cluster.call(client, &line)).starts_with("-OOM"));
+    }
+    cluster.check(client, "MULTI", "OK");
+    cluster.check(client, &format!("INCR {there}"), "QUEUED");
+    assert!(text(&cluster.call(client, "EXEC")).starts_with("-EXECABORT"));
+    ["set", "lpush", "mset", "exec"].iter().for_each(|name| assert_only_rejected(&cluster, name, 1));
+}
+
+fn assert_only_rejected(cluster: &Cluster, name: &str, count: u64) {
+    let all = cluster.nodes[0].shared.stats().commands();
+    let it = all.iter().find(|it| it.name == name).unwrap();
+    assert_eq!(
+        (it.rejected_calls, it.calls, it.failed_calls, it.histogram.len()),
+        (count, 0, 0, 0),
+        "{name}"
+    );
+}
+
+#[test]
+fn a_write_that_its_store_refuses_counts_as_rejected() {
+    let (mut cluster, client) = cluster_with(Setup::default());
+    cluster.call(client, "STORE CREATE small MAXMEMORY 1mb");
+    cluster.check(client, "SELECT small", "OK");
+    for node in [0, 1] {
+        let set = format!("SET {} {}", cluster.key_on(node, "k"), "v".repeat(2 << 20));
+        assert!(text(&cluster.call(client, &set)).starts_with("-OOM"));
+    }
+    assert_only_rejected(&cluster, "set", 2);
 }
 
 /// Reads a key as `GET /api/cache` does.

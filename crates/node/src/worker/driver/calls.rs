@@ -95,7 +95,7 @@ fn observe_call(
         Outcome::Gated(_) => (Progress::Gated, Some(out)),
         Outcome::Elsewhere | Outcome::Deferred => (Progress::Unknown, None),
     };
-    let has_failed = reply.is_some_and(|reply| observe::error(&worker.env, reply));
+    let has_failed = reply.is_some_and(|reply| observe::routed_error(&worker.env, command, reply));
     let client = caller.observed(progress == Progress::Ready);
     observe::sizes(
         &worker.env,

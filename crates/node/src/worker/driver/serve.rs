@@ -402,7 +402,7 @@ fn run_routed(
         }
         return None;
     }
-    Some(take_outcome(worker, conn_id, connection, outcome, buffer, mode))
+    Some(take_outcome(worker, conn_id, connection, command, outcome, buffer, mode))
 }
 
 /// Observes a command that has just run, before which `slot` was the next, and updates its session.

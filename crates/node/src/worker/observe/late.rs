@@ -30,11 +30,7 @@ fn unusual_reply(env: &Env, client: Client<'_>, slot: u64, reply: &[u8]) {
     let kept = open.kept;
     let later_slots = open.slots.end - 1 - slot;
     let Some((command, arguments)) = client.timeline.kept.find(kept, later_slots) else { return };
-    let is_error = |text: &str| reply.trim_ascii_end().strip_prefix(b"-") == Some(text.as_bytes());
-    if has_failed && command.run.is_keyed() && (is_error(OUT_OF_MEMORY) || is_error(NO_REPLICAS)) {
-        // Only the primary could apply this rule.
-        stats_of(env).rejected(command.index());
-    } else if has_failed {
+    if has_failed && !super::refusal(env, command, reply) {
         stats_of(env).failed(command.index());
     }
     if reply.len() >= env.limits.large_reply_bytes {

@@ -5,6 +5,7 @@ use crate::worker::connection::{Connection, PendingReply};
 use crate::worker::request::Outcome;
 use crate::worker::route::notes::charge_wait;
 use crate::worker::{Worker, observe};
+use commands::Command;
 use commands::session::ReplyMode;
 
 /// Where a connection's next reply is written.
@@ -29,6 +30,7 @@ pub(crate) fn take_outcome(
     worker: &mut Worker,
     conn_id: SlabId,
     connection: &mut Connection,
+    command: &Command,
     outcome: Outcome,
     buffer: ReplyBuffer,
     mode: ReplyMode,
@@ -36,7 +38,7 @@ pub(crate) fn take_outcome(
     let ReplyBuffer { mut out, mark, direct } = buffer;
     let discard = connection.discards(mode);
     let is_known = matches!(outcome, Outcome::Ready | Outcome::Gated(_));
-    let failed = is_known && observe::error(&worker.env, &out[mark..]);
+    let failed = is_known && observe::routed_error(&worker.env, command, &out[mark..]);
     match outcome {
         Outcome::Ready => {
             if discard {

@@ -200,7 +200,7 @@ fn exec_keyed(
     if outcome == Outcome::Elsewhere {
         connection.note_sent(path_to(&worker.peers, &worker.env, partitions), keyed.has_scripts);
     }
-    take_outcome(worker, conn_id, connection, outcome, buffer, mode)
+    take_outcome(worker, conn_id, connection, command, outcome, buffer, mode)
 }
 
 /// Runs a MULTI that has commands for this node, or that this worker must coordinate.
