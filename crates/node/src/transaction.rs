@@ -43,6 +43,7 @@ pub(crate) mod operands;
 pub(crate) mod plan;
 pub(crate) mod round;
 pub(crate) mod time;
+pub(crate) mod timers;
 
 pub(crate) use self::message::{Conflict, Operation};
 pub(crate) use self::multi::{Watched, decode_transaction, encode_token};

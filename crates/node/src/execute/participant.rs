@@ -78,6 +78,8 @@ pub(crate) struct Step {
     properties: Properties,
     /// The id for the events of the current operation, should it be a rename.
     rename_id: Option<u64>,
+    /// The nanoseconds of each operation that has run.
+    times: SmallVec<[[u8; 8]; 4]>,
     /// Its reply so far.
     pub(crate) out: Vec<u8>,
 }
@@ -105,6 +107,7 @@ impl Step {
             member: 0,
             properties: Properties::NONE,
             rename_id: None,
+            times: SmallVec::new(),
             out: Response::begin(),
         }
     }
@@ -147,6 +150,7 @@ impl Executor<'_> {
         let participants = argv.next().ok_or(UNAVAILABLE)?;
         let operations = argv.bytes;
         let reply_to = self.reply_to;
+        self.now = self.shared.clock.mono();
         while let Some(rest) = operations.get(step.done_bytes..).filter(|rest| !rest.is_empty()) {
             let mut argv = ArgvIter { bytes: rest };
             let (operation, arguments) = Operation::decode(&mut argv).ok_or(UNAVAILABLE)?;
@@ -155,7 +159,9 @@ impl Executor<'_> {
             let client = step.clients.get(usize::from(operation.member)).or(step.clients.last());
             self.reply_to = client.copied().unwrap_or(reply_to);
             self.counts_lookups = !operation.is_uncounted;
+            let started = self.now;
             let ran = self.operation(step, operation, &arguments);
+            self.now = self.shared.clock.mono();
             (self.reply_to, self.counts_lookups) = (reply_to, true);
             if let Err(stop) = ran {
                 // An operation that waits runs again from its start.
@@ -166,9 +172,12 @@ impl Executor<'_> {
                 u32::try_from(step.out.len() - start - 4).map_err(|_| Stop::Refused(Refused::TooLarge))?;
             step.out[start..start + 4].copy_from_slice(&len.to_le_bytes());
             step.done_bytes = operations.len() - argv.bytes.len();
+            step.times.push((self.now.0 - started.0).to_le_bytes());
         }
         // It has all its locks: what it waits for from here on is no reason to start again.
         step.time.waiting = None;
+        let times = std::mem::take(&mut step.times);
+        Response::add_times(&mut step.out, &times);
         self.end_step(step, participants)
     }
 

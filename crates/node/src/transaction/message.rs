@@ -6,7 +6,8 @@
 //! of a step    argument 1: the participants, u16 each; then for each operation
 //!              kind u8 | database u8 | flags u8 | member u16 | count u32, and `count` arguments
 //! of Forget    for each record: id 16 | partition u16
-//! reply        code u8 | for a step that ran: unchanged for ns u64, and one argument for each operation
+//! reply        code u8 | for a step that ran: unchanged for ns u64, one argument for each operation,
+//!              and optionally one with the nanoseconds of each, u64
 //! ```
 //!
 //! The frame's routes name the partitions concerned. A reply that begins with `-` is a link error.
@@ -373,6 +374,14 @@ impl Response<'_> {
         let mut bytes = Vec::with_capacity(64 + more);
         bytes.extend_from_slice(&[b'D'; DONE_BYTES]);
         bytes
+    }
+
+    /// Appends the times of the operations, behind their results.
+    pub(crate) fn add_times(bytes: &mut Vec<u8>, times: &[[u8; 8]]) {
+        if let Ok(len @ 1..) = u32::try_from(size_of_val(times)) {
+            bytes.extend_from_slice(&len.to_le_bytes());
+            bytes.extend_from_slice(times.as_flattened());
+        }
     }
 
     /// Completes what [`Response::begin`] has made.

@@ -4,6 +4,7 @@
 //! takes one round, which ends with the prepare.
 
 use super::message::{Action, End, Header, Kind, encode_partitions};
+use super::timers::{Spent, Timer, Timers};
 use crate::base::{Argv, ArgvIter};
 use crate::shared::Routing;
 use crate::transaction::Operation;
@@ -22,8 +23,15 @@ pub(crate) struct Participant {
     pub(crate) routes: SmallVec<[Route; 1]>,
     /// Those of the next round, or of the one in flight.
     operations: Argv,
-    slots: SmallVec<[Option<Slot>; 4]>,
+    slots: SmallVec<[Awaited; 4]>,
     has_room: bool,
+}
+
+/// Where the result and the time of an operation go.
+struct Awaited {
+    slot: Option<Slot>,
+    timer: Timer,
+    member: u16,
 }
 
 impl Participant {
@@ -53,6 +61,7 @@ pub(crate) struct Rounds {
     pub(crate) next_elements: VecDeque<Slot>,
     /// The databases of its operations.
     pub(crate) databases: DatabaseSet,
+    pub(crate) timers: Timers,
     queued_bytes: usize,
 }
 
@@ -102,7 +111,7 @@ impl Rounds {
         let participant = &mut self.participants[participant];
         let before = participant.operations.len_bytes();
         operation.encode(arguments, &mut participant.operations);
-        participant.slots.push(slot);
+        participant.slots.push(Awaited { slot, timer: self.timers.current, member: operation.member });
         self.databases.insert(operation.db);
         self.uses_time |= !matches!(operation.action, Action::Lock | Action::Clock);
         self.queued_bytes += participant.operations.len_bytes() - before;
@@ -148,15 +157,34 @@ impl Rounds {
         self.has_used_time = self.uses_time;
     }
 
-    /// Takes the results of a participant's step; false if some are missing.
-    pub(crate) fn take_results(&mut self, participant: usize, results: &[u8]) -> bool {
+    /// Takes the results of a participant's step; false if some are missing. `ran` gets the nanoseconds of each
+    /// request.
+    pub(crate) fn take_results(
+        &mut self,
+        participant: usize,
+        results: &[u8],
+        mut ran: impl FnMut(u16, u64),
+    ) -> bool {
         let mut results = ArgvIter { bytes: results };
-        for slot in std::mem::take(&mut self.participants[participant].slots) {
+        let Participant { node, slots, .. } = &mut self.participants[participant];
+        for awaited in slots.iter() {
             let Some(result) = results.next() else { return false };
-            if let Some(slot) = slot {
+            if let Some(slot) = awaited.slot {
                 self.results[slot] = result.to_vec();
             }
         }
+        // Release 0.1.0 sends no times.
+        let mut times =
+            results.next().unwrap_or_default().as_chunks().0.iter().copied().map(u64::from_le_bytes);
+        for of_member in slots.chunk_by(|a, b| a.member == b.member) {
+            let mut total = 0u64;
+            for (awaited, nanos) in of_member.iter().zip(&mut times) {
+                self.timers.add(awaited.timer, Spent { nanos, node: Some(*node) });
+                total = total.saturating_add(nanos);
+            }
+            ran(of_member[0].member, total);
+        }
+        slots.clear();
         true
     }
 
@@ -173,7 +201,7 @@ impl Rounds {
     /// The results from this slot on have all been taken.
     pub(crate) fn free_from(&mut self, slot: Slot) {
         debug_assert!(
-            self.participants.iter().flat_map(|it| it.slots.iter().flatten()).all(|awaited| *awaited < slot),
+            self.participants.iter().flat_map(|it| &it.slots).all(|awaited| awaited.slot < Some(slot)),
             "no slot is freed while its result is awaited"
         );
         self.results.truncate(slot);

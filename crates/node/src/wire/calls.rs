@@ -107,13 +107,20 @@ impl Calls {
     /// Keeps a call, which has been counted, for the slow log if it took long enough.
     #[inline]
     pub(crate) fn log_if_slow(&mut self, limits: &Limits, command: &Command, args: Args<'_>, nanos: u64) {
-        if limits.is_for_slow_log(nanos) && !command.flags.has(Flags::SKIP_SLOWLOG) {
+        if limits.is_for_slow_log(nanos) {
+            self.log(command, args, nanos, None);
+        }
+    }
+
+    /// Keeps a slow call, which ran on `node` or here.
+    pub(crate) fn log(&mut self, command: &Command, args: Args<'_>, nanos: u64, node: Option<NodeId>) {
+        if !command.flags.has(Flags::SKIP_SLOWLOG) {
             let mut arguments = Vec::new();
             log_arguments::shorten(command, args, &mut arguments);
             if self.slow.len() == SLOW_CALLS_MAX {
                 self.slow.pop_front();
             }
-            self.slow.push_back(SlowCall { nanos, node: None, arguments });
+            self.slow.push_back(SlowCall { nanos, node, arguments });
         }
     }
 
@@ -223,7 +230,7 @@ impl Calls {
 }
 
 /// The row with this full name.
-fn row_of(name: &[u8]) -> Option<&'static Command> {
+pub(crate) fn row_of(name: &[u8]) -> Option<&'static Command> {
     let subcommand = || commands::table::all().iter().find(|row| row.name.as_bytes() == name);
     commands::table::lookup(name).or_else(subcommand)
 }

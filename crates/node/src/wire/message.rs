@@ -43,6 +43,7 @@ pub(super) mod code {
     pub(super) const QUERY: u8 = 32;
     pub(super) const FIRST_PASS: u8 = 33;
     pub(super) const RENAME: u8 = 34;
+    pub(super) const EXECUTED: u8 = 35;
 }
 
 /// Stands for the time of a [`Notice::EventsWanted`] that has none.
@@ -111,6 +112,9 @@ pub(crate) enum Notice {
     EventsWanted { letters: Vec<u8>, set_at: Option<u64> },
     /// From level 8: the place of a rename among a key's events.
     Rename { mark: RenameMark, db: u8, key: Vec<u8> },
+    /// From level 8: the receiver has spent this time on a command in the sender's transaction. If `is_whole`,
+    /// the command counts as executed there.
+    Executed { command: String, nanos: u64, is_whole: bool },
 }
 
 /// One of the two events of the rename that has this id.

@@ -6,6 +6,7 @@ mod execution;
 mod group;
 mod keyless;
 mod member;
+mod observation;
 mod participant;
 mod recovery;
 pub(crate) mod scheduling;

@@ -91,15 +91,19 @@ fn after_slow_execution(lines: &[&str], command: &str) -> Cluster {
     let attempt = |reading| {
         let (mut cluster, client) = cluster_with(Setup { workers: 1, ..Setup::default() });
         let key = key_with(&cluster, 1, 2);
+        let other = cluster.key_on(2, "other");
         cluster.check(client, "CLIENT SETNAME shop", "OK");
         cluster.nodes[0].shared.stats().reset();
         cluster.nodes[1].paused = true;
-        lines.iter().for_each(|line| cluster.send(client, &line.replace("{}", &key)));
+        lines
+            .iter()
+            .for_each(|line| cluster.send(client, &line.replace("{}", &key).replace("OTHER", &other)));
         cluster.run(Duration::from_millis(2));
         cluster.nodes[1].paused = false;
         cluster.clock.advance_at_reading(reading, Duration::from_millis(110));
         cluster.run_worker(1, 0);
         lines.iter().for_each(|_| drop(cluster.wait(client)));
+        cluster.run(Duration::from_millis(5));
         let mut all = cluster.nodes.iter().flat_map(|node| node.shared.stats().commands());
         all.any(|stats| stats.name == command && stats.usec == 110_000).then_some(cluster)
     };
@@ -131,6 +135,27 @@ fn a_slow_command_of_a_forwarded_multi_is_logged_in_place_of_exec() {
     let mut cluster = after_slow_execution(&["MULTI", "GET {}", "SORT {}", "EXEC"], "sort");
     let key = key_with(&cluster, 1, 2);
     assert_eq!(causes(&mut cluster, 0), [format!("SORT {key}: execution node-2")]);
+}
+
+#[test]
+fn a_slow_command_of_a_transaction_is_logged_and_counted_where_it_ran() {
+    for (lines, request) in [
+        (&["MULTI", "SORT {}", "SET OTHER v", "EXEC"][..], "exec"),
+        (&["EVAL return(redis.call('SORT',KEYS[1])) 2 {} OTHER"], "eval"),
+        (&["SORT {} STORE OTHER"], "sort"),
+    ] {
+        let mut cluster = after_slow_execution(lines, "sort");
+        let there = cluster.nodes[1].shared.stats().commands();
+        let there: Vec<_> = there.iter().map(|it| (it.name, it.calls_for_peers, it.usec)).collect();
+        assert_eq!(there, [(request, 1, 110_000)]);
+        let here = cluster.nodes[0].shared.info();
+        assert_eq!(here.requests.executed + 1, here.stats.commands_processed);
+        let logged = causes(&mut cluster, 0);
+        assert!(
+            logged[0].starts_with("SORT") && logged.iter().all(|it| it.ends_with("execution node-2")),
+            "{logged:?}"
+        );
+    }
 }
 
 #[test]

@@ -19,8 +19,7 @@ impl Executor<'_> {
         if end == End::Continue {
             return Ok(0);
         }
-        // The operations may have taken long.
-        self.now = self.shared.clock.mono();
+
         let mut locked = self.lock(&step.routes).map_err(|_| Stop::Wait(None))?;
         let mut states = locked.states(&step.routes);
         self.validate(step, &states)?;

@@ -106,8 +106,8 @@ pub(crate) struct Suspended {
     /// The database that it has selected.
     pub(crate) db: u8,
     pub(crate) began_at: Mono,
-    /// When its latest call began.
-    pub(crate) called_at: Mono,
+    /// How long it has run, with its calls.
+    pub(crate) nanos: u64,
     pub(crate) verdict: Verdict,
     /// The digest, or the name of the function, and whether it is one.
     name: (SmallVec<[u8; 40]>, bool),
@@ -159,7 +159,7 @@ impl Suspended {
             last_error: LastError::default(),
             db,
             began_at,
-            called_at: began_at,
+            nanos: 0,
             verdict: Tick::Continue,
             name,
             shown,

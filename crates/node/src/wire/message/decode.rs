@@ -95,6 +95,9 @@ fn decode_notice(code: u8, arguments: &[&[u8]]) -> Option<Notice> {
             let set_at = if *time == UNLESS_SET { None } else { Some(u64_of(time)?) };
             Notice::EventsWanted { letters: letters.to_vec(), set_at }
         }
+        (code::EXECUTED, [command, nanos, [is_whole @ (0 | 1)]]) => {
+            Notice::Executed { command: text_of(command)?, nanos: u64_of(nanos)?, is_whole: *is_whole == 1 }
+        }
         (code::RENAME, [[is_to @ (0 | 1), id @ ..], [db], key]) => {
             let mark = if *is_to == 1 { RenameMark::To } else { RenameMark::From };
             Notice::Rename { mark: mark(u64_of(id)?), db: *db, key: key.to_vec() }

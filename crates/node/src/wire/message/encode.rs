@@ -137,6 +137,12 @@ impl Notice {
                 tail.push(key);
                 code::RENAME
             }
+            Notice::Executed { command, nanos, is_whole } => {
+                tail.push(command.as_bytes());
+                tail.push(&nanos.to_le_bytes());
+                tail.push(&[u8::from(*is_whole)]);
+                code::EXECUTED
+            }
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::shared::Mail;
 use crate::wire::Notice;
+use crate::wire::calls::row_of;
 use crate::wire::frame::Argv;
 use crate::worker::env::Env;
 use crate::worker::execute::LocalRunner;
@@ -27,6 +28,15 @@ impl LocalRunner<'_> {
             Notice::Missed { incarnation, channels } => take_missed(self.env, *incarnation, channels),
             Notice::Denial(refused) => log_denial(self.env, refused.clone()),
             Notice::EventsWanted { letters, set_at } => take_wanted_events(self.env, letters, *set_at),
+            Notice::Executed { command, nanos, is_whole } => {
+                if let Some(command) = row_of(command.as_bytes()) {
+                    self.env.shared.stats.of(self.env.index).ran_for_peer(
+                        command.index(),
+                        u64::from(*is_whole),
+                        *nanos,
+                    );
+                }
+            }
             Notice::Rename { .. } if self.env.index != PUBLISHER => self.pass_to_publisher(notice.clone()),
             Notice::Rename { mark, db, key } => {
                 self.notify.renames.mark((*db, key.clone()), *mark, self.env.now, &mut self.queues.outgoing);

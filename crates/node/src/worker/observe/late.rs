@@ -2,8 +2,7 @@
 
 use super::timeline::{Charge, Open, Timeline};
 use super::{Client, Note, Observer, error, logs, stats_of};
-use crate::base::{Cause, Counter, Delivery, OUT_OF_MEMORY, unconfirmed};
-use crate::partition::NO_REPLICAS;
+use crate::base::{Cause, Counter, Delivery, unconfirmed};
 use crate::worker::env::Env;
 use commands::latency::{DELAY_MIN, Phase, PhaseNanos};
 use commands::{Command, ConnectionOp, Flags, Run};

@@ -17,7 +17,7 @@ use stdx::Mono;
 /// Shorter waits and batches are not reported: a saturated node has them for every request.
 pub(crate) const REPORTED_NANOS_MIN: u64 = 5_000_000;
 /// Beside the execution of one command that takes this long, a frame costs little.
-const EXECUTION_NANOS_MIN: u64 = 100_000;
+pub(crate) const EXECUTION_NANOS_MIN: u64 = 100_000;
 /// A node probes one peer this often, whatever the size of its cluster.
 const PROBE_PERIOD: Duration = Duration::from_millis(100);
 

@@ -1,5 +1,6 @@
 //! The coordinator sends a transaction's rounds and acts on the results: continue, commit, retry or fail.
 
+use super::observation::count_call;
 use crate::base::{
     CLUSTER_DOWN, Cause, Counter, Delivery, FENCED, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId, TRY_AGAIN,
 };
@@ -20,7 +21,6 @@ use crate::worker::transaction::group::{Attempt, Group, Phase};
 use crate::worker::transaction::member::Member;
 use crate::worker::transaction::scripts::note_script_outcome;
 use crate::worker::transaction::{TransactionRunner, Transactions};
-use commands::Args;
 use commands::error::TOO_MUCH;
 use protocol::Version;
 use smallvec::SmallVec;
@@ -37,11 +37,21 @@ const EXTENSIONS_MAX: u8 = 3;
 /// The clock rates of two nodes may differ by one part in this many.
 const DRIFT_SHARE: u32 = 10;
 
+/// What the responses to a round say, apart from their results.
+#[derive(Clone, Copy)]
+struct Responses {
+    /// One is missing.
+    is_unknown: bool,
+    is_committed: bool,
+    /// For how long none of the keys that were read without locks has changed.
+    unchanged: Duration,
+}
+
 /// What is next for a transaction.
 enum Turn {
     Plan,
     /// The responses to a round with this `End` have arrived.
-    Responses(End, Vec<Vec<u8>>),
+    Responses(End, Result<Responses, Refused>),
     Wait(Phase),
     /// Roll back the attempt, and retry if that can help.
     Retry(Refused),
@@ -65,13 +75,6 @@ impl TransactionRunner<'_> {
         self.queues.deliveries.push_back((member.reply_to, Delivery::Bytes(reply)));
     }
 
-    /// Charges the requests of a transaction with their time up to now.
-    fn charge(&mut self, group: &Group, cause: Cause) {
-        for member in &group.members {
-            self.queues.observer.note(member.reply_to, Note::Until(self.env.now, cause));
-        }
-    }
-
     pub(super) fn start(&mut self, key: SlabId) {
         let Some(mut group) = self.transactions.take_group(key) else { return };
         self.transactions.close_group(key, &group);
@@ -90,10 +93,11 @@ impl TransactionRunner<'_> {
     }
 
     /// Continues a transaction after its round has finished, or one participant has refused it.
-    pub(crate) fn round_ended(&mut self, key: SlabId, responses: Vec<Vec<u8>>) {
-        let Some(group) = self.transactions.take_group(key) else { return };
+    pub(crate) fn round_ended(&mut self, key: SlabId, responses: &[Vec<u8>]) {
+        let Some(mut group) = self.transactions.take_group(key) else { return };
         let Phase::Round(end) = group.phase else { unreachable!("one round is under way at a time") };
         self.env.now = self.env.shared.clock.mono();
+        let responses = self.take_responses(&mut group, responses);
         // The responses have been charged to one request at most.
         if group.members.len() > 1 {
             self.charge(&group, if self.env.routing.has_partners() { Cause::CLUSTER } else { Cause::LOCK });
@@ -112,8 +116,10 @@ impl TransactionRunner<'_> {
         loop {
             turn = match turn {
                 Turn::Plan => self.plan(key, &mut group, until),
-                Turn::Responses(end, responses) => self.take_responses(&mut group, end, &responses),
-                Turn::Retry(refused) => self.retry_group(&mut group, refused),
+                Turn::Responses(end, Ok(responses)) => self.end_round(&mut group, end, responses),
+                Turn::Responses(_, Err(refused)) | Turn::Retry(refused) => {
+                    self.retry_group(&mut group, refused)
+                }
                 Turn::Fail(reply) => {
                     self.abort(&mut group, Kind::Abort);
                     self.answer_all(&mut group, &reply)
@@ -213,7 +219,7 @@ impl TransactionRunner<'_> {
                 Some(response) if is_alone || matches!(Response::decode(&response), Response::Refused(_)) => {
                     self.fan_outs.cancel(op);
                     group.attempt.rounds.round_sent();
-                    return Turn::Responses(end, vec![response]);
+                    return Turn::Responses(end, self.take_responses(group, &[response]));
                 }
                 Some(response) => self.queues.deliveries.push_back((reply_to, Delivery::Bytes(response))),
                 None => {}
@@ -224,22 +230,27 @@ impl TransactionRunner<'_> {
         Turn::Wait(Phase::Round(end))
     }
 
-    fn take_responses(&mut self, group: &mut Group, end: End, responses: &[Vec<u8>]) -> Turn {
-        let attempt = &mut group.attempt;
+    fn take_responses(&mut self, group: &mut Group, responses: &[Vec<u8>]) -> Result<Responses, Refused> {
         let mut is_unknown = false;
         let mut is_committed = false;
         let mut unchanged = Duration::MAX;
-        for (at, bytes) in attempt.addressed.iter().zip(responses) {
+        for (at, bytes) in std::mem::take(&mut group.attempt.addressed).into_iter().zip(responses) {
             match response_of(bytes) {
-                Response::Refused(refused) => return Turn::Retry(refused),
+                Response::Refused(refused) => return Err(refused),
                 Response::Done { is_committed: has_committed, unchanged_for, results } => {
-                    attempt.wakes_mover |= Response::announces_move(bytes);
-                    is_unknown |= !attempt.rounds.take_results(*at, results);
+                    group.attempt.wakes_mover |= Response::announces_move(bytes);
+                    is_unknown |= !self.take_results(group, at, results);
                     (is_committed, unchanged) = (has_committed, unchanged.min(unchanged_for));
                 }
                 Response::Unknown | Response::Votes(_) => is_unknown = true,
             }
         }
+        Ok(Responses { is_unknown, is_committed, unchanged })
+    }
+
+    fn end_round(&mut self, group: &mut Group, end: End, responses: Responses) -> Turn {
+        let Responses { is_unknown, is_committed, unchanged } = responses;
+        let attempt = &mut group.attempt;
         let round_trip = self.env.now.since(attempt.began_at);
         match end {
             End::Prepare | End::Decide if is_unknown && !planted("abort-what-is-in-doubt") => {
@@ -269,18 +280,17 @@ impl TransactionRunner<'_> {
         self.queues.outgoing.append(&mut group.attempt.outgoing);
         let mut first_reply = self.queues.deliveries.len();
         for member in &mut group.members {
-            let reply = member.reply(&mut group.attempt.rounds, |statement, reply| {
-                self.queues.calls.count(statement.command, 0, reply);
+            self.count_where_it_ran(member);
+            let reply = member.reply(&mut group.attempt.rounds, |statement, spent, reply| {
+                count_call(
+                    self.env,
+                    &mut self.queues.calls,
+                    statement.command,
+                    &statement.argv,
+                    spent,
+                    reply,
+                );
                 self.queues.calls.count_nested(reply);
-                // Participants time whole steps. If those are slow, the log has the EXEC.
-                if self.env.limits.is_for_slow_log(0) {
-                    self.queues.calls.log_if_slow(
-                        &self.env.limits,
-                        statement.command,
-                        Args::new(&statement.arguments()),
-                        0,
-                    );
-                }
             });
             self.peers.report_calls(self.env, self.queues, member.reply_to);
             note_script_outcome(self.env, member, &group.attempt, is_prepared);

@@ -4,6 +4,7 @@ use crate::base::transaction_id::Mode;
 use crate::base::{OUT_OF_MEMORY, ReplyTo};
 use crate::transaction::message::Action;
 use crate::transaction::plan::Next;
+use crate::transaction::plan::Plan;
 use crate::transaction::{Operation, Planner, Rounds, encode_token};
 use crate::wire::Scope;
 use crate::worker::env::Env;
@@ -56,6 +57,7 @@ impl TransactionRunner<'_> {
                 }
             }
             let planned = self.plan_members(group, until);
+            self.env.now = self.env.shared.clock.mono();
             // A script may have stopped to ask for locks.
             if matches!(group.attempt.early_locks, None | Some(EarlyLocks::Restart)) {
                 return planned;
@@ -104,6 +106,8 @@ impl TransactionRunner<'_> {
             return Err(Pause::Failed(format!("-{}\r\n", commands::stores::placement::CLOSED).into_bytes()));
         }
         if !std::mem::replace(&mut member.progress.has_begun, true) {
+            member.progress.first_timer = attempt.rounds.timers.open(member.statements.len());
+            attempt.rounds.timers.current = member.progress.first_timer;
             begin_member(self.env, member, &mut attempt.rounds, context)?;
         }
         let progress = &mut member.progress;
@@ -113,6 +117,7 @@ impl TransactionRunner<'_> {
         while let Some(statement) =
             member.statements.get(progress.answers.len()).filter(|_| progress.refusal.is_none())
         {
+            attempt.rounds.timers.current = progress.first_timer + progress.answers.len();
             if let Some(answer) = plan_without_keys(self.env, statement, attempt)? {
                 progress.answers.push(answer);
                 continue;
@@ -133,7 +138,12 @@ impl TransactionRunner<'_> {
             let argv = statement.arguments();
             let mut planner =
                 planner(self.env, &mut attempt.rounds, statement.command, Args::new(&argv), context);
-            match progress.plan.take().map(|plan| planner.resume(plan)).unwrap_or_else(|| planner.begin()) {
+            match progress
+                .plan
+                .take()
+                .map(|plan| resume_timed(self.env, &mut planner, plan))
+                .unwrap_or_else(|| planner.begin())
+            {
                 Next::Done(answer) => progress.answers.push(answer),
                 Next::Wait(plan) => {
                     progress.plan = Some(plan);
@@ -176,6 +186,14 @@ fn begin_member(env: &Env, member: &mut Member, rounds: &mut Rounds, context: Co
         member.progress.comparisons.push(rounds.push(participant, operation, &argv));
     }
     Err(Pause::Round)
+}
+
+/// Continues a command, which may now run here on copies of its keys.
+pub(super) fn resume_timed(env: &Env, planner: &mut Planner<'_>, plan: Plan) -> Next {
+    let started = env.shared.clock.mono();
+    let next = planner.resume(plan);
+    planner.rounds.timers.add_own(env.shared.clock.mono().0 - started.0);
+    next
 }
 
 pub(super) fn planner<'a>(

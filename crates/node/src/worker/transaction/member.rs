@@ -6,6 +6,7 @@ use crate::base::{Argv, Owner, ReplyTo};
 use crate::execute::Suspended;
 use crate::transaction::plan::{Answer, Plan};
 use crate::transaction::round::Slot;
+use crate::transaction::timers::{Spent, Timer};
 use crate::transaction::{Rounds, Watched, decode_transaction};
 use crate::wire::Scope;
 use crate::wire::calls::Calls;
@@ -18,6 +19,7 @@ use scripting::Libraries;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use stdx::Mono;
+use stdx::NodeId;
 
 /// One command of a request.
 pub(crate) struct Statement {
@@ -39,6 +41,8 @@ pub(crate) struct Statement {
 
 /// A request.
 pub(crate) struct Member {
+    /// The row that counts it.
+    pub(crate) command: &'static Command,
     pub(crate) reply_to: ReplyTo,
     pub(crate) arrived_at: Mono,
     /// After this time it is not retried.
@@ -61,6 +65,10 @@ pub(crate) struct Member {
 #[derive(Default)]
 pub(crate) struct Progress {
     pub(crate) has_begun: bool,
+    /// The timer of its first statement; those of the others follow.
+    pub(crate) first_timer: Timer,
+    /// The nanoseconds of its long steps on other nodes.
+    pub(crate) long_steps: Vec<(NodeId, u64)>,
     /// Watched keys are being compared.
     pub(crate) comparisons: Vec<Slot>,
     /// The answers of the statements that are fully planned.
@@ -88,6 +96,7 @@ impl Member {
         let Invocation { command, args, meta, reply_to } = *call;
         let (watches, statements) = statements_of(command, args, meta)?;
         Some(Member {
+            command,
             reply_to,
             arrived_at: env.now,
             // A peer's request carries no deadline.
@@ -167,9 +176,14 @@ impl Member {
         self.statements.iter().map(|it| it.argv.len_bytes()).sum()
     }
 
-    /// Its reply, once all operations have run. `count` is called with each MULTI command and its reply.
-    pub(crate) fn reply(&mut self, rounds: &mut Rounds, mut count: impl FnMut(&Statement, &[u8])) -> Vec<u8> {
-        let Progress { mut answers, refusal, .. } = std::mem::take(&mut self.progress);
+    /// Its reply, once all operations have run. `count` is called with each MULTI command, its time
+    /// and its reply.
+    pub(crate) fn reply(
+        &mut self,
+        rounds: &mut Rounds,
+        mut count: impl FnMut(&Statement, Spent, &[u8]),
+    ) -> Vec<u8> {
+        let Progress { mut answers, refusal, first_timer, .. } = std::mem::take(&mut self.progress);
         if let Some(refusal) = refusal {
             return refusal;
         }
@@ -179,9 +193,9 @@ impl Member {
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, self.version);
         reply.array(answers.len());
-        for (statement, answer) in self.statements.iter().zip(answers) {
+        for ((statement, answer), timer) in self.statements.iter().zip(answers).zip(first_timer..) {
             let part = answer.resolve(rounds, statement.version);
-            count(statement, &part);
+            count(statement, rounds.timers.take(timer), &part);
             reply.raw(&part);
         }
         bytes

@@ -1,6 +1,8 @@
 //! Scripts in transactions. A worker cannot wait for another node inside Lua, so such a script has its own
 //! stack and is suspended, for a call's results and between time slices, while other clients are served.
 
+use super::execution::resume_timed;
+use super::observation::count_call;
 use crate::base::{Owner, ReplyTo, SlabId};
 use crate::execute::script::{Called, Question, Step, Verdict, prepare};
 use crate::execute::{INLINE_MAX, NodeHost, Rules, Suspended};
@@ -93,9 +95,11 @@ impl TransactionRunner<'_> {
             self.peers.report_calls(self.env, self.queues, context.reply_to);
         }
         self.env.now = self.env.shared.clock.mono();
+        script.nanos += self.env.now.0 - began.0;
         attempt.script_time += self.env.now.since(began).max(Duration::from_nanos(1));
         match ran {
             Ok(reply) if script.verdict == Verdict::Continue => {
+                attempt.rounds.timers.add_own(script.nanos);
                 self.transactions.abandon_script(self.env, *script);
                 Ok(Answer::Known(reply))
             }
@@ -201,7 +205,7 @@ impl TransactionRunner<'_> {
         self.notifier().remember_call(context.reply_to, command, args);
         script.rules.has_written |= command.flags.has(Flags::WRITE);
         self.queues.calls.show(self.env.wall, script.db, command, args);
-        script.called_at = self.env.now;
+
         let first_slot = attempt.rounds.next_slot();
         let context = context_of_call(context, script, command, &called);
         let next = if !command.run.is_keyed() {
@@ -265,7 +269,7 @@ fn go_on_with_call(
         Next::Wait(plan) => {
             let argv: SmallVec<[&[u8]; 16]> = call.1.argv.iter().collect();
             let context = context_of_call(context, script, call.0, &call.1);
-            planner(env, &mut attempt.rounds, call.0, Args::new(&argv), context).resume(plan)
+            resume_timed(env, &mut planner(env, &mut attempt.rounds, call.0, Args::new(&argv), context), plan)
         }
     };
     take_next(env, calls, script, attempt, call, next)
@@ -303,12 +307,10 @@ fn take_next(
         return Err(Pause::Round);
     };
     attempt.rounds.free_from(call.2);
-    calls.count(call.0, 0, &reply);
-    // With its round trips, which are no CPU time for the statistics.
-    let nanos = env.now.0 - script.called_at.0;
-    if env.limits.is_for_slow_log(nanos) {
-        calls.log_if_slow(&env.limits, call.0, Args::new(&call.1.argv.iter().collect::<Vec<_>>()), nanos);
-    }
+    // The time of blind writes goes to the next call that waits for its result.
+    let spent = attempt.rounds.timers.take(attempt.rounds.timers.current);
+    script.nanos += spent.nanos;
+    count_call(env, calls, call.0, &call.1.argv, spent, &reply);
     script.last_error.note(calls, &reply);
     script.answer(reply);
     if attempt.rounds.queued_bytes() > BLIND_BYTES_MAX { Err(Pause::Round) } else { Ok(()) }
