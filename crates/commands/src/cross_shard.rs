@@ -185,10 +185,41 @@ pub fn fetched(reply: &[u8]) -> Option<Fetched> {
     Some(Fetched::Value(effect.to_vec()))
 }
 
-/// Applies the encoded effects in argument 2 to the key in argument 1.
+/// What a command has changed in the copy of a key, on its way back to the key's primary.
+#[derive(Clone, Copy)]
+pub struct Change<'a> {
+    /// The key.
+    pub key: &'a [u8],
+    /// The encoded effects.
+    pub effects: &'a [u8],
+    /// The command that produced them, for keyspace events.
+    pub origin: Option<&'static Command>,
+    /// That command's first key: of a rename, the former name. Release 0.1.0 does not send it.
+    pub source: Option<&'a [u8]>,
+}
+
+impl<'a> Change<'a> {
+    /// The arguments of [`apply`].
+    pub fn encode(&self) -> [&'a [u8]; 5] {
+        let origin = self.origin.map_or("", |command| command.name);
+        [b"APPLY", self.key, self.effects, origin.as_bytes(), self.source.unwrap_or_default()]
+    }
+
+    /// Reads those arguments.
+    pub fn decode(args: Args<'a>) -> Change<'a> {
+        Change {
+            key: args.at(1),
+            effects: args.get(2).unwrap_or_default(),
+            origin: args.get(3).and_then(lookup),
+            source: args.get(4),
+        }
+    }
+}
+
+/// Applies a [`Change`].
 pub fn apply(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let key = args.at(1);
-    let effects: Result<Vec<_>, _> = effect::decode(args.get(2).unwrap_or_default()).collect();
+    let Change { key, effects, .. } = Change::decode(args);
+    let effects: Result<Vec<_>, _> = effect::decode(effects).collect();
     let Ok(effects) = effects else { return reply.error("ERR a node sent effects that are none") };
     if effects.iter().any(|effect| effect.key() != Some(key)) {
         return reply.error("ERR a node sent effects on another key");
@@ -212,14 +243,4 @@ pub fn replace_deadline(mut effect: Effect<'_>, from: Wall, to: Option<Wall>) ->
         *expire_at = to;
     }
     effect
-}
-
-/// The command that produced the effects given to [`apply`], for keyspace events. Argument 3 names it.
-pub fn origin(args: Args<'_>) -> Option<&'static Command> {
-    lookup(args.get(3)?)
-}
-
-/// The first argument of the [`origin`]: for a rename, the former key. Release 0.1.0 does not send it.
-pub fn source(args: Args<'_>) -> Option<&[u8]> {
-    args.get(4)
 }

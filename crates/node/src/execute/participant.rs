@@ -118,7 +118,8 @@ impl Step {
 
     /// Names a rename by its request and former key, which the primaries of both keys know.
     fn id_of_rename(&self, args: Args<'_>) -> Option<u64> {
-        let source = if self.action == Action::Apply { cross_shard::source(args) } else { args.get(1) };
+        let source =
+            if self.action == Action::Apply { cross_shard::Change::decode(args).source } else { args.get(1) };
         Some(hash64(hash64(self.member.into(), &self.header.id.to_bytes()), source?))
     }
 
@@ -254,7 +255,8 @@ impl Executor<'_> {
         if locks.is_empty() || (copies.is_none() && !foreign.is_empty()) {
             return Err(UNAVAILABLE);
         }
-        self.origin = cross_shard::origin(args).filter(|_| operation.action == Action::Apply);
+        self.origin =
+            (operation.action == Action::Apply).then(|| cross_shard::Change::decode(args).origin).flatten();
         step.rename_id = self.notes_events.then(|| step.id_of_rename(args)).flatten();
         let mut is_sound = true;
         let mut invalidated = None;

@@ -267,8 +267,13 @@ fn finish(planner: &mut Planner<'_>, reply: Vec<u8>, effects: &[u8]) -> Next {
     for ((db, key), record) in changes {
         let participant = planner.participant_of(key);
         let operation = Operation { action: Action::Apply, db, ..planner.operation };
-        let argv = [b"APPLY", key, record.bytes(), planner.command.name.as_bytes(), planner.args.at(1)];
-        planner.rounds.push_blind(participant, operation, &argv);
+        let change = cross_shard::Change {
+            key,
+            effects: record.bytes(),
+            origin: Some(planner.command),
+            source: planner.args.get(1),
+        };
+        planner.rounds.push_blind(participant, operation, &change.encode());
         planner.rounds.has_writes = true;
     }
     Next::Done(Answer::Known(reply))
