@@ -34,6 +34,8 @@ const SHARED_TIMEOUT: Duration = Duration::from_millis(100);
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
 /// How often a request's deadline may be extended because an attempt failed after a long run.
 const EXTENSIONS_MAX: u8 = 3;
+/// Restarts without a wait, after which a transaction backs off: what refuses it may need this worker to end.
+const RESTARTS_IN_A_ROW_MAX: u32 = 8;
 /// The clock rates of two nodes may differ by one part in this many.
 const DRIFT_SHARE: u32 = 10;
 
@@ -113,12 +115,17 @@ impl TransactionRunner<'_> {
     }
 
     fn drive(&mut self, key: SlabId, mut group: Box<Group>, mut turn: Turn, until: Mono) {
+        let mut restarts = 0;
         loop {
             turn = match turn {
                 Turn::Plan => self.plan(key, &mut group, until),
                 Turn::Responses(end, Ok(responses)) => self.end_round(&mut group, end, responses),
                 Turn::Responses(_, Err(refused)) | Turn::Retry(refused) => {
-                    self.retry_group(&mut group, refused)
+                    restarts += 1;
+                    match self.retry_group(&mut group, refused) {
+                        Turn::Plan if restarts >= RESTARTS_IN_A_ROW_MAX => Turn::Wait(Phase::BackingOff),
+                        next => next,
+                    }
                 }
                 Turn::Fail(reply) => {
                     self.abort(&mut group, Kind::Abort);

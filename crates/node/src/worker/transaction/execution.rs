@@ -69,8 +69,8 @@ impl TransactionRunner<'_> {
         let Group { members, attempt, .. } = group;
         let began = Wall(attempt.began_us / 1_000);
         if let Some(conflict) = group.conflict.take() {
-            let operation =
-                context_of(&members[0], 0, Mode::exclusive_if(group.writes), began, until).operation;
+            let mode = Mode::exclusive_if(group.writes || group.repeats_conflict);
+            let operation = context_of(&members[0], 0, mode, began, until).operation;
             let participant = attempt.rounds.include(&self.env.routing, conflict.partition);
             let lock = Operation { action: Action::Lock, ..operation };
             attempt.rounds.push_blind(participant, lock, &[&conflict.to_bytes()]);

@@ -88,6 +88,8 @@ pub(crate) struct Group {
     pub(crate) needs_locks: bool,
     /// The lock that aborted the last attempt. The next one waits for it before it takes any other.
     pub(crate) conflict: Option<Conflict>,
+    /// That lock has aborted it twice in a row, so a shared one is not enough: removing an expired key is a write.
+    pub(crate) repeats_conflict: bool,
     /// The last such lock, and how many more successors take it first: they are likely to conflict too.
     contended: Option<(Conflict, u8)>,
     /// The locks that its attempts take before their time.
@@ -118,6 +120,7 @@ impl Group {
             attempt: Attempt::default(),
             needs_locks: false,
             conflict: None,
+            repeats_conflict: false,
             contended: None,
             late: LateLocks::default(),
             locks_exclusively: false,
@@ -153,6 +156,7 @@ impl Group {
 
     /// Records the lock that aborted an attempt.
     pub(crate) fn note_conflict(&mut self, conflict: Conflict) {
+        self.repeats_conflict = self.contended.is_some_and(|(last, _)| last == conflict);
         (self.conflict, self.contended) = (Some(conflict), Some((conflict, CONTENDED_SUCCESSORS)));
         self.locks_exclusively = true;
     }

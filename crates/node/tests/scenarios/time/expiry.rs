@@ -113,3 +113,23 @@ fn planted_bugs_are_caught() {
         rule_10_a_key_that_was_seen_expired_stays_so_when_the_clock_goes_back
     ));
 }
+
+#[test]
+fn a_read_of_an_expired_key_waits_for_an_older_reader_without_restarting() {
+    let mut cluster = Cluster::settled(Setup { workers: 1, replica_reads: false, ..Setup::default() });
+    let [key, other, far] = [0, 1, 2].map(|node| cluster.key_on(node, "key"));
+    let [older, younger] = [0, 0].map(|node| cluster.connect(node));
+    cluster.check(older, &format!("SET {key} 1 PX 50"), "OK");
+    cluster.net.stall(0, 2, true);
+    cluster.send(
+        older,
+        &format!("EVAL_RO return{{redis.call('GET',KEYS[1]),redis.call('GET',KEYS[2])}} 2 {key} {far}"),
+    );
+    cluster.run(ms(100));
+    cluster.send(younger, &format!("MGET {key} {other}"));
+    cluster.run(ms(100));
+    cluster.net.stall(0, 2, false);
+    assert_eq!([older, younger].map(|client| text(&cluster.wait(client))), [r#"["1" nil]"#, "[nil nil]"]);
+    // Without locks, then twice for the expired key.
+    assert_eq!(cluster.nodes[0].shared.stats().total(node::stats::Counter::TransactionRetries), 3);
+}
