@@ -2,7 +2,7 @@
 //!
 //! A lookup in a large table is two cache misses in a row. Run one by one, commands pay them serially;
 //! prefetched together, the misses overlap. So the commands of a pipeline, and of all connections with input
-//! in a turn, are parsed into one list of *steps*. AfterQuery the table positions of all keys are prefetched, then
+//! in a turn, are parsed into one list of *steps*. Then the table positions of all keys are prefetched, then
 //! their entries, then their collections; then each connection runs its steps. Only speed depends on this: a
 //! prefetched key may be gone, or its partition moved, when its command runs.
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// Most keys of a request that are used to match it with other requests.
 const KEYS_MAX: usize = 16;
-/// Longest that a transaction waits for its predecessor. AfterQuery the locks decide.
+/// Longest that a transaction waits for its predecessor. Then the locks decide.
 const QUEUE_TIME_MAX: Duration = Duration::from_millis(50);
 /// Most transactions of one worker.
 const GROUPS_MAX: usize = 100_000;
