@@ -17,6 +17,7 @@ pub(crate) use self::host::NodeHost;
 pub(crate) use self::participant::Stop;
 pub(crate) use self::script::{INLINE_MAX, LockSet, Prepared, Rules, Runner, ScriptCall, Suspended};
 
+use crate::base::stats::HeldLookups;
 use crate::base::transaction_id::Mode;
 use crate::base::{KeyLocation, Limits, Outgoing, Published, ReplyTo, Stats, Wake};
 use crate::partition::{ALL_KEYS, Locked, LockedState, PartitionLocks, Refusal, State};
@@ -92,6 +93,8 @@ pub(crate) struct Executor<'a> {
     pub(crate) woken: &'a mut Vec<Wake>,
     /// Whether hits and misses are counted.
     pub(crate) counts_lookups: bool,
+    /// Where they collect while what runs may be undone and run again.
+    pub(crate) held_lookups: Option<HeldLookups>,
     /// The limits that a new stream gets.
     pub(crate) idempotence: effect::IdempotenceLimits,
     /// The commands that a script or MULTI has run.

@@ -4,9 +4,11 @@
 //! `CONFIG RESETSTAT` does not write to them either: it stores a baseline to subtract.
 
 mod command_totals;
+mod held_lookups;
 mod latency;
 
 use self::command_totals::CommandTotals;
+pub(crate) use self::held_lookups::HeldLookups;
 use self::latency::Latencies;
 pub use self::latency::LatencyTotals;
 pub(crate) use self::latency::distribution;

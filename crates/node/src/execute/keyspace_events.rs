@@ -2,6 +2,7 @@
 
 use crate::base::LookupCounts;
 use crate::execute::Executor;
+use crate::wire::Scope;
 use commands::context::Lookups;
 use commands::events::{Before, events_of};
 use commands::table::WriteFn;
@@ -18,11 +19,23 @@ impl Executor<'_> {
 
     /// Takes the hits and misses of a command that has run.
     pub(super) fn note_lookups(&mut self, lookups: &mut Lookups) {
-        if self.counts_lookups {
-            self.stats.looked_up(self.db, LookupCounts { hits: lookups.hits, misses: lookups.misses });
+        // Redis does not look at the keys again when a blocked client times out.
+        if self.counts_lookups && self.scope != Scope::LastAttempt {
+            let counts = LookupCounts { hits: lookups.hits, misses: lookups.misses };
+            match &mut self.held_lookups {
+                Some(held) => held.add(self.db, counts),
+                None => self.stats.looked_up(self.db, counts),
+            }
             if let Some(events) = &mut lookups.events {
                 self.events.append(events);
             }
+        }
+    }
+
+    /// Ends [`Executor::held_lookups`], and counts them if their commands `stand`.
+    pub(super) fn release_lookups(&mut self, stand: bool) {
+        if let Some(mut held) = self.held_lookups.take().filter(|_| stand) {
+            held.count_in(self.stats);
         }
     }
 

@@ -5,6 +5,7 @@
 
 mod copies;
 mod ending;
+mod observation;
 mod reservations;
 mod time;
 
@@ -146,6 +147,7 @@ impl Executor<'_> {
             "routes are searched by bisection"
         );
         self.client_tag = step.client_tag;
+        self.held_lookups.get_or_insert_default();
         self.resume_time(step)?;
         let mut argv = ArgvIter { bytes: body };
         let participants = argv.next().ok_or(UNAVAILABLE)?;
@@ -217,7 +219,8 @@ impl Executor<'_> {
         step.properties = command.properties;
         step.only_overwrites = command.shortcut_for(args.len()) == commands::Shortcut::Set;
         // A write counts only its sources. Copied keys were counted when they were fetched.
-        self.counts_lookups = (self.counts_lookups || step.is_write) && copies.is_none();
+        self.counts_lookups =
+            (self.counts_lookups || step.is_write) && copies.is_none() && !step.header.is_counted;
         if step.is_write
             && self.shared.store_limits.exist()
             && self.shared.store_verdict(self.db) == Verdict::Wait
@@ -457,24 +460,12 @@ impl Executor<'_> {
         body(self, &mut states, &mut step.out);
         (self.wall, self.encodes) = (wall, encodes);
         leave_branches(id, &mut states).inspect_err(|_| self.events.clear())?;
-        self.keep_events(step, &mut states);
+        self.keep_observed(step, &mut states);
         let is_too_large = |(_, state): &mut LockedState<'_>| {
             state.is_logged()
                 && state.branches.get_mut(id).is_some_and(|it| it.effects_len() > COPIED_BYTES_MAX)
         };
         if states.iter_mut().any(is_too_large) { Err(Stop::Refused(Refused::TooLarge)) } else { Ok(()) }
-    }
-
-    /// Moves an operation's events to its branches. Those of copied keys are raised by their own primaries.
-    fn keep_events(&mut self, step: &Step, states: &mut [LockedState<'_>]) {
-        for mut event in self.events.drain(..) {
-            event.rename_id = step.rename_id.filter(|_| event.is_rename_from() || event.is_rename_to());
-            let partition = self.layout.partition_of(event.db, &event.key);
-            let state = states.iter_mut().find(|(other, _)| *other == partition);
-            if let Some(branch) = state.and_then(|(_, state)| state.branches.get_mut(step.header.id)) {
-                branch.events.push(event);
-            }
-        }
     }
 
     fn take_lock(

@@ -10,6 +10,7 @@ use super::history::History;
 use super::key_locks::LockTable;
 use super::replica_data::apply_all;
 use super::stop::{PartitionStopped, Violation};
+use crate::base::stats::HeldLookups;
 use crate::base::transaction_id::Mode;
 use crate::base::{ReplyTo, SlabId, TransactionId};
 use crate::partition::{ALL_KEYS, State};
@@ -42,6 +43,7 @@ pub(crate) struct Branch {
     effects: Vec<u8>,
     touched: Vec<Touched>,
     pub(crate) events: Vec<Event>,
+    pub(crate) lookups: HeldLookups,
     /// Tracking clients have been told of its changes.
     has_invalidated: bool,
 }
@@ -100,6 +102,7 @@ impl Branch {
             effects: Vec::new(),
             touched: Vec::new(),
             events: Vec::new(),
+            lookups: HeldLookups::default(),
             has_invalidated: false,
         }
     }

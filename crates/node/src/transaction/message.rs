@@ -99,6 +99,8 @@ pub(crate) struct Header {
     pub(crate) read_time: Option<ReadTime>,
     /// Of a commit: a client waits for the response.
     pub(crate) is_awaited: bool,
+    /// The participant has counted the hits and misses of these reads before. Release 0.1.0 ignores this.
+    pub(crate) is_counted: bool,
 }
 
 /// What `TIME` has answered the scripts of a transaction.
@@ -124,6 +126,7 @@ impl Header {
             is_continued: false,
             read_time: None,
             is_awaited: false,
+            is_counted: false,
         }
     }
 
@@ -145,6 +148,7 @@ impl Header {
             self.uses_time,
             self.is_continued,
             self.is_awaited,
+            self.is_counted,
         ]);
         let millis = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX).to_le_bytes();
         bytes[26..30].copy_from_slice(&millis(self.patience));
@@ -169,7 +173,8 @@ impl Header {
             }
             _ => return None,
         };
-        let [holds_locks, has_all_locks, needs_room, uses_time, is_continued, is_awaited] = flags_of(*flags);
+        let [holds_locks, has_all_locks, needs_room, uses_time, is_continued, is_awaited, is_counted] =
+            flags_of(*flags);
         let time = |millis: [u8; 4]| Duration::from_millis(u32::from_le_bytes(millis).into());
         Some(Header {
             kind: *KINDS.get(usize::from(*kind))?,
@@ -184,6 +189,7 @@ impl Header {
             is_continued,
             read_time,
             is_awaited,
+            is_counted,
         })
     }
 }

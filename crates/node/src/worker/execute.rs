@@ -76,6 +76,7 @@ impl LocalRunner<'_> {
             refused: &mut refused,
             woken: &mut woken,
             counts_lookups: true,
+            held_lookups: None,
             idempotence: self.env.limits.idempotence,
             limits: &self.env.limits,
             calls: &mut self.queues.calls,

@@ -378,3 +378,36 @@ fn a_request_to_the_cache_api_reaches_monitor_keymiss_and_the_slow_log() {
     http_get(&mut cluster, &key);
     assert!(text(&cluster.wait(subscriber)).contains(&key));
 }
+
+#[test]
+fn a_request_that_starts_again_counts_its_hits_and_misses_once() {
+    let script = "EVAL for\ti=1,3\tdo\tredis.call('GET',ARGV[i])end 0 {a} {c} {b}";
+    for events in ["E", "Em"] {
+        let (mut cluster, client) = cluster_with(Setup::default());
+        cluster.net.fixed_delay = Some(Duration::from_millis(1));
+        let subscriber = cluster.connect(0);
+        cluster.check(client, &format!("CONFIG SET notify-keyspace-events {events}"), "OK");
+        cluster.call(subscriber, "SUBSCRIBE __keyevent@0__:keymiss");
+        let [a, b, c, d] =
+            [(0, "a"), (1, "b"), (0, "c"), (1, "d")].map(|(node, name)| cluster.key_on(node, name));
+        for (line, hits, misses) in [
+            ("MGET {a} {b} {c}", 2, 1),
+            ("EXISTS {a} {b} {d}", 2, 1),
+            (script, 2, 1),
+            ("XREAD BLOCK 20 STREAMS {c} {d} 0 0", 0, 4),
+        ] {
+            cluster.nodes.iter().for_each(|node| node.shared.stats().reset());
+            cluster.check(client, &format!("MSET {a} 1 {b} 2"), "OK");
+            cluster.call(
+                client,
+                &line.replace("{a}", &a).replace("{b}", &b).replace("{c}", &c).replace("{d}", &d),
+            );
+            cluster.run(Duration::from_millis(60));
+            let all = cluster.nodes.iter().map(|node| node.shared.info().stats);
+            let sums = all.fold((0, 0), |sum, it| (sum.0 + it.keyspace_hits, sum.1 + it.keyspace_misses));
+            assert_eq!(sums, (hits, misses), "{line}");
+            let raised = std::iter::from_fn(|| cluster.reply(subscriber)).count() as u64;
+            assert_eq!(raised, if events == "Em" { misses } else { 0 }, "{line}");
+        }
+    }
+}

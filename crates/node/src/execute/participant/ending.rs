@@ -82,6 +82,8 @@ impl Executor<'_> {
         states: &mut [LockedState<'_>],
         unchanged_for: &mut Duration,
     ) -> Executed {
+        // No commit follows. If the read is repeated, its coordinator says that it has been counted.
+        self.release_lookups(true);
         // Under the mutexes, so that it is later than every change.
         let now = self.shared.clock.mono();
         let mut counters = vec![0; states.len()];
@@ -131,6 +133,9 @@ impl Executor<'_> {
     /// Commits the branches that a transaction has among these partitions, and unlocks its keys.
     fn commit_branches(&mut self, id: TransactionId, states: &mut [LockedState<'_>]) -> Executed {
         for (partition, state) in states.iter_mut() {
+            if let Some(branch) = state.branches.get_mut(id) {
+                branch.lookups.count_in(self.stats);
+            }
             // The callers see that the partition has stopped; its locks have gone with it.
             let Ok(mut events) = state.commit(id, self.now) else { continue };
             self.events.append(&mut events);

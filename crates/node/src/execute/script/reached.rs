@@ -65,6 +65,7 @@ impl<'a> Executor<'a> {
         self.admit(routes, &states)?;
         let before = is_undoable.then(|| {
             states.iter_mut().for_each(|(_, state)| state.store.begin_new_undo());
+            self.held_lookups.get_or_insert_default();
             let events = self.events.len();
             let outgoing = self.outgoing.len();
             let refused = self.refused.len();
@@ -92,6 +93,7 @@ impl<'a> Executor<'a> {
         let is_kept = have_ended
             && !(writes_several && self.shared.needs_prepare()
                 || is_spread && self.has_outrun_readers(&states));
+        self.release_lookups(is_kept);
         if !is_kept {
             *self.published = Published::default();
         }

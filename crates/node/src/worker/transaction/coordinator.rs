@@ -211,10 +211,14 @@ impl TransactionRunner<'_> {
         let is_alone = addressed.len() == 1;
         group.attempt.addressed.clone_from(&addressed);
         for (part, at) in addressed.into_iter().enumerate() {
-            let argv = group.attempt.rounds.step(at, header);
             let participant = &group.attempt.rounds.participants[at];
             let node = participant.node;
             let routes = participant.routes.clone();
+            let is_counted = group.is_counted_at(node);
+            let argv = group.attempt.rounds.step(at, Header { is_counted, ..header });
+            if end == End::Unlocked {
+                group.counted_at.push(node);
+            }
             let reply_to = self.env.reply_to(Owner::FanOut(op), part as u64);
             if node != me {
                 self.send_message(node, routes, argv, reply_to);
@@ -243,7 +247,10 @@ impl TransactionRunner<'_> {
         let mut unchanged = Duration::MAX;
         for (at, bytes) in std::mem::take(&mut group.attempt.addressed).into_iter().zip(responses) {
             match response_of(bytes) {
-                Response::Refused(refused) => return Err(refused),
+                Response::Refused(refused) => {
+                    group.note_refusal(at);
+                    return Err(refused);
+                }
                 Response::Done { is_committed: has_committed, unchanged_for, results } => {
                     group.attempt.wakes_mover |= Response::announces_move(bytes);
                     is_unknown |= !self.take_results(group, at, results);
@@ -473,7 +480,10 @@ impl Transactions {
             began_us: env.shared.clock.wall_us(),
             heartbeat_at: env.now + HEARTBEAT_PERIOD,
             early_locks: (!group.late.locks.is_empty()).then_some(EarlyLocks::Restart),
-            is_unlocked: !group.needs_locks && group.members.iter().all(Member::may_go_unlocked),
+            // The event of a miss cannot be taken back, so it needs a commit.
+            is_unlocked: !group.needs_locks
+                && group.members.iter().all(Member::may_go_unlocked)
+                && !env.wanted_events().tells_misses(),
             ..Attempt::default()
         };
         if env.shared.serving.is_cut_off() {

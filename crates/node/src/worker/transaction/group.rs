@@ -10,11 +10,13 @@ use crate::transaction::message::End;
 use crate::transaction::round::Slot;
 use crate::transaction::time::{LateLocks, ScriptClock};
 use crate::transaction::{Conflict, Rounds};
+use crate::wire::Scope;
 use crate::worker::transaction::early_locks::EarlyLocks;
 use crate::worker::transaction::member::Member;
 use smallvec::SmallVec;
 use std::time::Duration;
 use stdx::Mono;
+use stdx::NodeId;
 
 /// Most requests of a group.
 const MEMBERS_MAX: usize = 128;
@@ -86,6 +88,8 @@ pub(crate) struct Group {
     pub(crate) attempt: Attempt,
     /// Reading without locks has failed, or would.
     pub(crate) needs_locks: bool,
+    /// The nodes that were asked to read without locks, and have not been heard to refuse.
+    pub(crate) counted_at: SmallVec<[NodeId; 4]>,
     /// The lock that aborted the last attempt. The next one waits for it before it takes any other.
     pub(crate) conflict: Option<Conflict>,
     /// That lock has aborted it twice in a row, so a shared one is not enough: removing an expired key is a write.
@@ -119,6 +123,7 @@ impl Group {
             age_us,
             attempt: Attempt::default(),
             needs_locks: false,
+            counted_at: SmallVec::new(),
             conflict: None,
             repeats_conflict: false,
             contended: None,
@@ -152,6 +157,21 @@ impl Group {
         let shares =
             limits.filter(|limit| *limit > 0).flat_map(|limit| usize::try_from(limit / STORE_LIMIT_SHARE));
         self.bytes_max = shares.fold(self.bytes_max, usize::min);
+    }
+
+    /// Whether a participant has counted the hits and misses of these requests in an earlier attempt.
+    pub(crate) fn is_counted_at(&self, node: NodeId) -> bool {
+        self.counted_at.contains(&node) || self.members[0].scope == Scope::LastAttempt
+    }
+
+    /// A participant has refused its step, and so has counted nothing.
+    pub(crate) fn note_refusal(&mut self, participant: usize) {
+        let node = self.attempt.rounds.participants[participant].node;
+        if self.attempt.is_unlocked
+            && let Some(at) = self.counted_at.iter().position(|other| *other == node)
+        {
+            self.counted_at.remove(at);
+        }
     }
 
     /// Records the lock that aborted an attempt.
@@ -200,6 +220,7 @@ impl Group {
                 None => groups.push(Group {
                     phase: Phase::BackingOff,
                     needs_locks: true,
+                    counted_at: self.counted_at.clone(),
                     ..Group::new(member, self.age_us)
                 }),
             }

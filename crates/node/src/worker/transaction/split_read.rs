@@ -43,6 +43,8 @@ pub(super) struct SplitRead {
     sources: SmallVec<[u8; FEW_KEYS]>,
     /// The response of this node.
     own: Vec<u8>,
+    /// The other nodes, with their links.
+    others: SmallVec<[(NodeId, SlabId); 4]>,
     stores_version: u64,
 }
 
@@ -88,13 +90,13 @@ impl TransactionRunner<'_> {
         let then = Then::SplitRead(self.transactions.split_reads.next_key());
         let op = self.fan_outs.begin(reply_to, meta.version, then, others.len());
         self.transactions.last_id.sequence += 1;
-        for (part, (_, link)) in (0..).zip(others) {
+        for (part, &(_, link)) in (0..).zip(&others) {
             let (routes, step) = self.step_for(operation, share(part + 1));
             let part = self.env.reply_to(Owner::FanOut(op), u64::from(part));
             self.peers.forward_in_batch(self.env, link, routes, step, reply_to.owner, part);
         }
         let stores_version = self.env.routing.map.stores().version();
-        self.transactions.split_reads.insert(SplitRead { member, sources, own, stores_version });
+        self.transactions.split_reads.insert(SplitRead { member, sources, own, others, stores_version });
         self.env.stat(Counter::Transactions, 1);
         self.env.stat(Counter::TransactionRounds, 1);
         Some(())
@@ -130,7 +132,14 @@ impl TransactionRunner<'_> {
         match read.reply(self.env, responses) {
             Ok(reply) => self.queues.deliveries.push_back((read.member.reply_to, Delivery::Bytes(reply))),
             Err(refused) => {
-                self.start_again(Group::new(read.member, self.env.shared.clock.wall_us()), refused);
+                let mut group = Group::new(read.member, self.env.shared.clock.wall_us());
+                group.counted_at.push(self.env.routing.me);
+                for ((node, _), response) in read.others.iter().zip(responses) {
+                    if !matches!(response_of(response), Response::Refused(_)) {
+                        group.counted_at.push(*node);
+                    }
+                }
+                self.start_again(group, refused);
             }
         }
     }
@@ -166,7 +175,8 @@ impl SplitRead {
 /// The response to a coordinator's message, if that is one MGET without locks which can be read at once.
 pub(super) fn serve_split_read(env: &Env, message: &[u8], routes: &[Route]) -> Option<Vec<u8>> {
     let mut argv = ArgvIter { bytes: message };
-    Header::decode(argv.next()?).filter(|header| header.kind == Kind::Step(End::Unlocked))?;
+    Header::decode(argv.next()?)
+        .filter(|header| header.kind == Kind::Step(End::Unlocked) && !header.is_counted)?;
     let _participants = argv.next()?;
     let (operation, arguments) = Operation::decode(&mut argv)?;
     let [MGET, keys @ ..] = &arguments[..] else { return None };
