@@ -47,6 +47,8 @@ pub(crate) struct Clients {
 pub(crate) struct Caller {
     pub(crate) addr: std::net::SocketAddr,
     pub(crate) timeline: Timeline,
+    /// What MONITOR shows unless the command is refused.
+    pub(crate) monitor_line: Option<Vec<u8>>,
     pub(crate) reply: Vec<u8>,
     pub(crate) gates: u32,
     pub(crate) respond: Box<dyn FnOnce(Vec<u8>) + Send>,

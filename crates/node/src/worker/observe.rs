@@ -24,7 +24,7 @@ mod timeline;
 pub(crate) use self::batch::{Batch, Tally};
 use self::hot_keys::Sampler;
 use self::monitor_lines::MonitorLines;
-pub(crate) use self::monitor_lines::Shown;
+pub(crate) use self::monitor_lines::{Shown, is_refusal, may_be_refused};
 use self::stalls::Stalls;
 pub(crate) use self::timeline::Timeline;
 use self::timeline::{Open, Times};

@@ -118,6 +118,7 @@ fn show_reply(
     let Some(connection) = clients.get_mut(conn_id) else { return };
     queues.observer.answered_by(&mut connection.timeline, slot, from, env.now);
     observe::late::reply(env, connection.observed(), slot, reply);
+    queues.observer.monitor.note_reply(conn_id, slot, reply);
     connection.fill_from(slot, reply);
     clients.after_late_reply(env, queues, conn_id);
 }

@@ -145,3 +145,43 @@ fn the_calls_of_a_restarted_script_are_shown_and_counted_once() {
         assert_eq!(calls(&mut cluster, client, ["incr", "decr"]), [Some((20, 0)); 2]);
     }
 }
+
+/// The database and the name in each line that a pipeline causes.
+fn shown_for(cluster: &mut Cluster, pipeline: &str) -> String {
+    let (listener, client) = (cluster.connect(0), cluster.connect(0));
+    cluster.check(listener, "MONITOR", "OK");
+    pipeline.split("; ").for_each(|line| cluster.send(client, line));
+    pipeline.split("; ").for_each(|_| drop(cluster.wait(client)));
+    let short = |line: &String| format!("{}:{}", &line[1..2], line.split('"').nth(1).unwrap());
+    seen(cluster, listener).iter().map(short).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn the_commands_of_an_aborted_exec_are_not_shown() {
+    let mut cluster = Cluster::settled(Setup::default());
+    for key in [0, 1, 2].map(|node| cluster.key_on(node, "key")) {
+        for queued in [format!("GET {key}"), "MSET a 1 b 2 c 3; PING".to_owned(), "EVAL return 0".to_owned()]
+        {
+            let pipeline = format!("WATCH {key}; SET {key} 1; MULTI; {queued}; EXEC; LPOP missing 2");
+            assert_eq!(shown_for(&mut cluster, &pipeline), "0:WATCH 0:SET 0:MULTI 0:EXEC 0:LPOP");
+        }
+    }
+}
+
+#[test]
+fn a_write_that_its_full_primary_refuses_is_not_shown() {
+    let limited = Some((1, 1 << 30, store::eviction::Policy::NoEviction));
+    let mut cluster = Cluster::settled(Setup { limited, copies: 1, ..Setup::default() });
+    cluster.nodes[1].allocated.store(2 << 30, std::sync::atomic::Ordering::Relaxed);
+    super::latency::let_memory_count(&mut cluster);
+    let [here, full] = [0, 1].map(|node| cluster.key_on(node, "k"));
+    let pipeline =
+        format!("SET {full} 1; INCR {here}; MSET {here} 1 {full} 1; MULTI; SET {full} 1; EXEC; DEL {full}");
+    assert_eq!(shown_for(&mut cluster, &pipeline), "0:INCR 0:MULTI 0:EXEC 0:DEL");
+}
+
+#[test]
+fn a_select_in_a_multi_shows_from_its_own_line_on() {
+    let shown = shown_for(&mut Cluster::settled(Setup::default()), "MULTI; GET k; SELECT 3; SET k 1; EXEC");
+    assert_eq!(shown, "0:MULTI 0:GET 3:SELECT 3:SET 3:EXEC");
+}

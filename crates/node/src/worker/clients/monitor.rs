@@ -1,6 +1,6 @@
 //! MONITOR: streams the commands that clients send to this node.
 //!
-//! As in Redis, a command is shown once it has run, even if its reply is not known yet. While any client
+//! As in Redis, a command is shown once it has run; a read also if its reply is not known yet. While any client
 //! monitors, no command takes the fast path. Forwarded commands are shown only on their client's node,
 //! and so are the calls of their scripts.
 

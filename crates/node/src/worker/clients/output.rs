@@ -144,7 +144,10 @@ impl Clients {
         let Some(connection) = self.get_mut(conn_id) else { return };
         queues.observer.delivered(env, connection.observed(), slot, &delivery);
         match delivery {
-            Delivery::Bytes(bytes) => connection.fill(slot, PendingReply::from_vec(bytes), 0),
+            Delivery::Bytes(bytes) => {
+                queues.observer.monitor.note_reply(conn_id, slot, &bytes);
+                connection.fill(slot, PendingReply::from_vec(bytes), 0);
+            }
             Delivery::Released(_) => connection.release(slot),
             Delivery::Unconfirmed { wrote } => connection.fail(slot, unconfirmed(wrote)),
         }

@@ -41,9 +41,9 @@ pub(crate) fn run_call(worker: &mut Worker, posted: PostedCall) {
     };
     let reduced = call.user.as_ref().and_then(|user| without_token(user, call.db, command, args));
     let args = reduced.as_deref().map_or(args, Args::new);
-    if worker.env.shared.is_monitored()
-        && let Some(line) = (Shown { time: worker.env.wall, db: call.db, command, args }).line(&addr)
-    {
+    let shown = Shown { time: worker.env.wall, db: call.db, command, args };
+    let mut monitor_line = worker.env.shared.is_monitored().then(|| shown.line(&addr)).flatten();
+    if let Some(line) = monitor_line.take_if(|_| !observe::may_be_refused(command)) {
         worker.env.shared.show_to_all(line);
     }
     let mut timeline = Timeline::default();
@@ -51,6 +51,7 @@ pub(crate) fn run_call(worker: &mut Worker, posted: PostedCall) {
     let caller = Caller {
         addr,
         timeline,
+        monitor_line,
         reply: Vec::new(),
         gates: 0,
         respond: call.respond,

@@ -29,7 +29,7 @@ use crate::worker::session::multi::run_connection;
 use crate::worker::session::run_session;
 use crate::worker::{Worker, observe};
 use commands::acl::without_token;
-use commands::{Args, Command, Properties, Run, transaction as texts};
+use commands::{Args, Command, ConnectionOp, Properties, Run, transaction as texts};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -294,11 +294,13 @@ fn run_admitted(
     is_last: bool,
 ) -> Next {
     let mode = connection.session.reply_mode;
-    // As in Redis, MONITOR shows a script before its calls, and any other command once it has run.
-    let is_script = matches!(command.run, Run::Script(_));
-    if is_script {
-        show_to_monitors(worker, conn_id, connection, command, args);
-    }
+    let is_shown = worker.env.shared.is_monitored() && show_ahead(worker, conn_id, connection, command, args);
+    // The SELECTs of a MULTI may take effect later.
+    let exec_db = connection
+        .transaction
+        .as_ref()
+        .filter(|it| command.is(ConnectionOp::Exec) && !it.spoiled)
+        .map(|it| it.db);
     let started = worker.env.now;
     let reads = worker.notifier().remember_reads(conn_id, connection, command, args);
     let slot = connection.next_slot();
@@ -316,32 +318,38 @@ fn run_admitted(
     }
     let Some(has_failed) = ran else { return Next::Wait };
     await_reads(&worker.blocking, conn_id, connection, command, args, reads);
-    if !is_script {
-        show_to_monitors(worker, conn_id, connection, command, args);
+    if !is_shown && worker.env.shared.is_monitored() {
+        let shown =
+            Shown { time: worker.env.wall, db: exec_db.unwrap_or(connection.session.db), command, args };
+        let monitor = &mut worker.queues.observer.monitor;
+        monitor.add(&worker.env.shared, conn_id, &connection.session.addr, connection.next_slot(), shown);
     }
     let progress = connection.progress_of(slot);
     end_command(worker, conn_id, connection, slot, Ran { command, args, started, progress, has_failed });
     Next::Continue
 }
 
-#[inline]
-fn show_to_monitors(
+/// Gives MONITOR a script, whose line precedes its calls, or a write. False for other commands, which it gets
+/// once they have run.
+#[cold]
+fn show_ahead(
     worker: &mut Worker,
     conn_id: SlabId,
     connection: &Connection,
     command: &Command,
     args: Args<'_>,
-) {
-    if worker.env.shared.is_monitored() {
-        let shown = Shown { time: worker.env.wall, db: connection.session.db, command, args };
-        worker.queues.observer.monitor.add(
-            &worker.env.shared,
-            conn_id,
-            &connection.session.addr,
-            connection.next_slot(),
-            shown,
-        );
+) -> bool {
+    let shown = Shown { time: worker.env.wall, db: connection.session.db, command, args };
+    let monitor = &mut worker.queues.observer.monitor;
+    let addr = &connection.session.addr;
+    match command.run {
+        Run::Script(_) => monitor.add(&worker.env.shared, conn_id, addr, connection.next_slot(), shown),
+        _ if observe::may_be_refused(command) => {
+            monitor.hold(conn_id, addr, connection.next_slot(), shown, false)
+        }
+        _ => return false,
     }
+    true
 }
 
 /// Runs a command that is routed by its keys, partitions or nodes; true if it answered with an error at

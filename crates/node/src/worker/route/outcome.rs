@@ -38,6 +38,11 @@ pub(crate) fn take_outcome(
     let ReplyBuffer { mut out, mark, direct } = buffer;
     let discard = connection.discards(mode);
     let is_known = matches!(outcome, Outcome::Ready | Outcome::Gated(_));
+    worker.queues.observer.monitor.note_reply(
+        conn_id,
+        connection.next_slot(),
+        if is_known { &out[mark..] } else { &[] },
+    );
     let failed = is_known && observe::routed_error(&worker.env, command, &out[mark..]);
     match outcome {
         Outcome::Ready => {
@@ -74,6 +79,7 @@ pub(super) fn deliver_gated(worker: &mut Worker, reply_to: ReplyTo, reply: Vec<u
     match reply_to.owner {
         Owner::Connection(key) => {
             if let Some(connection) = worker.clients.get_mut(key) {
+                worker.queues.observer.monitor.note_reply(key, reply_to.slot, &reply);
                 connection.fill(reply_to.slot, PendingReply::from_vec(reply), gates);
             }
         }

@@ -107,7 +107,7 @@ fn exec(worker: &mut Worker, conn_id: SlabId, connection: &mut Connection, mode:
     if transaction.spoiled {
         return answer(&worker.env, connection, Err(texts::EXEC_ABORTED), mode);
     }
-    show_queue(worker, conn_id, connection, &transaction.queue);
+    show_queue(worker, conn_id, connection, &transaction);
     let caller = worker.scripts.complete_scripts(&worker.env, connection, &mut transaction.queue);
     if worker.env.routing.partitions() == 0 {
         return answer(&worker.env, connection, Err("CLUSTERDOWN The cluster has not been formed yet"), mode);
@@ -135,19 +135,21 @@ fn exec(worker: &mut Worker, conn_id: SlabId, connection: &mut Connection, mode:
 }
 
 /// Feeds the commands of a transaction to MONITOR clients.
-fn show_queue(worker: &mut Worker, conn_id: SlabId, connection: &Connection, queue: &[Queued]) {
+fn show_queue(worker: &mut Worker, conn_id: SlabId, connection: &Connection, transaction: &Transaction) {
     if !worker.env.shared.is_monitored() {
         return;
     }
-    for Queued { command, db, argv } in queue {
+    // Each is shown with the database that it leaves selected.
+    let databases = transaction.queue.iter().skip(1).map(|next| next.db).chain([transaction.db]);
+    for (Queued { command, argv, .. }, db) in transaction.queue.iter().zip(databases) {
         let list: SmallVec<[&[u8]; 16]> = argv.iter().collect();
-        let shown = Shown { time: worker.env.wall, db: *db, command, args: Args::new(&list) };
-        worker.queues.observer.monitor.add(
-            &worker.env.shared,
+        let shown = Shown { time: worker.env.wall, db, command, args: Args::new(&list) };
+        worker.queues.observer.monitor.hold(
             conn_id,
             &connection.session.addr,
             connection.next_slot(),
             shown,
+            true,
         );
     }
 }
