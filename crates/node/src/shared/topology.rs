@@ -164,7 +164,7 @@ impl Shared {
             drop(state);
             void.into_iter().for_each(|garbage| self.free(garbage));
             self.watch_by_role(handle.id);
-            self.settle(change, mail);
+            self.settle(change, released_by(before.assignment(handle.id), assignment), mail);
             if to_replicate {
                 self.post(self.owner_of(handle.id), Mail::Replicate(handle.id));
             }
@@ -202,12 +202,12 @@ impl Shared {
         partition_locks.iter().filter_map(copy).collect()
     }
 
-    fn settle(&self, change: RoleChange, mail: &mut Deliveries) {
+    fn settle(&self, change: RoleChange, by: ReleasedBy, mail: &mut Deliveries) {
         for (reply_to, wrote) in change.unconfirmed {
             mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Unconfirmed { wrote }));
         }
         for reply_to in change.released {
-            mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Released(ReleasedBy::Cluster)));
+            mail[usize::from(reply_to.worker)].push((reply_to, Delivery::Released(by)));
         }
         for (reply_to, delivery) in change.woken.into_iter().map(crate::base::wakes) {
             mail[usize::from(reply_to.worker)].push((reply_to, delivery));
@@ -271,4 +271,10 @@ fn may_be_wanted(map: &ClusterMap, me: NodeId, partition: PartitionId) -> bool {
                 || map.known_desired().is_none_or(|owners| owners[usize::from(partition.0)].contains(&me))
         }
     }
+}
+
+/// What the replies have waited for that a new assignment lets go: the replica that it drops.
+fn released_by(before: Option<&Assignment>, now: &Assignment) -> ReleasedBy {
+    let dropped = before.and_then(|before| before.replicas().find(|node| !now.in_sync.contains(node)));
+    dropped.map_or(ReleasedBy::Cluster, ReleasedBy::Replica)
 }

@@ -411,3 +411,19 @@ fn a_request_that_starts_again_counts_its_hits_and_misses_once() {
         }
     }
 }
+
+#[test]
+fn a_node_that_is_failed_over_is_named() {
+    for (command, primary, replica, phase) in
+        [("INCR", 0, 2, "replica"), ("INCR", 1, 2, "replica"), ("GET", 2, 1, "node")]
+    {
+        let (mut cluster, client) = cluster_with(Setup::default());
+        let line = format!("{command} {}", key_with(&cluster, primary, replica));
+        cluster.nodes[2].paused = true;
+        cluster.send(client, &line);
+        cluster.run(PAUSE);
+        cluster.fail_over(2);
+        cluster.wait(client);
+        assert_eq!(causes(&mut cluster, 0), [format!("{line}: {phase} node-3")]);
+    }
+}

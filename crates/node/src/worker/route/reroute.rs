@@ -132,6 +132,10 @@ pub(crate) fn lose_all(worker: &mut Worker, link: SlabId, peer: NodeId) {
         let is_overtaken = place(worker, &forward)
             .is_some_and(|(connection, slot)| last_writes.get(&connection).is_some_and(|last| slot < *last));
         worker.peers.note_missed(&worker.env, forward.relay.unwrap_or(peer), &forward.message);
+        if is_for_client(&forward.message) {
+            // The link is gone, and with it the name of its node.
+            charge_wait(worker, forward.reply_to, Cause::node(forward.relay.unwrap_or(peer)));
+        }
         handle_lost(worker, forward, is_overtaken);
     }
 }

@@ -12,7 +12,9 @@ use crate::worker::connection::order::Path;
 use crate::worker::deferred::Deferred;
 use crate::worker::env::Env;
 use crate::worker::peer::PeerLinks;
-use crate::worker::request::{Invocation, Outcome, is_ordered, meta_of, orders_by_commit, refuse};
+use crate::worker::request::{
+    Invocation, Outcome, is_ordered, meta_of, orders_by_commit, partitions_of, refuse,
+};
 use crate::worker::route::attempt;
 use crate::worker::route::metadata::answer_follow;
 use crate::worker::route::notes::charge_wait;
@@ -23,6 +25,7 @@ use commands::{Args, Run};
 use smallvec::SmallVec;
 use std::collections::{HashMap, HashSet};
 use stdx::Mono;
+use stdx::NodeId;
 
 /// Retries deferred commands in order. A client's later commands wait behind one that stays deferred.
 pub(crate) fn retry_deferred(worker: &mut Worker) {
@@ -86,7 +89,11 @@ fn retry(worker: &mut Worker, deferred: Deferred) -> Option<Deferred> {
     }
     let Deferred { mut message, reply_to, deadline, blocker } = deferred;
     let mut out = Vec::new();
-    let cause = if blocker.is_some() { Cause::LOCK } else { Cause::CLUSTER };
+    let cause = if blocker.is_some() {
+        Cause::LOCK
+    } else {
+        unreachable_primary(worker, &message).map_or(Cause::CLUSTER, Cause::node)
+    };
     charge_wait(worker, reply_to, cause);
     let outcome = if worker.env.now >= deadline {
         worker.peers.note_missed_part(&worker.env, &worker.fan_outs, reply_to, &message);
@@ -218,4 +225,15 @@ fn order_of(peers: &PeerLinks, env: &Env, request: &Request) -> (bool, Path) {
         ),
         None => (true, path_to(peers, env, &request.partitions)),
     }
+}
+
+/// The primary of a command's keys, if there is no link to it.
+fn unreachable_primary(worker: &Worker, message: &Message) -> Option<NodeId> {
+    let request = message.as_command()?;
+    let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+    let args = Args::new(&argv);
+    let env = &worker.env;
+    let partitions = partitions_of(env, request.scope.command(args)?, args, &meta_of(request, env.now))?;
+    let mut primaries = partitions.iter().filter_map(|partition| env.routing.primary(*partition));
+    primaries.find(|node| *node != env.routing.me && worker.peers.link_to(*node).is_none())
 }
