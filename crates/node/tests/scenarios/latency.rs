@@ -427,3 +427,11 @@ fn a_node_that_is_failed_over_is_named() {
         assert_eq!(causes(&mut cluster, 0), [format!("{line}: {phase} node-3")]);
     }
 }
+
+#[test]
+fn a_wait_within_the_timeout_of_a_blocked_client_is_no_latency() {
+    let (mut cluster, client) = cluster_with(Setup::default());
+    let pop = format!("BLPOP {} {} 0.3", cluster.key_on(1, "list"), cluster.key_on(2, "list"));
+    call_during_pause(&mut cluster, client, 2, &[&pop]);
+    assert!(p99_ms(&cluster) < 10.0 && slow_log(&mut cluster, 0).is_empty());
+}

@@ -97,7 +97,7 @@ impl Observer {
                 }
             }
             Note::BlockedUntil(at) => {
-                open.charged_until = at;
+                open.excuse_waits(at);
                 client.timeline.excuse_backlog();
             }
             Note::RanElsewhere => open.executed = 0,

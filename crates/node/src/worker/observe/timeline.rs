@@ -103,6 +103,17 @@ impl Open {
         }
     }
 
+    /// There was no data for it until `at`, so the waits of its attempts so far have delayed nothing.
+    pub(super) fn excuse_waits(&mut self, at: Mono) {
+        for phase in [Phase::Node, Phase::Lock, Phase::Replica, Phase::Disk] {
+            self.nanos[phase as usize] = 0;
+        }
+        if self.longest.cause.phase != Phase::Execution {
+            self.longest.nanos = 0;
+        }
+        self.charged_until = at;
+    }
+
     /// The nanoseconds up to `now` that have no cause yet.
     #[inline(always)]
     pub(super) fn uncharged(&self, now: Mono) -> u64 {
