@@ -195,7 +195,9 @@ fn write_section(out: &mut Text, section: Section, host: &dyn Host, data: &InfoD
         Section::Modules => {}
         Section::CommandStats => {
             let all = host.command_stats();
-            all.iter().filter(|stats| stats.is_used_here()).for_each(|stats| command_stats(out, stats));
+            all.iter()
+                .filter(|stats| stats.is_used_here() || stats.usec > 0)
+                .for_each(|stats| command_stats(out, stats));
         }
         Section::ErrorStats => {
             for (prefix, count) in host.error_stats() {

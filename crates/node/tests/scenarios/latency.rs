@@ -125,6 +125,10 @@ fn a_slow_forwarded_command_is_logged_with_its_client_and_counted_where_it_ran()
         assert!(slow_log(&mut cluster, 1).is_empty());
         let there = cluster.connect(1);
         assert!(
+            text(&cluster.call(there, "INFO commandstats"))
+                .contains(&format!("cmdstat_{command}:calls=0,usec=110000,"))
+        );
+        assert!(
             text(&cluster.call(there, "INFO requests")).contains(&format!("calls_for_peers_{command}:1\r"))
         );
     }
