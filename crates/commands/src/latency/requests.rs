@@ -109,7 +109,7 @@ pub struct RequestsInfo {
     pub stalls: Spikes,
 }
 
-/// The doctor's report on delays; empty if there were none.
+/// The doctor's report on delays; empty on a single node that had none.
 pub(super) fn report(requests: &RequestsInfo) -> String {
     let mut text = String::new();
     if !requests.delays.is_empty() {
@@ -121,6 +121,11 @@ pub(super) fn report(requests: &RequestsInfo) -> String {
             text += &format!("{number}. {}\n", describe(delay));
         }
         text.push('\n');
+    } else if !requests.round_trips.is_empty() {
+        text += &format!(
+            "No request waited {}ms or more for a node, a lock or a disk.\n\n",
+            DELAY_MIN.as_millis()
+        );
     }
     if requests.stalls.count > 0 {
         text += &format!(
@@ -130,6 +135,8 @@ pub(super) fn report(requests: &RequestsInfo) -> String {
         );
     }
     if !text.is_empty() {
+        let [p50, p99, _] = requests.latency.percentiles_us.map(|micros| micros / 1_000.0);
+        text += &format!("All requests, with their time in the queue: p50 {p50:.2}ms, p99 {p99:.2}ms.\n");
         for (node, round_trips) in &requests.round_trips {
             let [p50, p99, _] = round_trips.percentiles_us.map(|micros| micros / 1_000.0);
             text += &format!("Round trip to {node}: p50 {p50:.2}ms, p99 {p99:.2}ms.\n");

@@ -187,7 +187,7 @@ fn the_doctor_names_a_pausing_primary_or_replica() {
         let there = cluster.connect(2);
         assert!(text(&cluster.call(there, "LATENCY DOCTOR")).contains("This node stalled 3 times"));
         cluster.call(client, "LATENCY RESET");
-        assert!(!text(&cluster.call(client, "LATENCY DOCTOR")).contains("node-3"));
+        assert!(!text(&cluster.call(client, "LATENCY DOCTOR")).contains("requests waited"));
     }
 }
 
@@ -304,6 +304,12 @@ fn client_pause_is_time_in_the_queue_and_makes_no_command_slow() {
     cluster.check(client, "SET k v", "OK");
     let queue_ms = cluster.nodes[0].shared.requests_info().phase_nanos[Phase::Queue as usize] / 1_000_000;
     assert!((2 * 140..2 * 205).contains(&queue_ms), "{queue_ms}");
+    let report = text(&cluster.call(client, "LATENCY DOCTOR"));
+    assert!(
+        report.contains("No request waited 20ms")
+            && report.contains(&format!("p99 {:.2}ms", p99_ms(&cluster))),
+        "{report}"
+    );
     assert!(slow_log(&mut cluster, 0).is_empty());
 }
 
