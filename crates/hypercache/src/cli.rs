@@ -21,7 +21,7 @@ use std::process::ExitCode;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
 use crate::{daemon, server};
-use config::{Config, DIRECTIVES, Directive, Mistake};
+use config::{Config, DIRECTIVES, Directive, Kind, Mistake};
 use process::console::{complain, print};
 use process::usage::Allocator;
 use tools::{backup, demo, import, load};
@@ -140,17 +140,32 @@ fn server_command() -> Command {
 /// The flag of a directive. All may be repeated: the last counts, or all of them for `join`.
 fn flag(directive: &'static Directive) -> Arg {
     let doc = directive.plain_doc();
-    let mut help = doc.split(". ").next().unwrap_or_default().trim_end_matches('.').to_string();
+    let mut traits = String::new();
+    if let Kind::Enum(words) = directive.kind {
+        traits += &format!(" [values: {}]", words.join(", "));
+    }
+    if !directive.unit.is_empty() {
+        traits += &format!(" [unit: {}]", directive.unit);
+    }
     if !directive.default.is_empty() {
-        help += &format!(" [default: {}]", directive.default);
+        traits += &format!(" [default: {}]", directive.default);
     }
     Arg::new(directive.name)
         .long(directive.name)
         .value_name(if directive.name == "store" { "DEFINITION" } else { directive.kind.placeholder() })
-        .help(help)
+        .help(format!("{}{traits}", first_sentence(&doc)))
+        .long_help(format!("{doc}{traits}"))
         .help_heading(directive.section.title())
         .action(ArgAction::Append)
         .allow_negative_numbers(true)
+}
+
+/// Without its full stop. An ellipsis ends no sentence.
+fn first_sentence(text: &str) -> &str {
+    text.match_indices(". ")
+        .map(|(at, _)| &text[..at])
+        .find(|it| !it.ends_with('.'))
+        .unwrap_or(text.trim_end_matches('.'))
 }
 
 fn config_command() -> Command {
@@ -348,6 +363,15 @@ mod tests {
     #[test]
     fn the_command_line_is_consistent() {
         command().debug_assert();
+    }
+
+    #[test]
+    fn the_help_of_a_flag_has_its_values_and_its_unit() {
+        let short = server_command().render_help().to_string();
+        for text in ["... of ACL SETUSER", "[values: text, json]", "slow log [unit: microseconds]"] {
+            assert!(short.contains(text), "{text}");
+        }
+        assert!(server_command().render_long_help().to_string().contains("-1 opens none"));
     }
 
     #[test]
