@@ -345,7 +345,7 @@ fn show_ahead(
     match command.run {
         Run::Script(_) => monitor.add(&worker.env.shared, conn_id, addr, connection.next_slot(), shown),
         _ if observe::may_be_refused(command) => {
-            monitor.hold(conn_id, addr, connection.next_slot(), shown, false)
+            monitor.hold(conn_id, addr, connection.next_slot(), shown, false);
         }
         _ => return false,
     }
