@@ -354,7 +354,8 @@ impl Worker {
                     ask_for_pause(self);
                     advance_stores(self);
                     refresh_users(&mut self.clients, &self.env, &mut self.queues, &self.blocking);
-                    retry_deferred(self);
+                    // One pass for many changes: back-pressure must see the replies of each pass.
+                    self.queues.should_retry = true;
                     self.transaction_runner().retry_transactions();
                     self.clients.resume_stalled(&mut self.queues);
                     resume_calls(self);

@@ -38,6 +38,7 @@ mod redirect;
 mod relays;
 mod replica_reads;
 mod resync;
+mod returned_reads;
 mod script_users;
 mod scripts;
 mod store_rules;

@@ -27,7 +27,7 @@ const BLAMED_SHARE: u64 = 16;
 const MESSAGE_COPIES: u64 = 5;
 
 impl Clients {
-    /// Records that another node throttled this client; `reply_bytes` is the reply's size, if known.
+    /// Makes the deferred requests of this client wait for room; `reply_bytes` is the reply's size, if known.
     pub(crate) fn note_throttled(
         &mut self,
         env: &Env,
@@ -79,6 +79,7 @@ impl Clients {
                 it.flow.is_throttled
                     && (it.flow.awaits_room()
                         || it.unread_bytes() > unread_max
+                        || (it.gated > 0 && it.unsent_bytes() > unread_max)
                         || it.expects_much(env.is_pressed))
             }
             Owner::Call(key) => self

@@ -26,7 +26,7 @@ pub(crate) struct Flow {
     /// Memory reserved for a large request or reply, and whether that has been run or delivered.
     pub(crate) reservation: Option<Reservation>,
     pub(crate) is_spent: bool,
-    /// Another node has refused requests because of their reply size; they are deferred here.
+    /// Its deferred requests wait for room, because replies here or on another node have been large.
     pub(crate) is_throttled: bool,
     /// Size of the buffer that the driver is sending.
     pub(crate) taken_bytes: usize,

@@ -160,7 +160,7 @@ impl Worker {
 pub(crate) fn close_departed(worker: &mut Worker) {
     for key in std::mem::take(&mut worker.clients.departed) {
         worker.output(key).into_iter().for_each(Vec::clear);
-        worker.clients.has_read(&mut worker.queues, key);
+        worker.trim(key);
         worker.closed(key);
     }
 }

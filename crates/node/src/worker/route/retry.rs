@@ -2,6 +2,7 @@
 
 use crate::base::{CLUSTER_DOWN, Cause, Delivery, FENCED, NO_QUORUM, Owner, ReplyTo};
 use crate::partition::locked_out;
+use crate::shared::LARGE_BYTES;
 use crate::wire::{Message, Request, Scope};
 use crate::worker::Worker;
 use crate::worker::admit::acl::{refresh_users, refusal_of_deferred};
@@ -24,8 +25,7 @@ use crate::worker::route::peer_requests::retry_for_link;
 use commands::{Args, Run};
 use smallvec::SmallVec;
 use std::collections::{HashMap, HashSet};
-use stdx::Mono;
-use stdx::NodeId;
+use stdx::{Mono, NodeId, planted};
 
 /// Retries deferred commands in order. A client's later commands wait behind one that stays deferred.
 pub(crate) fn retry_deferred(worker: &mut Worker) {
@@ -35,6 +35,7 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
     // Per client: whether its commands may proceed in this pass.
     let mut may_go: HashMap<(Owner, u32), bool> = HashMap::new();
     let mut blocked: HashSet<(Owner, u32)> = HashSet::new();
+    let mut replied: HashMap<Owner, usize> = HashMap::new();
     for _ in 0..worker.deferred.commands.len() {
         let Some(mut deferred) = worker.deferred.commands.pop_front() else { break };
         let root = worker.fan_outs.root(deferred.reply_to);
@@ -70,7 +71,8 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
             continue;
         }
         let count = worker.deferred.commands.len();
-        if let Some(deferred) = retry(worker, deferred) {
+        let reply_bytes = replied.entry(root.owner).or_default();
+        if let Some(deferred) = retry(worker, deferred, reply_bytes) {
             blocked.extend(deferred.blocker.map(|_| client));
             worker.clients.end_throttle(root);
 
@@ -79,11 +81,16 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
         if worker.deferred.commands.len() > count {
             // It, or one of its parts, is deferred: nothing may overtake it.
             may_go.insert(client, false);
+        } else if *reply_bytes > LARGE_BYTES && !planted("answer-all-deferred-reads-at-once") {
+            // Back-pressure sees these replies only once they are delivered.
+            worker.clients.note_throttled(&worker.env, &mut worker.queues, root, None);
+            may_go.insert(client, false);
         }
     }
 }
 
-fn retry(worker: &mut Worker, deferred: Deferred) -> Option<Deferred> {
+/// Returns the command if it stays deferred. Adds the size of a reply for a local client to `reply_bytes`.
+fn retry(worker: &mut Worker, deferred: Deferred, reply_bytes: &mut usize) -> Option<Deferred> {
     if let Owner::Link(link) = deferred.reply_to.owner {
         return retry_for_link(worker, link, deferred);
     }
@@ -107,6 +114,7 @@ fn retry(worker: &mut Worker, deferred: Deferred) -> Option<Deferred> {
             _ => unreachable!("other messages are deferred only for links"),
         }
     };
+    *reply_bytes += out.len();
     match outcome {
         None if worker.env.shared.serving.is_cut_off() => {
             worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(NO_QUORUM.to_vec())));
