@@ -4,6 +4,7 @@
 //! the same command line, as a supervisor would. Signals go only to processes that this program started, and
 //! dropping a cluster kills its remaining nodes.
 
+use crate::delay::DelayProxy;
 use crate::http_client::HttpClient;
 use crate::machine::Machine;
 use crate::ports::free_ports;
@@ -40,6 +41,8 @@ pub struct Options {
     pub hosts: Vec<Host>,
     /// Whether every node has its own disk and clock; needs root.
     pub machines: bool,
+    /// The round trip that is added to the links between nodes on loopback. Gossip stays direct.
+    pub round_trip: Duration,
 }
 
 /// A network namespace with an address that the others reach.
@@ -54,7 +57,14 @@ pub struct Host {
 impl Options {
     /// A cluster of `nodes` with the defaults of the server.
     pub fn nodes(nodes: usize) -> Options {
-        Options { nodes, flags: Vec::new(), processor: None, hosts: Vec::new(), machines: false }
+        Options {
+            nodes,
+            flags: Vec::new(),
+            processor: None,
+            hosts: Vec::new(),
+            machines: false,
+            round_trip: Duration::ZERO,
+        }
     }
 
     /// A cluster with one node on each of `hosts`.
@@ -102,6 +112,7 @@ pub struct Cluster {
     options: Options,
     /// Gossip addresses of the nodes; through the first one the others join.
     gossip: Vec<SocketAddr>,
+    proxies: Vec<DelayProxy>,
 }
 
 /// What `GET /api/cluster/status` says.
@@ -142,6 +153,7 @@ impl Cluster {
             binary: binary.to_path_buf(),
             options: options.clone(),
             gossip: Vec::new(),
+            proxies: Vec::new(),
         };
         for _ in 0..options.nodes {
             cluster.define_node()?;
@@ -285,6 +297,11 @@ impl Cluster {
             command.extend(["--join".to_owned(), seed.to_string()]);
         }
         self.gossip.push(at(gossip));
+        if !self.options.round_trip.is_zero() {
+            let proxy = DelayProxy::start(at(http), self.options.round_trip)?;
+            command.extend(["--advertise-http-port".to_owned(), proxy.address.port().to_string()]);
+            self.proxies.push(proxy);
+        }
         command.extend(self.options.flags.iter().cloned());
         let address = NodeAddress { name, resp: at(resp), http: at(http) };
         self.nodes.push(Node { address, machine, dir, data, command, child: None });

@@ -11,6 +11,7 @@
 pub mod cluster;
 pub mod container;
 pub mod context;
+pub mod delay;
 pub mod floor;
 mod framing;
 pub mod generator;

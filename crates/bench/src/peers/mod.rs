@@ -6,6 +6,7 @@
 
 mod cluster;
 mod collections;
+mod distance;
 mod document;
 mod features;
 mod growth;

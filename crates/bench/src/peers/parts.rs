@@ -2,8 +2,8 @@
 
 use super::results::Results;
 use super::{
-    Settings, cluster, collections, features, growth, hostile_lua, idle, memory, moving, pairs, persistence,
-    redis_benchmark, shifting, strings, transactions, types,
+    Settings, cluster, collections, distance, features, growth, hostile_lua, idle, memory, moving, pairs,
+    persistence, redis_benchmark, shifting, strings, transactions, types,
 };
 use harness::Result;
 use harness::servers::Target;
@@ -47,6 +47,7 @@ pub(super) const PARTS: &[Part] = &[
     Part::new("features", "the cost of ACL checks and keyspace events", features::run),
     Part::new("cluster", "CPU time per request over three nodes", cluster::run).rows(cluster::rows),
     Part::new("transactions", "MULTI and scripts over three nodes", transactions::run),
+    Part::new("distance", "three nodes that are 0.2, 1 and 5 ms apart", distance::run),
     Part::new("hostile-lua", "latency beside an endless script", hostile_lua::run),
     Part::new("fsync", "SET with appendfsync always", persistence::fsync),
     Part::new("save", "the slowest write during a save", persistence::save),
