@@ -8,6 +8,7 @@
 mod book;
 pub(crate) mod client;
 mod control;
+pub(crate) mod example;
 pub(crate) mod http;
 mod net;
 mod platform;

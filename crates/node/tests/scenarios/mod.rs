@@ -39,6 +39,7 @@ mod relays;
 mod replica_reads;
 mod resync;
 mod returned_reads;
+mod round_trips;
 mod script_users;
 mod scripts;
 mod store_rules;

@@ -2,8 +2,8 @@
 
 use crate::harness::Cluster;
 use crate::harness::client::ClientId;
+use crate::harness::example::words_of;
 use crate::harness::http::HttpRequest;
-use commands::syntax::{Argument, arguments_of};
 use commands::{Command, Flags, Properties, Run};
 use protocol::Value;
 
@@ -133,9 +133,7 @@ impl Walk {
         let tag = self.way.tag(cluster);
         let elsewhere = cluster.key_on((cluster.primary_of(&tag) + 1) % 3, "elsewhere");
         for (command, client) in std::mem::take(&mut self.unsent) {
-            let mut words: Vec<String> = command.name.split('|').map(str::to_owned).collect();
-            add_required(&arguments_of(command), &format!("{tag}{}", command.name), &mut words);
-            words.resize(words.len().max(command.arity.unsigned_abs() as usize), "1".to_owned());
+            let words = words_of(command, &format!("{tag}{}", command.name));
             let argv: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
             let line = words.join(" ");
             let script = "EVAL return(redis.pcall(unpack(ARGV)))";
@@ -188,26 +186,5 @@ impl Sent {
             .chain(nested)
             .find(|reply| matches!(reply, Value::Error(_)))
             .map(crate::harness::client::text)
-    }
-}
-
-/// Adds the fewest arguments that the syntax allows. Some commands fail with them, which must be alike too.
-fn add_required(arguments: &[Argument], key: &str, words: &mut Vec<String>) {
-    for argument in arguments.iter().filter(|argument| !argument.is_optional) {
-        words.extend(argument.token.map(str::to_owned));
-        match argument.kind {
-            "pure-token" => {}
-            "oneof" => add_required(&argument.parts[..1], key, words),
-            "block" => add_required(&argument.parts, key, words),
-            "key" => words.push(format!("{key}{}", words.len())),
-            _ if argument.name == "timeout" => words.push("0.002".to_owned()),
-            _ if argument.name == "script" => words.push("return(1)".to_owned()),
-            _ if argument.name == "numkeys"
-                && arguments.iter().any(|it| it.kind == "key" && it.is_optional) =>
-            {
-                words.extend(["1".to_owned(), key.to_owned()]);
-            }
-            _ => words.push("1".to_owned()),
-        }
     }
 }

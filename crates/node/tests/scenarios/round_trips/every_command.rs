@@ -1,0 +1,79 @@
+//! Every row of the command table that has keys or notifies, 10 and 100 times on different keys.
+//!
+//! The commands whose round trips still grow are listed in `growing`. The lists must be exact, so they can
+//! only shrink.
+
+use super::{Apart, eval, repeated};
+use crate::harness::Setup;
+use crate::harness::example::words_of;
+use commands::table::{Flags, Run};
+use commands::{Args, Command};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// What 100 commands may take beyond 10: their keys may be on more nodes, and they may arrive in pieces.
+const SLACK: u32 = 6;
+/// More than this for 10 commands is growth by itself.
+const FOR_TEN_MAX: u32 = 12;
+
+/// Short, since each round trip costs rounds of the harness.
+fn near() -> Apart {
+    Apart::new(Setup { workers: 1, ..Setup::default() }, Duration::from_millis(4))
+}
+
+/// `request` sends a command so many times, or declines it.
+fn check(listed: &str, request: impl Fn(&Command, &[String], usize) -> Option<Vec<String>>) {
+    let mut apart = near();
+    let mut growing = BTreeSet::new();
+    let mut tried = 0;
+    for command in commands::table::all() {
+        let words = |count| words_of(command, &format!("{}:{count}:#:", command.name));
+        let [Some(ten), Some(hundred)] = [10, 100].map(|count| request(command, &words(count), count)) else {
+            continue;
+        };
+        if !(command.run.is_keyed() || command.notifies() || matches!(command.run, Run::Script(_))) {
+            continue;
+        }
+        tried += 1;
+        let limit = apart.count(&[ten], FOR_TEN_MAX).map(|counted| counted.round_trips + SLACK);
+        if limit.and_then(|limit| apart.count(&[hundred], limit)).is_none() {
+            growing.insert(command.name);
+            // Its requests are still running.
+            apart = near();
+        }
+    }
+    assert!(tried > 200, "only {tried} commands");
+    let listed: BTreeSet<&str> = listed.split_whitespace().collect();
+    let new: Vec<_> = growing.difference(&listed).collect();
+    let mended: Vec<_> = listed.difference(&growing).collect();
+    assert!(
+        new.is_empty() && mended.is_empty(),
+        "round trips grow for {new:?}, and no longer for {mended:?}"
+    );
+}
+
+#[test]
+fn in_a_pipeline() {
+    check(include_str!("growing/pipeline.txt"), |command, words, count| {
+        let argv: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
+        // One that blocks waits out its timeout before the next begins, as in Redis.
+        (!command.may_block(Args::new(&argv))).then(|| repeated(count, &[&words.join(" ")]))
+    });
+}
+
+#[test]
+fn in_a_multi() {
+    check(include_str!("growing/multi.txt"), |command, words, count| {
+        let lines = [vec!["MULTI".to_owned()], repeated(count, &[&words.join(" ")]), vec!["EXEC".to_owned()]];
+        (!command.flags.has(Flags::NO_MULTI)).then(|| lines.concat())
+    });
+}
+
+#[test]
+fn in_the_loop_of_a_script() {
+    check(include_str!("growing/script.txt"), |command, words, count| {
+        let arguments = words.join("','").replace('#', "'..i..'");
+        let body = format!("for i = 1, {count} do redis.pcall('{arguments}') end");
+        (!command.flags.has(Flags::NOSCRIPT)).then(|| vec![eval(&body, &[])])
+    });
+}
