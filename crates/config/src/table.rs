@@ -400,7 +400,7 @@ pub const DIRECTIVES: &[Directive] = &[
          commands accept any name.").live(),
     Directive::new(Cluster, "pipeline-order", Kind::Enum(&["relaxed", "strict"]), "relaxed",
         "Which commands of a pipeline wait until the earlier ones have taken effect on other nodes. `relaxed`: those with several keys, \
-         scripts, and those that can wake or notify another client. `strict`: all, at the price of a round trip wherever the next key is on \
+         scripts, and those that can wake or notify another client. `strict`: all, at the price of a transaction or a round trip where a key is on \
          another node.").live(),
     Directive::new(Cluster, "link-batch-delay-us", Kind::Number { min: 0, max: 40_000 }, "4000",
         "Maximum microseconds for which requests and records for other nodes are batched, to save CPU time. \

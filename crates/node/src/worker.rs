@@ -460,6 +460,7 @@ impl Worker {
     fn transaction_runner(&mut self) -> TransactionRunner<'_> {
         let Self {
             transactions,
+            deferred,
             env,
             queues,
             clients,
@@ -473,6 +474,7 @@ impl Worker {
         } = self;
         TransactionRunner {
             transactions,
+            deferred,
             env,
             queues,
             clients,

@@ -18,6 +18,7 @@ use crate::partition::history::LockedKey;
 use crate::partition::key_locks::{Denial, Requester};
 use crate::partition::{ALL_KEYS, Blocker, LockedState, Refusal, State};
 use crate::shared::store_limits::Verdict;
+use crate::transaction::message::LIMITED_RESULTS_BYTES_MAX;
 use crate::transaction::message::{Action, End, Header, Kind, Lateness, Refused, Response};
 use crate::transaction::multi::token_from;
 use crate::transaction::{Conflict, Operation};
@@ -170,6 +171,9 @@ impl Executor<'_> {
                 // An operation that waits runs again from its start.
                 step.out.truncate(start);
                 return Err(stop);
+            }
+            if step.header.limits_results && step.out.len() > LIMITED_RESULTS_BYTES_MAX {
+                return Err(Stop::Refused(Refused::TooLarge));
             }
             let len =
                 u32::try_from(step.out.len() - start - 4).map_err(|_| Stop::Refused(Refused::TooLarge))?;

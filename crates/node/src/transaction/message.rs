@@ -101,7 +101,12 @@ pub(crate) struct Header {
     pub(crate) is_awaited: bool,
     /// The participant has counted the hits and misses of these reads before. Release 0.1.0 ignores this.
     pub(crate) is_counted: bool,
+    /// Results of more than [`LIMITED_RESULTS_BYTES_MAX`] are refused, as no back-pressure applies to them.
+    pub(crate) limits_results: bool,
 }
+
+/// See [`Header::limits_results`].
+pub(crate) const LIMITED_RESULTS_BYTES_MAX: usize = 256 * 1024;
 
 /// What `TIME` has answered the scripts of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -127,6 +132,7 @@ impl Header {
             read_time: None,
             is_awaited: false,
             is_counted: false,
+            limits_results: false,
         }
     }
 
@@ -149,6 +155,7 @@ impl Header {
             self.is_continued,
             self.is_awaited,
             self.is_counted,
+            self.limits_results,
         ]);
         let millis = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX).to_le_bytes();
         bytes[26..30].copy_from_slice(&millis(self.patience));
@@ -173,7 +180,7 @@ impl Header {
             }
             _ => return None,
         };
-        let [holds_locks, has_all_locks, needs_room, uses_time, is_continued, is_awaited, is_counted] =
+        let [holds_locks, has_all_locks, needs_room, uses_time, is_continued, is_awaited, is_counted, limits_results] =
             flags_of(*flags);
         let time = |millis: [u8; 4]| Duration::from_millis(u32::from_le_bytes(millis).into());
         Some(Header {
@@ -190,6 +197,7 @@ impl Header {
             read_time,
             is_awaited,
             is_counted,
+            limits_results,
         })
     }
 }

@@ -9,7 +9,7 @@ pub(crate) mod flow;
 pub(crate) mod order;
 
 use self::flow::Flow;
-use self::order::Pending;
+use self::order::{Grouping, Pending};
 use crate::admit::acl;
 use crate::base::{Invalidation, Queued, SlabId};
 use crate::shared::pipe::{Channel, PipeClosed};
@@ -115,6 +115,9 @@ pub(crate) struct Connection {
     pub(crate) in_flight: u32,
     /// Where those requests went; see [`Connection::pending`].
     pub(crate) sent: Pending,
+    pub(crate) grouping: Grouping,
+    /// Until when `grouping` stays off.
+    pub(crate) ungrouped_until: Mono,
     /// Map version under which those were routed.
     pub(crate) in_flight_version: u64,
     /// Number of replies that wait for commits on this node.
@@ -200,6 +203,8 @@ impl Connection {
             reply_bytes: FIRST_REPLY_BYTES,
             in_flight: 0,
             sent: Pending::default(),
+            grouping: Grouping::Off,
+            ungrouped_until: Mono(0),
             in_flight_version: 0,
             gated: 0,
             deferred: 0,

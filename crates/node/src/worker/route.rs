@@ -15,6 +15,7 @@ pub(crate) mod pause;
 mod peer_messages;
 pub(crate) mod peer_queries;
 pub(crate) mod peer_requests;
+pub(crate) mod pipeline;
 pub(crate) mod redirect;
 pub(crate) mod reroute;
 pub(crate) mod retry;
@@ -35,6 +36,7 @@ use crate::shared::Destination;
 use crate::wire::{Request, Route, Scope};
 use crate::worker::Worker;
 use crate::worker::admit::stores::pass_stores;
+use crate::worker::connection::order::Grouping;
 use crate::worker::connection::{Connection, knows_cluster};
 use crate::worker::env::Env;
 use crate::worker::execute::replica_reads::{ReplicaReader, handler};
@@ -325,6 +327,7 @@ pub(crate) fn read_replica(
         return false;
     };
     let is_open = connection.deferred == 0
+        && connection.grouping != Grouping::On
         && connection.pending().admits_replica_read(location.locator.hash(), env.limits.has_strict_pipelines)
         && connection.session.tracking.is_none()
         && !knows_cluster(env, conn_id, connection)

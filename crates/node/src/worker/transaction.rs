@@ -8,6 +8,7 @@ mod keyless;
 mod member;
 mod observation;
 mod participant;
+mod pipeline;
 mod recovery;
 pub(crate) mod scheduling;
 mod scripts;
@@ -22,6 +23,7 @@ use crate::execute::script::Interpreters;
 use crate::shared::Shared;
 use crate::worker::blocked::BlockedCommands;
 use crate::worker::clients::Clients;
+use crate::worker::deferred::DeferredCommands;
 use crate::worker::env::Env;
 use crate::worker::eviction::Eviction;
 use crate::worker::execute::LocalRunner;
@@ -70,6 +72,7 @@ pub(crate) struct TransactionRunner<'w> {
     pub(super) queues: &'w mut Queues,
     pub(super) clients: &'w mut Clients,
     pub(super) peers: &'w mut PeerLinks,
+    pub(super) deferred: &'w mut DeferredCommands,
     pub(super) fan_outs: &'w mut FanOuts,
     pub(super) blocking: &'w BlockedCommands,
     pub(super) notify: &'w mut Notifications,
@@ -129,6 +132,11 @@ impl Transactions {
             waiting: Vec::new(),
             recovering: BTreeSet::new(),
         }
+    }
+
+    /// How many this worker coordinates.
+    pub(crate) fn count(&self) -> usize {
+        self.groups.len()
     }
 
     /// Whether anything may have to be retried soon.

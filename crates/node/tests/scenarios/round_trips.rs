@@ -5,6 +5,7 @@
 //! `should_panic` names a limit that is still exceeded, and fails once it is met.
 
 mod every_command;
+mod pipelines;
 
 use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup};
@@ -86,13 +87,11 @@ fn a_pipeline_of_sets_takes_two_and_one_of_gets_one() {
 }
 
 #[test]
-#[should_panic(expected = "too many round trips")]
 fn a_pipeline_of_pushes() {
     assert_eq!(Apart::far().within(5, &[repeated(50, &["LPUSH k# v"])]), "(1)");
 }
 
 #[test]
-#[should_panic(expected = "too many round trips")]
 fn a_pipeline_of_zadd_with_expire() {
     assert_eq!(Apart::far().within(5, &[repeated(50, &["ZADD k# 1 v", "EXPIRE k# 60"])]), "(1)");
 }
@@ -108,13 +107,11 @@ fn a_pipeline_of_sets_with_keyspace_events() {
 }
 
 #[test]
-#[should_panic(expected = "too many round trips")]
 fn a_pipeline_of_set_and_publish() {
     assert_eq!(Apart::far().within(6, &[repeated(50, &["SET k# v", "PUBLISH news #"])]), "(0)");
 }
 
 #[test]
-#[should_panic(expected = "too many round trips")]
 fn a_pipeline_of_multis() {
     assert_eq!(
         Apart::far().within(5, &[repeated(50, &["MULTI", "INCR k#", "EXPIRE k# 60", "EXEC"])]),

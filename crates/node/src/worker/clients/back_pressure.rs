@@ -11,6 +11,7 @@ use crate::base::{Counter, Owner, ReplyTo, SlabId};
 use crate::shared::{LARGE_BYTES, Mail, Reservation, STALL_MAX};
 use crate::worker::clients::Clients;
 use crate::worker::connection::Connection;
+use crate::worker::connection::order::Grouping;
 use crate::worker::env::pressure::PRESSED_BYTES;
 use crate::worker::env::{CHOKE_BYTES, Env};
 use crate::worker::queues::{Flush, Queues};
@@ -91,10 +92,12 @@ impl Clients {
         }
     }
 
-    /// Ends throttling: the requests are now deferred for another reason.
+    /// Ends throttling: the requests are now deferred for another reason. Those of an undone run keep their own
+    /// timeouts.
     pub(crate) fn end_throttle(&mut self, root: ReplyTo) {
         if let Owner::Connection(key) = root.owner
             && let Some(connection) = self.get_mut(key)
+            && connection.grouping != Grouping::Undone
         {
             connection.flow.is_throttled = false;
         }

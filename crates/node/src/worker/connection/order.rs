@@ -2,6 +2,7 @@
 
 use crate::partition::read_lease::bucket;
 use crate::worker::connection::Connection;
+use stdx::Mono;
 use stdx::{NodeId, planted};
 
 /// Where a command goes, as far as its order is concerned.
@@ -24,6 +25,18 @@ pub(crate) struct Pending {
     has_script: bool,
     /// The buckets of its keys, as far as this node has replicas of them.
     keys: u64,
+}
+
+/// Whether the commands of a connection share a transaction for the sake of their order (`route::pipeline`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Grouping {
+    Off,
+    /// A command has waited for its order, so those behind it are looked at.
+    Considered,
+    /// The next command joins the transaction.
+    On,
+    /// The transaction was undone, and its commands run one by one.
+    Undone,
 }
 
 impl Pending {
@@ -64,6 +77,13 @@ impl Connection {
     #[inline]
     pub(crate) fn pending(&self) -> Pending {
         if self.in_flight == 0 { Pending::default() } else { self.sent }
+    }
+
+    /// Notes that a command has to wait for earlier ones.
+    pub(crate) fn note_order_wait(&mut self, now: Mono) {
+        if self.grouping == Grouping::Off && self.deferred == 0 && now >= self.ungrouped_until {
+            self.grouping = Grouping::Considered;
+        }
     }
 
     /// Records a command that is about to be sent.

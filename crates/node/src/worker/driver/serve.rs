@@ -13,6 +13,7 @@ use crate::worker::admit::translate;
 use crate::worker::clients::back_pressure::{expect_input, keeps_reply};
 use crate::worker::clients::limits::yields;
 use crate::worker::connection::answers::{answer_error, limit_output, limit_query};
+use crate::worker::connection::order::Grouping;
 use crate::worker::connection::{Connection, end_transaction, refresh_record, slot_map_of};
 use crate::worker::env::Env;
 use crate::worker::notify::tracking::await_reads;
@@ -23,8 +24,9 @@ use crate::worker::queues::Queues;
 use crate::worker::request::{Invocation, Meta, Outcome, only_reads};
 use crate::worker::route::order::{awaits_own_messages, follows_replies, must_wait, path_of, would_overtake};
 use crate::worker::route::outcome::{room_for_reply, take_outcome};
+use crate::worker::route::pipeline::{choose_grouping, submit_next};
+use crate::worker::route::read_replica;
 use crate::worker::route::redirect::answer_in_place;
-use crate::worker::route::{read_replica, submit};
 use crate::worker::session::multi::run_connection;
 use crate::worker::session::run_session;
 use crate::worker::{Worker, observe};
@@ -175,6 +177,8 @@ fn run_steps(
     while let Some(step) = batch.step(next).filter(|_| next < steps.end && !connection.closing) {
         if next > steps.start
             && must_wait(&worker.peers, &mut worker.env, &worker.transactions, conn_id, connection)
+            || connection.grouping != Grouping::Off
+                && !choose_grouping(worker, conn_id, connection, batch, batch.several(next..steps.end))
         {
             connection.stalled = true;
             return false;
@@ -271,6 +275,7 @@ fn handle_command(
         )
         || awaits_own_messages(&mut worker.queues, conn_id, connection, command)
     {
+        connection.note_order_wait(worker.env.now);
         return Next::Wait;
     }
     let reduced = without_token(&connection.session.user, connection.next_db(), command, args);
@@ -389,7 +394,7 @@ fn run_routed(
         false if is_alone && worker.transaction_runner().begin_split_read(&call).is_some() => {
             Outcome::Deferred
         }
-        false => submit(worker, &call, &mut buffer.out),
+        false => submit_next(worker, connection, &call, &mut buffer.out),
     };
     if outcome == Outcome::Elsewhere {
         connection.note_sent(path_of(&worker.peers, &worker.env, meta.db, command, args), is_script);

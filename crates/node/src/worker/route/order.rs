@@ -6,11 +6,14 @@
 //! strict`. Since a script may touch any key, every later command waits for it in the same way.
 //!
 //! While replicas answer reads, such a command also waits until the earlier ones are confirmed.
+//!
+//! Many such waits in a row give way to one transaction: see [`super::pipeline`].
 
 use crate::base::{Counter, Queued, SlabId};
 use crate::shared::Destination;
 use crate::worker::clients::back_pressure::is_backed_up;
 use crate::worker::connection::Connection;
+use crate::worker::connection::order::Grouping;
 use crate::worker::connection::order::Path;
 use crate::worker::env::Env;
 use crate::worker::peer::PeerLinks;
@@ -118,23 +121,30 @@ fn path_of_multi(peers: &PeerLinks, env: &Env, connection: &Connection) -> Path 
 /// Whether a command may run while earlier ones of its connection wait for their transaction: it joins the
 /// transaction, or only builds a MULTI that can.
 fn may_join(connection: &Connection, command: &Command, args: Args<'_>) -> bool {
-    let is_plain =
-        |command: &Command| matches!(command.run, Run::Read(_) | Run::Write(_) | Run::Fanout { .. });
     match (&connection.transaction, command.run) {
-        (Some(multi), Run::Connection(ConnectionOp::Exec)) => {
-            // None of them is refused, so all run together.
-            let is_sound =
-                |it: &Queued| is_plain(it.command) && it.command.check_words(it.argv.count as usize).is_ok();
-            connection.watches.is_empty()
-                && connection.session.user.is_unrestricted()
-                && multi.queue.iter().all(is_sound)
-        }
+        _ if connection.grouping == Grouping::On => true,
+        (Some(_), Run::Connection(ConnectionOp::Exec)) => is_plain_multi(connection),
         (Some(_), _) => is_plain(command),
         (None, Run::Connection(ConnectionOp::Multi)) => true,
         (None, _) => {
             is_plain(command) && !connection.session.readonly && command.key_positions(args).nth(1).is_some()
         }
     }
+}
+
+/// Whether it works on keys, and is neither a script nor a blocking command.
+pub(super) fn is_plain(command: &Command) -> bool {
+    matches!(command.run, Run::Read(_) | Run::Write(_) | Run::Fanout { .. })
+}
+
+/// Whether the connection has queued only such commands, and none is refused, so that all run together.
+pub(super) fn is_plain_multi(connection: &Connection) -> bool {
+    let is_sound =
+        |it: &Queued| is_plain(it.command) && it.command.check_words(it.argv.count as usize).is_ok();
+    connection.watches.is_empty()
+        && connection.watches_to_come == 0
+        && connection.session.user.is_unrestricted()
+        && connection.transaction.as_ref().is_some_and(|multi| multi.queue.iter().all(is_sound))
 }
 
 /// Whether the next command has to wait for replies of earlier ones, or for its client to read them.

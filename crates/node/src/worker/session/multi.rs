@@ -25,7 +25,7 @@ use crate::worker::request::{Invocation, Meta, Outcome, any_partition, meta_of};
 use crate::worker::route::fan_out::route_part;
 use crate::worker::route::order::path_to;
 use crate::worker::route::outcome::{room_for_reply, take_outcome};
-use crate::worker::route::submit;
+use crate::worker::route::pipeline::submit_next;
 use crate::worker::session::watch::watch;
 use crate::worker::transaction::scheduling::Hints;
 use cluster::FeatureLevel;
@@ -194,8 +194,9 @@ fn exec_keyed(
     };
     let mut buffer = room_for_reply(connection);
     let command = lookup(b"exec").expect("EXEC is in the table");
-    let outcome = submit(
+    let outcome = submit_next(
         worker,
+        connection,
         &Invocation { command, args: Args::new(&argv), meta: &meta, reply_to },
         &mut buffer.out,
     );
@@ -249,7 +250,7 @@ fn exec_in_parts(
         let part = worker.env.reply_to(Owner::FanOut(op), 0);
         let argv = request.argv.iter().collect::<Vec<_>>();
         let meta = meta_of(&request, worker.env.deadline());
-        let hints = Hints { libraries, pauses, refusal: None };
+        let hints = Hints { libraries, pauses, ..Hints::default() };
         let mut out = Vec::new();
         if worker.transaction_runner().begin_transaction(
             &Invocation { command, args: Args::new(&argv), meta: &meta, reply_to: part },

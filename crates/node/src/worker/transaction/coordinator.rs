@@ -127,6 +127,7 @@ impl TransactionRunner<'_> {
                         next => next,
                     }
                 }
+                Turn::Fail(_) if group.is_pipeline() => Turn::Retry(Refused::Unavailable),
                 Turn::Fail(reply) => {
                     self.abort(&mut group, Kind::Abort);
                     self.answer_all(&mut group, &reply)
@@ -204,7 +205,12 @@ impl TransactionRunner<'_> {
             uses_time: orders_time && rounds.uses_time,
             is_continued: orders_time && rounds.has_used_time,
             read_time: group.attempt.script_clock.map(|clock| clock.read).filter(|_| orders_time),
-            patience: if client.is_some() { step_patience(self.env) } else { SHARED_TIMEOUT },
+            limits_results: group.is_pipeline(),
+            patience: if client.is_some() && !group.is_pipeline() {
+                step_patience(self.env)
+            } else {
+                SHARED_TIMEOUT
+            },
             ..Header::of(Kind::Step(end), group.attempt.id)
         };
         let op = self.fan_outs.begin(asker, Version::Resp2, Then::Round(key), addressed.len());
@@ -361,8 +367,15 @@ impl TransactionRunner<'_> {
         self.env.stat(Counter::TransactionRetries, 1);
         group.needs_locks |= refused == Refused::NeedsLocks;
         match refused {
-            Refused::Conflict(conflict) => group.note_conflict(conflict),
+            // One conflict is chance. On hot keys, commands without locks get further than runs that take turns.
+            Refused::Conflict(conflict) if !(group.is_pipeline() && group.has_conflicted()) => {
+                group.note_conflict(conflict)
+            }
             Refused::NeedsLocks => {}
+            _ if group.is_pipeline() && !planted("refuse-a-whole-pipeline") => {
+                self.return_requests(group);
+                return Turn::Ended;
+            }
             // Many clients' requests together might never run out of new keys: they are split first.
             Refused::Late(lock, lateness) if group.client().is_some() || group.late.locks.is_empty() => {
                 group.late.add(lock, lateness);
@@ -376,7 +389,7 @@ impl TransactionRunner<'_> {
                 }
                 return Turn::Ended;
             }
-            Refused::Late(..) => unreachable!("a group of several clients was split above"),
+            Refused::Conflict(_) | Refused::Late(..) => unreachable!("such groups were taken apart above"),
             Refused::Full => group.members.iter_mut().for_each(|member| member.is_full = true),
             Refused::NoReplicas => {
                 let prefix = if group.members[0].scope == Scope::Multi {

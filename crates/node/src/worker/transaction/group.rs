@@ -174,6 +174,16 @@ impl Group {
         }
     }
 
+    /// Whether it is a run of a pipeline, whose requests can do without it.
+    pub(crate) fn is_pipeline(&self) -> bool {
+        self.members[0].pipelined.is_some()
+    }
+
+    /// Whether a conflict has aborted it.
+    pub(crate) fn has_conflicted(&self) -> bool {
+        self.contended.is_some()
+    }
+
     /// Records the lock that aborted an attempt.
     pub(crate) fn note_conflict(&mut self, conflict: Conflict) {
         self.repeats_conflict = self.contended.is_some_and(|(last, _)| last == conflict);

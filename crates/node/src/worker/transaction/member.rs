@@ -8,6 +8,7 @@ use crate::transaction::plan::{Answer, Plan};
 use crate::transaction::round::Slot;
 use crate::transaction::timers::{Spent, Timer};
 use crate::transaction::{Rounds, Watched, decode_transaction};
+use crate::wire::Request;
 use crate::wire::Scope;
 use crate::wire::calls::Calls;
 use crate::worker::env::Env;
@@ -56,6 +57,8 @@ pub(crate) struct Member {
     pub(crate) is_full: bool,
     /// Commands without keys run between its statements ([`super::keyless`]).
     pub(crate) has_pauses: bool,
+    /// The request as it is routed by itself, if it is part of a run of a pipeline ([`super::pipeline`]).
+    pub(crate) pipelined: Option<Box<Request>>,
     pub(crate) progress: Progress,
     /// What its scripts have called in this attempt. It is reported with the reply, so not for a restart.
     pub(crate) calls: Option<Box<Calls>>,
@@ -108,6 +111,7 @@ impl Member {
             statements,
             is_full: false,
             has_pauses: false,
+            pipelined: None,
             progress: Progress::default(),
             calls: None,
         })

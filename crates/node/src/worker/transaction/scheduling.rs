@@ -31,6 +31,8 @@ pub(crate) struct Hints {
     pub(crate) libraries: Vec<Option<Arc<Libraries>>>,
     /// The indices of the commands before which it pauses.
     pub(crate) pauses: Vec<usize>,
+    /// It needs no transaction, and shares one only to keep its place in a pipeline.
+    pub(crate) is_pipelined: bool,
 }
 
 impl TransactionRunner<'_> {
@@ -53,6 +55,7 @@ impl TransactionRunner<'_> {
             .iter_mut()
             .zip(hints.libraries)
             .for_each(|(it, libraries)| it.libraries = libraries);
+        member.pipelined = hints.is_pipelined.then(|| Box::new(meta.request(call.args)));
         member.has_pauses = !hints.pauses.is_empty();
         hints.pauses.into_iter().for_each(|at| member.statements[at].follows_pause = true);
         member.is_full = member.has_scripts() && self.eviction.is_out_of_memory(self.env, self.queues);
@@ -114,7 +117,8 @@ impl Transactions {
     }
 
     fn enqueue(&mut self, env: &Env, member: Member, needs_locks: bool) {
-        let keys = if member.goes_first() { SmallVec::new() } else { keys_of(env, &member) };
+        let is_apart = member.goes_first() || member.pipelined.is_some();
+        let keys = if is_apart { SmallVec::new() } else { keys_of(env, &member) };
         let connection = if let Owner::Connection(key) = member.reply_to.owner { Some(key) } else { None };
         let leads_pipeline = !member.has_scripts();
         let others = || keys.iter().filter_map(|key| self.by_key.get(key).copied());

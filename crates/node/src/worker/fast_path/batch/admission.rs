@@ -1,6 +1,7 @@
 //! Which commands may take the fast path. The rest take the general path, which refuses or reports them.
 
 use crate::worker::connection::Connection;
+use crate::worker::connection::order::Grouping;
 use crate::worker::fast_path::FastPath;
 use crate::worker::parse::{Argv, ParsedBatch};
 use commands::acl::{User, check_command};
@@ -40,6 +41,7 @@ impl FastPath<'_> {
             && session.users_seen == self.env.shared.users.generation()
             && connection.transaction.is_none()
             && connection.deferred == 0
+            && connection.grouping != Grouping::On
             && matches!(session.reply_mode, ReplyMode::On)
             && !session.restricted_by_subscription()
             && session.tracking.is_none()

@@ -1,0 +1,129 @@
+//! Runs consecutive commands of a pipeline as one transaction, where their order would cost a round trip each.
+//!
+//! The transaction only saves time. If it meets a fault, a limit or contention, it is undone and its commands
+//! run one by one, so each succeeds, waits or fails as it would have alone.
+
+use crate::base::SlabId;
+use crate::shared::shortcuts::BATCHED_BYTES_MAX;
+use crate::transaction::multi::is_publish;
+use crate::worker::Worker;
+use crate::worker::connection::order::Grouping;
+use crate::worker::connection::{Connection, knows_cluster};
+use crate::worker::env::Env;
+use crate::worker::parse::{ParsedBatch, Step};
+use crate::worker::request::{Invocation, Outcome};
+use crate::worker::route::order::{is_plain, is_plain_multi};
+use crate::worker::route::submit;
+use cluster::FeatureLevel;
+use commands::{ConnectionOp, Run};
+
+/// A transaction takes two round trips, and more processor time than its commands do.
+const WAITS_MIN: usize = 4;
+/// No run begins beside so many transactions, or deferred commands, of its worker. Their clients keep the links
+/// busy anyway, and a fault would add every run to the deferred commands at once.
+const TRANSACTIONS_MAX: usize = 64;
+const DEFERRED_MAX: usize = 256;
+
+/// Decides whether the first of `steps` is part of such a run. Returns false if it has to wait for replies.
+#[inline(never)]
+pub(crate) fn choose_grouping(
+    worker: &Worker,
+    conn_id: SlabId,
+    connection: &mut Connection,
+    batch: &ParsedBatch,
+    steps: &[Step],
+) -> bool {
+    let env = &worker.env;
+    let joins = allows_grouping(env, conn_id, connection) && may_join(connection, batch, &steps[0]);
+    if connection.deferred > 0 {
+        return joins || connection.grouping != Grouping::On;
+    }
+    connection.grouping = Grouping::Considered;
+    let is = |op| steps[0].command.is_some_and(|command| command.is(op));
+    if is(ConnectionOp::Multi) || connection.transaction.is_some() && !is(ConnectionOp::Exec) {
+        // Its EXEC decides.
+        return true;
+    }
+    let has_room =
+        worker.transactions.count() < TRANSACTIONS_MAX && worker.deferred.commands.len() < DEFERRED_MAX;
+    if !joins || !has_room || expected_waits(env, batch, steps) < WAITS_MIN {
+        connection.grouping = Grouping::Off;
+        return true;
+    }
+    // The steps of a transaction would overtake requests that wait at other nodes.
+    if connection.in_flight > 0 || connection.gated > 0 {
+        return false;
+    }
+    connection.grouping = Grouping::On;
+    true
+}
+
+/// Like [`submit`], for the command that a connection has come to.
+#[inline(always)]
+pub(crate) fn submit_next(
+    worker: &mut Worker,
+    connection: &Connection,
+    call: &Invocation<'_>,
+    out: &mut Vec<u8>,
+) -> Outcome {
+    match connection.grouping {
+        Grouping::On => worker.transaction_runner().join_pipeline(call, out),
+        _ => submit(worker, call, out),
+    }
+}
+
+fn allows_grouping(env: &Env, conn_id: SlabId, connection: &Connection) -> bool {
+    let session = &connection.session;
+    // Primaries raise a transaction's events independently of each other, and so out of order.
+    !env.wanted_events().is_on()
+        && env.routing.map.feature_level() >= FeatureLevel::V0_2
+        && env.now >= connection.ungrouped_until && !env.is_pressed
+        && !env.is_configuring
+        && env.routing.layout().closed().is_none()
+        // These get pushes, which have their places among the replies.
+        && session.tracking.is_none()
+        && session.subscriptions.total() == 0
+        && !knows_cluster(env, conn_id, connection)
+}
+
+fn may_join(connection: &Connection, batch: &ParsedBatch, step: &Step) -> bool {
+    let is_exec = step.command.is_some_and(|command| command.is(ConnectionOp::Exec));
+    fits(batch, step) && (!is_exec || is_plain_multi(connection))
+}
+
+/// Whether a run may hold this command, as far as the command itself tells.
+fn fits(batch: &ParsedBatch, step: &Step) -> bool {
+    step.span.len() <= BATCHED_BYTES_MAX
+        && step.command.is_some_and(|command| match command.run {
+            Run::Connection(ConnectionOp::Multi | ConnectionOp::Exec) => true,
+            _ => {
+                is_publish(command)
+                    || is_plain(command) && !command.derives_keys() && !batch.locations(step).is_empty()
+            }
+        })
+}
+
+/// How many of the commands that fit would wait for one at another node.
+fn expected_waits(env: &Env, batch: &ParsedBatch, steps: &[Step]) -> usize {
+    let mut waits = 0;
+    let mut last_primary = None;
+    let mut has_changed_node = false;
+    let mut is_queued = false;
+    for step in steps.iter().take_while(|step| fits(batch, step)) {
+        let Some(command) = step.command else { break };
+        let locations = batch.locations(step);
+        for primary in locations.iter().map(|location| env.routing.primary(location.partition)) {
+            has_changed_node |= last_primary.replace(primary).is_some_and(|last| last != primary);
+        }
+        // A message goes to all nodes.
+        has_changed_node |= is_publish(command) && last_primary.take().is_some();
+        let is_exec = command.is(ConnectionOp::Exec);
+        is_queued = command.is(ConnectionOp::Multi) || is_queued && !is_exec;
+        let is_ordered =
+            is_exec || env.limits.has_strict_pipelines || command.notifies() || locations.len() > 1;
+        if is_ordered && !is_queued {
+            waits += usize::from(std::mem::take(&mut has_changed_node));
+        }
+    }
+    waits
+}
