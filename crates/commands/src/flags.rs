@@ -180,6 +180,8 @@ bit_set! {
         DEBUG,
         /// A container that itself runs the subcommands that have no row.
         PARSES_SUBCOMMANDS,
+        /// It chooses keys or elements at random.
+        DRAWS_AT_RANDOM,
     }
 }
 

@@ -58,4 +58,9 @@ pub trait Host {
     fn is_slow(&mut self) -> bool {
         false
     }
+
+    /// Where `math.random` begins, for a run that must be repeatable. Otherwise it goes on from the last run.
+    fn random_state(&self) -> Option<u64> {
+        None
+    }
 }

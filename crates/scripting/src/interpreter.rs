@@ -65,6 +65,9 @@ impl Interpreter {
         host: &mut dyn Host,
     ) -> Option<std::result::Result<Value, ScriptError>> {
         let name = path.last().copied().unwrap_or_default();
+        if let Some(state) = host.random_state() {
+            session(&self.lua).random.set_state(state);
+        }
         let outcome = bridge::with_host(&self.line, host, || {
             let is_resp3 = &self.line.is_resp3;
             self.entry.run(&self.lua, path, keys, arguments, |call| reply::to_reply(call, is_resp3.get()))

@@ -31,6 +31,10 @@ impl Random {
         self.state = Some(u64::from(seed as u32) << 16 | LOW_BITS);
     }
 
+    pub(crate) fn set_state(&mut self, state: u64) {
+        self.state = Some(state);
+    }
+
     /// The next number below two to the power of 31.
     pub(crate) fn next(&mut self) -> i32 {
         let state = self.state.unwrap_or_else(self.first_state);

@@ -4,7 +4,7 @@ use super::ROW;
 use crate::acl::Permission;
 use crate::error::CommandError;
 use crate::table::{Categories, Group};
-use crate::{Args, Command, Flags, Gather, Merge, Run, WriteCtx, glob};
+use crate::{Args, Command, Flags, Gather, Merge, Properties, Run, WriteCtx, glob};
 use effect::{Effect, RecordBuilder};
 use stdx::{Slot, limits};
 
@@ -30,6 +30,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1)",
         summary: "Returns a random key name from the database.",
         tips: &["request_policy:all_shards", "response_policy:special", "nondeterministic_output"],
+        properties: Properties::DRAWS_AT_RANDOM,
         run: Run::Partitions { local: randomkey, merge: Merge::AnyOne, validate: accept_any },
         ..ROW
     },

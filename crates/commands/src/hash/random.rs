@@ -4,7 +4,7 @@ use super::{ROW, hash_of};
 use crate::error::{Outcome, answer};
 use crate::sample::{Sample, count_and_option};
 use crate::table::{KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, ReadCtx, Run};
+use crate::{Args, Command, Flags, Properties, ReadCtx, Run};
 use protocol::{Reply, Version};
 use stdx::Random;
 use store::HashRef;
@@ -18,6 +18,7 @@ pub(crate) const COMMANDS: &[Command] = &[Command {
     complexity: "O(N) where N is the number of fields returned",
     summary: "Returns one or more random fields from a hash.",
     tips: &["nondeterministic_output"],
+    properties: Properties::DRAWS_AT_RANDOM,
     run: Run::Read(hrandfield),
     ..ROW
 }];

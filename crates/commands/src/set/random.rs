@@ -4,7 +4,7 @@ use super::{ROW, set_of};
 use crate::error::{CommandError, Outcome, answer};
 use crate::sample::{Sample, count_of, places};
 use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, ReadCtx, Run, Shortcut, WriteCtx};
+use crate::{Args, Command, Flags, Properties, ReadCtx, Run, Shortcut, WriteCtx};
 use effect::Kind;
 use protocol::Reply;
 use std::collections::HashSet;
@@ -22,6 +22,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "Without the count argument O(1), otherwise O(N) where N is the absolute value of the passed count.",
         summary: "Gets one or multiple random members from a set.",
         tips: &["nondeterministic_output"],
+        properties: Properties::DRAWS_AT_RANDOM,
         run: Run::Read(srandmember),
         ..ROW
     },
@@ -36,6 +37,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Returns one or more random members from a set after removing them. Deletes the set if the last member was popped.",
         tips: &["nondeterministic_output"],
         event: EventRule::TAKES,
+        properties: Properties::DRAWS_AT_RANDOM,
         run: Run::Write(spop),
         ..ROW
     },

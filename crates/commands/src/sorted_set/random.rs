@@ -4,7 +4,7 @@ use super::{ROW, reply_scored, sorted_set_of};
 use crate::error::{Outcome, answer};
 use crate::sample::{Sample, count_and_option};
 use crate::table::{KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, ReadCtx, Run};
+use crate::{Args, Command, Flags, Properties, ReadCtx, Run};
 use protocol::Reply;
 
 pub(crate) const COMMANDS: &[Command] = &[Command {
@@ -16,6 +16,7 @@ pub(crate) const COMMANDS: &[Command] = &[Command {
     complexity: "O(N) where N is the number of members returned",
     summary: "Returns one or more random members from a sorted set.",
     tips: &["nondeterministic_output"],
+    properties: Properties::DRAWS_AT_RANDOM,
     run: Run::Read(zrandmember),
     ..ROW
 }];

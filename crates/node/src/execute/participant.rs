@@ -210,6 +210,7 @@ impl Executor<'_> {
                 return self.with_locks(step, &[lock], operation.mode, |_, _, _| {});
             }
             Action::Clock => return self.read_clock(step),
+            Action::Undo => return self.undo_branches(step),
             Action::Watch => return self.compare_watched(step, operation.mode, first, rest),
             Action::Checkpoint => return self.checkpoint(step, operation, first),
             // These commands take their key at the same argument position.

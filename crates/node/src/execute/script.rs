@@ -16,7 +16,7 @@ mod time;
 pub(crate) use self::fiber::Step;
 pub(crate) use self::reached::LockSet;
 pub(crate) use self::rules::Rules;
-pub(crate) use self::suspended::{Called, Interpreters, Question, Suspended, Verdict};
+pub(crate) use self::suspended::{Called, Interpreters, Question, Start, Suspended, Verdict};
 
 use self::host::ScriptHost;
 use crate::base::KeyLocation;

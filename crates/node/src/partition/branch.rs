@@ -326,6 +326,19 @@ impl State {
         self.refresh_access_state();
     }
 
+    /// Undoes what an unprepared branch has done. It stays open, with its locks and its time.
+    pub(crate) fn undo_branch(&mut self, id: TransactionId, now: Mono) {
+        let Some(&mut Branch { opened_at, link, wall, has_time, is_prepared, .. }) =
+            self.branches.get_mut(id)
+        else {
+            return;
+        };
+        debug_assert!(!is_prepared, "no operation follows a prepare");
+        self.abort(id, now);
+        self.branches.open.push(Branch { opened_at, link, has_time, ..Branch::new(id, now, wall) });
+        self.refresh_access_state();
+    }
+
     /// Aborts an unprepared branch without its coordinator's knowledge, and refuses its later steps.
     pub(crate) fn abort_and_fence(&mut self, id: TransactionId, now: Mono) {
         self.abort(id, now);

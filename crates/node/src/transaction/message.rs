@@ -180,8 +180,16 @@ impl Header {
             }
             _ => return None,
         };
-        let [holds_locks, has_all_locks, needs_room, uses_time, is_continued, is_awaited, is_counted, limits_results] =
-            flags_of(*flags);
+        let [
+            holds_locks,
+            has_all_locks,
+            needs_room,
+            uses_time,
+            is_continued,
+            is_awaited,
+            is_counted,
+            limits_results,
+        ] = flags_of(*flags);
         let time = |millis: [u8; 4]| Duration::from_millis(u32::from_le_bytes(millis).into());
         Some(Header {
             kind: *KINDS.get(usize::from(*kind))?,
@@ -234,9 +242,11 @@ pub(crate) enum Action {
     Probe,
     /// Gives the earliest `TIME` that the partitions of the step allow: microseconds, `u64`. Feature level 8.
     Clock,
+    /// Undoes the operations so far, but keeps their locks and their time. Feature level 8.
+    Undo,
 }
 
-const ACTIONS: [Action; 15] = [
+const ACTIONS: [Action; 16] = [
     Action::Lock,
     Action::Watch,
     Action::Run,
@@ -252,6 +262,7 @@ const ACTIONS: [Action; 15] = [
     Action::Checkpoint,
     Action::Probe,
     Action::Clock,
+    Action::Undo,
 ];
 
 /// An operation without its arguments.

@@ -59,25 +59,21 @@ impl LateLocks {
 #[derive(Clone, Copy)]
 pub(crate) struct ScriptClock {
     pub(crate) read: ReadTime,
-    /// The request of the group that has asked last.
-    member: u16,
 }
 
 impl ScriptClock {
-    pub(crate) fn new(time_us: u64, member: u16) -> ScriptClock {
-        ScriptClock { read: ReadTime { first_us: time_us, last_us: time_us }, member }
+    pub(crate) fn new(time_us: u64) -> ScriptClock {
+        ScriptClock { read: ReadTime { first_us: time_us, last_us: time_us } }
     }
 
     /// The answer for a request, when the attempt has run for `elapsed`. Scripts use it as a unique name, so
-    /// each request of a group gets its own.
+    /// each request of a group gets its own, and the same when it runs again.
     pub(crate) fn time_us(&mut self, member: u16, elapsed: Duration) -> u64 {
-        let read = &mut self.read;
-        read.last_us += u64::from(std::mem::replace(&mut self.member, member) != member);
-        if elapsed > FROZEN_MAX {
-            let elapsed_us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
-            read.last_us = read.last_us.max(read.first_us.saturating_add(elapsed_us));
-        }
-        read.last_us
+        let passed_us =
+            if elapsed > FROZEN_MAX { u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX) } else { 0 };
+        let time_us = self.read.first_us.saturating_add(passed_us).saturating_add(member.into());
+        self.read.last_us = self.read.last_us.max(time_us);
+        time_us
     }
 }
 
@@ -88,11 +84,11 @@ mod tests {
 
     #[test]
     fn time_stands_still_for_a_request_until_it_has_run_very_long() {
-        let mut clock = ScriptClock::new(1_000, 0);
+        let mut clock = ScriptClock::new(1_000);
         let after = Duration::from_secs;
         let times =
-            [(0, 0), (0, 4), (3, 4), (3, 4), (3, 6)].map(|(member, at)| clock.time_us(member, after(at)));
-        assert_eq!(times, [1_000, 1_000, 1_001, 1_001, 6_001_000]);
+            [(0, 0), (0, 4), (3, 4), (0, 4), (3, 6)].map(|(member, at)| clock.time_us(member, after(at)));
+        assert_eq!(times, [1_000, 1_000, 1_003, 1_000, 6_001_003]);
     }
 
     #[test]

@@ -4,12 +4,14 @@ mod coordinator;
 mod early_locks;
 mod execution;
 mod group;
+mod guesses;
 mod keyless;
 mod member;
 mod observation;
 mod participant;
 mod pipeline;
 mod recovery;
+mod run_ahead;
 pub(crate) mod scheduling;
 mod scripts;
 mod split_read;
@@ -57,6 +59,7 @@ pub(crate) struct Transactions {
     /// The one that the next requests of a connection's pipeline may join, and how many have joined.
     by_connection: HashMap<SlabId, (SlabId, u32)>,
     interpreters: Interpreters,
+    unpredictable: run_ahead::Unpredictable,
     /// Outcome records that no participant needs any more.
     forgettable: Vec<(PartitionId, TransactionId)>,
     /// Steps that wait at this participant.
@@ -128,6 +131,7 @@ impl Transactions {
             by_key: HashMap::default(),
             by_connection: HashMap::new(),
             interpreters: Interpreters::default(),
+            unpredictable: run_ahead::Unpredictable::default(),
             forgettable: Vec::new(),
             waiting: Vec::new(),
             recovering: BTreeSet::new(),

@@ -6,6 +6,7 @@
 
 mod every_command;
 mod pipelines;
+mod scripts;
 
 use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup};
@@ -60,7 +61,8 @@ impl Apart {
 
     /// Returns the last reply of the first client.
     fn within(&mut self, limit: u32, pipelines: &[Vec<String>]) -> String {
-        let Counted { replies, .. } = self.count(pipelines, limit).expect("too many round trips");
+        let Counted { replies, round_trips } = self.count(pipelines, limit).expect("too many round trips");
+        println!("{round_trips} round trips");
         assert_eq!(replies.iter().flatten().find(|reply| matches!(reply, Value::Error(_))).map(text), None);
         text(replies[0].last().unwrap())
     }
@@ -120,7 +122,6 @@ fn a_pipeline_of_multis() {
 }
 
 #[test]
-#[should_panic(expected = "too many round trips")]
 fn a_pipeline_of_rate_limiters() {
     let body = "local n = redis.call('INCR', KEYS[1]) \
                 if n == 1 then redis.call('EXPIRE', KEYS[1], 60) end return n";
@@ -136,19 +137,16 @@ fn sum_by_script(command: &str) -> String {
 }
 
 #[test]
-#[should_panic(expected = "too many round trips")]
 fn a_script_that_reads_its_keys() {
     assert_eq!(sum_by_script("GET"), "(1225)");
 }
 
 #[test]
-#[should_panic(expected = "too many round trips")]
 fn a_script_that_increments_its_keys() {
     assert_eq!(sum_by_script("INCR"), "(1275)");
 }
 
 #[test]
-#[should_panic(expected = "too many round trips")]
 fn a_script_that_finds_keys_and_deletes_each() {
     let mut apart = Apart::far();
     let fill = format!("MSET {}", repeated(50_000, &["k# v"]).join(" "));
@@ -186,7 +184,6 @@ fn overlapping_msets() {
 }
 
 #[test]
-#[should_panic(expected = "too many round trips")]
 fn scripts_that_add_jobs_to_one_queue() {
     let body = "local id = redis.call('INCR', KEYS[1]) redis.call('HSET', 'job:' .. id, 'state', 'new') \
                 if redis.call('HEXISTS', KEYS[2], 'paused') == 0 then redis.call('LPUSH', KEYS[3], id) end \

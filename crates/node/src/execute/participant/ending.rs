@@ -52,6 +52,17 @@ impl Executor<'_> {
         Ok(executed.gates)
     }
 
+    /// Undoes the transaction's operations on this node.
+    pub(super) fn undo_branches(&mut self, step: &Step) -> Result<(), Stop> {
+        let mut locked = self.lock(&step.routes).map_err(|_| Stop::Wait(None))?;
+        let mut states = locked.states(&step.routes);
+        self.admit_step(&step.header, &step.routes, &states)?;
+        for (_, state) in states.iter_mut().filter(|_| !planted("keep-the-writes-of-a-wrong-guess")) {
+            state.undo_branch(step.header.id, self.now);
+        }
+        Ok(())
+    }
+
     /// Whether a transaction still holds all the locks that it was given here.
     fn validate(&self, step: &Step, states: &[LockedState<'_>]) -> Result<(), Stop> {
         self.admit_step(&step.header, &step.routes, states)?;

@@ -26,6 +26,7 @@ const GIVEN_UP: &str = "ERR the script was given up";
 const IDLE_CALLS: u32 = 100;
 
 /// A command that a script has called.
+#[derive(PartialEq, Eq)]
 pub(crate) struct Called {
     pub(crate) argv: Argv,
     pub(crate) version: Version,
@@ -92,6 +93,15 @@ impl Interpreters {
 /// What a script leaves: its interpreter, and its reply.
 type Ended = (Box<Runner>, Vec<u8>);
 
+/// What a script begins with.
+#[derive(Clone, Copy)]
+pub(crate) struct Start {
+    pub(crate) db: u8,
+    pub(crate) version: Version,
+    /// See [`Host::random_state`].
+    pub(crate) random_state: Option<u64>,
+}
+
 /// A script in progress.
 pub(crate) struct Suspended {
     /// `None` once it has ended.
@@ -99,13 +109,15 @@ pub(crate) struct Suspended {
     answer: Option<Answer>,
     /// The call that waits for a round: its command, arguments, first result slot and progress.
     pub(crate) call: Option<((&'static Command, Called, usize), Next)>,
-    /// A call of TIME that waits for the clocks of the participants.
-    pub(crate) time_call: Option<Called>,
+    /// A call that begins after the next round: it needs the participants' clocks, or no guess may be open.
+    pub(crate) postponed: Option<Called>,
     pub(crate) rules: Rules,
     pub(crate) last_error: LastError,
     /// The database that it has selected.
     pub(crate) db: u8,
     pub(crate) began_at: Mono,
+    /// Its ticks since it last got a guess for a reply.
+    pub(crate) ticks_since_guess: u32,
     /// How long it has run, with its calls.
     pub(crate) nanos: u64,
     pub(crate) verdict: Verdict,
@@ -121,8 +133,7 @@ impl Suspended {
         prepared: Prepared<'_>,
         libraries: Arc<Libraries>,
         rules: Rules,
-        db: u8,
-        version: Version,
+        Start { db, version, random_state }: Start,
         node: NodeView<'_>,
         interpreters: &mut Interpreters,
     ) -> io::Result<Suspended> {
@@ -143,7 +154,7 @@ impl Suspended {
             let (keys, arguments) = argv.split_at(keys);
             let prepared = Prepared { code, keys, arguments, is_read_only };
             let mut reply = Vec::new();
-            let mut host = Asking { ask, user, db, clock, dialect, is_given_up: false };
+            let mut host = Asking { ask, user, db, clock, dialect, random_state, is_given_up: false };
             runner.run(&prepared, libraries, &mut host, &mut Reply::new(&mut reply, version));
             (runner, reply)
         });
@@ -154,11 +165,12 @@ impl Suspended {
             fiber: Some(fiber),
             answer,
             call,
-            time_call: None,
+            postponed: None,
             rules,
             last_error: LastError::default(),
             db,
             began_at,
+            ticks_since_guess: 0,
             nanos: 0,
             verdict: Tick::Continue,
             name,
@@ -208,6 +220,7 @@ struct Asking<'a> {
     db: u8,
     clock: Clock,
     dialect: Arc<OwnDialect>,
+    random_state: Option<u64>,
     is_given_up: bool,
 }
 
@@ -250,6 +263,10 @@ impl Host for Asking<'_> {
 
     fn tick(&mut self) -> Tick {
         if let Some(Answer::Tick(tick)) = self.ask(Question::Tick) { tick } else { Tick::Kill }
+    }
+
+    fn random_state(&self) -> Option<u64> {
+        self.random_state
     }
 
     fn is_slow(&mut self) -> bool {

@@ -14,6 +14,7 @@ use crate::worker::parse::{ParsedBatch, Step};
 use crate::worker::request::{Invocation, Outcome};
 use crate::worker::route::order::{is_plain, is_plain_multi};
 use crate::worker::route::submit;
+use crate::worker::scripts::script_of;
 use cluster::FeatureLevel;
 use commands::{ConnectionOp, Run};
 
@@ -36,7 +37,9 @@ pub(crate) fn choose_grouping(
     let env = &worker.env;
     let joins = allows_grouping(env, conn_id, connection) && may_join(connection, batch, &steps[0]);
     if connection.deferred > 0 {
-        return joins || connection.grouping != Grouping::On;
+        // Scripts guess their replies only among themselves.
+        let is_alike = is_script(&steps[0]) == worker.transactions.has_open_group_of_scripts(conn_id);
+        return joins && is_alike || connection.grouping != Grouping::On;
     }
     connection.grouping = Grouping::Considered;
     let is = |op| steps[0].command.is_some_and(|command| command.is(op));
@@ -67,7 +70,13 @@ pub(crate) fn submit_next(
     out: &mut Vec<u8>,
 ) -> Outcome {
     match connection.grouping {
-        Grouping::On => worker.transaction_runner().join_pipeline(call, out),
+        Grouping::On => {
+            if let Run::Script(scripted) = call.command.run {
+                // EVAL caches its script. What is wrong with one comes up again when it runs.
+                let _: Option<Result<_, String>> = script_of(&worker.env, scripted, call.args);
+            }
+            worker.transaction_runner().join_pipeline(call, out)
+        }
         _ => submit(worker, call, out),
     }
 }
@@ -96,6 +105,8 @@ fn fits(batch: &ParsedBatch, step: &Step) -> bool {
     step.span.len() <= BATCHED_BYTES_MAX
         && step.command.is_some_and(|command| match command.run {
             Run::Connection(ConnectionOp::Multi | ConnectionOp::Exec) => true,
+            // Those with more keys gather with other clients' scripts on these keys.
+            Run::Script(_) => batch.locations(step).len() == 1,
             _ => {
                 is_publish(command)
                     || is_plain(command) && !command.derives_keys() && !batch.locations(step).is_empty()
@@ -109,7 +120,7 @@ fn expected_waits(env: &Env, batch: &ParsedBatch, steps: &[Step]) -> usize {
     let mut last_primary = None;
     let mut has_changed_node = false;
     let mut is_queued = false;
-    for step in steps.iter().take_while(|step| fits(batch, step)) {
+    for step in steps.iter().take_while(|step| fits(batch, step) && is_script(step) == is_script(&steps[0])) {
         let Some(command) = step.command else { break };
         let locations = batch.locations(step);
         for primary in locations.iter().map(|location| env.routing.primary(location.partition)) {
@@ -119,11 +130,18 @@ fn expected_waits(env: &Env, batch: &ParsedBatch, steps: &[Step]) -> usize {
         has_changed_node |= is_publish(command) && last_primary.take().is_some();
         let is_exec = command.is(ConnectionOp::Exec);
         is_queued = command.is(ConnectionOp::Multi) || is_queued && !is_exec;
-        let is_ordered =
-            is_exec || env.limits.has_strict_pipelines || command.notifies() || locations.len() > 1;
+        let is_ordered = is_exec
+            || is_script(step)
+            || env.limits.has_strict_pipelines
+            || command.notifies()
+            || locations.len() > 1;
         if is_ordered && !is_queued {
             waits += usize::from(std::mem::take(&mut has_changed_node));
         }
     }
     waits
+}
+
+fn is_script(step: &Step) -> bool {
+    step.command.is_some_and(|command| matches!(command.run, Run::Script(_)))
 }

@@ -151,6 +151,14 @@ impl TransactionRunner<'_> {
         let Attempt { rounds, is_unlocked, script_time, began_at, .. } = &group.attempt;
         let is_slow = !script_time.is_zero() && self.env.now.since(*began_at) > SHARED_TIMEOUT;
         let end = match planned {
+            // Without guesses, scripts are quicker one by one at their primaries.
+            Err(_)
+                if group.is_pipeline()
+                    && !script_time.is_zero()
+                    && (is_slow || !group.attempt.guesses.is_on()) =>
+            {
+                return Turn::Retry(Refused::Unavailable);
+            }
             Err(_) if is_slow && group.client().is_none() => return Turn::Retry(Refused::Unavailable),
             Err(Pause::Failed(_)) if group.client().is_none() => return Turn::Retry(Refused::Unavailable),
             Err(Pause::Failed(reply)) => return Turn::Fail(reply),
@@ -197,6 +205,8 @@ impl TransactionRunner<'_> {
             return Turn::Retry(Refused::Unavailable);
         }
         let orders_time = self.env.routing.orders_time();
+        // Its requests have a slower way, on which they may not need what this round asks for.
+        let is_optional = group.is_pipeline() || group.attempt.guesses.has_open();
         let header = Header {
             age_us: group.age_us,
             holds_locks: rounds.sent > 0 || addressed.len() > 1,
@@ -205,12 +215,8 @@ impl TransactionRunner<'_> {
             uses_time: orders_time && rounds.uses_time,
             is_continued: orders_time && rounds.has_used_time,
             read_time: group.attempt.script_clock.map(|clock| clock.read).filter(|_| orders_time),
-            limits_results: group.is_pipeline(),
-            patience: if client.is_some() && !group.is_pipeline() {
-                step_patience(self.env)
-            } else {
-                SHARED_TIMEOUT
-            },
+            limits_results: is_optional,
+            patience: if client.is_some() && !is_optional { step_patience(self.env) } else { SHARED_TIMEOUT },
             ..Header::of(Kind::Step(end), group.attempt.id)
         };
         let op = self.fan_outs.begin(asker, Version::Resp2, Then::Round(key), addressed.len());
@@ -366,6 +372,9 @@ impl TransactionRunner<'_> {
         group.members.iter_mut().for_each(|member| member.calls = None);
         self.env.stat(Counter::TransactionRetries, 1);
         group.needs_locks |= refused == Refused::NeedsLocks;
+        let has_guessed = group.attempt.guesses.has_guessed();
+        group.may_guess &=
+            !has_guessed || matches!(refused, Refused::Conflict(_) | Refused::BehindBlocked(_));
         match refused {
             // One conflict is chance. On hot keys, commands without locks get further than runs that take turns.
             Refused::Conflict(conflict) if !(group.is_pipeline() && group.has_conflicted()) => {
@@ -390,6 +399,8 @@ impl TransactionRunner<'_> {
                 return Turn::Ended;
             }
             Refused::Conflict(_) | Refused::Late(..) => unreachable!("such groups were taken apart above"),
+            Refused::Full | Refused::NoReplicas | Refused::TooLarge | Refused::TimedOut(_) if has_guessed => {
+            }
             Refused::Full => group.members.iter_mut().for_each(|member| member.is_full = true),
             Refused::NoReplicas => {
                 let prefix = if group.members[0].scope == Scope::Multi {
@@ -497,6 +508,7 @@ impl Transactions {
             is_unlocked: !group.needs_locks
                 && group.members.iter().all(Member::may_go_unlocked)
                 && !env.wanted_events().tells_misses(),
+            guesses: self.unpredictable.guesses_for(env, group),
             ..Attempt::default()
         };
         if env.shared.serving.is_cut_off() {

@@ -59,7 +59,7 @@ pub(super) fn script_time_us(env: &Env, attempt: &mut Attempt, member: u16) -> O
         let answers =
             slots.into_iter().map(|slot| attempt.rounds.take(slot).try_into().map(u64::from_le_bytes));
         let time_us = answers.flatten().max().unwrap_or(attempt.began_us);
-        attempt.script_clock = Some(ScriptClock::new(time_us, member));
+        attempt.script_clock = Some(ScriptClock::new(time_us));
         attempt.rounds.uses_time = true;
     }
     Some(attempt.script_clock.as_mut()?.time_us(member, env.now.since(attempt.began_at)))

@@ -37,6 +37,7 @@ pub(super) struct Context {
     pub(super) scope: Scope,
     pub(super) reply_to: ReplyTo,
     pub(super) is_full: bool,
+    pub(super) is_pipelined: bool,
     /// When the attempt began; all its commands see this time.
     pub(super) wall: Wall,
     /// The end of the time slice.
@@ -48,6 +49,9 @@ pub(super) struct Context {
 impl TransactionRunner<'_> {
     /// Plans as far as possible; `Ok` if nothing but the last round is left.
     pub(super) fn plan_group(&mut self, group: &mut Group, until: Mono) -> Result<(), Pause> {
+        if group.attempt.guesses.has_open() {
+            self.check_guesses(group);
+        }
         loop {
             // The lock of a conflict comes first, while the attempt holds nothing.
             if let Some(why) = group.attempt.early_locks.take_if(|_| group.conflict.is_none()) {
@@ -58,6 +62,11 @@ impl TransactionRunner<'_> {
             }
             let planned = self.plan_members(group, until);
             self.env.now = self.env.shared.clock.mono();
+            if group.attempt.guesses.has_diverged() {
+                let base = context_of(&group.members[0], 0, Mode::Shared, Wall(0), until).operation;
+                self.undo_calls(group, base);
+                continue;
+            }
             // A script may have stopped to ask for locks.
             if matches!(group.attempt.early_locks, None | Some(EarlyLocks::Restart)) {
                 return planned;
@@ -88,6 +97,9 @@ impl TransactionRunner<'_> {
                 Context { repeats, ..context_of(member, attempt.at, mode, began, until) },
             )?;
             attempt.at += 1;
+        }
+        if !attempt.guesses.finish() {
+            return Err(Pause::Round);
         }
         if !attempt.published.is_empty() {
             // After the last round it may commit without this node.
@@ -128,6 +140,10 @@ impl TransactionRunner<'_> {
             if statement.is_script() {
                 let calls = &mut **member.calls.get_or_insert_default();
                 calls.is_monitored = self.peers.is_monitored(self.env, context.reply_to);
+                if calls.is_monitored {
+                    // MONITOR may show calls before their script has ended.
+                    attempt.guesses.stop();
+                }
                 std::mem::swap(calls, &mut self.queues.calls);
                 let answer = self.run_suspended(statement, &mut progress.script, attempt, context);
                 std::mem::swap(calls, &mut self.queues.calls);
@@ -223,6 +239,7 @@ pub(super) fn planner<'a>(
 /// `mode` is the weakest mode in which its keys are locked.
 fn context_of(member: &Member, at: usize, mode: Mode, wall: Wall, until: Mono) -> Context {
     let Member { version, touch, scope, reply_to, is_full, .. } = *member;
+    let is_pipelined = member.pipelined.is_some();
     let member = u16::try_from(at).expect("a group is small");
     Context {
         operation: Operation {
@@ -238,6 +255,7 @@ fn context_of(member: &Member, at: usize, mode: Mode, wall: Wall, until: Mono) -
         scope,
         reply_to,
         is_full,
+        is_pipelined,
         wall,
         until,
         repeats: 0,

@@ -12,6 +12,7 @@ use crate::transaction::time::{LateLocks, ScriptClock};
 use crate::transaction::{Conflict, Rounds};
 use crate::wire::Scope;
 use crate::worker::transaction::early_locks::EarlyLocks;
+use crate::worker::transaction::guesses::Guesses;
 use crate::worker::transaction::member::Member;
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -72,6 +73,7 @@ pub(crate) struct Attempt {
     pub(crate) script_clock: Option<ScriptClock>,
     /// How long its scripts have run.
     pub(crate) script_time: Duration,
+    pub(crate) guesses: Guesses,
     /// Messages that its scripts have published; they are sent at commit.
     pub(crate) outgoing: Vec<Outgoing>,
     pub(crate) published: Published,
@@ -100,6 +102,8 @@ pub(crate) struct Group {
     pub(crate) late: LateLocks,
     /// Scripts lock exclusively what they read: two that read and then write a key would keep conflicting.
     pub(crate) locks_exclusively: bool,
+    /// False once an attempt that guessed has been refused: a wrong guess may have been the cause.
+    pub(crate) may_guess: bool,
     /// How often the deadline was extended after an attempt failed after a long run.
     pub(crate) extensions: u8,
     /// Hashes of the keys by which later requests find it.
@@ -129,6 +133,7 @@ impl Group {
             contended: None,
             late: LateLocks::default(),
             locks_exclusively: false,
+            may_guess: true,
             extensions: 0,
             keys: SmallVec::new(),
             successors: SmallVec::new(),
@@ -151,8 +156,12 @@ impl Group {
 
     /// Keeps the group small against the limits of the stores that its newest request adds to.
     pub(crate) fn fit_into(&mut self, stores: &stdx::stores::Stores) {
-        let statements =
-            self.members.last().into_iter().filter(|it| it.needs_room()).flat_map(|it| &it.statements);
+        let statements = self
+            .members
+            .last()
+            .into_iter()
+            .filter(|it| it.needs_room() || it.has_scripts())
+            .flat_map(|it| &it.statements);
         let limits = statements.filter_map(|it| stores.of_db(it.db)).map(|store| store.rules.maxmemory);
         let shares =
             limits.filter(|limit| *limit > 0).flat_map(|limit| usize::try_from(limit / STORE_LIMIT_SHARE));

@@ -87,6 +87,13 @@ impl Transactions {
         self.open_group_of(connection).is_some()
     }
 
+    /// Whether that transaction consists of scripts.
+    pub(crate) fn has_open_group_of_scripts(&self, connection: SlabId) -> bool {
+        self.open_group_of(connection)
+            .and_then(|key| self.group(key))
+            .is_some_and(|group| group.members[0].has_scripts())
+    }
+
     /// Like `has_open_group`, and all deferred commands of the connection are in that transaction.
     pub(crate) fn may_extend_group(&self, conn_id: SlabId, connection: &Connection) -> bool {
         let joined = self.by_connection.get(&conn_id).map(|(_, joined)| *joined);
@@ -120,7 +127,7 @@ impl Transactions {
         let is_apart = member.goes_first() || member.pipelined.is_some();
         let keys = if is_apart { SmallVec::new() } else { keys_of(env, &member) };
         let connection = if let Owner::Connection(key) = member.reply_to.owner { Some(key) } else { None };
-        let leads_pipeline = !member.has_scripts();
+        let leads_pipeline = !member.has_scripts() || member.pipelined.is_some();
         let others = || keys.iter().filter_map(|key| self.by_key.get(key).copied());
         let shared = others().find(|key| member.may_share() && self.group(*key).is_some_and(Group::is_open));
         let predecessor = others().find(|key| self.group(*key).is_some_and(|group| group.writes));

@@ -4,7 +4,7 @@
 use super::execution::resume_timed;
 use super::observation::count_call;
 use crate::base::{Owner, ReplyTo, SlabId};
-use crate::execute::script::{Called, Question, Step, Verdict, prepare};
+use crate::execute::script::{Called, Question, Start, Step, Verdict, prepare};
 use crate::execute::{INLINE_MAX, NodeHost, Rules, Suspended};
 use crate::transaction::Operation;
 use crate::transaction::plan::{Answer, Next};
@@ -14,13 +14,16 @@ use crate::worker::env::Env;
 use crate::worker::transaction::early_locks::{EarlyLocks, script_time_us};
 use crate::worker::transaction::execution::{Context, Pause, planner};
 use crate::worker::transaction::group::Attempt;
+use crate::worker::transaction::guesses::Call;
 use crate::worker::transaction::member::{Member, Statement};
+use crate::worker::transaction::run_ahead::{Way, choose_way};
 use crate::worker::transaction::{TransactionRunner, Transactions};
 use commands::{Args, Command, Flags, Properties, Run, Shortcut};
 use protocol::Reply;
 use smallvec::SmallVec;
 use std::time::Duration;
 use stdx::Mono;
+use stdx::hash::hash64;
 
 /// Longest run time of a transaction's scripts, excluding waits for other nodes; then they are rolled back.
 const RUN_MAX: Duration = Duration::from_secs(60);
@@ -30,6 +33,8 @@ const SLICE_MIN: Duration = Duration::from_micros(8);
 const SLICE_MAX: Duration = Duration::from_millis(1);
 /// Operations whose results a script does not need are sent once they exceed this many bytes.
 const BLIND_BYTES_MAX: usize = 64 * 1024;
+/// How long a script computes before its guesses are checked: about a million instructions.
+const TICKS_ON_A_GUESS_MAX: u32 = 10;
 /// Redis's error for a script that is killed while it calls a command.
 const KILLED: &[u8] = b"-ERR Script killed by user with SCRIPT KILL...\r\n";
 
@@ -58,12 +63,14 @@ impl TransactionRunner<'_> {
             statement.caller.as_ref().map(|caller| self.scripts.read_caller(self.env, caller)),
             context.is_full,
         );
+        let random_state = attempt.guesses.may_repeat().then(|| {
+            hash64(self.env.shared.hash_seed() ^ u64::from(context.operation.member), &attempt.id.to_bytes())
+        });
         let begun = Suspended::new(
             prepared,
             libraries,
             rules,
-            statement.db,
-            context.operation.version,
+            Start { db: statement.db, version: context.operation.version, random_state },
             self.env.view(),
             &mut self.transactions.interpreters,
         );
@@ -80,8 +87,11 @@ impl TransactionRunner<'_> {
     ) -> Result<Answer, Pause> {
         let mut script = match place.take() {
             Some(script) => script,
+            // By itself, it would depend on the memory of its primary, and a missing script would be fetched.
+            None if context.is_pipelined && context.is_full => return Err(Pause::Failed(Vec::new())),
             None => match self.begin_script(statement, attempt, context) {
                 Ok(script) => Box::new(script),
+                Err(_) if context.is_pipelined => return Err(Pause::Failed(Vec::new())),
                 Err(text) => {
                     let mut bytes = Vec::new();
                     Reply::new(&mut bytes, context.operation.version).error(&text);
@@ -119,7 +129,7 @@ impl TransactionRunner<'_> {
         context: Context,
     ) -> Result<Vec<u8>, Pause> {
         let began = self.env.now;
-        if let Some(called) = script.time_call.take() {
+        if let Some(called) = script.postponed.take() {
             self.begin_call(script, called, attempt, context)?;
         }
         loop {
@@ -157,6 +167,11 @@ impl TransactionRunner<'_> {
                 attempt.early_locks = Some(EarlyLocks::LongScript);
                 return Err(Pause::Round);
             }
+            // A wrong guess may have led it into an endless loop.
+            script.ticks_since_guess += u32::from(is_tick);
+            if is_tick && attempt.guesses.has_open() && script.ticks_since_guess > TICKS_ON_A_GUESS_MAX {
+                return Err(Pause::Round);
+            }
             if self.env.now >= context.until {
                 return Err(Pause::Yield);
             }
@@ -176,6 +191,12 @@ impl TransactionRunner<'_> {
         let mut refused = Vec::new();
         let mut reply = Reply::new(&mut bytes, called.version);
         let found = script.rules.find(self.env.view(), script.db, args, &mut refused);
+        if !refused.is_empty() && attempt.guesses.has_open() {
+            // The ACL log cannot be undone.
+            drop(argv);
+            script.postponed = Some(called);
+            return Err(Pause::Round);
+        }
         refused.into_iter().for_each(|refused| self.queues.note_denial(self.env, context.reply_to, refused));
         let command = match found {
             Ok(command) => command,
@@ -193,12 +214,33 @@ impl TransactionRunner<'_> {
             let called = Called { argv: crate::base::Argv::copy_of(&reduced), version: called.version };
             return self.begin_call(script, called, attempt, context);
         }
+        drop(argv);
+        self.run_call(script, command, called, attempt, context)
+    }
+
+    /// Begins a call that the script may make.
+    fn run_call(
+        &mut self,
+        script: &mut Suspended,
+        command: &'static Command,
+        called: Called,
+        attempt: &mut Attempt,
+        context: Context,
+    ) -> Result<(), Pause> {
+        let argv: SmallVec<[&[u8]; 16]> = called.argv.iter().collect();
+        let args = Args::new(&argv);
+        let way = choose_way(self.env, attempt, script.db, command, args);
+        if way == Way::Postponed {
+            drop(argv);
+            script.postponed = Some(called);
+            return Err(Pause::Round);
+        }
         let reads_clock = command.has(Properties::READS_CLOCK);
         let script_time_us =
             reads_clock.then(|| script_time_us(self.env, attempt, context.operation.member)).flatten();
         if reads_clock && script_time_us.is_none() {
             drop(argv);
-            (script.time_call, attempt.early_locks) = (Some(called), Some(EarlyLocks::Time));
+            (script.postponed, attempt.early_locks) = (Some(called), Some(EarlyLocks::Time));
             return Err(Pause::Round);
         }
         attempt.rounds.needs_room |= script.rules.needs_room(command) && !context.is_full;
@@ -208,6 +250,16 @@ impl TransactionRunner<'_> {
 
         let first_slot = attempt.rounds.next_slot();
         let context = context_of_call(context, script, command, &called);
+        if way != Way::Awaited {
+            drop(argv);
+            let call = Call { member: context.operation.member, db: script.db, command, called };
+            return match way {
+                Way::Guessed => self.guess_reply(script, call, attempt, context),
+                _ => self.replay_call(script, &call, attempt),
+            };
+        }
+        let mut bytes = Vec::new();
+        let mut reply = Reply::new(&mut bytes, called.version);
         let next = if !command.run.is_keyed() {
             let host =
                 NodeHost::new(&self.env.shared, context.reply_to.worker, &mut attempt.outgoing, self.env.now);
@@ -223,6 +275,56 @@ impl TransactionRunner<'_> {
         };
         drop(argv);
         take_next(self.env, &mut self.queues.calls, script, attempt, (command, called, first_slot), next)
+    }
+
+    /// Queues a call, and answers it with a guess. It is counted when its true reply comes.
+    fn guess_reply(
+        &mut self,
+        script: &mut Suspended,
+        call: Call,
+        attempt: &mut Attempt,
+        context: Context,
+    ) -> Result<(), Pause> {
+        let rounds = &mut attempt.rounds;
+        let timer = rounds.timers.open(1);
+        let of_script = std::mem::replace(&mut rounds.timers.current, timer);
+        let argv: SmallVec<[&[u8]; 16]> = call.called.argv.iter().collect();
+        let Next::Done(answer) = planner(self.env, rounds, call.command, Args::new(&argv), context).begin()
+        else {
+            unreachable!("only calls of one round are guessed")
+        };
+        drop(argv);
+        rounds.timers.current = of_script;
+        if matches!(answer, Answer::Known(_)) {
+            let known = (call.command, call.called, rounds.next_slot());
+            return take_next(self.env, &mut self.queues.calls, script, attempt, known, Next::Done(answer));
+        }
+        let reply = attempt.guesses.guess(call, answer, timer, rounds);
+        script.ticks_since_guess = 0;
+        script.last_error.note(&mut self.queues.calls, &reply);
+        script.answer(reply);
+        if attempt.guesses.is_full() { Err(Pause::Round) } else { Ok(()) }
+    }
+
+    /// Answers a call that the participants have run already. Stops the script if they have run another.
+    fn replay_call(
+        &mut self,
+        script: &mut Suspended,
+        call: &Call,
+        attempt: &mut Attempt,
+    ) -> Result<(), Pause> {
+        let logged = attempt.guesses.replay(call).ok_or(Pause::Round)?;
+        count_call(
+            self.env,
+            &mut self.queues.calls,
+            call.command,
+            &call.called.argv,
+            logged.spent,
+            &logged.reply,
+        );
+        script.last_error.note(&mut self.queues.calls, &logged.reply);
+        script.answer(logged.reply.clone());
+        Ok(())
     }
 
     /// Whether `reply_to`'s client was killed. One that only disconnected stays until its commands have run.
@@ -277,7 +379,8 @@ fn go_on_with_call(
 
 /// Records whether a script needed a transaction, so its next run can skip a futile one-step attempt.
 pub(super) fn note_script_outcome(env: &Env, member: &Member, attempt: &Attempt, was_prepared: bool) {
-    if let ([statement], false) = (&member.statements[..], member.scope == Scope::Multi)
+    if let ([statement], false) =
+        (&member.statements[..], member.scope == Scope::Multi || member.pipelined.is_some())
         && let Some(arg) = statement.argv.iter().nth(1).filter(|_| statement.is_script())
     {
         let is_remote = attempt.rounds.participants.iter().any(|it| it.node != env.routing.me);
@@ -312,6 +415,14 @@ fn take_next(
     script.nanos += spent.nanos;
     count_call(env, calls, call.0, &call.1.argv, spent, &reply);
     script.last_error.note(calls, &reply);
+    if call.0.run.is_keyed() {
+        let member = u16::try_from(attempt.at).expect("a group is small");
+        attempt.guesses.record(
+            Call { member, db: script.db, command: call.0, called: call.1 },
+            &reply,
+            spent,
+        );
+    }
     script.answer(reply);
     if attempt.rounds.queued_bytes() > BLIND_BYTES_MAX { Err(Pause::Round) } else { Ok(()) }
 }

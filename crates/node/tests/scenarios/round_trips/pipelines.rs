@@ -8,21 +8,21 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stdx::planted::fails_with;
 
-fn near(setup: Setup) -> Cluster {
+pub(super) fn near(setup: Setup) -> Cluster {
     Apart::new(setup, Duration::from_millis(1)).cluster
 }
 
-fn send(cluster: &mut Cluster, node: usize, lines: &[String]) -> ClientId {
+pub(super) fn send(cluster: &mut Cluster, node: usize, lines: &[String]) -> ClientId {
     let client = cluster.connect(node);
     lines.iter().for_each(|line| cluster.send(client, line));
     client
 }
 
-fn replies(cluster: &mut Cluster, client: ClientId, count: usize) -> Vec<String> {
+pub(super) fn replies(cluster: &mut Cluster, client: ClientId, count: usize) -> Vec<String> {
     (0..count).map(|_| text(&cluster.wait(client))).collect()
 }
 
-fn run(cluster: &mut Cluster, lines: &[String]) -> Vec<String> {
+pub(super) fn run(cluster: &mut Cluster, lines: &[String]) -> Vec<String> {
     let client = send(cluster, 0, lines);
     replies(cluster, client, lines.len())
 }
@@ -34,7 +34,7 @@ fn pushes(cluster: &Cluster, turns: usize) -> (Vec<String>, [String; 3]) {
     (repeated(turns, &lines.each_ref().map(String::as_str)), lists)
 }
 
-fn numbers(reply: &str) -> Vec<usize> {
+pub(super) fn numbers(reply: &str) -> Vec<usize> {
     reply.split(|it: char| !it.is_ascii_digit()).filter_map(|digits| digits.parse().ok()).collect()
 }
 

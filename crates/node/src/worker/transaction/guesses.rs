@@ -1,0 +1,237 @@
+//! The log of an attempt's script calls, and the replies that are guessed from it ([`super::run_ahead`]).
+
+use crate::execute::script::Called;
+use crate::transaction::plan::Answer;
+use crate::transaction::round::Rounds;
+use crate::transaction::timers::{Spent, Timer};
+use commands::Command;
+use std::collections::{BTreeMap, VecDeque};
+use stdx::planted;
+
+/// Most bytes of the log. Calls beyond it wait for their replies.
+const LOG_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Bytes of arguments and guessed replies after which guesses are checked.
+const OPEN_BYTES_MAX: usize = 64 * 1024;
+/// Open guesses that each script may have at first, and how many more every checked call allows.
+const OPEN_AT_FIRST: usize = 128;
+const OPEN_PER_CHECKED: usize = 4;
+/// Most calls in one turn of a loop that is recognized.
+const LOOP_CALLS_MAX: usize = 8;
+/// A group of so many scripts is like a loop from its first call.
+const SCRIPTS_MIN: usize = 4;
+/// Guessing ends after so many undos, or once each call has been replayed so often on average.
+const UNDOS_MAX: u8 = 3;
+const REPLAYS_MAX: usize = 8;
+/// How far back a reply of the same command is looked for.
+const LOOK_BACK_MAX: usize = 64;
+/// The guess for a command that has not been called yet: most writes answer this.
+const FIRST_GUESS: &[u8] = b":1\r\n";
+
+/// A script's call of a command on keys.
+pub(super) struct Call {
+    pub(super) member: u16,
+    pub(super) db: u8,
+    pub(super) command: &'static Command,
+    pub(super) called: Called,
+}
+
+/// A call that has been sent, with its reply or the guess of that.
+pub(super) struct Logged {
+    pub(super) call: Call,
+    pub(super) reply: Vec<u8>,
+    pub(super) spent: Spent,
+}
+
+/// A guess that has not been checked.
+struct Open {
+    /// Its place in the log.
+    at: usize,
+    answer: Answer,
+    timer: Timer,
+}
+
+/// The guesses of one attempt. The default makes none.
+#[derive(Default)]
+pub(crate) struct Guesses {
+    is_on: bool,
+    /// The number of scripts; 0 if none may guess.
+    scripts: usize,
+    /// What the participants have run or are about to, in order.
+    log: Vec<Logged>,
+    log_bytes: usize,
+    /// How many of those calls the scripts have made since they last started.
+    made: usize,
+    open: Vec<Open>,
+    open_bytes: usize,
+    /// The rounds that had been sent before the open guesses.
+    open_since: u32,
+    /// The replies before the last undo, by request and command.
+    former: BTreeMap<(u16, usize), VecDeque<Vec<u8>>>,
+    replayed: usize,
+    undos: u8,
+    has_guessed: bool,
+    has_diverged: bool,
+}
+
+impl Guesses {
+    pub(super) fn for_scripts(scripts: usize) -> Guesses {
+        Guesses { is_on: true, scripts, ..Guesses::default() }
+    }
+
+    pub(super) fn is_on(&self) -> bool {
+        self.is_on
+    }
+
+    /// Makes no further guess. Those that are open are still checked.
+    pub(super) fn stop(&mut self) {
+        self.is_on = false;
+    }
+
+    /// Whether the attempt's scripts may run more than once.
+    pub(super) fn may_repeat(&self) -> bool {
+        self.scripts > 0
+    }
+
+    pub(super) fn has_guessed(&self) -> bool {
+        self.has_guessed
+    }
+
+    pub(super) fn has_open(&self) -> bool {
+        !self.open.is_empty()
+    }
+
+    /// Whether the open guesses must be checked before there are more.
+    pub(super) fn is_full(&self) -> bool {
+        let checked = self.open.first().map_or(0, |open| open.at);
+        self.has_open()
+            && (self.log_bytes > LOG_BYTES_MAX
+                || self.open_bytes > OPEN_BYTES_MAX
+                || self.open.len() >= OPEN_AT_FIRST * self.scripts + OPEN_PER_CHECKED * checked)
+    }
+
+    /// Whether wrong guesses have cost more than they may.
+    pub(super) fn is_futile(&self) -> bool {
+        self.undos >= UNDOS_MAX || self.replayed > REPLAYS_MAX * self.log.len()
+    }
+
+    /// Whether a call of this command repeats what has gone before. Other guesses would seldom be right.
+    pub(super) fn is_repetition(&self, command: &Command) -> bool {
+        let was = |back| {
+            self.log
+                .len()
+                .checked_sub(back)
+                .is_some_and(|at| self.log[at].call.command.index() == command.index())
+        };
+        self.is_on
+            && (self.scripts >= SCRIPTS_MIN
+                || self.undos > 0
+                || (1..=LOOP_CALLS_MAX).any(|calls| was(calls) && was(2 * calls)))
+    }
+
+    /// Logs a call whose reply is known.
+    pub(super) fn record(&mut self, call: Call, reply: &[u8], spent: Spent) {
+        // A replay needs every call behind an open guess.
+        self.is_on &= self.log_bytes + call.called.argv.len_bytes() + reply.len() <= LOG_BYTES_MAX;
+        if self.is_on || self.has_open() {
+            self.take_former(&call);
+            self.push(Logged { call, reply: reply.to_vec(), spent });
+        }
+    }
+
+    /// Logs a call that the next round will answer, and guesses its reply.
+    pub(super) fn guess(&mut self, call: Call, answer: Answer, timer: Timer, rounds: &Rounds) -> Vec<u8> {
+        let reply = self.take_former(&call).unwrap_or_else(|| {
+            let is_alike = |it: &&Logged| {
+                it.call.command.index() == call.command.index()
+                    && it.call.called.version == call.called.version
+            };
+            self.log
+                .iter()
+                .rev()
+                .take(LOOK_BACK_MAX)
+                .find(is_alike)
+                .map_or(FIRST_GUESS, |it| &it.reply)
+                .to_vec()
+        });
+        self.open.push(Open { at: self.log.len(), answer, timer });
+        self.open_bytes += call.called.argv.len_bytes() + reply.len();
+        self.open_since = rounds.sent;
+        self.has_guessed = true;
+        self.push(Logged { call, reply: reply.clone(), spent: Spent::default() });
+        reply
+    }
+
+    /// Replaces the open guesses by their replies if those have come, and shows each call to `checked`. False if
+    /// one was wrong: the scripts must then start again, and their calls are replayed.
+    pub(super) fn check(&mut self, rounds: &mut Rounds, mut checked: impl FnMut(&Logged)) -> bool {
+        if !self.has_open() || rounds.sent == self.open_since {
+            return true;
+        }
+        let mut are_right = true;
+        for Open { at, answer, timer } in self.open.drain(..) {
+            let logged = &mut self.log[at];
+            let reply = answer.resolve(rounds, logged.call.called.version);
+            are_right &= reply == logged.reply || planted("trust-a-guess");
+            self.log_bytes = self.log_bytes + reply.len() - logged.reply.len();
+            (logged.reply, logged.spent) = (reply, rounds.timers.take(timer));
+            checked(logged);
+        }
+        self.open_bytes = 0;
+        if !are_right {
+            self.replayed += std::mem::take(&mut self.made);
+        }
+        self.is_on &= self.log_bytes <= LOG_BYTES_MAX && !self.is_futile();
+        are_right
+    }
+
+    /// Whether the log has calls that the scripts have yet to make again.
+    pub(super) fn is_replaying(&self) -> bool {
+        self.made < self.log.len()
+    }
+
+    /// The next entry of the log if it is this call. Otherwise the scripts have diverged from it.
+    pub(super) fn replay(&mut self, call: &Call) -> Option<&Logged> {
+        let next = &self.log[self.made];
+        self.has_diverged =
+            (next.call.member, next.call.db) != (call.member, call.db) || next.call.called != call.called;
+        self.made += 1;
+        (!self.has_diverged).then_some(next)
+    }
+
+    /// All scripts have ended. Returns whether they have made exactly the logged calls, and seen true replies.
+    pub(super) fn finish(&mut self) -> bool {
+        self.has_diverged = self.is_replaying();
+        !self.has_diverged && !self.has_open()
+    }
+
+    /// Whether the participants have run calls that the scripts do not make.
+    pub(super) fn has_diverged(&self) -> bool {
+        self.has_diverged
+    }
+
+    /// The participants undo all calls. Their replies are the next guesses.
+    pub(super) fn undo(&mut self) {
+        debug_assert!(!self.has_open(), "scripts diverge only in a replay, which guesses nothing");
+        self.former.clear();
+        for Logged { call, reply, .. } in self.log.drain(..) {
+            self.former.entry((call.member, call.command.index())).or_default().push_back(reply);
+        }
+        self.log_bytes = 0;
+        self.made = 0;
+        self.replayed = 0;
+        self.has_diverged = false;
+        self.undos += 1;
+        self.is_on &= !self.is_futile();
+    }
+
+    fn take_former(&mut self, call: &Call) -> Option<Vec<u8>> {
+        self.former.get_mut(&(call.member, call.command.index()))?.pop_front()
+    }
+
+    fn push(&mut self, logged: Logged) {
+        debug_assert!(!self.is_replaying(), "no call is sent ahead of logged ones");
+        self.log_bytes += size_of::<Logged>() + logged.call.called.argv.len_bytes() + logged.reply.len();
+        self.log.push(logged);
+        self.made += 1;
+    }
+}

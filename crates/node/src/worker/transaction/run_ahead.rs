@@ -1,0 +1,147 @@
+//! Scripts run ahead of their replies, so that the calls of a loop, or of a group's scripts, share a round.
+//!
+//! ```text
+//!  run, and guess replies --> round --> all were right: go on, or commit
+//!     ^                         | one was wrong
+//!     |                         v
+//!     |       run again on the true replies --> the same calls: go on, or commit
+//!     |                         | other calls
+//!     +-- participants undo all, and keep their locks
+//! ```
+//! So what commits is always a run that has seen only true replies, and has made exactly the calls that were
+//! executed. `TIME` and `math.random` are the same in all runs of an attempt.
+
+use crate::transaction::message::{Action, Operation};
+use crate::wire::Scope;
+use crate::worker::env::Env;
+use crate::worker::transaction::TransactionRunner;
+use crate::worker::transaction::group::{Attempt, Group};
+use crate::worker::transaction::guesses::{Guesses, Logged};
+use crate::worker::transaction::observation::count_call;
+use cluster::FeatureLevel;
+use commands::{Args, Command, Properties, Run, Shortcut};
+use std::collections::VecDeque;
+use std::time::Duration;
+use stdx::Mono;
+
+/// An older attempt guesses no more: running it again would take long, and `TIME` is about to move on.
+const AGE_MAX: Duration = Duration::from_secs(2);
+/// For how long a script does not guess after that was futile, and how many such scripts a worker remembers.
+const PAUSE: Duration = Duration::from_secs(10);
+const PAUSED_MAX: usize = 64;
+
+/// The scripts whose calls depend on their replies too much: a hash of each, and the end of its pause.
+#[derive(Default)]
+pub(super) struct Unpredictable(VecDeque<(u64, Mono)>);
+
+/// How a script's call gets its reply.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Way {
+    Replayed,
+    Guessed,
+    /// It begins once the open guesses have been checked.
+    Postponed,
+    /// The script waits for it, unless it is known at once.
+    Awaited,
+}
+
+impl Unpredictable {
+    /// The guesses of an attempt that begins.
+    pub(super) fn guesses_for(&mut self, env: &Env, group: &Group) -> Guesses {
+        while self.0.pop_front_if(|(_, until)| *until <= env.now).is_some() {}
+        let may_guess = group.may_guess
+            && group.members.iter().all(|member| member.scope == Scope::Keys && member.has_scripts())
+            && env.routing.has_partners()
+            && env.routing.map.feature_level() >= FeatureLevel::V0_2
+            && !env.is_pressed
+            && (self.0.is_empty() || !self.has(first_script(env, group)));
+        if may_guess { Guesses::for_scripts(group.members.len()) } else { Guesses::default() }
+    }
+
+    fn has(&self, script: u64) -> bool {
+        self.0.iter().any(|(other, _)| *other == script)
+    }
+
+    fn add(&mut self, script: u64, now: Mono) {
+        if !self.has(script) && self.0.len() < PAUSED_MAX {
+            self.0.push_back((script, now + PAUSE));
+        }
+    }
+}
+
+impl TransactionRunner<'_> {
+    /// Checks the guesses that a round has answered.
+    pub(super) fn check_guesses(&mut self, group: &mut Group) {
+        let Group { attempt, members, .. } = group;
+        let are_right = attempt.guesses.check(&mut attempt.rounds, |Logged { call, reply, spent }| {
+            let calls = members[usize::from(call.member)].calls.get_or_insert_default();
+            count_call(self.env, calls, call.command, &call.called.argv, *spent, reply);
+        });
+        if !are_right {
+            self.run_again(group);
+        }
+    }
+
+    /// Has the participants undo all calls, ahead of those of the next run.
+    pub(super) fn undo_calls(&mut self, group: &mut Group, base: Operation) {
+        let rounds = &mut group.attempt.rounds;
+        for participant in 0..rounds.participants.len() {
+            rounds.push_blind(participant, Operation { action: Action::Undo, ..base }, &[b""]);
+        }
+        group.attempt.guesses.undo();
+        self.run_again(group);
+    }
+
+    /// Forgets all that the scripts have done at the coordinator.
+    fn run_again(&mut self, group: &mut Group) {
+        if group.attempt.guesses.is_futile() {
+            self.transactions.unpredictable.add(first_script(self.env, group), self.env.now);
+        }
+        for member in &mut group.members {
+            let progress = std::mem::take(&mut member.progress);
+            member.progress.long_steps = progress.long_steps;
+            member.calls = None;
+            if let Some(script) = progress.script {
+                self.transactions.abandon_script(self.env, *script);
+            }
+        }
+        let attempt = &mut group.attempt;
+        attempt.at = 0;
+        attempt.outgoing.clear();
+        attempt.published = Default::default();
+    }
+}
+
+/// Chooses the way of a call in database `db`.
+pub(super) fn choose_way(env: &Env, attempt: &mut Attempt, db: u8, command: &Command, args: Args<'_>) -> Way {
+    let guesses = &mut attempt.guesses;
+    if !command.run.is_keyed() {
+        return Way::Awaited;
+    }
+    if guesses.is_replaying() {
+        return Way::Replayed;
+    }
+    // An undo would draw again, and so favour the results that lead to none.
+    if command.has(Properties::DRAWS_AT_RANDOM) || env.now.since(attempt.began_at) > AGE_MAX {
+        guesses.stop();
+    }
+    if command.shortcut_for(args.len()) == Shortcut::Set {
+        return Way::Awaited;
+    }
+    let keys = || command.key_positions(args).filter_map(|at| args.get(at));
+    let takes_one_round =
+        || !command.derives_keys() && (matches!(command.run, Run::Fanout { .. }) || keys().count() == 1);
+    let is_remote = |key| env.routing.own_primary_epoch(env.routing.layout().partition_of(db, key)).is_none();
+    if guesses.is_repetition(command) && takes_one_round() && (guesses.has_open() || keys().any(is_remote)) {
+        Way::Guessed
+    } else if guesses.has_open() {
+        Way::Postponed
+    } else {
+        Way::Awaited
+    }
+}
+
+/// A hash of the body, digest or function that the first request names.
+fn first_script(env: &Env, group: &Group) -> u64 {
+    env.shared.hash(group.members[0].statements[0].argv.iter().nth(1).unwrap_or_default())
+}

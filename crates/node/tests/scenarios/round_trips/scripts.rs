@@ -1,0 +1,153 @@
+//! Scripts that run ahead of their replies do what they do on one node, and wrong guesses leave no trace.
+
+use super::pipelines::{near, numbers, replies, run, send};
+use super::{Apart, eval, repeated};
+use crate::harness::client::text;
+use crate::harness::{Cluster, Setup, fails_with};
+use crate::scenarios::latency::let_memory_count;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Statements for the body of a loop, whose calls depend on `i` and on earlier replies in `n`.
+const STATEMENTS: &[&str] = &[
+    "n = n + c('INCR', 'n' .. i % 7)",
+    "c('INCRBY', 'n' .. n % 7, i)",
+    "n = n + (c('GET', 'n' .. i % 7) or 0)",
+    "if c('EXISTS', 'n' .. i % 7, 's1') == 1 then c('RPUSH', 'l1', n) end",
+    "c('SET', 's' .. i % 3, n)",
+    "n = n + c('DEL', 's' .. i % 3, 'n' .. i % 5)",
+    "while c('LPOP', 'l' .. i % 3) do n = n + 1 end",
+    "if c('RPUSH', 'l' .. i % 3, i) == 5 then return n end",
+    "c('LMOVE', 'l1', 'l2', 'LEFT', 'RIGHT')",
+    "if type(redis.pcall('LLEN', 's' .. i % 3)) == 'table' then n = n + 1 end",
+    "if n % 11 == 10 then c('HLEN', 'n1') end",
+    "c('PUBLISH', 'news', n)",
+    "c('SELECT', n % 2)",
+    "n = n + c('DBSIZE')",
+    "redis.pcall('BLPOP', 'l1', 'never')",
+];
+
+/// All that clients can learn of these requests.
+fn outcome(cluster: &mut Cluster, lines: &[String]) -> Vec<String> {
+    let subscriber = cluster.connect(0);
+    cluster.call(subscriber, "SUBSCRIBE news");
+    let mut seen = run(cluster, lines);
+    seen.extend(run(
+        cluster,
+        &repeated(
+            7,
+            &["SELECT 0", "MGET n# s#", "LRANGE l# 0 -1", "SELECT 1", "MGET n# s#", "LRANGE l# 0 -1"],
+        ),
+    ));
+    seen.extend(std::iter::from_fn(|| cluster.reply(subscriber)).map(|message| text(&message)));
+    let counts = cluster.nodes[0].shared.stats().commands().into_iter().filter(|it| it.calls > 0);
+    seen.extend(counts.map(|it| format!("{}: {} calls, {} failed", it.name, it.calls, it.failed_calls)));
+    seen
+}
+
+fn compare_with_one_node() {
+    for seed in 0..40 {
+        let mut cluster = near(Setup { seed, workers: 1, ..Setup::default() });
+        let mut lines = Vec::new();
+        for _ in 0..4 {
+            let mut below = |bound: usize| cluster.random.below(bound as u64) as usize;
+            let body: Vec<&str> = (0..=below(3)).map(|_| STATEMENTS[below(STATEMENTS.len())]).collect();
+            // One long loop, or a pipeline of short ones.
+            let (scripts, turns) = [(1, 25), (14, 0)][below(2)];
+            let body = format!(
+                "local c, n = redis.call, 0 for i = #, # + {turns} do {} end return n",
+                body.join(" ")
+            );
+            lines.extend(repeated(scripts, &[&eval(&body, &["n#".to_owned()])]));
+        }
+        let expected = outcome(&mut near(Setup { nodes: 1, copies: 1, ..Setup::default() }), &lines);
+        assert_eq!(outcome(&mut cluster, &lines), expected, "seed {seed}");
+    }
+}
+
+#[test]
+fn random_scripts_do_what_they_do_on_one_node() {
+    compare_with_one_node();
+    assert!(fails_with("trust-a-guess", compare_with_one_node));
+    assert!(fails_with("keep-the-writes-of-a-wrong-guess", compare_with_one_node));
+}
+
+/// A script that runs `statement` only if it takes the last of its INCRs of `key` to answer as the one before.
+fn after_a_wrong_guess(key: &str, statement: &str) -> String {
+    eval(
+        &format!(
+            "local n for i = 1, 3 do n = redis.call('INCR', '{key}') end if n == 2 then {statement} end return n"
+        ),
+        &[],
+    )
+}
+
+#[test]
+fn a_wrong_guess_causes_no_error() {
+    let limited = Some((1, 1 << 30, store::eviction::Policy::NoEviction));
+    let mut cluster = near(Setup { limited, copies: 1, ..Setup::default() });
+    cluster.nodes[1].allocated.store(2 << 30, Ordering::Relaxed);
+    let_memory_count(&mut cluster);
+    let client = cluster.connect(0);
+    cluster.check(client, "ACL SETUSER default -flushall", "OK");
+    let at_full_node = format!("redis.call('INCR', '{}')", cluster.key_on(1, "full"));
+    let key = cluster.key_on(2, "counter");
+    for statement in
+        ["error('no')", "while true do end", "redis.call('FLUSHALL')", "redis.call('FLUSHDB')", &at_full_node]
+    {
+        cluster.check(client, &after_a_wrong_guess(&key, statement), "(3)");
+        cluster.check(client, &format!("GETDEL {key}"), "\"3\"");
+    }
+    cluster.check(client, "ACL LOG", "[]");
+}
+
+#[test]
+fn time_and_random_numbers_are_the_same_in_each_run() {
+    let body = "local t = redis.call('TIME')[2] for i = 1, 50 do redis.call('RPUSH', 'k' .. i % 9, t, math.random()) end \
+                return math.random(1000000000)";
+    let mut apart = Apart::far();
+    let [first, second] = [(); 2].map(|()| {
+        // A commit that arrives after its TIME would restart the script.
+        apart.cluster.run(2 * apart.round_trip);
+        apart.within(6, &[vec![eval(body, &[])]])
+    });
+    assert_ne!(first, second);
+}
+
+#[test]
+fn a_pipeline_finds_a_script_that_only_another_node_has() {
+    let mut cluster = near(Setup::default());
+    let body = "return(redis.call('INCR',KEYS[1]))";
+    let other = cluster.connect(1);
+    cluster.check(other, &format!("EVAL {body} 1 {}", cluster.key_on(1, "k")), "(1)");
+    let digest = text(&cluster.call(other, &format!("EVAL return(redis.sha1hex(ARGV[1])) 0 {body}")));
+    let mut lines = repeated(20, &["EVAL return(redis.call('DECR',KEYS[1])) 1 n#"]);
+    lines.extend(repeated(20, &[&format!("EVALSHA {} 1 n#", digest.trim_matches('"'))]));
+    assert_eq!(run(&mut cluster, &lines), [["(-1)"; 20], ["(0)"; 20]].concat());
+}
+
+#[test]
+fn jobs_from_all_nodes_get_their_own_ids_through_broken_links() {
+    let body = "local id = redis.call('INCR', KEYS[1]) redis.call('HINCRBY', 'job:' .. id, 'added', 1) \
+                redis.call('RPUSH', KEYS[2], id) return id";
+    for seed in 0..12 {
+        let mut cluster = near(Setup { seed, ..Setup::default() });
+        let keys = [1, 2].map(|node| cluster.key_on(node, "queue"));
+        let clients: Vec<_> =
+            (0..45).map(|at| send(&mut cluster, at % 3, &vec![eval(body, &keys); 3])).collect();
+        cluster.run(Duration::from_millis(2 * seed));
+        let now = cluster.now();
+        cluster.net.break_links(0, 2, now, &mut cluster.random);
+        let mut answers: Vec<String> =
+            clients.into_iter().flat_map(|it| replies(&mut cluster, it, 3)).collect();
+        answers.retain(|answer| !answer.starts_with("-INDOUBT"));
+        let ids: std::collections::BTreeSet<usize> = numbers(&answers.concat()).into_iter().collect();
+        let queue = numbers(&run(&mut cluster, &[format!("LRANGE {} 0 -1", keys[1])])[0]);
+        assert!(ids.len() == answers.len() && ids.last() <= queue.last(), "seed {seed}: {answers:?}");
+        assert!(queue.iter().copied().eq(1..=queue.len()), "seed {seed}: {queue:?}");
+        assert_eq!(
+            numbers(&run(&mut cluster, &repeated(200, &["HGET job:# added"])).concat()),
+            vec![1; queue.len()]
+        );
+    }
+}
