@@ -183,13 +183,14 @@ impl<'a> Executor<'a> {
     /// Runs one partition's part of a command over partitions.
     pub(crate) fn partition(
         &mut self,
+        command: &Command,
         local: commands::table::PartitionFn,
         args: Args<'_>,
         route: Route,
         mode: Mode,
         gather: &mut Gather,
     ) -> Result<Executed, Refusal> {
-        self.one(route, mode, |db, wall, partitions, access| {
+        self.one(route, command.only_database(self.db), mode, |db, wall, partitions, access| {
             local(&mut WriteCtx::new(db, wall, partitions, &mut [access]), args, gather);
         })
     }
@@ -209,7 +210,7 @@ impl<'a> Executor<'a> {
         route: Route,
         read: &mut dyn FnMut(&mut ReadCtx<'_>),
     ) -> Result<Executed, Refusal> {
-        self.one(route, Mode::Shared, |db, wall, partitions, access| {
+        self.one(route, Some(self.db), Mode::Shared, |db, wall, partitions, access| {
             read(&mut ReadCtx::new(db, wall, partitions, &mut [access]));
         })
     }
@@ -217,6 +218,7 @@ impl<'a> Executor<'a> {
     /// Like [`Executor::partition`] for many partitions at once, where none takes long.
     pub(crate) fn partitions(
         &mut self,
+        command: &Command,
         local: commands::table::PartitionFn,
         args: Args<'_>,
         routes: &[Route],
@@ -225,7 +227,9 @@ impl<'a> Executor<'a> {
         let mut locked = self.lock(routes)?;
         let mut states = locked.states(routes);
         self.admit(routes, &states)?;
-        states.iter_mut().try_for_each(|(_, state)| self.check_lock(state, ALL_KEYS, Mode::Shared))?;
+        states.iter_mut().try_for_each(|(_, state)| {
+            self.check_lock(state, command.only_database(self.db), ALL_KEYS, Mode::Shared)
+        })?;
         let db = self.db;
         let wall = self.wall;
         let count = self.partition_locks.len();
@@ -241,6 +245,7 @@ impl<'a> Executor<'a> {
     fn one(
         &mut self,
         route: Route,
+        locked_db: Option<u8>,
         mode: Mode,
         run: impl FnOnce(u8, Wall, u16, Access<'_>),
     ) -> Result<Executed, Refusal> {
@@ -251,7 +256,7 @@ impl<'a> Executor<'a> {
         let wall = self.wall;
         let partitions = self.partition_locks.len();
         if let [(id, state)] = &mut states[..] {
-            self.check_lock(state, ALL_KEYS, mode)?;
+            self.check_lock(state, locked_db, ALL_KEYS, mode)?;
             if mode == Mode::Shared {
                 self.expire_listed(*id, state, wall)?;
             }

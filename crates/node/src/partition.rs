@@ -30,7 +30,7 @@ mod watched_keys;
 
 pub(crate) use self::branch::{Vote, Votes};
 pub(crate) use self::journal::{Copying, HeldAnswer, Journal, Kept};
-pub(crate) use self::key_locks::{ALL_KEYS, Blocker, locked_out};
+pub(crate) use self::key_locks::{ALL_KEYS, Blocker, LockName, locked_out};
 pub(crate) use self::locks::{CachedGuard, Locked, LockedState, PartitionLocks};
 pub(crate) use self::min_replicas::NO_REPLICAS;
 pub(crate) use self::serving::Refusal;

@@ -22,6 +22,19 @@ impl Command {
         layout.home(db).filter(|_| !reaches_others())
     }
 
+    /// The one database that it can reach from `db`, unless it may reach others.
+    #[inline]
+    pub fn only_database(&self, db: u8) -> Option<u8> {
+        match self.permission {
+            Permission::AllDatabases
+            | Permission::ReportsAllDatabases
+            | Permission::DatabasesFrom(_)
+            | Permission::DatabaseZero
+            | Permission::Store => None,
+            _ => Some(db),
+        }
+    }
+
     /// Adds the partitions that it needs in `db`, in any order and with repeats.
     pub fn add_partitions(
         &self,

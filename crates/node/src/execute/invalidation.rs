@@ -26,7 +26,7 @@ impl Executor<'_> {
         let db = self.db;
         let wall = self.wall;
         if let [(id, state)] = &mut states[..] {
-            self.check_lock(state, ALL_KEYS, Mode::Exclusive)?;
+            self.check_lock(state, Some(db), ALL_KEYS, Mode::Exclusive)?;
             if state.has_reserved_key_of(target, self.reply_to.worker, wall) {
                 return Err(Refusal::Locked(Blocker::Ending));
             }
@@ -69,7 +69,7 @@ impl Executor<'_> {
             let takes_token = key_use.takes_token(&state.store, self.wall);
             let is_exposed = |target: &Target| key_use.is_exposed_to(target, takes_token);
             let is_held = state.running_invalidations.hold(is_exposed, self.reply_to.worker, self.now);
-            is_held.then(|| Conflict { partition, key: state.store.hash(key) })
+            is_held.then(|| Conflict { partition, db: None, key: state.store.hash(key) })
         })
     }
 }

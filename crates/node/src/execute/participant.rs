@@ -14,6 +14,7 @@ use self::time::{StepTime, late};
 use crate::base::transaction_id::Mode;
 use crate::base::{ArgvIter, ReplyTo, SlabId, TransactionId};
 use crate::execute::{Executor, access};
+use crate::partition::LockName;
 use crate::partition::history::LockedKey;
 use crate::partition::key_locks::{Denial, Requester};
 use crate::partition::{ALL_KEYS, Blocker, LockedState, Refusal, State};
@@ -78,6 +79,8 @@ pub(crate) struct Step {
     action: Action,
     member: u16,
     properties: Properties,
+    /// The database of its locks; `None` for all.
+    locked_db: Option<u8>,
     /// The id for the events of the current operation, should it be a rename.
     rename_id: Option<u64>,
     /// The nanoseconds of each operation that has run.
@@ -108,6 +111,7 @@ impl Step {
             action: Action::Run,
             member: 0,
             properties: Properties::NONE,
+            locked_db: None,
             rename_id: None,
             times: SmallVec::new(),
             out: Response::begin(),
@@ -116,6 +120,16 @@ impl Step {
 
     fn is_unlocked(&self) -> bool {
         self.header.kind == Kind::Step(End::Unlocked)
+    }
+
+    /// What a lock of the current operation covers in its partition.
+    fn name_of(&self, hash: u64) -> LockName {
+        LockName { db: self.locked_db, hash }
+    }
+
+    /// A lock of the current operation, as the coordinator knows it.
+    fn conflict(&self, lock: Lock) -> Conflict {
+        Conflict { partition: lock.0, key: lock.1, db: self.locked_db }
     }
 
     /// Names a rename by its request and former key, which the primaries of both keys know.
@@ -194,6 +208,7 @@ impl Executor<'_> {
         step.action = operation.action;
         step.member = operation.member;
         step.properties = Properties::NONE;
+        step.locked_db = None;
         self.scope = match operation.action {
             Action::Attempt => Scope::Attempt,
             Action::Reattempt => Scope::Reattempt,
@@ -205,7 +220,8 @@ impl Executor<'_> {
         let row = |name: &[u8]| lookup(name).expect("it is in the table");
         let (command, argv, copies) = match operation.action {
             Action::Lock => {
-                let Conflict { partition, key } = Conflict::decode(first).ok_or(UNAVAILABLE)?;
+                let Conflict { partition, key, db } = Conflict::decode(first).ok_or(UNAVAILABLE)?;
+                step.locked_db = db;
                 let lock = Wanted { lock: (partition, key), key: None };
                 return self.with_locks(step, &[lock], operation.mode, |_, _, _| {});
             }
@@ -222,6 +238,7 @@ impl Executor<'_> {
         let args = Args::new(argv);
         step.is_write = command.flags.has(commands::Flags::WRITE);
         step.properties = command.properties;
+        step.locked_db = self.routing.database_to_lock(command, self.db);
         step.only_overwrites = command.shortcut_for(args.len()) == commands::Shortcut::Set;
         // A write counts only its sources. Copied keys were counted when they were fetched.
         self.counts_lookups =
@@ -323,6 +340,7 @@ impl Executor<'_> {
         rest: &[&[u8]],
     ) -> Result<(), Stop> {
         let (Some(token), [key]) = (token_from(token), rest) else { return Err(UNAVAILABLE) };
+        step.locked_db = lookup(b"watch").and_then(|watch| self.routing.database_to_lock(watch, self.db));
         self.with_locks(
             step,
             &[Wanted { lock: self.lock_of(key), key: Some(key) }],
@@ -451,7 +469,7 @@ impl Executor<'_> {
         let id = step.header.id;
         let wall = self.wall;
         debug_assert!(
-            locks.iter().all(|wanted| holds(&states, id, wanted.lock, mode)),
+            locks.iter().all(|wanted| holds(&states, step, wanted.lock, mode)),
             "an operation runs only under all its locks"
         );
         enter_branches(id, time, &mut states)?;
@@ -484,9 +502,10 @@ impl Executor<'_> {
         let Header { id, age_us, holds_locks, .. } = step.header;
         let worker = self.reply_to.worker;
         let lock = wanted.lock;
+        let name = step.name_of(lock.1);
         if step.is_unlocked() {
             step.unlocked.push((lock, self.db));
-            let checked = state.branches.locks.check(lock.1, Mode::Shared, worker, self.now);
+            let checked = state.branches.locks.check(name, Mode::Shared, worker, self.now);
             return match checked {
                 Err(_) if !planted("read-through-locks") => Err(Stop::Refused(Refused::NeedsLocks)),
                 _ => Ok(()),
@@ -499,15 +518,15 @@ impl Executor<'_> {
             mode,
             time,
         ) {
-            return Err(late(lock, Lateness::Changed));
+            return Err(late(step.conflict(lock), Lateness::Changed));
         }
         let requester = Requester { age: (age_us, id), holds_locks, is_long: step.header.is_long() };
-        match state.branches.locks.acquire(lock.1, mode, requester, worker, self.now) {
+        match state.branches.locks.acquire(name, mode, requester, worker, self.now) {
             Ok(()) => {
                 step.header.holds_locks = true;
                 state.open_branch(id, step.link, self.now, time);
                 self.shared.note_transactions(lock.0);
-                if self.awaits_readers(state, lock.1) { Err(Stop::Wait(None)) } else { Ok(()) }
+                if self.awaits_readers(state, name) { Err(Stop::Wait(None)) } else { Ok(()) }
             }
             Err(Denial::Wait(blocker)) => {
                 if step.has_used_time() {
@@ -515,9 +534,7 @@ impl Executor<'_> {
                 }
                 Err(Stop::Wait(Some(blocker)))
             }
-            Err(Denial::Restart) => {
-                Err(Stop::Refused(Refused::Conflict(Conflict { partition: lock.0, key: lock.1 })))
-            }
+            Err(Denial::Restart) => Err(Stop::Refused(Refused::Conflict(step.conflict(lock)))),
         }
     }
 
@@ -542,10 +559,10 @@ impl Executor<'_> {
 }
 
 /// Whether a transaction has a lock in at least this mode.
-fn holds(states: &[LockedState<'_>], id: TransactionId, lock: Lock, mode: Mode) -> bool {
+fn holds(states: &[LockedState<'_>], step: &Step, lock: Lock, mode: Mode) -> bool {
     let (partition, hash) = lock;
     let at = states.binary_search_by_key(&partition, |(partition, _)| *partition);
-    at.is_ok_and(|at| states[at].1.branches.locks.mode_held(id, hash) >= Some(mode))
+    at.is_ok_and(|at| states[at].1.branches.locks.mode_held(step.header.id, step.name_of(hash)) >= Some(mode))
 }
 
 /// Enters a transaction's branch in all these partitions, or in none.

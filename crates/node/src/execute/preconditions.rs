@@ -2,6 +2,7 @@
 
 use crate::base::transaction_id::Mode;
 use crate::execute::Executor;
+use crate::partition::LockName;
 use crate::partition::{ALL_KEYS, AccessState, Blocker, LockedState, Refusal, State, serving};
 use crate::wire::Route;
 use commands::table::KeyFlags;
@@ -59,7 +60,9 @@ impl Executor<'_> {
         if command.run.is_everywhere()
             || (command.derives_keys() && commands::generic::sort::derives_keys(args))
         {
-            states.iter_mut().try_for_each(|(_, state)| self.check_lock(state, ALL_KEYS, mode))?;
+            states.iter_mut().try_for_each(|(_, state)| {
+                self.check_lock(state, command.only_database(db), ALL_KEYS, mode)
+            })?;
             if super::expiry::lists_keys(command) {
                 states.iter_mut().try_for_each(|(id, state)| self.expire_listed(*id, state, wall))?;
             }
@@ -71,7 +74,12 @@ impl Executor<'_> {
                 let state = &mut *states[at].1;
                 let hash = state.store.hash(key);
                 let is_due = state.store.due_since(db, key, hash, wall).is_some();
-                self.check_lock(state, hash, mode.max(Mode::exclusive_if(is_due)))?;
+                self.check_lock(
+                    state,
+                    command.only_database(db),
+                    hash,
+                    mode.max(Mode::exclusive_if(is_due)),
+                )?;
                 if is_due {
                     self.may_expire(wall)?;
                     self.expire_key(id, state, key);
@@ -89,12 +97,22 @@ impl Executor<'_> {
             && states.iter().any(|(_, state)| state.lacks_replicas(self.limits, self.now))
     }
 
-    /// Whether no transaction has locked the key of this hash.
-    pub(crate) fn check_lock(&self, state: &mut State, key: u64, mode: Mode) -> Result<(), Refusal> {
+    /// Whether no transaction has locked the key of this hash, in one database or in any.
+    pub(crate) fn check_lock(
+        &self,
+        state: &mut State,
+        db: Option<u8>,
+        hash: u64,
+        mode: Mode,
+    ) -> Result<(), Refusal> {
         if state.access_state == AccessState::Open || planted("run-a-command-through-locks") {
             return Ok(());
         }
-        state.branches.locks.check(key, mode, self.reply_to.worker, self.now).map_err(Refusal::Locked)
+        state
+            .branches
+            .locks
+            .check(LockName { db, hash }, mode, self.reply_to.worker, self.now)
+            .map_err(Refusal::Locked)
     }
 
     /// Whether a command may change keys of several partitions.

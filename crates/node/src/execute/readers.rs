@@ -6,6 +6,7 @@
 use crate::base::transaction_id::Mode;
 use crate::base::{Counter, Owner, ReplyTo};
 use crate::execute::Executor;
+use crate::partition::LockName;
 use crate::partition::{ALL_KEYS, LockedState, State};
 use commands::{Args, Command};
 
@@ -38,8 +39,8 @@ impl Executor<'_> {
     }
 
     /// Whether a transaction must wait for an earlier write to a key that it has locked. This worker is woken.
-    pub(super) fn awaits_readers(&self, state: &mut State, hash: u64) -> bool {
-        let Some(counter) = state.unseen_write(hash, self.now) else { return false };
+    pub(super) fn awaits_readers(&self, state: &mut State, lock: LockName) -> bool {
+        let Some(counter) = state.unseen_write_under(lock, self.now) else { return false };
         state.wait_for(counter, ReplyTo { owner: Owner::Retry, ..self.reply_to }, false)
     }
 

@@ -294,7 +294,7 @@ impl State {
     /// Wakes the clients for what a key holds already, as soon as it is not locked.
     pub(crate) fn wake_blocked_on(&mut self, place: Place, now: Wall, woken: &mut Vec<Wake>) {
         // A locked key may show data that is not committed.
-        if self.branches.locks.is_locked(place.1) {
+        if self.branches.locks.is_locked(place.0, place.1) {
             self.blocked.locked.extend(self.blocked.queues.contains_key(&place).then_some(place));
             return self.refresh_access_state();
         }
@@ -341,7 +341,7 @@ impl State {
         self.blocked.attempts.retain(|(id, ..)| self.branches.has(*id));
         for place in self.blocked.places() {
             // The woken clients of a locked key may be waiting for the lock.
-            if !self.branches.locks.is_locked(place.1) {
+            if !self.branches.locks.is_locked(place.0, place.1) {
                 self.blocked.change(place, |queue| queue.expire(woken));
             }
             self.wake_blocked_on(place, now, woken);

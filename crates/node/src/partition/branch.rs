@@ -13,6 +13,7 @@ use super::stop::{PartitionStopped, Violation};
 use crate::base::stats::HeldLookups;
 use crate::base::transaction_id::Mode;
 use crate::base::{ReplyTo, SlabId, TransactionId};
+use crate::partition::LockName;
 use crate::partition::{ALL_KEYS, State};
 use commands::context::Touched;
 use commands::events::Event;
@@ -429,7 +430,7 @@ impl State {
             });
             // The record does not name the keys that were only read, so all keys are locked.
             if !planted("recover-without-locks") {
-                self.branches.locks.grant(ALL_KEYS, Mode::Exclusive, (0, id));
+                self.branches.locks.grant(LockName { db: None, hash: ALL_KEYS }, Mode::Exclusive, (0, id));
                 self.branches.locks.prepared(id, true);
             }
         }

@@ -29,7 +29,7 @@ impl State {
             return false;
         }
         let Some((key, hash)) = self.store.key_of(token) else { return false };
-        if self.branches.locks.is_locked(hash) {
+        if self.branches.locks.is_locked(token.db(), hash) {
             return false;
         }
         let key = key.to_vec();

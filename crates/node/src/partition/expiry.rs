@@ -38,7 +38,7 @@ impl State {
     pub(crate) fn remove_due_keys(&mut self, budget: usize, removal: &mut Removal<'_>) -> usize {
         let mut due: Vec<(u8, Vec<u8>, u64)> = Vec::new();
         self.store.expired(removal.wall, budget, &mut |db, key, hash| due.push((db, key.to_vec(), hash)));
-        due.retain(|(_, _, hash)| !self.branches.locks.is_locked(*hash));
+        due.retain(|(db, _, hash)| !self.branches.locks.is_locked(*db, *hash));
         for (db, key, hash) in &due {
             self.remove_hidden(*db, key, *hash, removal);
         }
@@ -129,7 +129,7 @@ impl State {
         mut events: Option<&mut Vec<Event>>,
     ) -> usize {
         let mut due = self.store.expired_fields(wall, budget);
-        due.retain(|due| !self.branches.locks.is_locked(due.hash));
+        due.retain(|due| !self.branches.locks.is_locked(due.db, due.hash));
         due.iter().for_each(|due| self.remove_fields(due, wall, events.as_deref_mut()));
         self.conclude(now);
         due.iter().map(|due| due.fields.len()).sum()

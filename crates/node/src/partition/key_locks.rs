@@ -1,6 +1,6 @@
 //! The key locks of one partition.
 //!
-//! A key is known by its hash, in whatever database; [`ALL_KEYS`] stands for the whole partition.
+//! A key is known by its hash, and [`ALL_KEYS`] stands for every key. A lock holds in one database, or in all.
 //!
 //! **No deadlock** (wait-die): a transaction that holds locks waits only for younger ones, and for those that
 //! need no further lock. Otherwise it has to restart. One that holds nothing may wait for any.
@@ -27,6 +27,28 @@ const ENTRIES_KEPT_MAX: usize = 16;
 
 /// Decides conflicts; smaller is older. The coordinator's wall clock in microseconds, then the attempt.
 pub(crate) type Age = (u64, TransactionId);
+
+/// What a lock covers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct LockName {
+    /// `None` for all databases.
+    pub(crate) db: Option<u8>,
+    pub(crate) hash: u64,
+}
+
+impl LockName {
+    pub(crate) fn in_database(db: u8, hash: u64) -> LockName {
+        LockName { db: Some(db), hash }
+    }
+
+    pub(crate) fn overlaps(self, other: LockName) -> bool {
+        self.reaches(other.db) && (self.hash == other.hash || self.hash == ALL_KEYS || other.hash == ALL_KEYS)
+    }
+
+    fn reaches(self, db: Option<u8>) -> bool {
+        self.db.zip(db).is_none_or(|(own, other)| own == other)
+    }
+}
 
 /// A transaction that asks for a lock.
 #[derive(Clone, Copy, Debug)]
@@ -58,8 +80,8 @@ pub(crate) enum Denial {
 
 struct Owner {
     age: Age,
-    /// The strongest of its locks.
-    mode: Mode,
+    /// The strongest of its locks in each database.
+    strongest: Holders,
     keys: SmallVec<[u64; 2]>,
     is_prepared: bool,
     /// It will ask for no further lock anywhere.
@@ -68,7 +90,7 @@ struct Owner {
 
 /// Requests of a worker wait for a key.
 struct Mark {
-    key: u64,
+    key: LockName,
     mode: Mode,
     age: Age,
     worker: u16,
@@ -79,7 +101,15 @@ struct Mark {
     follows: bool,
 }
 
-type Holders = SmallVec<[(TransactionId, Mode); 1]>;
+/// A transaction's lock on a key in one database, or in all.
+#[derive(Clone, Copy)]
+struct Holder {
+    id: TransactionId,
+    db: Option<u8>,
+    mode: Mode,
+}
+
+type Holders = SmallVec<[Holder; 1]>;
 
 /// Lock holders and waiters.
 #[derive(Default)]
@@ -96,18 +126,19 @@ impl LockTable {
     }
 
     /// Whether a transaction has locked this key, in any mode.
-    pub(crate) fn is_locked(&self, key: u64) -> bool {
-        !self.owners.is_empty() && self.conflicts(key, Mode::Exclusive, None).next().is_some()
+    pub(crate) fn is_locked(&self, db: u8, hash: u64) -> bool {
+        !self.owners.is_empty()
+            && self.conflicts(LockName::in_database(db, hash), Mode::Exclusive, None).next().is_some()
     }
 
     /// The mode in which a transaction holds a key, by a lock on it or on all keys.
-    pub(crate) fn mode_held(&self, id: TransactionId, key: u64) -> Option<Mode> {
-        let holders = [key, ALL_KEYS].into_iter().filter_map(|key| self.holders.get(&key)).flatten();
-        holders.filter(|(holder, _)| *holder == id).map(|(_, mode)| *mode).max()
+    pub(crate) fn mode_held(&self, id: TransactionId, key: LockName) -> Option<Mode> {
+        let holders = [key.hash, ALL_KEYS].into_iter().filter_map(|hash| self.holders.get(&hash)).flatten();
+        holders.filter(|it| it.id == id && (it.db.is_none() || it.db == key.db)).map(|it| it.mode).max()
     }
 
     /// Whether a command outside of transactions may use a key now. If not, `worker` is woken to retry.
-    pub(crate) fn check(&mut self, key: u64, mode: Mode, worker: u16, now: Mono) -> Result<(), Blocker> {
+    pub(crate) fn check(&mut self, key: LockName, mode: Mode, worker: u16, now: Mono) -> Result<(), Blocker> {
         let Some(blocker) = blocker_among(self.conflicts(key, mode, None)) else { return Ok(()) };
         self.mark(key, mode, Age::default(), worker, now, false);
         Err(blocker)
@@ -116,7 +147,7 @@ impl LockTable {
     /// Locks a key for a transaction whose step `worker` runs.
     pub(crate) fn acquire(
         &mut self,
-        key: u64,
+        key: LockName,
         mode: Mode,
         requester: Requester,
         worker: u16,
@@ -135,9 +166,9 @@ impl LockTable {
         let is_here = self.owners.iter().any(|owner| owner.age.1 == age.1);
         if !self.marks.is_empty() && !is_here && !is_long {
             self.marks.retain(|mark| now.since(mark.renewed_at) < MARK_LIFE);
-            let overlaps = |mark: &Mark| mark.key == key || mark.key == ALL_KEYS || key == ALL_KEYS;
+
             let is_before =
-                |mark: &&Mark| mark.age.0 < age.0 && overlaps(mark) && mark.mode.conflicts_with(mode);
+                |mark: &&Mark| mark.age.0 < age.0 && mark.key.overlaps(key) && mark.mode.conflicts_with(mode);
             if let Some(are_woken) = self.marks.iter().filter(is_before).map(|mark| mark.is_woken).min() {
                 if holds_locks && !are_woken {
                     return Err(Denial::Restart);
@@ -151,11 +182,11 @@ impl LockTable {
     }
 
     /// Locks a key whatever others hold: for transactions that were prepared under another primary.
-    pub(crate) fn grant(&mut self, key: u64, mode: Mode, age: Age) {
+    pub(crate) fn grant(&mut self, key: LockName, mode: Mode, age: Age) {
         let at = self.owners.iter().position(|owner| owner.age.1 == age.1).unwrap_or_else(|| {
             self.owners.push(Owner {
                 age,
-                mode,
+                strongest: Holders::new(),
                 keys: SmallVec::new(),
                 is_prepared: false,
                 has_all_locks: false,
@@ -163,14 +194,10 @@ impl LockTable {
             self.owners.len() - 1
         });
         let owner = &mut self.owners[at];
-        let holders = self.holders.entry(key).or_default();
-        owner.mode = owner.mode.max(mode);
-        match holders.iter_mut().find(|(id, _)| *id == age.1) {
-            Some((_, held)) => *held = mode.max(*held),
-            None => {
-                holders.push((age.1, mode));
-                owner.keys.push(key);
-            }
+        let holder = Holder { id: age.1, db: key.db, mode };
+        add_holder(&mut owner.strongest, holder);
+        if add_holder(self.holders.entry(key.hash).or_default(), holder) {
+            owner.keys.push(key.hash);
         }
     }
 
@@ -186,7 +213,7 @@ impl LockTable {
         let Some(at) = self.owners.iter().position(|owner| owner.age.1 == id) else { return };
         for key in self.owners.swap_remove(at).keys {
             if let Some(holders) = self.holders.get_mut(&key) {
-                holders.retain(|(holder, _)| *holder != id);
+                holders.retain(|holder| holder.id != id);
                 if holders.is_empty() {
                     self.holders.remove(&key);
                 }
@@ -216,24 +243,28 @@ impl LockTable {
     }
 
     /// The transactions other than `own` whose locks conflict with this one.
-    fn conflicts(&self, key: u64, mode: Mode, own: Option<TransactionId>) -> impl Iterator<Item = &Owner> {
-        let of = |key: u64| self.holders.get(&key).map_or(&[][..], |holders| &holders[..]);
+    fn conflicts(
+        &self,
+        key: LockName,
+        mode: Mode,
+        own: Option<TransactionId>,
+    ) -> impl Iterator<Item = &Owner> {
+        let of = |hash: u64| self.holders.get(&hash).map_or(&[][..], |holders| &holders[..]);
         let (of_key, of_all) =
-            if self.owners.is_empty() { (&[][..], &[][..]) } else { (of(key), of(ALL_KEYS)) };
+            if self.owners.is_empty() { (&[][..], &[][..]) } else { (of(key.hash), of(ALL_KEYS)) };
         let mode = if planted("share-an-exclusive-lock") && own.is_some() { Mode::Shared } else { mode };
         self.owners.iter().filter(move |owner| {
             let id = owner.age.1;
-            let excludes =
-                |(holder, held): &(TransactionId, Mode)| *holder == id && held.conflicts_with(mode);
+            let excludes = |it: &Holder| it.id == id && key.reaches(it.db) && it.mode.conflicts_with(mode);
             Some(id) != own
-                && match key {
-                    ALL_KEYS => owner.mode.conflicts_with(mode),
+                && match key.hash {
+                    ALL_KEYS => owner.strongest.iter().any(excludes),
                     _ => of_key.iter().chain(of_all).any(excludes),
                 }
         })
     }
 
-    fn mark(&mut self, key: u64, mode: Mode, age: Age, worker: u16, now: Mono, follows: bool) {
+    fn mark(&mut self, key: LockName, mode: Mode, age: Age, worker: u16, now: Mono, follows: bool) {
         let is_same =
             |mark: &&mut Mark| (mark.key, mark.mode, mark.worker, mark.age.0) == (key, mode, worker, age.0);
         match self.marks.iter_mut().find(is_same) {
@@ -243,6 +274,16 @@ impl LockTable {
             }
         }
     }
+}
+
+/// Returns false if it only strengthens a lock.
+fn add_holder(holders: &mut Holders, new: Holder) -> bool {
+    let Some(held) = holders.iter_mut().find(|it| (it.id, it.db) == (new.id, new.db)) else {
+        holders.push(new);
+        return true;
+    };
+    held.mode = held.mode.max(new.mode);
+    false
 }
 
 fn blocker_among<'a>(owners: impl Iterator<Item = &'a Owner>) -> Option<Blocker> {
@@ -266,22 +307,42 @@ mod tests {
         Requester { age: (at, TransactionId { coordinator: 1, sequence: at }), holds_locks, is_long: false }
     }
 
+    fn key(hash: u64) -> LockName {
+        LockName::in_database(0, hash)
+    }
+
+    #[test]
+    fn locks_conflict_only_in_a_common_database() {
+        let names = [Some(0), Some(1), None].map(|db| [1, 2, ALL_KEYS].map(|hash| LockName { db, hash }));
+        let mut conflicts = 0;
+        for held in names.as_flattened() {
+            for wanted in names.as_flattened() {
+                let mut table = LockTable::default();
+                assert_eq!(table.acquire(*held, Mode::Exclusive, born(1, true), 0, Mono(0)), Ok(()));
+                let waits = table.check(*wanted, Mode::Shared, 0, Mono(0)).is_err();
+                assert_eq!(waits, held.overlaps(*wanted), "{held:?} and {wanted:?}");
+                conflicts += u32::from(waits);
+            }
+        }
+        assert_eq!(conflicts, 7 * 7);
+    }
+
     #[test]
     fn the_older_waits_and_the_younger_restarts() {
         let mut table = LockTable::default();
-        assert_eq!(table.acquire(1, Mode::Exclusive, born(5, true), 0, Mono(0)), Ok(()));
-        assert_eq!(table.acquire(1, Mode::Shared, born(6, true), 0, Mono(0)), Err(Denial::Restart));
+        assert_eq!(table.acquire(key(1), Mode::Exclusive, born(5, true), 0, Mono(0)), Ok(()));
+        assert_eq!(table.acquire(key(1), Mode::Shared, born(6, true), 0, Mono(0)), Err(Denial::Restart));
         assert_eq!(
-            table.acquire(1, Mode::Shared, born(6, false), 0, Mono(0)),
+            table.acquire(key(1), Mode::Shared, born(6, false), 0, Mono(0)),
             Err(Denial::Wait(Blocker::Running))
         );
         assert_eq!(
-            table.acquire(1, Mode::Shared, born(4, true), 0, Mono(0)),
+            table.acquire(key(1), Mode::Shared, born(4, true), 0, Mono(0)),
             Err(Denial::Wait(Blocker::Running))
         );
         table.prepared(born(5, true).age.1, true);
         assert_eq!(
-            table.acquire(1, Mode::Shared, born(7, true), 0, Mono(0)),
+            table.acquire(key(1), Mode::Shared, born(7, true), 0, Mono(0)),
             Err(Denial::Wait(Blocker::Ending))
         );
     }
@@ -289,26 +350,29 @@ mod tests {
     #[test]
     fn readers_share_and_the_whole_partition_conflicts_with_any_key() {
         let mut table = LockTable::default();
-        assert_eq!(table.acquire(1, Mode::Shared, born(1, true), 0, Mono(0)), Ok(()));
-        assert_eq!(table.acquire(ALL_KEYS, Mode::Shared, born(2, true), 0, Mono(0)), Ok(()));
-        assert_eq!(table.check(9, Mode::Shared, 0, Mono(0)), Ok(()));
-        assert_eq!(table.check(9, Mode::Exclusive, 0, Mono(0)), Err(Blocker::Running));
-        assert_eq!(table.acquire(ALL_KEYS, Mode::Exclusive, born(2, true), 0, Mono(0)), Err(Denial::Restart));
+        assert_eq!(table.acquire(key(1), Mode::Shared, born(1, true), 0, Mono(0)), Ok(()));
+        assert_eq!(table.acquire(key(ALL_KEYS), Mode::Shared, born(2, true), 0, Mono(0)), Ok(()));
+        assert_eq!(table.check(key(9), Mode::Shared, 0, Mono(0)), Ok(()));
+        assert_eq!(table.check(key(9), Mode::Exclusive, 0, Mono(0)), Err(Blocker::Running));
+        assert_eq!(
+            table.acquire(key(ALL_KEYS), Mode::Exclusive, born(2, true), 0, Mono(0)),
+            Err(Denial::Restart)
+        );
     }
 
     #[test]
     fn a_waiting_command_goes_before_the_next_transaction() {
         let mut table = LockTable::default();
         let mut woken = Vec::new();
-        assert_eq!(table.acquire(1, Mode::Exclusive, born(1, true), 0, Mono(0)), Ok(()));
-        assert_eq!(table.check(1, Mode::Shared, 3, Mono(0)), Err(Blocker::Running));
+        assert_eq!(table.acquire(key(1), Mode::Exclusive, born(1, true), 0, Mono(0)), Ok(()));
+        assert_eq!(table.check(key(1), Mode::Shared, 3, Mono(0)), Err(Blocker::Running));
         table.release(born(1, true).age.1, |worker| woken.push(worker));
         assert_eq!(
-            table.acquire(1, Mode::Exclusive, born(2, true), 0, Mono(0)),
+            table.acquire(key(1), Mode::Exclusive, born(2, true), 0, Mono(0)),
             Err(Denial::Wait(Blocker::Ending))
         );
         table.unmark(3, |worker| woken.push(worker));
         assert_eq!(woken, [3, 0]);
-        assert_eq!(table.acquire(1, Mode::Exclusive, born(2, true), 0, Mono(0)), Ok(()));
+        assert_eq!(table.acquire(key(1), Mode::Exclusive, born(2, true), 0, Mono(0)), Ok(()));
     }
 }

@@ -2,8 +2,9 @@
 //!
 //! While one runs, no replica is dropped, and a write has not taken effect until it is confirmed.
 
+use crate::partition::LockName;
 use crate::partition::read_lease::READ_LEASE;
-use crate::partition::{ALL_KEYS, Role, State};
+use crate::partition::{Role, State};
 use crate::wire::replica_reads::{Ask, Grant};
 use replication::{Peer, Stage};
 use std::time::Duration;
@@ -101,21 +102,27 @@ impl State {
     /// The last write to the key of this hash, in any database, that a replica which answers reads may lack.
     #[inline]
     pub(crate) fn unseen_write(&self, hash: u64, now: Mono) -> Option<u64> {
-        if self.readers.exist(now) { self.unconfirmed_write(hash) } else { None }
+        self.unseen_write_under(LockName { db: None, hash }, now)
+    }
+
+    /// The same for the keys of a lock, which does not keep writes to other databases from coming.
+    #[inline]
+    pub(crate) fn unseen_write_under(&self, lock: LockName, now: Mono) -> Option<u64> {
+        if self.readers.exist(now) { self.unconfirmed_write(lock) } else { None }
     }
 
     /// A lower bound on how long the key of this hash, or every key, has read the same on all copies.
     #[inline]
     pub(crate) fn unchanged_for(&mut self, hash: u64, now: Mono) -> Duration {
-        if self.readers.are_recent() && self.unconfirmed_write(hash).is_some() {
+        if self.readers.are_recent() && self.unconfirmed_write(LockName { db: None, hash }).is_some() {
             return Duration::ZERO;
         }
         self.change_times.unchanged_for(hash, now)
     }
 
-    fn unconfirmed_write(&self, hash: u64) -> Option<u64> {
-        let touches = |other: u64| other == hash || other == ALL_KEYS || hash == ALL_KEYS;
-        let newest = self.uncommitted.iter().rfind(|(.., other)| touches(*other));
+    pub(super) fn unconfirmed_write(&self, lock: LockName) -> Option<u64> {
+        let newest =
+            self.uncommitted.iter().rfind(|(_, db, hash)| lock.overlaps(LockName::in_database(*db, *hash)));
         newest.map(|(counter, ..)| *counter).filter(|_| !planted("build-on-an-unconfirmed-write"))
     }
 }

@@ -50,6 +50,13 @@ impl Routing {
         self.map.feature_level() >= cluster::FeatureLevel::V0_2
     }
 
+    /// The one database in which a transaction locks the keys of a command; `None` for all.
+    pub(crate) fn database_to_lock(&self, command: &commands::Command, db: u8) -> Option<u8> {
+        let db =
+            if stdx::planted("lock-only-the-selected-database") { db } else { command.only_database(db)? };
+        (self.map.feature_level() >= cluster::FeatureLevel::V0_2).then_some(db)
+    }
+
     pub(crate) fn new(map: Arc<ClusterMap>, me: NodeId) -> Routing {
         let alive =
             |node: &NodeId| map.members.get(node).is_some_and(|member| member.state != MemberState::Down);

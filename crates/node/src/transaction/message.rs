@@ -324,20 +324,23 @@ impl Operation {
 pub(crate) struct Conflict {
     pub(crate) partition: PartitionId,
     pub(crate) key: u64,
+    /// `None` for all databases, as all locks are below feature level 8.
+    pub(crate) db: Option<u8>,
 }
 
 impl Conflict {
-    pub(crate) fn to_bytes(self) -> [u8; 10] {
-        let mut bytes = [0; 10];
-        bytes[..2].copy_from_slice(&self.partition.0.to_le_bytes());
-        bytes[2..].copy_from_slice(&self.key.to_le_bytes());
-        bytes
+    pub(crate) fn to_bytes(self) -> SmallVec<[u8; 11]> {
+        self.partition.0.to_le_bytes().into_iter().chain(self.key.to_le_bytes()).chain(self.db).collect()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Conflict> {
-        let (partition, key) = bytes.split_first_chunk()?;
-        let key = u64::from_le_bytes(key.try_into().ok()?);
-        Some(Conflict { partition: PartitionId(u16::from_le_bytes(*partition)), key })
+        let (partition, rest) = bytes.split_first_chunk()?;
+        let (key, db @ ([] | [_])) = rest.split_first_chunk()? else { return None };
+        Some(Conflict {
+            partition: PartitionId(u16::from_le_bytes(*partition)),
+            key: u64::from_le_bytes(*key),
+            db: db.first().copied(),
+        })
     }
 }
 
@@ -552,7 +555,7 @@ mod tests {
 
     #[test]
     fn an_error_of_the_link_is_no_refusal() {
-        let conflict = Refused::Conflict(Conflict { partition: PartitionId(3), key: 99 });
+        let conflict = Refused::Conflict(Conflict { partition: PartitionId(3), key: 99, db: Some(2) });
         for refused in [conflict, Refused::BehindBlocked(300)] {
             assert_eq!(Response::decode(&Response::refusal(refused)), Response::Refused(refused));
         }

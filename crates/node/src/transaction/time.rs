@@ -38,6 +38,11 @@ pub(crate) struct LateLocks {
 }
 
 impl LateLocks {
+    /// The database of all these locks, if they have the same.
+    pub(crate) fn database(&self) -> Option<u8> {
+        self.locks.first()?.db.filter(|db| self.locks.iter().all(|lock| lock.db == Some(*db)))
+    }
+
     pub(crate) fn add(&mut self, mut lock: Conflict, lateness: Lateness) {
         // Only a command on all keys asks for such a lock, and it needs those of the other partitions too.
         self.needs_all |= lock.key == ALL_KEYS;
@@ -94,7 +99,7 @@ mod tests {
     #[test]
     fn changed_keys_lead_to_wider_locks_and_waits_do_not() {
         let mut late = LateLocks::default();
-        let lock = |key| Conflict { partition: PartitionId(1), key };
+        let lock = |key| Conflict { partition: PartitionId(1), key, db: None };
         (0..9).for_each(|_| late.add(lock(7), Lateness::Waited));
         (1..5).for_each(|key| late.add(lock(key), Lateness::Changed));
         assert_eq!((&late.locks[..], late.needs_all), (&[7, 1, 2, ALL_KEYS].map(lock)[..], false));

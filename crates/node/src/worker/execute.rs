@@ -136,7 +136,7 @@ impl LocalRunner<'_> {
             ) => {
                 let mut gather = Gather::new(Random::seeded(self.env.random.next_u64()));
                 let executed = self.executor(meta, reply_to, |executor| {
-                    executor.partitions(local, args, routes, &mut gather)
+                    executor.partitions(command, local, args, routes, &mut gather)
                 })?;
                 gather.finish(merge, &mut Reply::new(out, meta.version));
                 executed
@@ -147,7 +147,7 @@ impl LocalRunner<'_> {
                 let mut total = Executed::default();
                 for route in routes {
                     let done = match self.executor(meta, reply_to, |executor| {
-                        executor.partition(local, args, *route, Mode::of(command), &mut gather)
+                        executor.partition(command, local, args, *route, Mode::of(command), &mut gather)
                     }) {
                         Ok(done) => done,
                         Err(refusal) if !total.wrote && total.gates == 0 => return Err(refusal),

@@ -4,6 +4,7 @@
 //! Execution takes no time here, so a request's time over the fixed round trip is its count. A test that
 //! `should_panic` names a limit that is still exceeded, and fails once it is met.
 
+mod databases;
 mod every_command;
 mod pipelines;
 mod scripts;
@@ -157,7 +158,6 @@ fn a_script_that_finds_keys_and_deletes_each() {
 }
 
 #[test]
-#[should_panic(expected = "too many round trips")]
 fn a_write_beside_a_script_on_all_keys_of_another_database() {
     let mut apart = Apart::far();
     let other = apart.cluster.connect(1);

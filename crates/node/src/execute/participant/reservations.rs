@@ -59,21 +59,21 @@ impl Executor<'_> {
         // After a restart, nothing would wait for a token that is due but not reserved yet.
         let intent = self.intent(mode, step.properties.without(Properties::GRANTS_TOKEN));
         let is_reserved = match step.action {
-            // A lock names no database and no command.
+            // A lock names no command, and may be for all databases.
             Action::Lock => {
                 let places = state.blocked.reserved_places(lock.1);
                 places.into_iter().any(|place| state.is_reserved(place, &intent, self.wall))
                     || state.running_invalidations.hold(|_| true, intent.worker, self.now)
             }
             // A long script is not restarted, and the lock that the woken client waits for may be its own.
-            _ if header.is_long() && state.branches.locks.is_locked(lock.1) => false,
+            _ if header.is_long() && state.branches.locks.is_locked(self.db, lock.1) => false,
             _ => state.is_reserved(place, &intent, self.wall),
         };
         if is_reserved {
             return Err(if step.is_unlocked() {
                 Stop::Refused(Refused::NeedsLocks)
             } else if header.holds_locks && !header.is_long() {
-                Stop::Refused(Refused::Conflict(Conflict { partition: lock.0, key: lock.1 }))
+                Stop::Refused(Refused::Conflict(step.conflict(lock)))
             } else {
                 WAIT
             });

@@ -39,7 +39,7 @@ impl Executor<'_> {
             && self.now.since(since) > WAIT_MAX.max(step.header.elapsed)
             && !planted("keep-the-time-while-waiting")
         {
-            return Err(late(lock, Lateness::Waited));
+            return Err(late(step.conflict(lock), Lateness::Waited));
         }
         if step.header.is_continued && step.time.frozen.is_none() && step.routes.len() > 1 {
             // A new branch gets the time of the others on this node.
@@ -74,7 +74,7 @@ impl Executor<'_> {
         {
             return false;
         }
-        let held = state.branches.locks.mode_held(header.id, key.hash);
+        let held = state.branches.locks.mode_held(header.id, step.name_of(key.hash));
         let clock = &self.shared.clock;
         // Nothing is removed or written under a lock, but others may list the keys under a shared one.
         let has_expired = has_expiries && {
@@ -101,7 +101,6 @@ impl Executor<'_> {
 }
 
 /// The refusal of a step for which a lock comes too late.
-pub(super) fn late(lock: Lock, lateness: Lateness) -> Stop {
-    let (partition, key) = lock;
-    Stop::Refused(Refused::Late(Conflict { partition, key }, lateness))
+pub(super) fn late(lock: Conflict, lateness: Lateness) -> Stop {
+    Stop::Refused(Refused::Late(lock, lateness))
 }

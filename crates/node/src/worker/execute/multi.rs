@@ -117,7 +117,7 @@ fn is_unlocked(executor: &mut Executor<'_>, reached: &mut LockSet<'_>, plan: &Wi
         state.is_none_or(|state| {
             // Neither may an abort show a write before the replicas do.
             let hash = state.store.hash(key);
-            executor.check_lock(state, hash, Mode::Shared).is_ok()
+            executor.check_lock(state, Some(*db), hash, Mode::Shared).is_ok()
                 && state.unseen_write(hash, executor.now).is_none()
         })
     });

@@ -3,6 +3,7 @@
 use crate::base::ReplyTo;
 use crate::base::transaction_id::Mode;
 use crate::execute::Executed;
+use crate::partition::LockName;
 use crate::partition::serving::check_available;
 use crate::partition::{Refusal, State, WatchToken};
 use crate::transaction::encode_token;
@@ -54,7 +55,11 @@ impl LocalRunner<'_> {
         state.check_primary(route.primary_epoch)?;
         check_available(state.is_handing_over, env.shared.may_serve(env.now))?;
         let hash = state.store.hash(key);
-        state.branches.locks.check(hash, Mode::Shared, env.worker(), env.now).map_err(Refusal::Locked)?;
+        state
+            .branches
+            .locks
+            .check(LockName::in_database(db, hash), Mode::Shared, env.worker(), env.now)
+            .map_err(Refusal::Locked)?;
         let waits = match state.unseen_write(hash, env.now) {
             Some(counter) => state.wait_for(counter, reply_to.ok_or(Refusal::NotNow)?, false),
             None => false,

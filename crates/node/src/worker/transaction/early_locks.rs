@@ -36,7 +36,10 @@ pub(super) fn lock_early(env: &Env, group: &mut Group, why: EarlyLocks, base: Op
     if why == EarlyLocks::Restart {
         late.locks.iter().for_each(|late| lock(*late));
         if late.needs_all {
-            env.routing.all().into_iter().for_each(|partition| lock(Conflict { partition, key: ALL_KEYS }));
+            env.routing
+                .all()
+                .into_iter()
+                .for_each(|partition| lock(Conflict { partition, key: ALL_KEYS, db: late.database() }));
         }
     }
     if !std::mem::replace(&mut attempt.has_named_locks, true) {

@@ -99,13 +99,14 @@ pub(super) fn lock_named_keys(
     for statement in &member.statements {
         let argv = statement.arguments();
         let lock = Operation { action: Action::Lock, db: statement.db, mode, ..base };
+        let db = env.routing.database_to_lock(statement.command, statement.db);
         for key in statement.command.key_positions(Args::new(&argv)).filter_map(|at| argv.get(at)) {
             let partition = env.routing.layout().partition_of(statement.db, key);
             let participant = rounds.include(&env.routing, partition);
             rounds.push_blind(
                 participant,
                 lock,
-                &[&Conflict { partition, key: env.shared.hash(key) }.to_bytes()],
+                &[&Conflict { partition, key: env.shared.hash(key), db }.to_bytes()],
             );
         }
     }
