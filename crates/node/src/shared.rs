@@ -147,6 +147,8 @@ pub struct Shared {
     pub(crate) memory: Memory,
     /// The partitions that may have branches or outcome records, by the worker that replicates them.
     transacting: Box<[transactions::PartitionBits]>,
+    /// See [`Shared::round_trip`].
+    round_trip_nanos: AtomicU64,
     /// The settings of the map, and newer ones that were made here.
     settings: Mutex<cluster::ClusterSettings>,
     hash_key: AtomicU64,
@@ -228,6 +230,7 @@ impl Shared {
             running_scripts: (0..config.workers).map(|_| CachePadded::default()).collect(),
             part_sent_at: AtomicU64::new(0),
             memory: Memory::new(config.workers),
+            round_trip_nanos: AtomicU64::new(0),
             transacting: (0..config.workers).map(|_| transactions::no_partitions()).collect(),
             eviction: Eviction::new(),
             store_rules: store_rules::AppliedRules::default(),

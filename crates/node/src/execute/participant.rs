@@ -11,17 +11,15 @@ mod reservations;
 mod time;
 
 use self::copies::CallWithCopies;
-use self::time::{StepTime, late};
+use self::time::StepTime;
 use crate::base::transaction_id::Mode;
-use crate::base::{ArgvIter, ReplyTo, SlabId, TransactionId};
+use crate::base::{ArgvIter, ReplyTo, SlabId};
 use crate::execute::{Executor, access};
 use crate::partition::LockName;
-use crate::partition::history::LockedKey;
-use crate::partition::key_locks::{Denial, Requester};
-use crate::partition::{ALL_KEYS, Blocker, LockedState, Refusal, State};
+use crate::partition::{ALL_KEYS, Blocker, LockedState};
 use crate::shared::store_limits::Verdict;
 use crate::transaction::message::LIMITED_RESULTS_BYTES_MAX;
-use crate::transaction::message::{Action, End, Header, Kind, Lateness, Refused, Response};
+use crate::transaction::message::{Action, End, Header, Kind, Refused, Response};
 use crate::transaction::multi::token_from;
 use crate::transaction::{Conflict, Operation};
 use crate::wire::backup::Begun;
@@ -31,9 +29,9 @@ use commands::table::{Blocking, lookup};
 use commands::{Args, Command, Gather, Properties, Run, WriteCtx, cross_shard};
 use protocol::Reply;
 use smallvec::SmallVec;
+use stdx::Mono;
 use stdx::hash::hash64;
-use stdx::limits::COPIED_BYTES_MAX;
-use stdx::{PartitionId, Random, Wall, planted};
+use stdx::{PartitionId, Random, planted};
 
 /// Why a step has stopped before its end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -82,6 +80,9 @@ pub(crate) struct Step {
     properties: Properties,
     /// The database of its locks; `None` for all.
     locked_db: Option<u8>,
+    is_script: bool,
+    /// The lock that it has just been denied, and since when others have held that.
+    pub(crate) awaited: Option<(Conflict, Mono)>,
     /// The id for the events of the current operation, should it be a rename.
     rename_id: Option<u64>,
     /// The nanoseconds of each operation that has run.
@@ -113,6 +114,8 @@ impl Step {
             member: 0,
             properties: Properties::NONE,
             locked_db: None,
+            is_script: false,
+            awaited: None,
             rename_id: None,
             times: SmallVec::new(),
             out: Response::begin(),
@@ -210,6 +213,7 @@ impl Executor<'_> {
         step.member = operation.member;
         step.properties = Properties::NONE;
         step.locked_db = None;
+        step.is_script = !operation.has_no_script;
         self.scope = match operation.action {
             Action::Attempt => Scope::Attempt,
             Action::Reattempt => Scope::Reattempt,

@@ -7,7 +7,7 @@
 //! primary opens a branch for each prepare record, and locks the whole partition until they are decided.
 
 use super::history::History;
-use super::key_locks::LockTable;
+use super::key_locks::{LockTable, Requester};
 use super::replica_data::apply_all;
 use super::stop::{PartitionStopped, Violation};
 use crate::base::stats::HeldLookups;
@@ -430,7 +430,13 @@ impl State {
             });
             // The record does not name the keys that were only read, so all keys are locked.
             if !planted("recover-without-locks") {
-                self.branches.locks.grant(LockName { db: None, hash: ALL_KEYS }, Mode::Exclusive, (0, id));
+                let oldest = Requester { age: (0, id), holds_locks: true, is_long: false, is_script: false };
+                self.branches.locks.grant(
+                    LockName { db: None, hash: ALL_KEYS },
+                    Mode::Exclusive,
+                    oldest,
+                    now,
+                );
                 self.branches.locks.prepared(id, true);
             }
         }

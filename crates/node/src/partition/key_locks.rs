@@ -58,14 +58,15 @@ pub(crate) struct Requester {
     pub(crate) holds_locks: bool,
     /// It is long-running, and is not restarted for the sake of a request that only waits.
     pub(crate) is_long: bool,
+    pub(crate) is_script: bool,
 }
 
 /// What a request waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Blocker {
-    /// A transaction that is still executing; if that takes long, it is a script.
+    /// A script that is still executing.
     Running,
-    /// A prepared transaction, or other waiting requests.
+    /// Any other transaction, or other waiting requests.
     Ending,
 }
 
@@ -83,7 +84,10 @@ struct Owner {
     /// The strongest of its locks in each database.
     strongest: Holders,
     keys: SmallVec<[u64; 2]>,
-    is_prepared: bool,
+    /// When it took its first lock here.
+    since: Mono,
+    /// It has locked a key for a script, and is not prepared yet.
+    runs_script: bool,
     /// It will ask for no further lock anywhere.
     has_all_locks: bool,
 }
@@ -137,6 +141,11 @@ impl LockTable {
         holders.filter(|it| it.id == id && (it.db.is_none() || it.db == key.db)).map(|it| it.mode).max()
     }
 
+    /// Since when the transactions other than `own` that are in the way of this lock have been here.
+    pub(crate) fn held_since(&self, key: LockName, mode: Mode, own: Option<TransactionId>) -> Option<Mono> {
+        self.conflicts(key, mode, own).map(|owner| owner.since).min()
+    }
+
     /// Whether a command outside of transactions may use a key now. If not, `worker` is woken to retry.
     pub(crate) fn check(&mut self, key: LockName, mode: Mode, worker: u16, now: Mono) -> Result<(), Blocker> {
         let Some(blocker) = blocker_among(self.conflicts(key, mode, None)) else { return Ok(()) };
@@ -153,7 +162,7 @@ impl LockTable {
         worker: u16,
         now: Mono,
     ) -> Result<(), Denial> {
-        let Requester { age, holds_locks, is_long } = requester;
+        let Requester { age, holds_locks, is_long, .. } = requester;
         if let Some(blocker) = blocker_among(self.conflicts(key, mode, Some(age.1))) {
             let may_wait_for = |owner: &Owner| owner.age > age || owner.has_all_locks;
             if holds_locks && !self.conflicts(key, mode, Some(age.1)).all(may_wait_for) {
@@ -177,23 +186,26 @@ impl LockTable {
                 return Err(Denial::Wait(Blocker::Ending));
             }
         }
-        self.grant(key, mode, age);
+        self.grant(key, mode, requester, now);
         Ok(())
     }
 
     /// Locks a key whatever others hold: for transactions that were prepared under another primary.
-    pub(crate) fn grant(&mut self, key: LockName, mode: Mode, age: Age) {
+    pub(crate) fn grant(&mut self, key: LockName, mode: Mode, requester: Requester, now: Mono) {
+        let age = requester.age;
         let at = self.owners.iter().position(|owner| owner.age.1 == age.1).unwrap_or_else(|| {
             self.owners.push(Owner {
                 age,
                 strongest: Holders::new(),
                 keys: SmallVec::new(),
-                is_prepared: false,
+                since: now,
+                runs_script: false,
                 has_all_locks: false,
             });
             self.owners.len() - 1
         });
         let owner = &mut self.owners[at];
+        owner.runs_script |= requester.is_script;
         let holder = Holder { id: age.1, db: key.db, mode };
         add_holder(&mut owner.strongest, holder);
         if add_holder(self.holders.entry(key.hash).or_default(), holder) {
@@ -204,7 +216,7 @@ impl LockTable {
     /// A transaction is prepared here.
     pub(crate) fn prepared(&mut self, id: TransactionId, has_all_locks: bool) {
         if let Some(owner) = self.owners.iter_mut().find(|owner| owner.age.1 == id) {
-            (owner.is_prepared, owner.has_all_locks) = (true, has_all_locks);
+            (owner.runs_script, owner.has_all_locks) = (false, has_all_locks);
         }
     }
 
@@ -287,8 +299,8 @@ fn add_holder(holders: &mut Holders, new: Holder) -> bool {
 }
 
 fn blocker_among<'a>(owners: impl Iterator<Item = &'a Owner>) -> Option<Blocker> {
-    let are_prepared = owners.map(|owner| owner.is_prepared).min()?;
-    Some(if are_prepared { Blocker::Ending } else { Blocker::Running })
+    let has_script = owners.map(|owner| owner.runs_script).max()?;
+    Some(if has_script { Blocker::Running } else { Blocker::Ending })
 }
 
 /// The reply to a command that timed out waiting for a lock.
@@ -304,7 +316,12 @@ mod tests {
     use super::*;
 
     fn born(at: u64, holds_locks: bool) -> Requester {
-        Requester { age: (at, TransactionId { coordinator: 1, sequence: at }), holds_locks, is_long: false }
+        Requester {
+            age: (at, TransactionId { coordinator: 1, sequence: at }),
+            holds_locks,
+            is_long: false,
+            is_script: true,
+        }
     }
 
     fn key(hash: u64) -> LockName {

@@ -3,8 +3,11 @@
 use crate::shared::Shared;
 use crossbeam_utils::CachePadded;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use stdx::PartitionId;
 
+/// Each probe forgets one part in this many of a longer round trip.
+const DECAY_SHARE: u64 = 8;
 const BITS: u16 = u64::BITS as u16;
 /// A partition has at least one slot.
 const PARTITIONS_MAX: u16 = 16_384;
@@ -21,6 +24,17 @@ impl Shared {
     pub(crate) fn needs_prepare(&self) -> bool {
         !self.serving.is_sole_member.load(Ordering::Acquire)
             || self.durability.has_journal.load(Ordering::Acquire)
+    }
+
+    /// About the longest round trip to a peer in the last second.
+    pub(crate) fn round_trip(&self) -> Duration {
+        Duration::from_nanos(self.round_trip_nanos.load(Ordering::Relaxed))
+    }
+
+    /// A probe has come back. Only one worker sends them.
+    pub(crate) fn note_round_trip(&self, nanos: u64) {
+        let former = self.round_trip_nanos.load(Ordering::Relaxed);
+        self.round_trip_nanos.store(nanos.max(former - former / DECAY_SHARE), Ordering::Relaxed);
     }
 
     /// A partition has a branch or an outcome record. Its mutex must be held.

@@ -88,7 +88,7 @@ pub(crate) struct Header {
 
     /// A node at `maxmemory` refuses the step.
     pub(crate) needs_room: bool,
-    /// How long the step may wait.
+    /// How long the step may wait, unless it is in a line that moves.
     pub(crate) patience: Duration,
     /// How long the attempt has been running. Its operations see the time at which it began.
     pub(crate) elapsed: Duration,
@@ -278,6 +278,8 @@ pub(crate) struct Operation {
     pub(crate) is_uncounted: bool,
     /// A script has called its command, and that matters to it. A node below feature level 8 ignores this.
     pub(crate) is_in_script: bool,
+    /// Its request has no script. Release 0.1.0 never says so.
+    pub(crate) has_no_script: bool,
     /// Which request of the group it belongs to.
     pub(crate) member: u16,
 }
@@ -290,6 +292,7 @@ impl Operation {
             self.touch,
             self.is_uncounted,
             self.is_in_script,
+            self.has_no_script,
         ]);
         let mut head = [place_in(&ACTIONS, self.action), self.db, flags, 0, 0, 0, 0, 0, 0];
         head[3..5].copy_from_slice(&self.member.to_le_bytes());
@@ -302,7 +305,7 @@ impl Operation {
     /// Decodes the next operation and its arguments, of which there is at least one.
     pub(crate) fn decode<'a>(argv: &mut ArgvIter<'a>) -> Option<(Operation, SmallVec<[&'a [u8]; 8]>)> {
         let ([action, db, flags, low, high], count) = argv.next()?.split_first_chunk()?;
-        let [is_exclusive, is_resp3, touch, is_uncounted, is_in_script] = flags_of(*flags);
+        let [is_exclusive, is_resp3, touch, is_uncounted, is_in_script, has_no_script] = flags_of(*flags);
         let operation = Operation {
             action: *ACTIONS.get(usize::from(*action))?,
             db: *db,
@@ -311,6 +314,7 @@ impl Operation {
             touch,
             is_uncounted,
             is_in_script,
+            has_no_script,
             member: u16::from_le_bytes([*low, *high]),
         };
         let count = u32::from_le_bytes(count.try_into().ok()?) as usize;
@@ -528,6 +532,7 @@ mod tests {
                 touch: false,
                 is_uncounted: true,
                 is_in_script: true,
+                has_no_script: true,
                 member: 300,
             };
             let mut argv = header.message();

@@ -9,6 +9,7 @@ mod keyless;
 mod member;
 mod observation;
 mod participant;
+mod patience;
 mod pipeline;
 mod recovery;
 mod run_ahead;
@@ -59,6 +60,8 @@ pub(crate) struct Transactions {
     /// The one that the next requests of a connection's pipeline may join, and how many have joined.
     by_connection: HashMap<SlabId, (SlabId, u32)>,
     interpreters: Interpreters,
+    /// When a script last gave its interpreter back.
+    script_ended_at: stdx::Mono,
     unpredictable: run_ahead::Unpredictable,
     /// Outcome records that no participant needs any more.
     forgettable: Vec<(PartitionId, TransactionId)>,
@@ -131,6 +134,7 @@ impl Transactions {
             by_key: HashMap::default(),
             by_connection: HashMap::new(),
             interpreters: Interpreters::default(),
+            script_ended_at: stdx::Mono(0),
             unpredictable: run_ahead::Unpredictable::default(),
             forgettable: Vec::new(),
             waiting: Vec::new(),

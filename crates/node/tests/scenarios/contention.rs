@@ -6,18 +6,24 @@ use cluster::map::PartitionOp;
 use std::time::Duration;
 
 #[test]
-fn a_script_that_has_waited_long_is_done_whole_or_not_at_all() {
+fn scripts_that_wait_long_in_line_all_run() {
+    queue_up_scripts();
+    assert!(crate::harness::fails_with("time-out-in-a-moving-line", queue_up_scripts));
+}
+
+/// After a random draw, each call waits for its reply.
+fn queue_up_scripts() {
     let mut cluster =
         Cluster::settled(Setup { forward_timeout: Duration::from_millis(400), ..Setup::default() });
     let keys: Vec<String> = (0..3).map(|node| cluster.key_on(node, "counter")).collect();
-    let script = b"for i = 1, 20 do for j = 1, 3 do redis.call('incr', KEYS[j]) end end return 1";
+    let script = b"redis.call('spop', 'none') for i = 1, 20 do for j = 1, 3 do redis.call('incr', KEYS[j]) end end return 1";
     let clients: Vec<_> = (0..30).map(|number| cluster.connect(number % 3)).collect();
     let words: Vec<&[u8]> =
         [&b"EVAL"[..], script, b"3"].into_iter().chain(keys.iter().map(String::as_bytes)).collect();
     clients.iter().for_each(|client| cluster.send_words(*client, &words));
     let replies: Vec<String> = clients.iter().map(|client| text(&cluster.wait(*client))).collect();
     let done = replies.iter().filter(|reply| *reply == "(1)").count();
-    assert!((1..clients.len()).contains(&done), "some are to wait in vain: {replies:?}");
+    assert_eq!(done, clients.len(), "{replies:?}");
     for key in &keys {
         cluster.check(clients[0], &format!("GET {key}"), &format!("\"{}\"", 20 * done));
     }

@@ -34,7 +34,10 @@ impl Apart {
     }
 
     fn far() -> Apart {
-        Apart::new(Setup::default(), Duration::from_millis(20))
+        let mut apart = Apart::new(Setup::default(), Duration::from_millis(20));
+        // The nodes measure their distance.
+        apart.cluster.run(Duration::from_millis(130));
+        apart
     }
 
     /// Sends each pipeline from a client of its own at node 0. Gives up after `limit` round trips.

@@ -1,30 +1,18 @@
 //! How an operation gets its locks, and enters the branches of its transaction.
 
-use super::copies::CallWithCopies;
-use super::time::{StepTime, late};
+use super::time::late;
 use super::{Lock, Step, Stop, UNAVAILABLE, Wanted};
+use crate::base::TransactionId;
 use crate::base::transaction_id::Mode;
-use crate::base::{ArgvIter, ReplyTo, SlabId, TransactionId};
-use crate::execute::{Executor, access};
-use crate::partition::LockName;
+use crate::execute::Executor;
 use crate::partition::history::LockedKey;
 use crate::partition::key_locks::{Denial, Requester};
-use crate::partition::{ALL_KEYS, Blocker, LockedState, Refusal, State};
-use crate::shared::store_limits::Verdict;
-use crate::transaction::message::LIMITED_RESULTS_BYTES_MAX;
-use crate::transaction::message::{Action, End, Header, Kind, Lateness, Refused, Response};
-use crate::transaction::multi::token_from;
-use crate::transaction::{Conflict, Operation};
-use crate::wire::backup::Begun;
-use crate::wire::{Route, Scope};
-use commands::generic::sort;
-use commands::table::{Blocking, lookup};
-use commands::{Args, Command, Gather, Properties, Run, WriteCtx, cross_shard};
-use protocol::Reply;
+use crate::partition::{Blocker, LockedState, Refusal, State};
+use crate::transaction::message::{Action, Header, Lateness, Refused};
+use crate::wire::Route;
 use smallvec::SmallVec;
-use stdx::hash::hash64;
 use stdx::limits::COPIED_BYTES_MAX;
-use stdx::{PartitionId, Random, Wall, planted};
+use stdx::{Wall, planted};
 
 impl Executor<'_> {
     /// Takes locks, then runs `body` in the branches of their partitions.
@@ -128,7 +116,12 @@ impl Executor<'_> {
         ) {
             return Err(late(step.conflict(lock), Lateness::Changed));
         }
-        let requester = Requester { age: (age_us, id), holds_locks, is_long: step.header.is_long() };
+        let requester = Requester {
+            age: (age_us, id),
+            holds_locks,
+            is_long: step.header.is_long(),
+            is_script: step.is_script,
+        };
         match state.branches.locks.acquire(name, mode, requester, worker, self.now) {
             Ok(()) => {
                 step.header.holds_locks = true;
@@ -137,6 +130,8 @@ impl Executor<'_> {
                 if self.awaits_readers(state, name) { Err(Stop::Wait(None)) } else { Ok(()) }
             }
             Err(Denial::Wait(blocker)) => {
+                let held_since = state.branches.locks.held_since(name, mode, Some(id));
+                step.awaited = Some((step.conflict(lock), held_since.unwrap_or(self.now)));
                 if step.has_used_time() {
                     step.time.waiting = Some((step.time.waiting.map_or(self.now, |(since, _)| since), lock));
                 }

@@ -19,6 +19,7 @@ use crate::worker::transaction::early_locks::EarlyLocks;
 use crate::worker::transaction::execution::Pause;
 use crate::worker::transaction::group::{Attempt, Group, Phase};
 use crate::worker::transaction::member::Member;
+use crate::worker::transaction::patience;
 use crate::worker::transaction::scripts::note_script_outcome;
 use crate::worker::transaction::{TransactionRunner, Transactions};
 use commands::error::TOO_MUCH;
@@ -29,8 +30,7 @@ use stdx::{Mono, NodeId, planted};
 
 /// How long scripts run at a time when their transaction starts, or a round has ended.
 pub(super) const SLICE: Duration = Duration::from_millis(1);
-/// Longest that the requests of several clients wait for a lock together, or for the scripts among them.
-const SHARED_TIMEOUT: Duration = Duration::from_millis(100);
+
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
 /// How often a request's deadline may be extended because an attempt failed after a long run.
 const EXTENSIONS_MAX: u8 = 3;
@@ -149,7 +149,7 @@ impl TransactionRunner<'_> {
     fn plan(&mut self, key: SlabId, group: &mut Group, until: Mono) -> Turn {
         let planned = self.plan_group(group, until);
         let Attempt { rounds, is_unlocked, script_time, began_at, .. } = &group.attempt;
-        let is_slow = !script_time.is_zero() && self.env.now.since(*began_at) > SHARED_TIMEOUT;
+        let is_slow = !script_time.is_zero() && self.env.now.since(*began_at) > patience::shared(self.env);
         let end = match planned {
             // Without guesses, scripts are quicker one by one at their primaries.
             Err(_)
@@ -216,7 +216,11 @@ impl TransactionRunner<'_> {
             is_continued: orders_time && rounds.has_used_time,
             read_time: group.attempt.script_clock.map(|clock| clock.read).filter(|_| orders_time),
             limits_results: is_optional,
-            patience: if client.is_some() && !is_optional { step_patience(self.env) } else { SHARED_TIMEOUT },
+            patience: if client.is_some() && !is_optional {
+                patience::of_one_client(self.env)
+            } else {
+                patience::shared(self.env)
+            },
             ..Header::of(Kind::Step(end), group.attempt.id)
         };
         let op = self.fan_outs.begin(asker, Version::Resp2, Then::Round(key), addressed.len());
@@ -515,18 +519,13 @@ impl Transactions {
             return Turn::Fail(NO_QUORUM.to_vec());
         }
         if group.members.iter().any(Member::has_scripts) && !self.interpreters.has_room() {
-            if env.now < group.members[0].deadline {
+            if env.now < group.members[0].deadline.max(self.script_ended_at + patience::of_one_client(env)) {
                 return Turn::Wait(Phase::BackingOff);
             }
             return Turn::Fail(locked_out(crate::partition::key_locks::Blocker::Running).to_vec());
         }
         Turn::Plan
     }
-}
-
-/// How long the step of one client may wait at a participant.
-pub(super) fn step_patience(env: &Env) -> Duration {
-    env.shared.config.forward_timeout * 3 / 4
 }
 
 /// Whether a database of this attempt is closed, or has been: its locks may be in the wrong partitions.

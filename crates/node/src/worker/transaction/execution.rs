@@ -240,6 +240,7 @@ pub(super) fn planner<'a>(
 fn context_of(member: &Member, at: usize, mode: Mode, wall: Wall, until: Mono) -> Context {
     let Member { version, touch, scope, reply_to, is_full, .. } = *member;
     let is_pipelined = member.pipelined.is_some();
+    let has_no_script = !member.has_scripts();
     let member = u16::try_from(at).expect("a group is small");
     Context {
         operation: Operation {
@@ -250,6 +251,7 @@ fn context_of(member: &Member, at: usize, mode: Mode, wall: Wall, until: Mono) -
             touch,
             is_uncounted: false,
             is_in_script: false,
+            has_no_script,
             member,
         },
         scope,

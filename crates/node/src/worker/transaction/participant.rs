@@ -3,6 +3,7 @@
 use crate::base::{ArgvIter, Cause, Counter, Delivery, Owner, ReplyTo, SlabId};
 use crate::execute::Stop;
 use crate::execute::participant::Step;
+use crate::partition::Blocker;
 use crate::transaction::message::{Header, Kind, Refused, Response, decode_outcome};
 use crate::wire::frame::Argv;
 use crate::worker::connection::PendingReply;
@@ -10,12 +11,14 @@ use crate::worker::env::Env;
 use crate::worker::observe::Note;
 use crate::worker::queues::Queues;
 use crate::worker::request::{Routes, new_meta};
+use crate::worker::transaction::patience;
 use crate::worker::transaction::split_read::serve_split_read;
 use crate::worker::transaction::{TransactionRunner, Transactions};
 use protocol::Version;
 use smallvec::SmallVec;
 use std::time::Duration;
 use stdx::Mono;
+use stdx::planted;
 
 /// A step that waits for a lock, a lease, a map or the end of a hand-over.
 pub(super) struct WaitingStep {
@@ -178,13 +181,16 @@ impl TransactionRunner<'_> {
     /// `None` if the step must wait and has not timed out.
     fn run_step(&mut self, step: &mut Step, body: &[u8], reply_to: ReplyTo, until: Mono) -> Option<Taken> {
         let meta = new_meta(self.env, 0, Version::Resp2);
+        step.awaited = None;
         let refused = match self.local().executor(&meta, reply_to, |executor| executor.step(step, body)) {
             Ok(gates) => return Some((std::mem::take(&mut step.out), gates)),
             Err(Stop::Refused(refused)) => refused,
             Err(Stop::Wait(None)) if self.env.shared.serving.is_cut_off() || self.env.now >= until => {
                 Refused::Unavailable
             }
-            Err(Stop::Wait(Some(blocker))) if self.env.now >= until => Refused::TimedOut(blocker),
+            Err(Stop::Wait(Some(blocker))) if self.env.now >= until => {
+                give_up(self.env, step, blocker, until)?
+            }
             Err(Stop::Wait(_)) => return None,
         };
         Some((Response::refusal(refused), 0))
@@ -235,5 +241,18 @@ impl Transactions {
                 .filter(|branch| branch.link == place)
                 .for_each(|branch| branch.heard_at = None);
         }
+    }
+}
+
+/// The refusal of a step whose patience has ended at `until`. Waiting in a line that moves is no failure.
+fn give_up(env: &Env, step: &Step, blocker: Blocker, until: Mono) -> Option<Refused> {
+    let longest = patience::of_one_client(env);
+    let own = step.header.patience;
+    match step.awaited.filter(|_| !planted("time-out-in-a-moving-line")) {
+        Some((lock, held_since)) if env.now.since(held_since) < own.min(longest / 2) => {
+            // Its coordinator must hear of it in time. The next attempt keeps its age, and so its place.
+            (env.now.since(until) + own >= longest).then_some(Refused::Conflict(lock))
+        }
+        _ => Some(Refused::TimedOut(blocker)),
     }
 }

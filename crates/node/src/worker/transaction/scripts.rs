@@ -348,6 +348,7 @@ impl TransactionRunner<'_> {
 impl Transactions {
     /// Ends a script, however far it has come.
     pub(super) fn abandon_script(&mut self, env: &Env, script: Suspended) {
+        self.script_ended_at = env.now;
         script.end(&env.shared.running_scripts[env.index], &mut self.interpreters);
     }
 

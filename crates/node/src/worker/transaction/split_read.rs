@@ -18,9 +18,10 @@ use crate::worker::fan_out::then::Then;
 use crate::worker::parse::prefetch::prefetch_keys;
 use crate::worker::request::{Invocation, Meta, Routes};
 use crate::worker::transaction::TransactionRunner;
-use crate::worker::transaction::coordinator::{outlasts, response_of, step_patience};
+use crate::worker::transaction::coordinator::{outlasts, response_of};
 use crate::worker::transaction::group::Group;
 use crate::worker::transaction::member::Member;
+use crate::worker::transaction::patience;
 use commands::fast_op::Client;
 use commands::{Shortcut, fast_op};
 use protocol::Reply;
@@ -117,7 +118,7 @@ impl TransactionRunner<'_> {
         partitions.sort_unstable();
         partitions.dedup();
         let header = Header::of(Kind::Step(End::Unlocked), self.transactions.last_id);
-        let mut argv = Header { patience: step_patience(self.env), ..header }.message();
+        let mut argv = Header { patience: patience::of_one_client(self.env), ..header }.message();
         // Only a step that prepares names the participants.
         argv.push(&[]);
         operation.encode(&arguments, &mut argv);
@@ -266,6 +267,7 @@ fn operation_of(&Meta { db, version, touch, .. }: &Meta<'_>) -> Operation {
         touch,
         is_uncounted: false,
         is_in_script: false,
+        has_no_script: true,
         member: 0,
     }
 }
