@@ -47,6 +47,8 @@ pub(crate) struct Transactions {
     last_id: TransactionId,
     /// Those that it coordinates; `None` while one is being run.
     groups: Slab<Option<Box<Group>>>,
+    /// The number of the newest one.
+    last_number: u64,
     /// MGETs in their first attempt, which needs no group.
     split_reads: Slab<SplitRead>,
     /// Those that start at the end of this turn.
@@ -127,6 +129,7 @@ impl Transactions {
         Transactions {
             last_id: TransactionId { coordinator, sequence: 0 },
             groups: Slab::new(),
+            last_number: 0,
             split_reads: Slab::new(),
             ready: VecDeque::new(),
             yielded: VecDeque::new(),

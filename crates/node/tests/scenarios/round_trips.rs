@@ -4,6 +4,7 @@
 //! Execution takes no time here, so a request's time over the fixed round trip is its count. A test that
 //! `should_panic` names a limit that is still exceeded, and fails once it is met.
 
+mod contention;
 mod databases;
 mod every_command;
 mod pipelines;
@@ -177,7 +178,6 @@ fn a_pop_from_many_empty_lists() {
 }
 
 #[test]
-#[should_panic(expected = "too many round trips")]
 fn overlapping_msets() {
     let mut apart = Apart::far();
     let mut pair = |_| format!(" k{} v", apart.cluster.random.below(500));

@@ -80,6 +80,14 @@ impl TransactionRunner<'_> {
     pub(super) fn start(&mut self, key: SlabId) {
         let Some(mut group) = self.transactions.take_group(key) else { return };
         self.transactions.close_group(key, &group);
+        group.started_at.get_or_insert(self.env.now);
+        if group.phase == Phase::Collecting && group.members[0].arrived_at < self.env.turn_began {
+            // Deadlines are for faults, not for the wait in line.
+            group
+                .members
+                .iter_mut()
+                .for_each(|it| it.deadline = it.deadline + self.env.now.since(it.arrived_at));
+        }
         // It starts in the turn of its arrival, unless it backs off or follows another one on its keys.
         if group.members[0].arrived_at < self.env.turn_began {
             self.charge(&group, Cause::LOCK);
@@ -148,8 +156,9 @@ impl TransactionRunner<'_> {
 
     fn plan(&mut self, key: SlabId, group: &mut Group, until: Mono) -> Turn {
         let planned = self.plan_group(group, until);
-        let Attempt { rounds, is_unlocked, script_time, began_at, .. } = &group.attempt;
-        let is_slow = !script_time.is_zero() && self.env.now.since(*began_at) > patience::shared(self.env);
+        let Attempt { rounds, is_unlocked, script_time, began_at, at_since, .. } = &group.attempt;
+        let since = if group.is_pipeline() { *began_at } else { *began_at.max(at_since) };
+        let is_slow = !script_time.is_zero() && self.env.now.since(since) > patience::shared(self.env);
         let end = match planned {
             // Without guesses, scripts are quicker one by one at their primaries.
             Err(_)
@@ -380,9 +389,14 @@ impl TransactionRunner<'_> {
         group.may_guess &=
             !has_guessed || matches!(refused, Refused::Conflict(_) | Refused::BehindBlocked(_));
         match refused {
+            Refused::Conflict(_) if group.should_regroup() => {
+                let member = Member { arrived_at: self.env.now, ..group.members.remove(0) };
+                self.transactions.enqueue(self.env, member, true);
+                return Turn::Ended;
+            }
             // One conflict is chance. On hot keys, commands without locks get further than runs that take turns.
             Refused::Conflict(conflict) if !(group.is_pipeline() && group.has_conflicted()) => {
-                group.note_conflict(conflict)
+                group.note_conflict(conflict);
             }
             Refused::NeedsLocks => {}
             _ if group.is_pipeline() && !planted("refuse-a-whole-pipeline") => {
@@ -402,37 +416,34 @@ impl TransactionRunner<'_> {
                 }
                 return Turn::Ended;
             }
-            Refused::Conflict(_) | Refused::Late(..) => unreachable!("such groups were taken apart above"),
             Refused::Full | Refused::NoReplicas | Refused::TooLarge | Refused::TimedOut(_) if has_guessed => {
             }
             Refused::Full => group.members.iter_mut().for_each(|member| member.is_full = true),
+            _ => return self.back_off_or_fail(group, refused, has_run_long),
+        }
+        self.transactions.begin_attempt(self.env, group)
+    }
+
+    /// For the requests of one client, after a refusal that an immediate attempt would meet again.
+    fn back_off_or_fail(&mut self, group: &mut Group, refused: Refused, has_run_long: bool) -> Turn {
+        match refused {
             Refused::NoReplicas => {
                 let prefix = if group.members[0].scope == Scope::Multi {
                     commands::transaction::EXEC_REFUSED
                 } else {
                     ""
                 };
-                return self.answer_all(group, format!("-{prefix}{NO_REPLICAS}\r\n").as_bytes());
+                self.answer_all(group, format!("-{prefix}{NO_REPLICAS}\r\n").as_bytes())
             }
-            Refused::TooLarge => {
-                return self.answer_all(group, format!("-{TOO_MUCH}\r\n").as_bytes());
-            }
-            Refused::TimedOut(blocker) => {
-                return self.answer_all(group, locked_out(blocker));
-            }
-            Refused::Unavailable if has_run_long && group.extensions < EXTENSIONS_MAX => {
+            Refused::TooLarge => self.answer_all(group, format!("-{TOO_MUCH}\r\n").as_bytes()),
+            Refused::TimedOut(blocker) => self.answer_all(group, locked_out(blocker)),
+            _ if has_run_long && group.extensions < EXTENSIONS_MAX => {
                 (group.members[0].deadline, group.extensions) = (self.env.deadline(), group.extensions + 1);
-                return Turn::Wait(Phase::BackingOff);
+                Turn::Wait(Phase::BackingOff)
             }
-            Refused::Unavailable if self.env.now < group.members[0].deadline => {
-                return Turn::Wait(Phase::BackingOff);
-            }
-            Refused::Unavailable => {
-                return self
-                    .answer_all(group, if self.env.shared.is_fenced() { FENCED } else { CLUSTER_DOWN });
-            }
+            _ if self.env.now < group.members[0].deadline => Turn::Wait(Phase::BackingOff),
+            _ => self.answer_all(group, if self.env.shared.is_fenced() { FENCED } else { CLUSTER_DOWN }),
         }
-        self.transactions.begin_attempt(self.env, group)
     }
 
     /// Ends an attempt that has not committed, or may not have.

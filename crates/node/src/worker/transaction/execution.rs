@@ -13,6 +13,7 @@ use crate::worker::transaction::early_locks::{EarlyLocks, lock_early};
 use crate::worker::transaction::group::{Attempt, Group};
 use crate::worker::transaction::keyless::{lock_named_keys, plan_without_keys};
 use crate::worker::transaction::member::{Member, Statement};
+use crate::worker::transaction::patience;
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Command, Flags};
 use protocol::Reply;
@@ -97,7 +98,17 @@ impl TransactionRunner<'_> {
                 Context { repeats, ..context_of(member, attempt.at, mode, began, until) },
             )?;
             attempt.at += 1;
+            if !attempt.script_time.is_zero() {
+                attempt.at_since = self.env.now;
+                if should_commit_early(self.env, attempt) && member.pipelined.is_none() {
+                    break;
+                }
+            }
         }
+        if group.attempt.at < group.members.len() {
+            group.cut(group.attempt.at);
+        }
+        let attempt = &mut group.attempt;
         if !attempt.guesses.finish() {
             return Err(Pause::Round);
         }
@@ -169,6 +180,14 @@ impl TransactionRunner<'_> {
         }
         Ok(())
     }
+}
+
+/// Whether the requests so far have taken so long that the others are left to a later transaction. Those who wait
+/// for its locks would soon take it for one long script.
+fn should_commit_early(env: &Env, attempt: &Attempt) -> bool {
+    env.now.since(attempt.began_at) > patience::shared(env) / 2
+        && !attempt.guesses.has_open()
+        && !attempt.guesses.is_replaying()
 }
 
 /// Checks memory, and queues the comparison of the watched keys.

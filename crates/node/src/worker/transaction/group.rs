@@ -1,7 +1,8 @@
 //! A transaction at its coordinator: the requests that it carries, and its present attempt.
 //!
 //! A hot key allows one transaction per round trip. So requests for a key that a transaction of the same
-//! worker is writing collect in a successor, and run there one after the other. Any failure of such a group,
+//! worker is writing collect in a successor, and run there one after the other. That starts when all earlier
+//! transactions on its keys have ended, so those of one worker do not undo each other. Any failure of such a group,
 //! except a conflict, splits it by client, so that no request fails because of another. A group is also cut
 //! in two where a request wakes blocked clients that have to be served before a later one.
 
@@ -62,8 +63,9 @@ pub(crate) struct Attempt {
     pub(crate) rounds: Rounds,
     /// The participants of the current round.
     pub(crate) addressed: SmallVec<[usize; 4]>,
-    /// The request that is being planned.
+    /// The request that is being planned, and since when.
     pub(crate) at: usize,
+    pub(crate) at_since: Mono,
     /// The locks that it takes before it plans on.
     pub(crate) early_locks: Option<EarlyLocks>,
     /// It has locked all keys that its requests name.
@@ -110,6 +112,14 @@ pub(crate) struct Group {
     pub(crate) keys: SmallVec<[u64; 4]>,
     /// Transactions that start when it ends.
     pub(crate) successors: SmallVec<[SlabId; 1]>,
+    /// How many transactions have it as a successor.
+    pub(crate) predecessors: u32,
+    /// Its place among those of its worker. It waits only for earlier ones, so there is no cycle.
+    pub(crate) number: u64,
+    /// When its first attempt began.
+    pub(crate) started_at: Option<Mono>,
+    /// Its request has shared a transaction that was held up.
+    is_split_off: bool,
     pub(crate) writes: bool,
     bytes: usize,
     bytes_max: usize,
@@ -137,6 +147,10 @@ impl Group {
             extensions: 0,
             keys: SmallVec::new(),
             successors: SmallVec::new(),
+            predecessors: 0,
+            number: 0,
+            started_at: None,
+            is_split_off: false,
         }
     }
 
@@ -193,6 +207,16 @@ impl Group {
         self.contended.is_some()
     }
 
+    /// Whether, after another conflict, it does better in a group again. A request that is held up has only one.
+    pub(crate) fn should_regroup(&self) -> bool {
+        let has_learnt_nothing = self.late.locks.is_empty() && self.may_guess;
+        self.is_split_off
+            && self.has_conflicted()
+            && self.writes
+            && self.members.len() + self.rest.len() == 1
+            && has_learnt_nothing
+    }
+
     /// Records the lock that aborted an attempt.
     pub(crate) fn note_conflict(&mut self, conflict: Conflict) {
         self.repeats_conflict = self.contended.is_some_and(|(last, _)| last == conflict);
@@ -225,7 +249,7 @@ impl Group {
     pub(crate) fn take_rest(&mut self) -> Option<Group> {
         let mut members = std::mem::take(&mut self.rest).into_iter();
         let first = Group::new(members.next()?, self.age_us);
-        let mut group = Group { phase: Phase::BackingOff, needs_locks: true, ..first };
+        let mut group = Group { phase: Phase::BackingOff, needs_locks: true, number: self.number, ..first };
         members.for_each(|member| group.add(member));
         Some(group)
     }
@@ -240,6 +264,7 @@ impl Group {
                     phase: Phase::BackingOff,
                     needs_locks: true,
                     counted_at: self.counted_at.clone(),
+                    is_split_off: true,
                     ..Group::new(member, self.age_us)
                 }),
             }

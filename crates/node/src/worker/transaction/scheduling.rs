@@ -7,20 +7,24 @@ use crate::worker::env::Env;
 use crate::worker::request::{Invocation, Outcome, refuse};
 use crate::worker::transaction::group::{Group, Phase};
 use crate::worker::transaction::member::Member;
+use crate::worker::transaction::patience;
 use crate::worker::transaction::{TransactionRunner, Transactions};
 use commands::Args;
 use scripting::Libraries;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::planted;
 
 /// Most keys of a request that are used to match it with other requests.
-const KEYS_MAX: usize = 16;
-/// Longest that a transaction waits for its predecessor. Then the locks decide.
-const QUEUE_TIME_MAX: Duration = Duration::from_millis(50);
+const KEYS_MAX: usize = 64;
+/// A transaction of several clients is split when it is held up, so its successors wait this much longer.
+const SHARED_WAIT_FACTOR: u32 = 20;
 /// Most transactions of one worker.
 const GROUPS_MAX: usize = 100_000;
 const TOO_MANY: &str = "TRYAGAIN Too many transactions are under way at this node";
+
+type Hashes = SmallVec<[u64; 16]>;
 
 /// What is known of a request that becomes a transaction.
 #[derive(Default)]
@@ -70,11 +74,9 @@ impl TransactionRunner<'_> {
     /// Starts a transaction whose turn it is; false if there is none.
     pub(crate) fn start_ready(&mut self) -> bool {
         let Some(key) = self.transactions.ready.pop_front() else { return false };
-        if self
-            .transactions
-            .group(key)
-            .is_some_and(|group| matches!(group.phase, Phase::Collecting | Phase::BackingOff))
-        {
+        if self.transactions.group(key).is_some_and(|group| {
+            matches!(group.phase, Phase::Collecting | Phase::BackingOff) && group.predecessors == 0
+        }) {
             self.start(key);
         }
         true
@@ -123,14 +125,19 @@ impl Transactions {
         self.groups.get_mut(key)?.as_deref_mut()
     }
 
-    fn enqueue(&mut self, env: &Env, member: Member, needs_locks: bool) {
+    pub(super) fn enqueue(&mut self, env: &Env, member: Member, needs_locks: bool) {
         let is_apart = member.goes_first() || member.pipelined.is_some();
         let keys = if is_apart { SmallVec::new() } else { keys_of(env, &member) };
         let connection = if let Owner::Connection(key) = member.reply_to.owner { Some(key) } else { None };
         let leads_pipeline = !member.has_scripts() || member.pipelined.is_some();
-        let others = || keys.iter().filter_map(|key| self.by_key.get(key).copied());
-        let shared = others().find(|key| member.may_share() && self.group(*key).is_some_and(Group::is_open));
-        let predecessor = others().find(|key| self.group(*key).is_some_and(|group| group.writes));
+        let mut others: SmallVec<[SlabId; 4]> =
+            keys.iter().filter_map(|key| self.by_key.get(key).copied()).collect();
+        others.sort_unstable_by_key(|key| self.group(*key).map(|group| group.number));
+        others.dedup();
+        let shared = others
+            .iter()
+            .copied()
+            .rfind(|key| member.may_share() && self.group(*key).is_some_and(Group::is_open));
         let joined = connection.and_then(|connection| self.open_group_of(connection)).or(shared);
         let key = match joined.and_then(|key| Some((key, self.group_mut(key)?))) {
             Some((key, group)) => {
@@ -138,15 +145,18 @@ impl Transactions {
                 key
             }
             None => {
-                let group = Group::new(member, env.shared.clock.wall_us());
+                let mut group = Group::new(member, env.shared.clock.wall_us());
+                self.last_number += 1;
+                group.number = self.last_number;
                 let key = self.groups.insert(Some(Box::new(group)));
-                match predecessor.and_then(|predecessor| self.group_mut(predecessor)) {
-                    Some(predecessor) => predecessor.successors.push(key),
-                    None => self.ready.push_back(key),
-                }
+                self.ready.push_back(key);
                 key
             }
         };
+        others
+            .into_iter()
+            .filter(|_| !planted("start-beside-a-predecessor"))
+            .for_each(|other| self.follow(key, other));
         let transactions = &mut *self;
         if let Some(Some(group)) = transactions.groups.get_mut(key) {
             group.needs_locks |= needs_locks;
@@ -164,15 +174,37 @@ impl Transactions {
         }
     }
 
-    /// Schedules the transactions that have backed off, or have waited long enough for their predecessors.
+    /// Makes a transaction wait for another on one of its keys, if that is earlier and writes.
+    fn follow(&mut self, key: SlabId, other: SlabId) {
+        let Some(number) = self.group(key).map(|group| group.number) else { return };
+        let Some(other) = self.group_mut(other) else { return };
+        if other.number < number && other.writes && !other.successors.contains(&key) {
+            other.successors.push(key);
+            self.group_mut(key).into_iter().for_each(|group| group.predecessors += 1);
+        }
+    }
+
+    /// Schedules the transactions that have backed off, and all that wait behind one that is held up: they may
+    /// not need what that waits for. Then the locks decide.
     pub(super) fn start_overdue(&mut self, env: &Env) {
+        let wait_max = patience::shared(env) / 2;
+        let mut overdue = Vec::new();
         for key in self.groups.keys() {
-            let is_due = |group: &Group| match group.phase {
-                Phase::BackingOff => true,
-                Phase::Collecting => env.now.since(group.members[0].arrived_at) >= QUEUE_TIME_MAX,
-                Phase::Round(_) | Phase::Yielded | Phase::Paused => false,
-            };
-            if self.group(key).is_some_and(is_due) {
+            let Some(group) = self.group(key) else { continue };
+            let run_max = || if group.client().is_some() { wait_max } else { wait_max * SHARED_WAIT_FACTOR };
+            if group.started_at.is_some_and(|at| env.now.since(at) >= run_max()) {
+                let has_waited = |it: &Group| env.now.since(it.members[0].arrived_at) >= wait_max;
+                overdue
+                    .extend(group.successors.iter().filter(|key| self.group(**key).is_some_and(has_waited)));
+            }
+            if group.phase == Phase::BackingOff {
+                self.ready.push_back(key);
+            }
+        }
+        while let Some(key) = overdue.pop() {
+            if let Some(group) = self.group_mut(key).filter(|group| group.predecessors > 0) {
+                group.predecessors = 0;
+                overdue.extend(&group.successors);
                 self.ready.push_back(key);
             }
         }
@@ -203,6 +235,7 @@ impl Transactions {
         for key in &group.successors {
             if let Some(Some(successor)) = transactions.groups.get_mut(*key) {
                 successor.inherit_contention(group);
+                successor.predecessors = successor.predecessors.saturating_sub(1);
             }
             transactions.ready.push_back(*key);
         }
@@ -214,8 +247,8 @@ impl Transactions {
     }
 }
 
-fn keys_of(env: &Env, member: &Member) -> SmallVec<[u64; KEYS_MAX]> {
-    let mut keys: SmallVec<[u64; KEYS_MAX]> = SmallVec::new();
+fn keys_of(env: &Env, member: &Member) -> Hashes {
+    let mut keys: Hashes = SmallVec::new();
     keys.extend(member.watches.iter().take(KEYS_MAX).map(|watched| env.shared.hash(&watched.key)));
     for statement in member.statements.iter().take(KEYS_MAX) {
         let argv = statement.arguments();
