@@ -149,6 +149,8 @@ pub struct Shared {
     transacting: Box<[transactions::PartitionBits]>,
     /// See [`Shared::round_trip`].
     round_trip_nanos: AtomicU64,
+    /// How far the clock that gives transactions their age is ahead of the wall clock.
+    age_offset_us: AtomicU64,
     /// The settings of the map, and newer ones that were made here.
     settings: Mutex<cluster::ClusterSettings>,
     hash_key: AtomicU64,
@@ -231,6 +233,7 @@ impl Shared {
             part_sent_at: AtomicU64::new(0),
             memory: Memory::new(config.workers),
             round_trip_nanos: AtomicU64::new(0),
+            age_offset_us: AtomicU64::new(0),
             transacting: (0..config.workers).map(|_| transactions::no_partitions()).collect(),
             eviction: Eviction::new(),
             store_rules: store_rules::AppliedRules::default(),

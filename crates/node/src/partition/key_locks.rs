@@ -25,7 +25,7 @@ const MARK_LIFE: Duration = Duration::from_millis(100);
 /// Capacity that an empty table retains.
 const ENTRIES_KEPT_MAX: usize = 16;
 
-/// Decides conflicts; smaller is older. The coordinator's wall clock in microseconds, then the attempt.
+/// Decides conflicts; smaller is older. The coordinator's logical clock in microseconds, then the attempt.
 pub(crate) type Age = (u64, TransactionId);
 
 /// What a lock covers.

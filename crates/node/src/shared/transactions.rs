@@ -1,10 +1,10 @@
-//! Shared transaction state: whether writes need a prepare, and which partitions have some.
+//! Shared transaction state: whether writes need a prepare, which partitions have some, and their clocks.
 
 use crate::shared::Shared;
 use crossbeam_utils::CachePadded;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use stdx::PartitionId;
+use stdx::{PartitionId, Wall, planted};
 
 /// Each probe forgets one part in this many of a longer round trip.
 const DECAY_SHARE: u64 = 8;
@@ -24,6 +24,24 @@ impl Shared {
     pub(crate) fn needs_prepare(&self) -> bool {
         !self.serving.is_sole_member.load(Ordering::Acquire)
             || self.durability.has_journal.load(Ordering::Acquire)
+    }
+
+    /// The age of a transaction that begins now, by a hybrid logical clock: it is younger than all that this
+    /// node has seen. By wall clocks, a node that is ahead would lose every conflict.
+    pub(crate) fn next_age_us(&self) -> u64 {
+        self.clock.wall_us().saturating_add(self.age_offset_us.load(Ordering::Relaxed))
+    }
+
+    /// When a transaction of this age began, by this node's wall clock.
+    pub(crate) fn time_of_age(&self, age_us: u64) -> Wall {
+        Wall(age_us.saturating_sub(self.age_offset_us.load(Ordering::Relaxed)) / 1_000)
+    }
+
+    /// Follows the clock of a peer's transaction. `wall` is a recent reading, which mostly saves another.
+    pub(crate) fn note_age(&self, age_us: u64, wall: Wall) {
+        if self.time_of_age(age_us) > wall && !planted("age-by-the-wall-clock") {
+            self.age_offset_us.fetch_max(age_us.saturating_sub(self.clock.wall_us()), Ordering::Relaxed);
+        }
     }
 
     /// About the longest round trip to a peer in the last second.

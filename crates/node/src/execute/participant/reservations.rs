@@ -8,7 +8,6 @@ use super::{Lock, Step, Wanted};
 use crate::base::transaction_id::Mode;
 use crate::execute::{Executor, Stop};
 use crate::partition::{ALL_KEYS, Blocker, LockedState, State};
-use crate::transaction::Conflict;
 use crate::transaction::message::{Action, Refused};
 use cluster::FeatureLevel;
 use commands::Properties;
@@ -38,7 +37,7 @@ impl Executor<'_> {
                 self.give_way_on_key(step, state, *lock, mode)?;
             } else if mode == Mode::Exclusive && !state.branches.has(step.header.id) {
                 // It cannot restart for every reservation in the cluster. Those that it blocks expire.
-                let made_by = Wall(step.header.age_us / 1_000 + CLOCK_SKEW_MS);
+                let made_by = Wall(self.shared.time_of_age(step.header.age_us).0 + CLOCK_SKEW_MS);
                 if state.blocked.holds_all_keys(made_by, self.reply_to.worker) {
                     return Err(WAIT);
                 }

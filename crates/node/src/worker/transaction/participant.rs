@@ -132,6 +132,7 @@ impl TransactionRunner<'_> {
             Kind::Step(_) => {
                 let link =
                     if let Owner::Link(link) = reply_to.owner { Some((reply_to.worker, link)) } else { None };
+                self.env.shared.note_age(header.age_us, self.env.wall);
                 let mut step = Step::new(header, routes, link, clients);
                 let until = self.env.now + header.patience;
                 step.client_tag = client_tag;

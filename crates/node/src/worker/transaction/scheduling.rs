@@ -13,7 +13,6 @@ use commands::Args;
 use scripting::Libraries;
 use smallvec::SmallVec;
 use std::sync::Arc;
-use std::time::Duration;
 use stdx::planted;
 
 /// Most keys of a request that are used to match it with other requests.
@@ -145,7 +144,7 @@ impl Transactions {
                 key
             }
             None => {
-                let mut group = Group::new(member, env.shared.clock.wall_us());
+                let mut group = Group::new(member, env.shared.next_age_us());
                 self.last_number += 1;
                 group.number = self.last_number;
                 let key = self.groups.insert(Some(Box::new(group)));

@@ -133,7 +133,7 @@ impl TransactionRunner<'_> {
         match read.reply(self.env, responses) {
             Ok(reply) => self.queues.deliveries.push_back((read.member.reply_to, Delivery::Bytes(reply))),
             Err(refused) => {
-                let mut group = Group::new(read.member, self.env.shared.clock.wall_us());
+                let mut group = Group::new(read.member, self.env.shared.next_age_us());
                 group.counted_at.push(self.env.routing.me);
                 for ((node, _), response) in read.others.iter().zip(responses) {
                     if !matches!(response_of(response), Response::Refused(_)) {

@@ -30,8 +30,8 @@ fn the_transactions_of_one_worker_never_undo_each_other() {
 fn overlapping_msets_from_all_nodes_restart_less_than_once_each() {
     for seed in 0..3 {
         let restarts = restarts_of_msets(Setup { seed, ..Setup::default() }, 3);
-        println!("{restarts} restarts");
-        assert!(restarts < 600);
+
+        assert!(restarts < 600, "{restarts} restarts");
     }
 }
 
@@ -49,4 +49,30 @@ fn busy_is_not_said_of_a_transaction_without_a_script() {
     cluster.nodes[2].paused = true;
     let client = send(&mut cluster, 0, &[format!("INCR {locked}")]);
     assert!(text(&cluster.wait(client)).starts_with("-TRYAGAIN A key is locked"));
+}
+
+#[test]
+fn a_node_whose_clock_is_ahead_gets_its_share_of_commits() {
+    let test = || {
+        let mut cluster = Cluster::skewed(Setup::default(), &[0, 50, 0]);
+        cluster.net.fixed_delay = Some(Duration::from_micros(500));
+        let mset = format!("MSET {} v", [0, 1, 2].map(|node| cluster.key_on(node, "k")).join(" v "));
+        let clients: Vec<_> =
+            (0..12).map(|number| send(&mut cluster, number / 4, std::slice::from_ref(&mset))).collect();
+        let mut commits = [0; 3];
+        while commits.iter().sum::<u32>() < 300 {
+            cluster.round();
+            for (number, client) in clients.iter().enumerate() {
+                if let Some(reply) = cluster.reply(*client) {
+                    assert_eq!(text(&reply), "OK");
+                    commits[number / 4] += 1;
+                    cluster.send(*client, &mset);
+                }
+            }
+        }
+
+        assert!(commits.iter().all(|count| *count >= 80), "{commits:?}");
+    };
+    test();
+    assert!(fails_with("age-by-the-wall-clock", test));
 }
