@@ -129,7 +129,8 @@ impl<'a> Executor<'a> {
             return Err(Refusal::NeedsTransaction);
         }
         self.check_locks(&mut states, command, args, Mode::of(command))?;
-        let finds_nothing = matches!(run, Run::Blocking(it) if self.finds_nothing(it, args, &mut states));
+        let finds_nothing = matches!(run, Run::Blocking(it) if self.finds_nothing(it, args, &mut states))
+            || self.scope == Scope::Claim && self.is_late_claim(command, args, &mut states);
         let keys = command.key_positions(args).filter_map(|index| args.get(index));
         if !finds_nothing {
             let placed = place(routes, locations, keys.clone());

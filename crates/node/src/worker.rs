@@ -275,7 +275,7 @@ impl Worker {
             self.clients.check_waits(&self.env, &mut self.queues);
             retry_deferred(self);
             self.transaction_runner().retry_transactions();
-            self.blocking.retry_blocked(&mut self.queues);
+            self.blocking.retry_blocked(&mut self.queues, self.env.now);
         }
         if self.env.now >= self.timers.timeout_at {
             self.timers.timeout_at = self.env.now + TIMEOUT_PERIOD;

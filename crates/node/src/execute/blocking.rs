@@ -6,9 +6,11 @@ use crate::execute::{Executor, access};
 use crate::partition::blocked_clients::{Client, ClientKey, Intent};
 use crate::partition::{Blocker, LockedState, Refusal, State};
 use crate::wire::Route;
+use crate::wire::poll::{Finding, Polled};
 use commands::table::Blocking;
 use commands::{Access, Args, Command, Properties, ReadCtx};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use stdx::PartitionId;
 
 impl Executor<'_> {
@@ -30,6 +32,7 @@ impl Executor<'_> {
             return Ok(true);
         }
         let mut client = client.clone();
+        client.queued_at = self.shared.clock.mono();
         client.moves = command.key_positions(args).count() > command.awaited().key_positions(args).count();
         self.each_key(command, args, &mut states, |executor, state, place, key| {
             state.blocked.add(place, key, client.clone());
@@ -39,6 +42,49 @@ impl Executor<'_> {
         });
         self.shared.clients.has_blocked.store(true, Ordering::Relaxed);
         Ok(false)
+    }
+
+    /// What the keys of a pop hold for `client`. It takes no key locks and waits for none.
+    pub(crate) fn poll(
+        &mut self,
+        command: &Command,
+        args: Args<'_>,
+        routes: &[Route],
+        client: &Client,
+    ) -> Result<Polled, Refusal> {
+        let mut locked = self.lock(routes)?;
+        let mut states = locked.states(routes);
+        self.now = self.shared.clock.mono();
+        self.admit(routes, &states)?;
+        let mut polled = Polled { findings: Vec::new(), queued_for: Some(Duration::MAX) };
+        self.each_key(command, args, &mut states, |executor, state, place, key| {
+            let (finding, queued_at) = state.poll(place, key, client, executor.wall);
+            polled.findings.push(finding);
+            polled.queued_for = polled.queued_for.min(queued_at.map(|at| executor.now.since(at)));
+        });
+        if polled.findings.len() != command.key_positions(args).count()
+            || self.layout.closed() == Some(self.db)
+        {
+            return Err(Refusal::Stale);
+        }
+        if self.refuses_write(&states, command) {
+            polled.findings.fill(Finding::NeedsAttempt);
+        }
+        Ok(polled)
+    }
+
+    /// Whether the key of a claim is no longer reserved for its client.
+    pub(super) fn is_late_claim(
+        &mut self,
+        command: &Command,
+        args: Args<'_>,
+        states: &mut [LockedState<'_>],
+    ) -> bool {
+        let mut is_late = false;
+        self.each_key(command, args, states, |executor, state, place, _| {
+            is_late |= !state.blocked.is_reserved_for(place, executor.client());
+        });
+        is_late && !stdx::planted("claim-without-a-reservation")
     }
 
     /// Whether this attempt can be skipped: its client is already blocked, and there is no value of the type

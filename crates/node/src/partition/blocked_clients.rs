@@ -15,6 +15,7 @@
 //! become claimable. The queues are under the partition's lock and do not migrate: when this node stops being
 //! primary, all clients are woken and look for the new one.
 
+mod poll;
 mod queue;
 #[cfg(test)]
 mod tests;
@@ -30,7 +31,7 @@ use commands::{Args, Properties};
 use effect::Kind;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use stdx::Wall;
+use stdx::{Mono, Wall};
 
 /// Database and hash of a key.
 pub(crate) type Place = (u8, u64);
@@ -84,6 +85,8 @@ pub(crate) struct Intent {
 pub(crate) struct Client {
     /// When it began to wait, in nanoseconds of the wall clock of the node that it is connected to.
     since: u64,
+    /// When it joined this queue.
+    pub(crate) queued_at: Mono,
     /// Where the wake-up goes.
     reply_to: ReplyTo,
     /// How its attempt is recognized. Without that it gets no reservation.
@@ -119,6 +122,7 @@ impl Client {
             key: ClientKey::of(reply_to, tag),
             take: blocking.takes.map(|take| take(args)),
             moves: false,
+            queued_at: Mono(0),
             group: consuming.map(|it| it.group.into()),
             claim: consuming.and_then(|it| it.claim),
             kind: blocking.kind,
@@ -143,6 +147,13 @@ impl BlockedClients {
     pub(crate) fn keys(&self) -> (u64, u64) {
         let is_missed = |queue: &&Queue| queue.clients().iter().any(|client| client.kind.is_none());
         (self.queues.len() as u64, self.queues.values().filter(is_missed).count() as u64)
+    }
+
+    /// Whether a woken client has yet to take its elements from this key.
+    pub(crate) fn is_reserved_for(&self, place: Place, client: Option<ClientKey>) -> bool {
+        self.queues.get(&place).is_some_and(|queue| {
+            queue.position_of(client).is_some_and(|at| queue.clients()[at].is_exclusive())
+        })
     }
 
     /// Whether a client waits to move an element of this key.

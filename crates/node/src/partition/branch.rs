@@ -118,6 +118,11 @@ impl Branch {
         &self.touched
     }
 
+    /// Whether the store shows its changes.
+    pub(super) fn is_applied(&self) -> bool {
+        self.undo.is_some()
+    }
+
     /// Bytes of what it has changed.
     pub(crate) fn effects_len(&self) -> usize {
         self.effects.len()

@@ -12,8 +12,6 @@ mod copies;
 mod each;
 mod moves;
 
-pub(crate) use self::each::parts_by_primary;
-
 use super::message::Action;
 use super::round::Slot;
 use crate::base::transaction_id::Mode;
@@ -169,7 +167,7 @@ impl Planner<'_> {
     fn action_or(&self, plain: Action) -> Action {
         match self.scope {
             Scope::Attempt => Action::Attempt,
-            Scope::Reattempt => Action::Reattempt,
+            Scope::Reattempt | Scope::Claim => Action::Reattempt,
             Scope::LastAttempt => Action::LastAttempt,
             Scope::KeyLookup => Action::KeyLookup,
             _ => plain,

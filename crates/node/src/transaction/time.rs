@@ -21,9 +21,12 @@ use crate::partition::ALL_KEYS;
 use crate::transaction::Conflict;
 use crate::transaction::message::{Lateness, ReadTime};
 use std::time::Duration;
+use stdx::planted;
 
 /// After this long `TIME` goes on, as in Redis at its default `busy-reply-threshold`: a script may wait for it.
 const FROZEN_MAX: Duration = Duration::from_secs(5);
+/// The clock rates of two nodes may differ by one part in this many.
+const DRIFT_SHARE: u32 = 10;
 /// Restarts for changed keys after which their whole partitions are locked, and after which all are.
 const RESTARTS_FOR_KEYS_MAX: u8 = 2;
 const RESTARTS_FOR_PARTITIONS_MAX: u8 = 4;
@@ -80,6 +83,11 @@ impl ScriptClock {
         self.read.last_us = self.read.last_us.max(time_us);
         time_us
     }
+}
+
+/// Whether values that were `unchanged` for this long when read were all current when the round trip began.
+pub(crate) fn outlasts(unchanged: Duration, round_trip: Duration) -> bool {
+    unchanged > round_trip + round_trip / DRIFT_SHARE || planted("trust-an-unlocked-read")
 }
 
 #[cfg(test)]

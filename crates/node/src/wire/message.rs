@@ -44,6 +44,8 @@ pub(super) mod code {
     pub(super) const FIRST_PASS: u8 = 33;
     pub(super) const RENAME: u8 = 34;
     pub(super) const EXECUTED: u8 = 35;
+    pub(super) const POLL: u8 = 36;
+    pub(super) const CLAIM: u8 = 37;
 }
 
 /// Stands for the time of a [`Notice::EventsWanted`] that has none.
@@ -57,6 +59,8 @@ pub(crate) enum Message {
     /// Reply as soon as an attempt of this blocking command may find data. `blocked_at` is the client's
     /// position in every wait queue.
     Await { request: Box<Request>, blocked_at: u64 },
+    /// From level 8: reply at once with what these keys hold for that client ([`crate::wire::poll`]).
+    Poll { request: Box<Request>, blocked_at: u64 },
     /// Cancel the request with this id: an `Await`, or a killed client's command. Only an `Await` arrives
     /// as it was sent, to name its keys; of a command, the receiver needs nothing but the id.
     Cancel { id: u64, original: Box<Message> },
@@ -141,7 +145,7 @@ impl Message {
     fn payload(&self) -> Option<&Argv> {
         match self {
             Message::Command(request) => Some(&request.argv),
-            Message::Await { request, .. } => Some(&request.argv),
+            Message::Await { request, .. } | Message::Poll { request, .. } => Some(&request.argv),
             Message::Cancel { original, .. } => original.payload(),
             Message::Transaction(argv) | Message::Notice(Notice::Published { messages: argv, .. }) => {
                 Some(argv)

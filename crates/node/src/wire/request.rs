@@ -29,6 +29,8 @@ pub(crate) enum Scope {
     Attempt,
     /// An attempt of a client that has blocked: a key of another type counts as empty, not as an error.
     Reattempt,
+    /// From level 8: like `Reattempt`, for one key, and only if that is still reserved for the client.
+    Claim,
     /// The attempt at the timeout. Its empty reply, too, waits for the writes that it has seen.
     LastAttempt,
     /// A blocking command's query of its keys before its first attempt: [`commands::table::KeyLookup`].
@@ -58,7 +60,7 @@ impl Scope {
 
     /// Whether its client has blocked already.
     pub(crate) fn is_reattempt(self) -> bool {
-        matches!(self, Scope::Reattempt | Scope::LastAttempt)
+        matches!(self, Scope::Reattempt | Scope::Claim | Scope::LastAttempt)
     }
 
     /// Whether it is for a node, whatever it owns.

@@ -1,19 +1,22 @@
 //! The clients that wait in blocking commands. `route::blocking` takes them through their steps.
 
 pub(crate) mod lookups;
+pub(crate) mod poll;
 
 use self::lookups::Lookup;
+use self::poll::Polls;
 use crate::base::{Delivery, Owner, ReplyTo, Slab, SlabId, wakes};
+use crate::shared::Routing;
 use crate::wire::frame::Argv;
 use crate::wire::{Request, Scope};
 use crate::worker::env::Env;
 use crate::worker::queues::Queues;
 use crate::worker::request::Routes;
-use commands::Command;
 use commands::table::Blocking;
+use commands::{Args, Command};
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
-use stdx::Mono;
+use stdx::{Mono, NodeId};
 
 /// Up to this many timeout entries are kept without pruning those of answered commands.
 const DEADLINES_MIN: usize = 1_024;
@@ -31,8 +34,11 @@ pub(crate) struct Blocked {
 
     /// Number of the current or last attempt; deliveries for any other are stale.
     pub(crate) round: u64,
-    /// The command split by primary, in key order: these parts are awaited.
-    pub(crate) parts: Vec<Argv>,
+    /// The round in which it was last queued. Wake-ups carry that number.
+    pub(crate) await_round: u64,
+    pub(crate) polls: Polls,
+    /// Whether its last request was an attempt on all its keys.
+    pub(crate) has_tried_all: bool,
     /// Where it is queued.
     pub(crate) awaits: Vec<Await>,
     /// Lookups needed before the first attempt, last key first.
@@ -44,9 +50,56 @@ pub(crate) struct Blocked {
     pub(crate) end: Option<End>,
 }
 
+impl Blocked {
+    /// Whether its timeout has passed.
+    pub(crate) fn is_over(&self, now: Mono) -> bool {
+        self.until.is_some_and(|until| until <= now)
+    }
+
+    /// Its command on the keys with these numbers.
+    pub(crate) fn on_keys(&self, keys: impl Iterator<Item = usize>, scope: Scope) -> Request {
+        let Some(on_some) = self.blocking.on_some else { return Request { scope, ..self.request.clone() } };
+        let argv: Vec<&[u8]> = self.request.argv.iter().collect();
+        let all: Vec<usize> = self.command.key_positions(Args::new(&argv)).collect();
+        let own = on_some(Args::new(&argv), &keys.map(|at| all[at]).collect::<Vec<_>>());
+        let argv = Argv::copy_of(&own.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        Request { scope, argv, partitions: Vec::new(), caller: None, ..self.request }
+    }
+
+    /// Its awaited keys by primary, this node first.
+    pub(crate) fn shares(&self, routing: &Routing) -> Vec<Share> {
+        let argv: Vec<&[u8]> = self.request.argv.iter().collect();
+        let mut shares: Vec<Share> = Vec::new();
+        for (number, at) in self.command.awaited().key_positions(Args::new(&argv)).enumerate() {
+            let partition = routing.layout().partition_of(self.request.db, argv[at]);
+            let primary = routing.primary(partition);
+            let at = shares.iter().position(|share| share.primary == primary).unwrap_or_else(|| {
+                shares.push(Share { primary, keys: Vec::new(), routes: Routes::new() });
+                shares.len() - 1
+            });
+            shares[at].keys.push(number);
+            shares[at].routes.push(routing.route(partition));
+        }
+        for share in &mut shares {
+            share.routes.sort_unstable_by_key(|route| route.partition);
+            share.routes.dedup();
+        }
+        shares.sort_by_key(|share| share.primary != Some(routing.me));
+        shares
+    }
+}
+
+/// The keys of a blocked client that have one primary, by their numbers in its command.
+pub(crate) struct Share {
+    pub(crate) primary: Option<NodeId>,
+    pub(crate) keys: Vec<usize>,
+    pub(crate) routes: Routes,
+}
+
 pub(crate) enum State {
     /// The lookups before the first attempt are running, one at a time.
     LookingUp,
+    Polling,
     Attempting,
     /// The result waits for `gates` commits.
     Gated {
@@ -75,7 +128,6 @@ pub(crate) enum By {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
-    TimedOut,
     Nothing,
     Error,
 }
@@ -87,8 +139,10 @@ pub(crate) struct BlockedCommands {
     pub(crate) blocked: Slab<Blocked>,
     pub(crate) deadlines: BinaryHeap<Reverse<(Mono, u32, u32)>>,
     pub(crate) by_connection: HashMap<SlabId, SlabId>,
-    /// Blocked clients to retry soon.
-    retries: Vec<ReplyTo>,
+    /// The clients that have begun an attempt on several keys after a poll, each with the round of that.
+    pub(crate) attempts: Vec<(SlabId, u64)>,
+    /// Blocked clients to retry soon, each with its time.
+    retries: Vec<(Mono, ReplyTo)>,
 }
 
 impl BlockedCommands {
@@ -110,13 +164,19 @@ impl BlockedCommands {
     }
 
     /// Schedules a retry: the map, a lease or a link is about to change.
-    pub(crate) fn wake_later(&mut self, reply_to: ReplyTo) {
-        self.retries.push(reply_to);
+    pub(crate) fn wake_later(&mut self, reply_to: ReplyTo, at: Mono) {
+        self.retries.push((at, reply_to));
+    }
+
+    /// How many of [`BlockedCommands::attempts`] are under way.
+    pub(crate) fn count_attempts(&mut self) -> usize {
+        self.attempts.retain(|(key, round)| self.blocked.get(*key).is_some_and(|it| it.round == *round));
+        self.attempts.len()
     }
 
     /// Runs the scheduled retries.
-    pub(crate) fn retry_blocked(&mut self, queues: &mut Queues) {
-        for reply_to in std::mem::take(&mut self.retries) {
+    pub(crate) fn retry_blocked(&mut self, queues: &mut Queues, now: Mono) {
+        for (_, reply_to) in self.retries.extract_if(.., |(at, _)| *at <= now) {
             queues.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new())));
         }
     }

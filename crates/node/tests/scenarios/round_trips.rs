@@ -4,6 +4,7 @@
 //! Execution takes no time here, so a request's time over the fixed round trip is its count. A test that
 //! `should_panic` names a limit that is still exceeded, and fails once it is met.
 
+mod blocked;
 mod contention;
 mod databases;
 mod every_command;
@@ -171,7 +172,6 @@ fn a_write_beside_a_script_on_all_keys_of_another_database() {
 }
 
 #[test]
-#[should_panic(expected = "too many round trips")]
 fn a_pop_from_many_empty_lists() {
     let pop = format!("BRPOP {} 0.001", repeated(270, &["k#"]).join(" "));
     assert_eq!(Apart::far().within(3, &[vec![pop]]), "nil");

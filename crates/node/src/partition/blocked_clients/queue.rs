@@ -155,6 +155,15 @@ impl Queue {
         client.and_then(|_| self.clients.iter().position(|other| other.key == client))
     }
 
+    /// The position of a client that has given a sign of life, which renews its reservation.
+    pub(super) fn hear_from(&mut self, client: &Client) -> Option<usize> {
+        let first = self.clients.partition_point(|other| other.since < client.since);
+        let mut as_old = self.clients.range(first..).take_while(|other| other.since == client.since);
+        let at = first + as_old.position(|other| other.key == client.key)?;
+        self.clients[at].reservation.iter_mut().for_each(|reservation| reservation.sweeps = 0);
+        Some(at)
+    }
+
     /// Wakes the clients that may find data now.
     pub(super) fn wake(&mut self, view: View<'_>, has_changed: bool, woken: &mut Vec<Wake>) {
         let mut leaving = HashSet::new();
@@ -308,7 +317,7 @@ impl Client {
         self.reservation?.writer.map(Wake::Writer)
     }
 
-    fn is_exclusive(&self) -> bool {
+    pub(super) fn is_exclusive(&self) -> bool {
         self.reservation.is_some_and(|it| it.mode == Mode::Exclusive)
     }
 
@@ -328,7 +337,7 @@ fn first_new(stream: &Stream, group: &Group) -> Option<StreamId> {
 }
 
 /// The type of a value, if clients can block on it.
-fn kind_of(value: &ValueRef<'_>) -> Option<Kind> {
+pub(super) fn kind_of(value: &ValueRef<'_>) -> Option<Kind> {
     match value {
         ValueRef::List(_) => Some(Kind::List),
         ValueRef::SortedSet(_) => Some(Kind::SortedSet),

@@ -22,6 +22,7 @@ fn taker(number: u32) -> Client {
         key: ClientKey::of(reply_to, 0),
         take: Some(Take { count: 1, pushes_behind: None }),
         moves: false,
+        queued_at: stdx::Mono(0),
         group: None,
         claim: None,
         kind: Some(Kind::SortedSet),

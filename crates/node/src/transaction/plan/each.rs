@@ -157,7 +157,7 @@ impl Each {
 }
 
 /// Splits the command into runs of neighbouring keys with the same primary, keeping their order.
-pub(crate) fn parts_by_primary(
+fn parts_by_primary(
     routing: &Routing,
     db: u8,
     command: &Command,

@@ -24,6 +24,7 @@ pub(in crate::wire) fn decode(code: u8, whole: RequestRef<'_>) -> Option<Receive
         code::WATCH => Scope::Watch,
         code::ATTEMPT => Scope::Attempt,
         code::REATTEMPT => Scope::Reattempt,
+        code::CLAIM => Scope::Claim,
         code::LAST_ATTEMPT => Scope::LastAttempt,
         code::KEY_LOOKUP => Scope::KeyLookup,
         code::COPY => Scope::Copy,
@@ -45,6 +46,10 @@ fn decode_fields<'a>(code: u8, whole: &RequestRef<'a>) -> Option<Received<'a>> {
             return Some(Received::Relay { to: NodeId(u64_of(node)?), message: decode_relayed(inner)? });
         }
         (code::AWAIT, arguments) => decode_await(whole, arguments)?,
+        (code::POLL, arguments) => {
+            let Message::Await { request, blocked_at } = decode_await(whole, arguments)? else { return None };
+            Message::Poll { request, blocked_at }
+        }
         (code::CANCEL, [original @ .., id]) => {
             // The frame does not have the code of the original.
             let command = || Some(command_of(whole, original)?.to_request(&[]).into());

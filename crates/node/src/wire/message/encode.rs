@@ -59,7 +59,7 @@ impl Message {
     fn request(&self) -> Option<&Request> {
         match self {
             Message::Command(request) => Some(request),
-            Message::Await { request, .. } => Some(request),
+            Message::Await { request, .. } | Message::Poll { request, .. } => Some(request),
             Message::Cancel { original, .. } => original.request(),
             _ => None,
         }
@@ -77,6 +77,10 @@ impl Message {
             Message::Await { blocked_at, .. } => {
                 tail.push(&blocked_at.to_le_bytes());
                 code::AWAIT
+            }
+            Message::Poll { blocked_at, .. } => {
+                tail.push(&blocked_at.to_le_bytes());
+                code::POLL
             }
             Message::Cancel { id, original } => {
                 original.encode_fields(tail);
@@ -157,6 +161,7 @@ fn code_of(scope: Scope) -> u8 {
         Scope::Watch => code::WATCH,
         Scope::Attempt => code::ATTEMPT,
         Scope::Reattempt => code::REATTEMPT,
+        Scope::Claim => code::CLAIM,
         Scope::LastAttempt => code::LAST_ATTEMPT,
         Scope::KeyLookup => code::KEY_LOOKUP,
         Scope::Copy => code::COPY,

@@ -75,6 +75,7 @@ fn commands_keep_their_bytes() {
         (Scope::KeyLookup, 12),
         (Scope::Copy, 19),
         (Scope::Reattempt, 24),
+        (Scope::Claim, 37),
         (Scope::LastAttempt, 26),
         (Scope::FirstPass, 33),
     ] {
@@ -98,6 +99,9 @@ fn a_script_in_a_multi_keeps_its_bytes() {
 
 #[test]
 fn messages_that_are_no_commands_keep_their_bytes() {
+    let polls =
+        Message::Poll { request: Box::new(request(Scope::Keys, &[b"BLPOP", b"k", b"0"])), blocked_at: 5 };
+    check(polls, [36, 4, 3], &[b"BLPOP", b"k", b"0", FIVE]);
     let waits =
         Message::Await { request: Box::new(request(Scope::Keys, &[b"BLPOP", b"k", b"0"])), blocked_at: 5 };
     check(waits.clone(), [6, 4, 3], &[b"BLPOP", b"k", b"0", FIVE]);

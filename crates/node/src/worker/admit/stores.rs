@@ -39,7 +39,7 @@ fn each_use(
 pub(crate) fn uses(message: &Message, db: u8) -> bool {
     let request = match message {
         Message::Command(request) => request,
-        Message::Await { request, .. } => request,
+        Message::Await { request, .. } | Message::Poll { request, .. } => request,
         _ => return false,
     };
     let argv = request.argv.iter().collect::<Vec<_>>();

@@ -3,6 +3,7 @@
 use crate::base::{ReplyTo, SlabId, wakes};
 use crate::partition::Refusal;
 use crate::partition::blocked_clients::Client;
+use crate::wire::poll::Polled;
 use crate::wire::{Request, Route};
 use crate::worker::admit::stores::agrees_with_routes;
 use crate::worker::execute::LocalRunner;
@@ -13,7 +14,7 @@ use smallvec::SmallVec;
 use std::sync::atomic::Ordering;
 
 impl LocalRunner<'_> {
-    /// Registers a blocked client whose await came over a link; replies as soon as there may be data.
+    /// Registers a blocked client of any node; replies as soon as there may be data.
     pub(crate) fn run_await(
         &mut self,
         request: &Request,
@@ -34,6 +35,23 @@ impl LocalRunner<'_> {
             executor.await_data(command, blocking, args, routes, &client)
         })?;
         Ok(if is_ready { Outcome::Ready } else { Outcome::Elsewhere })
+    }
+
+    /// Finds out what its keys hold for a client of any node.
+    pub(crate) fn run_poll(
+        &mut self,
+        request: &Request,
+        blocked_at: u64,
+        client_tag: u32,
+        routes: &[Route],
+        reply_to: ReplyTo,
+    ) -> Result<Polled, Refusal> {
+        let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
+        let args = Args::new(&argv);
+        let (command, blocking) = row_of(args);
+        let meta = meta_of(request, self.env.now);
+        let client = Client::new(blocking, args, blocked_at, reply_to, client_tag);
+        self.executor(&meta, reply_to, |executor| executor.poll(command, args, routes, &client))
     }
 
     /// Cancels the await whose reply would go to `reply_to`.

@@ -13,15 +13,20 @@
 //! timeout) loses nothing and just leads to another attempt, after which the client awaits again at its old
 //! queue position. Awaits are cancelled only when the attempt has ended, which frees what it has not taken.
 //! A blocked client's later commands do not run.
+//!
+//! A pop from the keys of several primaries first polls them ([`poll`]), which mostly saves it the transaction.
 
+mod poll;
 pub(crate) mod unblock;
 
+use self::poll::{may_poll, start_poll, take_polled};
 use self::unblock::{answer_blocked, cancel_awaits, stop_waiting};
-use crate::base::{Delivery, Owner, SlabId, unconfirmed};
+use crate::base::{Delivery, Owner, ReplyTo, SlabId, unconfirmed};
 use crate::partition::Refusal;
-use crate::partition::blocked_clients::Client;
 use crate::shared::Destination;
-use crate::transaction::plan::parts_by_primary;
+use crate::worker::blocked::Share;
+use crate::worker::blocked::poll::Polls;
+
 use crate::wire::{Message, Request, Scope};
 use crate::worker::Worker;
 use crate::worker::admit::acl::refusal_of_waiting;
@@ -93,7 +98,9 @@ fn block(
         since: worker.env.shared.wall_origin.wrapping_add(worker.env.shared.clock.mono().0),
 
         round: 0,
-        parts: Vec::new(),
+        await_round: 0,
+        polls: Polls::default(),
+        has_tried_all: false,
         awaits: Vec::new(),
         lookups: lookups_of(command, blocking, args, worker.env.routing.map.feature_level()),
         answers: Vec::new(),
@@ -113,16 +120,13 @@ fn block(
     Outcome::Deferred
 }
 
-/// Routes the keys again and makes an attempt.
+/// Routes the keys again and polls them, or makes an attempt.
 fn begin_round(worker: &mut Worker, key: SlabId) {
     let Some(blocked) = worker.blocking.blocked.get_mut(key) else { return };
     if matches!(blocked.state, State::Awaiting) {
         worker.queues.observer.note(blocked.reply_to, Note::BlockedUntil(worker.env.now));
     }
-    blocked.round += 1;
-    blocked.parts.clear();
     let command = blocked.command;
-    let blocking = blocked.blocking;
     let blocked_for = blocked.reply_to;
     let request = blocked.request.clone();
     let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
@@ -134,14 +138,32 @@ fn begin_round(worker: &mut Worker, key: SlabId) {
         Reply::new(&mut out, request.version).error(&error);
         return answer_blocked(worker, key, out);
     }
-    let parts = match blocking.on_some {
-        Some(on_some) => parts_by_primary(&worker.env.routing, request.db, command, args, on_some),
-        None => vec![request.argv.clone()],
-    };
+    if may_poll(worker, key) {
+        start_poll(worker, key);
+    } else {
+        attempt_all(worker, key);
+    }
+}
+
+/// Makes an attempt on all keys. After the timeout that is the last, an ordinary read: a wake-up may be on its
+/// way, or the write that emptied the client's keys may be unconfirmed.
+fn attempt_all(worker: &mut Worker, key: SlabId) {
     let Some(blocked) = worker.blocking.blocked.get_mut(key) else { return };
-    (blocked.parts, blocked.state) = (parts, State::Attempting);
+    if blocked.is_over(worker.env.now) && blocked.request.scope == Scope::Reattempt {
+        blocked.request.scope = Scope::LastAttempt;
+        blocked.end.get_or_insert(End::Nothing);
+    }
+    blocked.has_tried_all = true;
+    let request = blocked.request.clone();
+    send_attempt(worker, key, &request);
+}
+
+fn send_attempt(worker: &mut Worker, key: SlabId, request: &Request) {
+    let Some(blocked) = worker.blocking.blocked.get_mut(key) else { return };
+    blocked.round += 1;
+    blocked.state = State::Attempting;
     let round = blocked.round;
-    send_part(worker, key, round, &request, worker.env.deadline());
+    send_part(worker, key, round, request, worker.env.deadline());
 }
 
 /// Runs a request of a blocked client here or elsewhere; the answer is delivered to it.
@@ -163,76 +185,81 @@ fn send_part(worker: &mut Worker, key: SlabId, round: u64, request: &Request, de
     }
 }
 
-/// Waits for data after an attempt found none.
+/// Waits for data after an attempt or a poll has found none.
 fn await_data(worker: &mut Worker, key: SlabId) {
     cancel_awaits(worker, key, true);
-    if let Some(Owner::Connection(connection)) =
-        worker.blocking.blocked.get(key).map(|blocked| blocked.reply_to.owner)
-    {
+    let Some(blocked) = worker.blocking.blocked.get_mut(key) else { return };
+    blocked.request.scope = Scope::Reattempt;
+    let is_over = blocked.is_over(worker.env.now);
+    if blocked.end.is_none() && is_over && !may_poll(worker, key) {
+        return begin_round(worker, key);
+    }
+    let Some(reply_to) = begin_wait(worker, key) else { return };
+    let Some(blocked) = worker.blocking.blocked.get_mut(key) else { return };
+    blocked.await_round = reply_to.slot;
+    blocked.polls.note_queued();
+    let mut is_queued = true;
+    for share in blocked.shares(&worker.env.routing) {
+        is_queued &= send_await(worker, key, share, reply_to).is_some();
+    }
+    if !is_queued {
+        worker.blocking.wake_later(reply_to, worker.env.now);
+    } else if is_over {
+        begin_round(worker, key);
+    }
+}
+
+/// Has the client wait, and returns where its wake-up goes; `None` if it is to wait no longer, and was answered.
+fn begin_wait(worker: &mut Worker, key: SlabId) -> Option<ReplyTo> {
+    let blocked = worker.blocking.blocked.get_mut(key)?;
+    if let Owner::Connection(connection) = blocked.reply_to.owner {
         // The client may have disconnected meanwhile.
         worker.clients.flush_now(&mut worker.queues, connection);
     }
-    let Some(blocked) = worker.blocking.blocked.get_mut(key) else { return };
-    let is_over = blocked.until.is_some_and(|until| until <= worker.env.now);
-    if let Some(end) = blocked.end.or(is_over.then_some(End::TimedOut)) {
-        return stop_waiting(worker, key, end);
+    if let Some(end) = blocked.end {
+        stop_waiting(worker, key, end);
+        return None;
     }
-    blocked.request.scope = Scope::Reattempt;
-    let command = blocked.command;
-    let blocking = blocked.blocking;
-    let round = blocked.round;
-    let parts = blocked.parts.clone();
-    let request = blocked.request.clone();
-    let since = blocked.since;
+    blocked.round += 1;
     blocked.state = State::Awaiting;
-    let reply_to = worker.env.reply_to(Owner::Blocked(key), round);
-    for argv in parts {
-        let request = Request { scope: Scope::Keys, argv, ..request.clone() };
-        let list: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
-        let meta = meta_of(&request, worker.env.now);
-        let partitions = partitions_of(&worker.env, &command.awaited(), Args::new(&list), &meta);
-        let Some(partitions) = partitions else { return worker.blocking.wake_later(reply_to) };
-        let routes: Routes = partitions.iter().map(|id| worker.env.routing.route(*id)).collect();
-        let sent = match worker.env.routing.destination(&partitions) {
-            Destination::Here => {
-                let args = Args::new(&list);
-                let client = Client::new(blocking, args, since, reply_to, 0);
-                let awaited = worker.local().executor(&meta, reply_to, |executor| {
-                    executor.await_data(command, blocking, args, &routes, &client)
-                });
-                if awaited != Ok(false) {
-                    return worker.blocking.wake_later(reply_to);
-                }
-                drop(list);
-                None
-            }
-            Destination::There(node) => {
-                let Some(link) = worker.peers.link_to(node) else {
-                    return worker.blocking.wake_later(reply_to);
-                };
-                drop(list);
-                let message = Message::Await { request: Box::new(request.clone()), blocked_at: since };
-                let deadline = worker.env.now + AWAIT_MAX;
-                Some((link, worker.sender().forward(link, routes.clone(), message, reply_to, deadline)))
-            }
-            Destination::Nowhere | Destination::Split => return worker.blocking.wake_later(reply_to),
-        };
-        if let Some(blocked) = worker.blocking.blocked.get_mut(key) {
-            blocked.awaits.push(Await { request, routes, reply_to, sent });
+    Some(worker.env.reply_to(Owner::Blocked(key), blocked.round))
+}
+
+/// Queues the client at one primary; `None` if that is not possible now, or it may find data.
+fn send_await(worker: &mut Worker, key: SlabId, share: Share, reply_to: ReplyTo) -> Option<()> {
+    let Share { primary, keys, routes } = share;
+    let blocked = worker.blocking.blocked.get(key)?;
+    let request = blocked.on_keys(keys.into_iter(), Scope::Keys);
+    let blocked_at = blocked.since;
+    let sent = if primary? == worker.env.routing.me {
+        if worker.local().run_await(&request, blocked_at, 0, &routes, reply_to) != Ok(Outcome::Elsewhere) {
+            return None;
         }
-    }
+        None
+    } else {
+        let link = worker.peers.link_to(primary?)?;
+        let message = Message::Await { request: Box::new(request.clone()), blocked_at };
+        let deadline = worker.env.now + AWAIT_MAX;
+        Some((link, worker.sender().forward(link, routes.clone(), message, reply_to, deadline)))
+    };
+    worker.blocking.blocked.get_mut(key)?.awaits.push(Await { request, routes, reply_to, sent });
+    Some(())
 }
 
 pub(crate) fn deliver_to_blocked(worker: &mut Worker, key: SlabId, round: u64, delivery: Delivery) {
     let Some(blocked) = worker.blocking.blocked.get_mut(key) else { return };
-    if blocked.round != round {
-        return;
-    }
+    let is_wake_up = round == blocked.await_round;
     match (&mut blocked.state, delivery) {
+        (State::Polling, Delivery::Bytes(_)) if is_wake_up => blocked.polls.is_woken = true,
+        (State::Polling, Delivery::Bytes(reply)) => take_polled(worker, key, round, &reply),
+        (State::Awaiting, Delivery::Bytes(_)) if is_wake_up || round == blocked.round => {
+            begin_round(worker, key);
+        }
+        _ if round != blocked.round => {}
         (State::Attempting, Delivery::Bytes(reply)) if reply.is_empty() => await_data(worker, key),
         (State::Attempting, Delivery::Bytes(reply)) => answer_blocked(worker, key, reply),
         (State::LookingUp, Delivery::Bytes(reply)) => looked_up(worker, key, reply),
-        (State::Awaiting, Delivery::Bytes(_)) => begin_round(worker, key),
+
         (State::Gated { reply, gates, by }, Delivery::Released(_)) => {
             *gates = gates.saturating_sub(1);
             if *gates > 0 {

@@ -50,6 +50,14 @@ pub(super) fn try_message(
         Message::Await { request, blocked_at } => {
             worker.local().run_await(request, *blocked_at, routes.client, &routes.routes, reply_to)
         }
+        Message::Poll { request, blocked_at } => {
+            let polled =
+                worker.local().run_poll(request, *blocked_at, routes.client, &routes.routes, reply_to);
+            polled.map(|polled| {
+                polled.encode(&mut out);
+                Outcome::Ready
+            })
+        }
         Message::Cancel { id, original } => {
             cancel_for_peer(worker, original, &routes.routes, ReplyTo { slot: *id, ..reply_to })
         }

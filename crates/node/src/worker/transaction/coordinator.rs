@@ -8,6 +8,7 @@ use crate::partition::NO_REPLICAS;
 use crate::partition::locked_out;
 use crate::transaction::Rounds;
 use crate::transaction::message::{End, Header, Kind, Refused, Response};
+use crate::transaction::time::outlasts;
 use crate::wire::frame::Argv;
 use crate::wire::{Message, Route, Scope};
 use crate::worker::env::Env;
@@ -36,8 +37,6 @@ const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
 const EXTENSIONS_MAX: u8 = 3;
 /// Restarts without a wait, after which a transaction backs off: what refuses it may need this worker to end.
 const RESTARTS_IN_A_ROW_MAX: u32 = 8;
-/// The clock rates of two nodes may differ by one part in this many.
-const DRIFT_SHARE: u32 = 10;
 
 /// What the responses to a round say, apart from their results.
 #[derive(Clone, Copy)]
@@ -545,11 +544,6 @@ fn has_lost_database(env: &Env, attempt: &Attempt) -> bool {
     let stores = env.routing.map.stores();
     let is_lost = |db| layout.closed() == Some(db) || stores.emptied_at(db) >= attempt.stores_version.max(1);
     !layout.is_original() && attempt.rounds.databases.iter().any(is_lost)
-}
-
-/// Whether values that were `unchanged` for this long when read were all current when the round trip began.
-pub(super) fn outlasts(unchanged: Duration, round_trip: Duration) -> bool {
-    unchanged > round_trip + round_trip / DRIFT_SHARE || planted("trust-an-unlocked-read")
 }
 
 /// Decodes a participant's response, or the link's error in its place. Only a step that never ran, or did not

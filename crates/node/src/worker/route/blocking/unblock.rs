@@ -2,7 +2,7 @@
 
 use crate::base::{Delivery, Owner, SlabId};
 use crate::partition::Refusal;
-use crate::wire::{Message, Scope};
+use crate::wire::Message;
 use crate::worker::Worker;
 use crate::worker::blocked::{Await, Blocked, By, End, State};
 use crate::worker::observe::Note;
@@ -20,25 +20,21 @@ fn end_blocked(worker: &mut Worker, key: SlabId, end: End) {
     let Some(blocked) = worker.blocking.blocked.get_mut(key) else { return };
     match blocked.state {
         State::Awaiting => stop_waiting(worker, key, end),
-        State::Attempting | State::LookingUp | State::Gated { by: By::Lookup, .. } => {
-            blocked.end = blocked.end.filter(|_| end == End::TimedOut).or(Some(end));
+        State::Polling | State::Attempting | State::LookingUp | State::Gated { by: By::Lookup, .. } => {
+            blocked.end = Some(end);
         }
         State::Gated { by: By::Attempt, .. } => {}
     }
 }
 
-/// Replies that there is no data. After a timeout that takes a last attempt, an ordinary read: a wake-up
-/// may be on its way, or the write that emptied the client's keys may be unconfirmed.
+/// Replies that there is no data.
 pub(super) fn stop_waiting(worker: &mut Worker, key: SlabId, end: End) {
     let Some(blocked) = worker.blocking.blocked.get_mut(key) else { return };
-    if end == End::TimedOut {
-        (blocked.request.scope, blocked.end) = (Scope::LastAttempt, Some(End::Nothing));
-        return begin_round(worker, key);
-    }
+
     let mut out = Vec::new();
     let mut reply = Reply::new(&mut out, blocked.request.version);
     match end {
-        End::TimedOut | End::Nothing => (blocked.blocking.nothing)(&mut reply, true),
+        End::Nothing => (blocked.blocking.nothing)(&mut reply, true),
         End::Error => reply.error(UNBLOCKED),
     }
     answer_blocked(worker, key, out);
@@ -50,7 +46,7 @@ pub(super) fn cancel_awaits(worker: &mut Worker, key: SlabId, has_attempted: boo
     let blocked_at = blocked.since;
     let awaits = std::mem::take(&mut blocked.awaits);
     // An attempt dequeues its client wherever it looks, but it may stop at the first of several primaries.
-    let is_dequeued = has_attempted && awaits.len() == 1;
+    let is_dequeued = has_attempted && blocked.has_tried_all && awaits.len() == 1;
     for Await { request, routes, reply_to, sent } in awaits {
         if let Some((link, id)) = sent {
             let is_unanswered = worker.peers.take_forward(id).is_some();
@@ -84,7 +80,11 @@ pub(crate) fn time_out_blocked(worker: &mut Worker) {
             return;
         }
         worker.blocking.deadlines.pop();
-        end_blocked(worker, SlabId { index, generation }, End::TimedOut);
+        let key = SlabId { index, generation };
+        // Any other notices it when its request has ended.
+        if worker.blocking.blocked.get(key).is_some_and(|blocked| matches!(blocked.state, State::Awaiting)) {
+            begin_round(worker, key);
+        }
     }
 }
 

@@ -1,0 +1,113 @@
+//! Pops from the lists of several nodes: waiting takes no locks, and the order of the lists still holds.
+
+use super::pipelines::{near, numbers, send};
+use super::{Apart, repeated};
+use crate::harness::client::text;
+use crate::harness::{Cluster, Setup, fails_with};
+use std::time::Duration;
+
+#[test]
+fn idle_workers_get_each_job_at_once_and_time_out_without_a_transaction() {
+    let round_trip = Duration::from_millis(4);
+    let mut cluster = Apart::new(Setup::default(), round_trip).cluster;
+    let pop = [format!("BRPOP {} 0.2", repeated(30, &["list#"]).join(" "))];
+    let workers: Vec<_> = (0..3_000).map(|number| send(&mut cluster, number % 3, &pop)).collect();
+    let producer = cluster.connect(0);
+    let mut timeouts = 0;
+    cluster.run(3 * round_trip);
+    for job in 0..20 {
+        let pushed_at = cluster.now();
+        cluster.send(producer, &format!("LPUSH list{} {job}", job * 7 % 30));
+        let mut popped = Vec::new();
+        while popped.is_empty() {
+            cluster.round();
+            assert!(cluster.now().since(pushed_at) < 12 * round_trip, "job {job} waits");
+            for worker in &workers {
+                let Some(reply) = cluster.reply(*worker).map(|it| text(&it)) else { continue };
+                if reply == "nil" {
+                    timeouts += 1;
+                } else {
+                    popped.push(numbers(&reply));
+                }
+                cluster.send(*worker, &pop[0]);
+            }
+        }
+        assert_eq!(popped, [[job * 7 % 30, job]]);
+    }
+    let transactions: u64 = cluster.nodes.iter().map(|it| it.shared.info().transactions.rounds).sum();
+    assert!(timeouts > 2_900 && transactions < 100, "{timeouts} timeouts, {transactions} rounds");
+}
+
+#[test]
+fn of_two_lists_that_are_filled_together_the_first_is_served() {
+    let test = || {
+        for seed in 0..27 {
+            let mut cluster = Cluster::settled(Setup { seed: seed as u64, ..Setup::default() });
+            let [high, low] =
+                [(seed % 3, "high"), (seed / 3 % 3, "low")].map(|(node, name)| cluster.key_on(node, name));
+            let worker = send(&mut cluster, 0, &[format!("BLPOP {high} {low} 0")]);
+            cluster.run(Duration::from_millis(20));
+            send(
+                &mut cluster,
+                seed / 9,
+                &repeated(1, &["MULTI", &format!("RPUSH {low} v"), &format!("RPUSH {high} v"), "EXEC"]),
+            );
+            assert!(text(&cluster.wait(worker)).contains("high"), "seed {seed}");
+        }
+    };
+    test();
+    assert!(fails_with("claim-before-earlier-keys-are-known", test));
+}
+
+#[test]
+fn a_claim_that_comes_after_its_reservation_has_ended_takes_nothing() {
+    let test = || {
+        let mut cluster =
+            Apart::new(Setup { copies: 1, ..Setup::default() }, Duration::from_millis(20)).cluster;
+        let [high, low] = [cluster.key_on(0, "high"), cluster.key_on(1, "low")];
+        let worker = send(&mut cluster, 0, &[format!("BLPOP {high} {low} 0")]);
+        let [beside_high, beside_low] = [0, 1].map(|node| cluster.connect(node));
+        cluster.run(Duration::from_millis(100));
+        cluster.check(beside_low, &format!("RPUSH {low} old"), "(1)");
+        // The poll has arrived, and the claim has not.
+        cluster.run(Duration::from_millis(28));
+        cluster.net.stall(0, 1, true);
+        cluster.check(beside_low, &format!("LPOP {low}"), "\"old\"");
+        cluster.check(beside_high, &format!("RPUSH {high} v"), "(1)");
+        cluster.check(beside_low, &format!("RPUSH {low} new"), "(1)");
+        cluster.net.stall(0, 1, false);
+        assert!(text(&cluster.wait(worker)).contains("high"));
+    };
+    test();
+    assert!(fails_with("claim-without-a-reservation", test));
+}
+
+#[test]
+fn workers_with_their_own_orders_of_lists_get_every_job_once() {
+    for seed in 0..6 {
+        let mut cluster = near(Setup { seed, ..Setup::default() });
+        let mut lists = repeated(6, &["list#"]);
+        let mut workers = Vec::new();
+        for number in 0..20 {
+            lists.swap(number % 6, cluster.random.below(6) as usize);
+            let pop = format!("BRPOP {} {}", lists.join(" "), ["0", "0.01"][number % 2]);
+            workers.push(send(&mut cluster, number % 3, &vec![pop; 100]));
+        }
+        let mut jobs = Vec::new();
+        for job in 0..100 {
+            let list = cluster.random.below(6);
+            send(&mut cluster, job % 3, &[format!("LPUSH list{list} {job}")]);
+            cluster.run(Duration::from_micros(seed * 400));
+        }
+        let pushed_at = cluster.now();
+        cluster.until("all jobs are taken", |cluster| {
+            let replies = workers.iter().filter_map(|worker| cluster.reply(*worker)).map(|it| text(&it));
+            jobs.extend(replies.filter(|it| it != "nil").map(|it| *numbers(&it).get(1).expect(&it)));
+            jobs.len() >= 100
+        });
+        let took = cluster.now().since(pushed_at);
+        println!("{took:?}");
+        jobs.sort_unstable();
+        assert!(jobs.into_iter().eq(0..100) && took < Duration::from_secs(1), "seed {seed}");
+    }
+}
