@@ -12,6 +12,8 @@ mod copies;
 mod each;
 mod moves;
 
+pub(crate) use self::each::EmptyParts;
+
 use super::message::Action;
 use super::round::Slot;
 use crate::base::transaction_id::Mode;

@@ -4,6 +4,7 @@
 //! takes one round, which ends with the prepare.
 
 use super::message::{Action, End, Header, Kind, encode_partitions};
+use super::plan::EmptyParts;
 use super::timers::{Spent, Timer, Timers};
 use crate::base::{Argv, ArgvIter};
 use crate::shared::Routing;
@@ -59,6 +60,7 @@ pub(crate) struct Rounds {
     pub(crate) is_unavailable: bool,
     /// What the next requests, which repeat a move between two lists, will find in the source.
     pub(crate) next_elements: VecDeque<Slot>,
+    pub(crate) empty_parts: EmptyParts,
     /// The databases of its operations.
     pub(crate) databases: DatabaseSet,
     pub(crate) timers: Timers,

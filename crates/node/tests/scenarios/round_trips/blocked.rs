@@ -106,8 +106,39 @@ fn workers_with_their_own_orders_of_lists_get_every_job_once() {
             jobs.len() >= 100
         });
         let took = cluster.now().since(pushed_at);
-        println!("{took:?}");
+
         jobs.sort_unstable();
         assert!(jobs.into_iter().eq(0..100) && took < Duration::from_secs(1), "seed {seed}");
     }
+}
+
+#[test]
+fn the_last_of_many_lists_serves_many_workers_in_a_few_round_trips() {
+    let mut apart = Apart::far();
+    let lists = repeated(60, &["list#"]).join(" ");
+    apart.within(5, &[repeated(51, &["RPUSH list59 #"])]);
+    assert_eq!(numbers(&apart.within(4, &[vec![format!("LMPOP 60 {lists} LEFT")]])), [59, 0]);
+    apart.within(20, &vec![vec![format!("BLPOP {lists} 0")]; 50]);
+    assert_eq!(apart.within(2, &[repeated(1, &["LLEN list59"])]), "(0)");
+}
+
+#[test]
+fn a_push_between_two_pops_of_a_group_is_seen() {
+    let test = || {
+        let mut cluster =
+            Apart::new(Setup { workers: 1, ..Setup::default() }, Duration::from_millis(20)).cluster;
+        let [high, low] = [cluster.key_on(1, "high"), cluster.key_on(2, "low")];
+        super::pipelines::run(&mut cluster, &[format!("RPUSH {low} 1 2 3 4")]);
+        let pop = format!("BLPOP {high} {low} 0");
+        // Each pop polls for a round trip. All requests behind the first then gather in one transaction.
+        let requests = [(&pop, 3), (&pop, 6), (&pop, 18), (&format!("LMOVE {low} {high} LEFT LEFT"), 0)];
+        let clients = requests.map(|(line, pause_ms)| {
+            let client = send(&mut cluster, 0, std::slice::from_ref(line));
+            cluster.run(Duration::from_millis(pause_ms));
+            client
+        });
+        assert_eq!(text(&cluster.wait(clients[2])), format!("[\"{high}\" \"3\"]"));
+    };
+    test();
+    assert!(fails_with("take-a-filled-list-for-empty", test));
 }
