@@ -11,11 +11,11 @@ mod invalidated_tags;
 #[cfg(test)]
 mod tests;
 
-use invalidated_tags::InvalidatedTags;
+use invalidated_tags::{InvalidatedTags, PARTITION_TAGS_MAX};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard};
 use stdx::hash::mix64;
 use stdx::{Wall, planted};
 
@@ -35,11 +35,14 @@ const EXPIRED_PER_CALL_MAX: usize = 1_024;
 /// Database and hash of a key.
 type Place = (u8, u64);
 
-/// The counters of all partitions of a node.
+/// The counters of all partitions of a node, and their older invalidations.
 #[derive(Debug, Default)]
 pub struct CacheLeaseCounters {
     keys: AtomicU64,
     counts: [AtomicU64; 4],
+    /// The number of the last token. An invalidation voids the tokens up to it.
+    sequence: AtomicU64,
+    tags: Mutex<InvalidatedTags>,
 }
 
 /// A reading of [`CacheLeaseCounters`].
@@ -72,6 +75,10 @@ impl CacheLeaseCounters {
         let [granted, evicted, fills, refused_fills] =
             self.counts.each_ref().map(|count| count.load(Relaxed));
         CacheLeaseFigures { keys: self.keys.load(Relaxed), granted, evicted, fills, refused_fills }
+    }
+
+    fn tags(&self) -> MutexGuard<'_, InvalidatedTags> {
+        self.tags.lock().expect("nothing panics under this lock")
     }
 
     /// Sets all but the number of keys to 0.
@@ -118,8 +125,8 @@ pub struct CacheLeases {
     leases: BTreeMap<Place, Lease>,
     by_end: BTreeSet<(Wall, Place)>,
     tags: InvalidatedTags,
-    /// Orders tokens and invalidations.
-    sequence: u64,
+    /// Whether it has passed invalidations on to the node, which may still have them.
+    has_older_tags: bool,
     /// Makes the tokens differ from those of other partitions, primaries and processes.
     nonce: u64,
     /// See [`CacheLeases::inherited_up_to`].
@@ -178,8 +185,8 @@ impl CacheLeases {
         lease.grants.retain(|grant| !is_too_late(grant.until, now));
         // The oldest stay: their loaders are the closest to an end.
         lease.grants.truncate(TOKENS_MAX - 1);
-        self.sequence += 1;
-        let grant = Grant { sequence: self.sequence, until: Wall(now.0.saturating_add(lease_ms)) };
+        let sequence = self.counters.sequence.fetch_add(1, Relaxed) + 1;
+        let grant = Grant { sequence, until: Wall(now.0.saturating_add(lease_ms)) };
         lease.grants.push(grant);
         self.insert(place, lease);
         self.count(Count::Granted);
@@ -196,7 +203,7 @@ impl CacheLeases {
     ) -> bool {
         let is_accepted = token.and_then(|token| self.take_grant(place, token, now)).is_some_and(|grant| {
             planted("fill-despite-an-invalidated-tag")
-                || tags.all(|tag| self.tags.latest((place.0, tag)) < grant.sequence)
+                || tags.all(|tag| self.latest_invalidation((place.0, tag)) < grant.sequence)
         });
         self.count(if is_accepted { Count::Fills } else { Count::RefusedFills });
         is_accepted
@@ -225,11 +232,12 @@ impl CacheLeases {
 
     /// No token given so far may fill a key of this database with the tag of this hash.
     pub fn invalidate_tag(&mut self, db: u8, tag: u64) {
-        self.sequence += 1;
+        let sequence = self.counters.sequence.load(Relaxed);
         if self.is_empty() {
-            self.tags.forget_up_to(self.sequence);
-        } else {
-            self.tags.add((db, tag), self.sequence);
+            self.tags.forget_up_to(sequence);
+        } else if let Some(older) = self.tags.add((db, tag), sequence, PARTITION_TAGS_MAX) {
+            self.counters.tags().take_over(older);
+            self.has_older_tags = true;
         }
     }
 
@@ -243,6 +251,11 @@ impl CacheLeases {
         }
         if self.is_empty() {
             self.tags.forget_all();
+            // What it has just forgotten is later than all that it has passed on.
+            if self.has_older_tags && self.counters.keys.load(Relaxed) == 0 {
+                self.has_older_tags = false;
+                self.counters.tags().forget_all();
+            }
         }
     }
 
@@ -278,6 +291,11 @@ impl CacheLeases {
         } else {
             self.counters.counts[count as usize].fetch_add(1, Relaxed);
         }
+    }
+
+    fn latest_invalidation(&self, tag: Place) -> u64 {
+        let older = if self.has_older_tags { self.counters.tags().latest(tag) } else { 0 };
+        self.tags.latest(tag).max(older)
     }
 
     fn token_of(&self, grant: Grant) -> u64 {

@@ -1,6 +1,6 @@
 //! The table of cache leases at its limits.
 
-use super::invalidated_tags::TAGS_MAX;
+use super::invalidated_tags::NODE_TAGS_MAX;
 use super::*;
 
 const NOW: Wall = Wall(1_000);
@@ -52,14 +52,30 @@ fn a_full_node_drops_the_lease_that_ends_first() {
 fn a_forgotten_invalidation_refuses_older_fills_with_tags() {
     let mut leases = CacheLeases::default();
     let (old, untagged) = (grant(&mut leases, 1), grant(&mut leases, 2));
-    let many = TAGS_MAX as u64;
+    let many = NODE_TAGS_MAX as u64;
     (0..many).for_each(|tag| leases.invalidate_tag(0, tag));
     let (new, overtaken) = (grant(&mut leases, 3), grant(&mut leases, 4));
-    (many..2 * many).for_each(|tag| leases.invalidate_tag(0, tag));
+    (many..2 * many + PARTITION_TAGS_MAX as u64).for_each(|tag| leases.invalidate_tag(0, tag));
     assert!(!fills(&mut leases, 1, old, &[0]));
     assert!(fills(&mut leases, 2, untagged, &[]));
     assert!(fills(&mut leases, 3, new, &[0, many - 1]));
     assert!(!fills(&mut leases, 4, overtaken, &[0, many]));
+}
+
+#[test]
+fn pending_fills_outlast_thousands_of_invalidations_of_other_tags() {
+    let node = Arc::new(CacheLeaseCounters::default());
+    let mut partitions: Vec<CacheLeases> = (0..100).map(|_| CacheLeases::default()).collect();
+    partitions.iter_mut().for_each(|leases| leases.count_in(Arc::clone(&node)));
+    let tokens: Vec<_> = partitions.iter_mut().map(|leases| [grant(leases, 1), grant(leases, 2)]).collect();
+    for tag in 0..5_000 {
+        partitions.iter_mut().for_each(|leases| leases.invalidate_tag(0, tag));
+    }
+    for (number, (leases, [spared, hit])) in (0..).zip(partitions.iter_mut().zip(tokens)) {
+        assert!(fills(leases, 1, spared, &[5_000]));
+        assert!(!fills(leases, 2, hit, &[number * 50]));
+        leases.expire(NOW);
+    }
 }
 
 #[test]
