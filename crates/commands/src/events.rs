@@ -167,6 +167,16 @@ impl Event {
         Event { db, key: key.to_vec(), name, rename_id: None, class, fields: Vec::new() }
     }
 
+    /// Publishes nothing, but is ordered as a `rename_from`: it lets [`Event::wait`] with this id pass.
+    pub fn signal(db: u8, key: &[u8], id: u64) -> Event {
+        Event { rename_id: Some(id), ..Event::new(db, key, "rename_from", 0) }
+    }
+
+    /// Publishes nothing, but is ordered as a `rename_to`: the key's later events wait for that signal.
+    pub fn wait(db: u8, key: &[u8], id: u64) -> Event {
+        Event { rename_id: Some(id), ..Event::new(db, key, "rename_to", 0) }
+    }
+
     /// A key expired.
     pub fn expired(db: u8, key: &[u8]) -> Event {
         Event::new(db, key, "expired", Events::EXPIRED)

@@ -81,6 +81,7 @@ pub(crate) struct Step {
     /// The database of its locks; `None` for all.
     locked_db: Option<u8>,
     is_script: bool,
+    orders_events: bool,
     /// The lock that it has just been denied, and since when others have held that.
     pub(crate) awaited: Option<(Conflict, Mono)>,
     /// The id for the events of the current operation, should it be a rename.
@@ -115,6 +116,7 @@ impl Step {
             properties: Properties::NONE,
             locked_db: None,
             is_script: false,
+            orders_events: false,
             awaited: None,
             rename_id: None,
             times: SmallVec::new(),
@@ -211,6 +213,7 @@ impl Executor<'_> {
         (step.is_write, step.only_overwrites) = (false, false);
         step.action = operation.action;
         step.member = operation.member;
+        step.orders_events = operation.orders_events;
         step.properties = Properties::NONE;
         step.locked_db = None;
         step.is_script = !operation.has_no_script;

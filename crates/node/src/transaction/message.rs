@@ -280,6 +280,8 @@ pub(crate) struct Operation {
     pub(crate) is_in_script: bool,
     /// Its request has no script. Release 0.1.0 never says so.
     pub(crate) has_no_script: bool,
+    /// Its events follow those of the request before. Each request then is one operation on one key.
+    pub(crate) orders_events: bool,
     /// Which request of the group it belongs to.
     pub(crate) member: u16,
 }
@@ -293,6 +295,7 @@ impl Operation {
             self.is_uncounted,
             self.is_in_script,
             self.has_no_script,
+            self.orders_events,
         ]);
         let mut head = [place_in(&ACTIONS, self.action), self.db, flags, 0, 0, 0, 0, 0, 0];
         head[3..5].copy_from_slice(&self.member.to_le_bytes());
@@ -305,7 +308,8 @@ impl Operation {
     /// Decodes the next operation and its arguments, of which there is at least one.
     pub(crate) fn decode<'a>(argv: &mut ArgvIter<'a>) -> Option<(Operation, SmallVec<[&'a [u8]; 8]>)> {
         let ([action, db, flags, low, high], count) = argv.next()?.split_first_chunk()?;
-        let [is_exclusive, is_resp3, touch, is_uncounted, is_in_script, has_no_script] = flags_of(*flags);
+        let [is_exclusive, is_resp3, touch, is_uncounted, is_in_script, has_no_script, orders_events] =
+            flags_of(*flags);
         let operation = Operation {
             action: *ACTIONS.get(usize::from(*action))?,
             db: *db,
@@ -315,6 +319,7 @@ impl Operation {
             is_uncounted,
             is_in_script,
             has_no_script,
+            orders_events,
             member: u16::from_le_bytes([*low, *high]),
         };
         let count = u32::from_le_bytes(count.try_into().ok()?) as usize;
@@ -533,6 +538,7 @@ mod tests {
                 is_uncounted: true,
                 is_in_script: true,
                 has_no_script: true,
+                orders_events: true,
                 member: 300,
             };
             let mut argv = header.message();

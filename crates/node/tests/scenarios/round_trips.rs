@@ -1,8 +1,7 @@
 //! Round trips between nodes should grow with the depth of true dependence, never with the number of commands,
 //! keys or clients.
 //!
-//! Execution takes no time here, so a request's time over the fixed round trip is its count. A test that
-//! `should_panic` names a limit that is still exceeded, and fails once it is met.
+//! Execution takes no time here, so a request's time over the fixed round trip is its count.
 
 mod blocked;
 mod contention;
@@ -67,8 +66,8 @@ impl Apart {
 
     /// Returns the last reply of the first client.
     fn within(&mut self, limit: u32, pipelines: &[Vec<String>]) -> String {
-        let Counted { replies, round_trips } = self.count(pipelines, limit).expect("too many round trips");
-        println!("{round_trips} round trips");
+        let Counted { replies, .. } = self.count(pipelines, limit).expect("too many round trips");
+
         assert_eq!(replies.iter().flatten().find(|reply| matches!(reply, Value::Error(_))).map(text), None);
         text(replies[0].last().unwrap())
     }
@@ -105,7 +104,6 @@ fn a_pipeline_of_zadd_with_expire() {
 }
 
 #[test]
-#[should_panic(expected = "too many round trips")]
 fn a_pipeline_of_sets_with_keyspace_events() {
     let mut apart = Apart::far();
     let admin = apart.cluster.connect(0);

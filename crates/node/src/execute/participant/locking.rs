@@ -79,7 +79,7 @@ impl Executor<'_> {
         body(self, &mut states, &mut step.out);
         (self.wall, self.encodes) = (wall, encodes);
         leave_branches(id, &mut states).inspect_err(|_| self.events.clear())?;
-        self.keep_observed(step, &mut states);
+        self.keep_observed(step, locks, &mut states);
         let is_too_large = |(_, state): &mut LockedState<'_>| {
             state.is_logged()
                 && state.branches.get_mut(id).is_some_and(|it| it.effects_len() > COPIED_BYTES_MAX)

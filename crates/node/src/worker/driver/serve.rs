@@ -24,7 +24,7 @@ use crate::worker::queues::Queues;
 use crate::worker::request::{Invocation, Meta, Outcome, only_reads};
 use crate::worker::route::order::{awaits_own_messages, follows_replies, must_wait, path_of, would_overtake};
 use crate::worker::route::outcome::{room_for_reply, take_outcome};
-use crate::worker::route::pipeline::{choose_grouping, submit_next};
+use crate::worker::route::pipeline::{choose_grouping, expect_waits, submit_next};
 use crate::worker::route::read_replica;
 use crate::worker::route::redirect::answer_in_place;
 use crate::worker::session::multi::run_connection;
@@ -174,6 +174,7 @@ fn run_steps(
     at: &mut usize,
 ) -> bool {
     let mut next = steps.start;
+    expect_waits(&worker.env, connection, steps.len());
     while let Some(step) = batch.step(next).filter(|_| next < steps.end && !connection.closing) {
         if next > steps.start
             && must_wait(&worker.peers, &mut worker.env, &worker.transactions, conn_id, connection)

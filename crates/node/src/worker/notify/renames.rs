@@ -3,6 +3,8 @@
 //! Each primary sends a mark with its event. The subscribers' node holds back the events of the new key, from
 //! `rename_to` on, until it has shown `rename_from`. Other keys go on. These waits follow the serial order of
 //! the renames, so they form no cycle. No command or lock waits for them.
+//!
+//! The same marks chain the events of a pipeline whose commands share a transaction.
 
 use crate::base::Outgoing;
 use crate::wire::message::RenameMark;

@@ -16,7 +16,7 @@ use crate::worker::route::order::{is_plain, is_plain_multi};
 use crate::worker::route::submit;
 use crate::worker::scripts::script_of;
 use cluster::FeatureLevel;
-use commands::{ConnectionOp, Run};
+use commands::{ConnectionOp, Flags, Run};
 
 /// A transaction takes two round trips, and more processor time than its commands do.
 const WAITS_MIN: usize = 4;
@@ -24,6 +24,14 @@ const WAITS_MIN: usize = 4;
 /// busy anyway, and a fault would add every run to the deferred commands at once.
 const TRANSACTIONS_MAX: usize = 64;
 const DEFERRED_MAX: usize = 256;
+
+/// While every write is ordered, so many `commands` are looked at before the first has waited.
+#[inline]
+pub(crate) fn expect_waits(env: &Env, connection: &mut Connection, commands: usize) {
+    if commands > WAITS_MIN && env.wanted_events().tells_commands() && env.routing.has_partners() {
+        connection.note_order_wait(env.now);
+    }
+}
 
 /// Decides whether the first of `steps` is part of such a run. Returns false if it has to wait for replies.
 #[inline(never)]
@@ -35,7 +43,7 @@ pub(crate) fn choose_grouping(
     steps: &[Step],
 ) -> bool {
     let env = &worker.env;
-    let joins = allows_grouping(env, conn_id, connection) && may_join(connection, batch, &steps[0]);
+    let joins = allows_grouping(env, conn_id, connection) && may_join(env, connection, batch, &steps[0]);
     if connection.deferred > 0 {
         // Scripts guess their replies only among themselves.
         let is_alike = is_script(&steps[0]) == worker.transactions.has_open_group_of_scripts(conn_id);
@@ -83,8 +91,8 @@ pub(crate) fn submit_next(
 
 fn allows_grouping(env: &Env, conn_id: SlabId, connection: &Connection) -> bool {
     let session = &connection.session;
-    // Primaries raise a transaction's events independently of each other, and so out of order.
-    !env.wanted_events().is_on()
+    // With redirects, nodes do not exchange the marks that keep events in order.
+    !(env.wanted_events().tells_commands() && env.limits.redirects)
         && env.routing.map.feature_level() >= FeatureLevel::V0_2
         && env.now >= connection.ungrouped_until && !env.is_pressed
         && !env.is_configuring
@@ -95,15 +103,22 @@ fn allows_grouping(env: &Env, conn_id: SlabId, connection: &Connection) -> bool 
         && !knows_cluster(env, conn_id, connection)
 }
 
-fn may_join(connection: &Connection, batch: &ParsedBatch, step: &Step) -> bool {
+fn may_join(env: &Env, connection: &Connection, batch: &ParsedBatch, step: &Step) -> bool {
     let is_exec = step.command.is_some_and(|command| command.is(ConnectionOp::Exec));
-    fits(batch, step) && (!is_exec || is_plain_multi(connection))
+    fits(env, batch, step) && (!is_exec || is_plain_multi(connection))
 }
 
 /// Whether a run may hold this command, as far as the command itself tells.
-fn fits(batch: &ParsedBatch, step: &Step) -> bool {
+fn fits(env: &Env, batch: &ParsedBatch, step: &Step) -> bool {
     step.span.len() <= BATCHED_BYTES_MAX
         && step.command.is_some_and(|command| match command.run {
+            // Only their events can be kept in order.
+            _ if env.wanted_events().tells_commands() => {
+                is_plain(command)
+                    && !command.derives_keys()
+                    && command.first_database().is_none()
+                    && batch.locations(step).len() == 1
+            }
             Run::Connection(ConnectionOp::Multi | ConnectionOp::Exec) => true,
             // Those with more keys gather with other clients' scripts on these keys.
             Run::Script(_) => batch.locations(step).len() == 1,
@@ -120,7 +135,9 @@ fn expected_waits(env: &Env, batch: &ParsedBatch, steps: &[Step]) -> usize {
     let mut last_primary = None;
     let mut has_changed_node = false;
     let mut is_queued = false;
-    for step in steps.iter().take_while(|step| fits(batch, step) && is_script(step) == is_script(&steps[0])) {
+    for step in
+        steps.iter().take_while(|step| fits(env, batch, step) && is_script(step) == is_script(&steps[0]))
+    {
         let Some(command) = step.command else { break };
         let locations = batch.locations(step);
         for primary in locations.iter().map(|location| env.routing.primary(location.partition)) {
@@ -134,6 +151,7 @@ fn expected_waits(env: &Env, batch: &ParsedBatch, steps: &[Step]) -> usize {
             || is_script(step)
             || env.limits.has_strict_pipelines
             || command.notifies()
+            || command.flags.has(Flags::WRITE) && env.wanted_events().tells_commands()
             || locations.len() > 1;
         if is_ordered && !is_queued {
             waits += usize::from(std::mem::take(&mut has_changed_node));

@@ -276,7 +276,7 @@ impl TransactionRunner<'_> {
                     return Err(refused);
                 }
                 Response::Done { is_committed: has_committed, unchanged_for, results } => {
-                    group.attempt.wakes_mover |= Response::announces_move(bytes);
+                    group.attempt.awaits_commit |= Response::announces_move(bytes);
                     is_unknown |= !self.take_results(group, at, results);
                     (is_committed, unchanged) = (has_committed, unchanged.min(unchanged_for));
                 }
@@ -312,7 +312,7 @@ impl TransactionRunner<'_> {
 
     /// Answers the requests of a committed transaction, and notifies its participants if it `is_prepared`.
     fn succeed(&mut self, group: &mut Group, is_prepared: bool) -> Turn {
-        if is_prepared && !group.attempt.wakes_mover {
+        if is_prepared && !group.attempt.awaits_commit {
             self.send_commit(group, Vec::new());
         }
         self.queues.outgoing.append(&mut group.attempt.outgoing);
@@ -334,7 +334,7 @@ impl TransactionRunner<'_> {
             note_script_outcome(self.env, member, &group.attempt, is_prepared);
             self.answer_member(member, reply);
         }
-        if group.attempt.wakes_mover {
+        if group.attempt.awaits_commit {
             let replies = self.queues.deliveries.drain(first_reply..).collect();
             self.send_commit(group, replies);
             first_reply = self.queues.deliveries.len();
@@ -514,6 +514,7 @@ impl Transactions {
         group.attempt = Attempt {
             id: self.last_id,
             began_at: env.now,
+            awaits_commit: group.members[0].orders_events && group.writes,
             stores_version: env.routing.map.stores().version(),
             began_us: env.shared.clock.wall_us(),
             heartbeat_at: env.now + HEARTBEAT_PERIOD,

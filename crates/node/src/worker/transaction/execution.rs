@@ -200,6 +200,10 @@ fn begin_member(env: &Env, member: &mut Member, rounds: &mut Rounds, context: Co
         }
     };
     if let Some(error) = error {
+        if member.orders_events {
+            // The events of the next request would wait for its mark.
+            return Err(Pause::Failed(Vec::new()));
+        }
         let prefix = if member.scope == Scope::Multi { EXEC_REFUSED } else { "" };
         let refusal = member.progress.refusal.insert(Vec::new());
         Reply::new(refusal, member.version).error(&format!("{prefix}{error}"));
@@ -257,7 +261,7 @@ pub(super) fn planner<'a>(
 
 /// `mode` is the weakest mode in which its keys are locked.
 fn context_of(member: &Member, at: usize, mode: Mode, wall: Wall, until: Mono) -> Context {
-    let Member { version, touch, scope, reply_to, is_full, .. } = *member;
+    let Member { version, touch, scope, reply_to, is_full, orders_events, .. } = *member;
     let is_pipelined = member.pipelined.is_some();
     let has_no_script = !member.has_scripts();
     let member = u16::try_from(at).expect("a group is small");
@@ -271,6 +275,7 @@ fn context_of(member: &Member, at: usize, mode: Mode, wall: Wall, until: Mono) -
             is_uncounted: false,
             is_in_script: false,
             has_no_script,
+            orders_events,
             member,
         },
         scope,

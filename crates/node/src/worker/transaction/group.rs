@@ -54,8 +54,9 @@ pub(crate) struct Attempt {
     pub(crate) began_us: u64,
     /// The version of the stores when it began.
     pub(crate) stores_version: u64,
-    /// Its commit wakes a client that moves an element, and its replies wait for that move.
-    pub(crate) wakes_mover: bool,
+    /// Its replies wait for its commit: that wakes a client which moves an element, or raises events that those of
+    /// later commands must follow.
+    pub(crate) awaits_commit: bool,
 
     pub(crate) heartbeat_at: Mono,
     /// It reads without locks.

@@ -59,6 +59,8 @@ pub(crate) struct Member {
     pub(crate) has_pauses: bool,
     /// The request as it is routed by itself, if it is part of a run of a pipeline ([`super::pipeline`]).
     pub(crate) pipelined: Option<Box<Request>>,
+    /// See [`crate::transaction::Operation::orders_events`].
+    pub(crate) orders_events: bool,
     pub(crate) progress: Progress,
     /// What its scripts have called in this attempt. It is reported with the reply, so not for a restart.
     pub(crate) calls: Option<Box<Calls>>,
@@ -111,6 +113,7 @@ impl Member {
             statements,
             is_full: false,
             has_pauses: false,
+            orders_events: false,
             pipelined: None,
             progress: Progress::default(),
             calls: None,

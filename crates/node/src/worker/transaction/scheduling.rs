@@ -59,6 +59,7 @@ impl TransactionRunner<'_> {
             .zip(hints.libraries)
             .for_each(|(it, libraries)| it.libraries = libraries);
         member.pipelined = hints.is_pipelined.then(|| Box::new(meta.request(call.args)));
+        member.orders_events = hints.is_pipelined && self.env.wanted_events().tells_commands();
         member.has_pauses = !hints.pauses.is_empty();
         hints.pauses.into_iter().for_each(|at| member.statements[at].follows_pause = true);
         member.is_full = member.has_scripts() && self.eviction.is_out_of_memory(self.env, self.queues);

@@ -209,3 +209,27 @@ fn through_a_failure_each_push_happens_at_most_once_in_order_and_as_answered() {
     }
     assert!(doubts > 0 && undone > 0, "{doubts} in doubt, {undone} undone");
 }
+
+fn compare_events_with_one_node() {
+    let events = |setup, node| {
+        let mut cluster = near(setup);
+        let subscriber = cluster.connect(node);
+        cluster.check(subscriber, "CONFIG SET notify-keyspace-events KEA", "OK");
+        cluster.call(subscriber, "PSUBSCRIBE __keyspace*");
+        cluster.run(Duration::from_millis(10));
+        run(&mut cluster, &repeated(60, &["SET k# v EX 60", "GET k#", "DEL none#", "INCR n", "RPUSH l# v"]));
+        cluster.run(Duration::from_millis(10));
+        std::iter::from_fn(|| cluster.reply(subscriber)).map(|it| text(&it)).collect::<Vec<_>>()
+    };
+    let expected = events(Setup { nodes: 1, copies: 1, ..Setup::default() }, 0);
+    assert_eq!(expected.len(), 240);
+    for seed in 0..6 {
+        assert_eq!(events(Setup { seed, ..Setup::default() }, seed as usize % 3), expected);
+    }
+}
+
+#[test]
+fn keyspace_events_come_in_the_order_of_the_pipeline() {
+    compare_events_with_one_node();
+    assert!(fails_with("raise-the-events-of-a-pipeline-by-partition", compare_events_with_one_node));
+}
