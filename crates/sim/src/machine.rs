@@ -345,7 +345,7 @@ fn acquaintances(setup: &Setup, index: usize) -> Vec<(NodeId, SocketAddr)> {
 }
 
 fn platform(setup: &Setup) -> SimPlatform {
-    let mut limits = Limits::default();
+    let mut limits = Limits { has_strict_pipelines: setup.has_strict_pipelines, ..Limits::default() };
     if setup.sends_pieces {
         limits.piece_bytes = PIECE_BYTES;
     }

@@ -43,6 +43,8 @@ pub struct Setup {
     pub is_unattended: bool,
     /// The run ends with the time workload, under skewed clocks.
     pub skews_clocks: bool,
+    /// Pipelines keep their order, and some are long enough to share a transaction.
+    pub has_strict_pipelines: bool,
     /// Share of their key groups, from 0 to 1, whose keys have one hash tag and so one primary.
     pub one_slot_share: f64,
     /// The event log lists every operation of every client too.
@@ -74,6 +76,7 @@ impl Setup {
             sends_pieces: (more >> 32).is_multiple_of(4),
             is_unattended: (more >> 48).is_multiple_of(5),
             skews_clocks: stdx::hash::mix64(more).is_multiple_of(3),
+            has_strict_pipelines: (stdx::hash::mix64(more) >> 32).is_multiple_of(5),
             one_slot_share: 0.1,
             traces: false,
         }

@@ -26,6 +26,8 @@ pub(crate) const OPERATIONS_MAX: usize = 24;
 pub(crate) const IN_DOUBT_MAX: usize = 6;
 /// Members of sets, and elements of lists that are sorted, are the numbers from 1 to this.
 const MEMBERS: u64 = 4;
+/// Further share of groups that focus on a blocking pop, which has a protocol of its own.
+const POP_SHARE: f64 = 0.1;
 /// Has several keys, but HyperCache always refuses it: the cluster moves keys by itself.
 const ALWAYS_REFUSED: &str = "migrate";
 
@@ -108,6 +110,11 @@ static DATA_COMMANDS: LazyLock<Vec<&'static Command>> = LazyLock::new(|| {
     multi_key_commands().filter(is_on_data).collect()
 });
 
+static BLOCKING_POPS: LazyLock<Vec<&'static Command>> = LazyLock::new(|| {
+    let pops = |command: &&Command| matches!(command.run, Run::Blocking(it) if it.takes.is_some() && it.on_some.is_some());
+    multi_key_commands().filter(pops).collect()
+});
+
 /// Every row of the command table that can have more than one key.
 pub fn multi_key_commands() -> impl Iterator<Item = &'static Command> {
     let is_one_key =
@@ -131,7 +138,8 @@ pub(crate) struct Generic {
 
 impl Generic {
     pub(crate) fn new(name: &str, random: &mut Random) -> Generic {
-        let focus = *pick(random, &DATA_COMMANDS);
+        let commands = if random.chance(POP_SHARE) { &*BLOCKING_POPS } else { &*DATA_COMMANDS };
+        let focus = *pick(random, commands);
         let candidates = if focus.derives_keys() { &TYPES[..3] } else { TYPES };
         let own_type = candidates.iter().find(|key_type| key_type.group == focus.group);
         let key_type = own_type.unwrap_or_else(|| pick(random, candidates));

@@ -22,6 +22,9 @@ const KEY_OPERATIONS_MAX: usize = OPERATIONS_PER_KEY_MAX - 20;
 const KEY_DOUBTS_MAX: usize = 5;
 /// Most commands in one pipeline.
 const PIPELINE_MAX: u64 = 3;
+/// The length of a long one, and their share in a run that has them.
+const LONG_PIPELINE: u64 = 12;
+const LONG_PIPELINES: f64 = 0.1;
 /// Share of commands on keys that are written once, and perhaps deleted or persisted.
 const WRITTEN_ONCE: f64 = 0.15;
 /// TTL of expiring keys in milliseconds: the minimum, and the most that is added at random.
@@ -232,8 +235,16 @@ impl World {
             self.send_question(number, &action.words(&name(key)), Question::Aside);
             return self.send_question(number, &[b"EXEC".to_vec()], Question::Of(entry, action));
         }
-        for _ in 0..=self.random.below(PIPELINE_MAX) {
-            let (key, action) = self.clients.choose(&mut self.random);
+        let is_long = self.setup.has_strict_pipelines && self.random.chance(LONG_PIPELINES);
+        let len = if is_long { LONG_PIPELINE } else { 1 + self.random.below(PIPELINE_MAX) };
+        for at in 0..len {
+            // Many operations at once on one key would make its history too costly to check.
+            let choose = if is_long && !at.is_multiple_of(LONG_PIPELINE / PIPELINE_MAX) {
+                Clients::choose_once
+            } else {
+                Clients::choose
+            };
+            let (key, action) = choose(&mut self.clients, &mut self.random);
             if action == Action::Get && self.random.chance(TRANSACTIONS) {
                 let entry = self.clients.history.begin(key, number, action, self.now);
                 self.send_question(number, &[b"WATCH".to_vec(), name(key).into_bytes()], Question::Watch);
