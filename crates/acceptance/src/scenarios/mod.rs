@@ -30,6 +30,7 @@ mod migration;
 mod monitoring;
 mod nemesis;
 mod openapi;
+mod overload;
 mod pause;
 mod redis_benchmark;
 mod redis_tests;
@@ -83,6 +84,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         run: shared_lines::run,
     },
     Scenario { name: "stampede", what: "1,000 clients miss one key, and one loads it", run: stampede::run },
+    Scenario {
+        name: "overload",
+        what: "3,000 clients on the same keys of nodes 1 ms apart",
+        run: overload::run,
+    },
     Scenario { name: "kill", what: "kill -9 of a random node under write load", run: kill::run },
     Scenario {
         name: "restart",
