@@ -82,7 +82,7 @@ pub(crate) struct Step {
     locked_db: Option<u8>,
     is_script: bool,
     orders_events: bool,
-    /// The lock that it has just been denied, and since when others have held that.
+    /// The lock at which it has just stopped, and since when that has been held.
     pub(crate) awaited: Option<(Conflict, Mono)>,
     /// The id for the events of the current operation, should it be a rename.
     rename_id: Option<u64>,

@@ -278,7 +278,7 @@ pub(crate) struct Operation {
     pub(crate) is_uncounted: bool,
     /// A script has called its command, and that matters to it. A node below feature level 8 ignores this.
     pub(crate) is_in_script: bool,
-    /// Its request has no script. Release 0.1.0 never says so.
+    /// Its request has no script, or none that may run long as it shares the transaction. Release 0.1.0 never says so.
     pub(crate) has_no_script: bool,
     /// Its events follow those of the request before. Each request then is one operation on one key.
     pub(crate) orders_events: bool,

@@ -119,7 +119,7 @@ impl Executor<'_> {
         let requester = Requester {
             age: (age_us, id),
             holds_locks,
-            is_long: step.header.is_long(),
+            is_long: step.header.is_long() && step.is_script,
             is_script: step.is_script,
         };
         match state.branches.locks.acquire(name, mode, requester, worker, self.now) {
@@ -127,7 +127,11 @@ impl Executor<'_> {
                 step.header.holds_locks = true;
                 state.open_branch(id, step.link, self.now, time);
                 self.shared.note_transactions(lock.0);
-                if self.awaits_readers(state, name) { Err(Stop::Wait(None)) } else { Ok(()) }
+                if self.awaits_readers(state, name) {
+                    step.awaited = Some((step.conflict(lock), self.now));
+                    return Err(Stop::Wait(None));
+                }
+                Ok(())
             }
             Err(Denial::Wait(blocker)) => {
                 let held_since = state.branches.locks.held_since(name, mode, Some(id));

@@ -18,7 +18,7 @@ use crate::worker::notify::tracking::Part;
 use crate::worker::observe::Note;
 use crate::worker::transaction::early_locks::EarlyLocks;
 use crate::worker::transaction::execution::Pause;
-use crate::worker::transaction::group::{Attempt, Group, Phase};
+use crate::worker::transaction::group::{Attempt, Effort, Group, Phase};
 use crate::worker::transaction::member::Member;
 use crate::worker::transaction::patience;
 use crate::worker::transaction::scripts::note_script_outcome;
@@ -155,9 +155,12 @@ impl TransactionRunner<'_> {
 
     fn plan(&mut self, key: SlabId, group: &mut Group, until: Mono) -> Turn {
         let planned = self.plan_group(group, until);
-        let Attempt { rounds, is_unlocked, script_time, began_at, at_since, .. } = &group.attempt;
-        let since = if group.is_pipeline() { *began_at } else { *began_at.max(at_since) };
-        let is_slow = !script_time.is_zero() && self.env.now.since(since) > patience::shared(self.env);
+        let Attempt { rounds, is_unlocked, script_time, before_member, .. } = &group.attempt;
+        let is_slow = patience::is_long(
+            self.env,
+            &group.attempt,
+            if group.is_pipeline() { Effort::default() } else { *before_member },
+        );
         let end = match planned {
             // Without guesses, scripts are quicker one by one at their primaries.
             Err(_)
@@ -377,6 +380,7 @@ impl TransactionRunner<'_> {
     }
 
     fn retry_group(&mut self, group: &mut Group, refused: Refused) -> Turn {
+        let is_long = patience::is_long(self.env, &group.attempt, group.attempt.before_member);
         let has_run_long = self.env.now.since(group.attempt.began_at)
             >= self.env.shared.config.forward_timeout / 2
             && !group.attempt.script_time.is_zero();
@@ -389,8 +393,9 @@ impl TransactionRunner<'_> {
             !has_guessed || matches!(refused, Refused::Conflict(_) | Refused::BehindBlocked(_));
         match refused {
             Refused::Conflict(_) if group.should_regroup() => {
-                let member = Member { arrived_at: self.env.now, ..group.members.remove(0) };
-                self.transactions.enqueue(self.env, member, true);
+                for member in group.members.drain(..) {
+                    self.transactions.enqueue(self.env, Member { arrived_at: self.env.now, ..member }, true);
+                }
                 return Turn::Ended;
             }
             // One conflict is chance. On hot keys, commands without locks get further than runs that take turns.
@@ -409,7 +414,7 @@ impl TransactionRunner<'_> {
             }
             Refused::BehindBlocked(member) => group.cut(usize::from(member)),
             _ if group.client().is_none() => {
-                for part in group.split() {
+                for part in group.split(is_long) {
                     let key = self.transactions.groups.insert(Some(Box::new(part)));
                     self.transactions.ready.push_back(key);
                 }
@@ -511,6 +516,8 @@ impl Transactions {
 
     fn begin_attempt(&mut self, env: &Env, group: &mut Group) -> Turn {
         self.last_id.sequence += 1;
+        let is_shared = group.client().is_none();
+        group.members.iter_mut().for_each(|member| member.is_shared = is_shared);
         group.attempt = Attempt {
             id: self.last_id,
             began_at: env.now,

@@ -10,7 +10,7 @@ use crate::wire::Scope;
 use crate::worker::env::Env;
 use crate::worker::transaction::TransactionRunner;
 use crate::worker::transaction::early_locks::{EarlyLocks, lock_early};
-use crate::worker::transaction::group::{Attempt, Group};
+use crate::worker::transaction::group::{Attempt, Effort, Group};
 use crate::worker::transaction::keyless::{lock_named_keys, plan_without_keys};
 use crate::worker::transaction::member::{Member, Statement};
 use crate::worker::transaction::patience;
@@ -99,7 +99,7 @@ impl TransactionRunner<'_> {
             )?;
             attempt.at += 1;
             if !attempt.script_time.is_zero() {
-                attempt.at_since = self.env.now;
+                attempt.before_member = attempt.effort();
                 if should_commit_early(self.env, attempt) && member.pipelined.is_none() {
                     break;
                 }
@@ -182,10 +182,9 @@ impl TransactionRunner<'_> {
     }
 }
 
-/// Whether the requests so far have taken so long that the others are left to a later transaction. Those who wait
-/// for its locks would soon take it for one long script.
+/// Whether the requests so far have taken so long that the others are left to a later transaction.
 fn should_commit_early(env: &Env, attempt: &Attempt) -> bool {
-    env.now.since(attempt.began_at) > patience::shared(env) / 2
+    patience::is_long(env, attempt, Effort::default())
         && !attempt.guesses.has_open()
         && !attempt.guesses.is_replaying()
 }
@@ -263,7 +262,7 @@ pub(super) fn planner<'a>(
 fn context_of(member: &Member, at: usize, mode: Mode, wall: Wall, until: Mono) -> Context {
     let Member { version, touch, scope, reply_to, is_full, orders_events, .. } = *member;
     let is_pipelined = member.pipelined.is_some();
-    let has_no_script = !member.has_scripts();
+    let has_no_script = member.is_shared || !member.has_scripts();
     let member = u16::try_from(at).expect("a group is small");
     Context {
         operation: Operation {

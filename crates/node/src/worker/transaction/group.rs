@@ -3,7 +3,7 @@
 //! A hot key allows one transaction per round trip. So requests for a key that a transaction of the same
 //! worker is writing collect in a successor, and run there one after the other. That starts when all earlier
 //! transactions on its keys have ended, so those of one worker do not undo each other. Any failure of such a group,
-//! except a conflict, splits it by client, so that no request fails because of another. A group is also cut
+//! except a conflict, halves it by client, so that no request fails because of another. A group is also cut
 //! in two where a request wakes blocked clients that have to be served before a later one.
 
 use crate::base::{Outgoing, Published, ReplyTo, SlabId, TransactionId};
@@ -64,9 +64,9 @@ pub(crate) struct Attempt {
     pub(crate) rounds: Rounds,
     /// The participants of the current round.
     pub(crate) addressed: SmallVec<[usize; 4]>,
-    /// The request that is being planned, and since when.
+    /// The request that is being planned, and what those before it have taken.
     pub(crate) at: usize,
-    pub(crate) at_since: Mono,
+    pub(crate) before_member: Effort,
     /// The locks that it takes before it plans on.
     pub(crate) early_locks: Option<EarlyLocks>,
     /// It has locked all keys that its requests name.
@@ -80,6 +80,19 @@ pub(crate) struct Attempt {
     /// Messages that its scripts have published; they are sent at commit.
     pub(crate) outgoing: Vec<Outgoing>,
     pub(crate) published: Published,
+}
+
+/// What an attempt has taken up to some point.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Effort {
+    pub(crate) rounds: u32,
+    pub(crate) script_time: Duration,
+}
+
+impl Attempt {
+    pub(crate) fn effort(&self) -> Effort {
+        Effort { rounds: self.rounds.sent, script_time: self.script_time }
+    }
 }
 
 /// A transaction.
@@ -214,8 +227,17 @@ impl Group {
         self.is_split_off
             && self.has_conflicted()
             && self.writes
-            && self.members.len() + self.rest.len() == 1
+            && self.rest.is_empty()
+            && !self.has_pipeline()
             && has_learnt_nothing
+    }
+
+    /// Whether a client has several requests in it, which must stay in order.
+    fn has_pipeline(&self) -> bool {
+        let follows = |(at, it): (usize, &Member)| {
+            self.members[..at].iter().any(|other| other.reply_to.is_same_client(it.reply_to))
+        };
+        self.members.iter().enumerate().any(follows)
     }
 
     /// Records the lock that aborted an attempt.
@@ -255,21 +277,36 @@ impl Group {
         Some(group)
     }
 
-    /// One group for each client, with its requests in their order.
-    pub(crate) fn split(&mut self) -> Vec<Group> {
-        let mut groups: Vec<Group> = Vec::new();
+    /// Two groups, each client's requests in one of them and in their order. Many would only add to the contention
+    /// that may be the cause. A script that `is_long` gets one for its client alone.
+    pub(crate) fn split(&mut self, is_long: bool) -> Vec<Group> {
+        let first = if is_long && self.attempt.at < self.members.len() {
+            self.attempt.at..self.attempt.at + 1
+        } else {
+            0..self.members.len() / 2
+        };
+        let mut clients: Vec<ReplyTo> = self.members[first].iter().map(|it| it.reply_to).collect();
+        let is_among = |clients: &[ReplyTo], it: &Member| {
+            clients.iter().any(|client| client.is_same_client(it.reply_to))
+        };
+        if self.members.iter().all(|it| is_among(&clients, it)) {
+            clients.truncate(1);
+        }
+        let mut groups: [Option<Group>; 2] = [None, None];
         for member in self.members.drain(..).chain(self.rest.drain(..)) {
-            match groups.iter_mut().find(|group| group.members[0].reply_to.is_same_client(member.reply_to)) {
+            match &mut groups[usize::from(is_among(&clients, &member) == is_long)] {
                 Some(group) => group.add(member),
-                None => groups.push(Group {
-                    phase: Phase::BackingOff,
-                    needs_locks: true,
-                    counted_at: self.counted_at.clone(),
-                    is_split_off: true,
-                    ..Group::new(member, self.age_us)
-                }),
+                place @ None => {
+                    *place = Some(Group {
+                        phase: Phase::BackingOff,
+                        needs_locks: true,
+                        counted_at: self.counted_at.clone(),
+                        is_split_off: true,
+                        ..Group::new(member, self.age_us)
+                    });
+                }
             }
         }
-        groups
+        groups.into_iter().flatten().collect()
     }
 }

@@ -61,6 +61,8 @@ pub(crate) struct Member {
     pub(crate) pipelined: Option<Box<Request>>,
     /// See [`crate::transaction::Operation::orders_events`].
     pub(crate) orders_events: bool,
+    /// Other clients have requests in this attempt.
+    pub(crate) is_shared: bool,
     pub(crate) progress: Progress,
     /// What its scripts have called in this attempt. It is reported with the reply, so not for a restart.
     pub(crate) calls: Option<Box<Calls>>,
@@ -113,6 +115,7 @@ impl Member {
             statements,
             is_full: false,
             has_pauses: false,
+            is_shared: false,
             orders_events: false,
             pipelined: None,
             progress: Progress::default(),

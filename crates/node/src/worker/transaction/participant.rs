@@ -186,6 +186,14 @@ impl TransactionRunner<'_> {
         let refused = match self.local().executor(&meta, reply_to, |executor| executor.step(step, body)) {
             Ok(gates) => return Some((std::mem::take(&mut step.out), gates)),
             Err(Stop::Refused(refused)) => refused,
+            // It has its lock, and waits for a replica.
+            Err(Stop::Wait(None))
+                if step.awaited.is_some()
+                    && self.env.now.since(until) + step.header.patience
+                        < patience::of_one_client(self.env) =>
+            {
+                return None;
+            }
             Err(Stop::Wait(None)) if self.env.shared.serving.is_cut_off() || self.env.now >= until => {
                 Refused::Unavailable
             }
@@ -249,8 +257,10 @@ impl Transactions {
 fn give_up(env: &Env, step: &Step, blocker: Blocker, until: Mono) -> Option<Refused> {
     let longest = patience::of_one_client(env);
     let own = step.header.patience;
+    // Only a script may be long by nature. Any other holder is slow from load, or has met a fault.
+    let held_max = if blocker == Blocker::Running { own.min(longest / 2) } else { longest };
     match step.awaited.filter(|_| !planted("time-out-in-a-moving-line")) {
-        Some((lock, held_since)) if env.now.since(held_since) < own.min(longest / 2) => {
+        Some((lock, held_since)) if env.now.since(held_since) < held_max => {
             // Its coordinator must hear of it in time. The next attempt keeps its age, and so its place.
             (env.now.since(until) + own >= longest).then_some(Refused::Conflict(lock))
         }

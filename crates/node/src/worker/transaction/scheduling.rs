@@ -184,7 +184,7 @@ impl Transactions {
         }
     }
 
-    /// Schedules the transactions that have backed off, and all that wait behind one that is held up: they may
+    /// Schedules the transactions that have backed off, and those that wait behind one that is held up: they may
     /// not need what that waits for. Then the locks decide.
     pub(super) fn start_overdue(&mut self, env: &Env) {
         let wait_max = patience::shared(env) / 2;
@@ -192,19 +192,28 @@ impl Transactions {
         for key in self.groups.keys() {
             let Some(group) = self.group(key) else { continue };
             let run_max = || if group.client().is_some() { wait_max } else { wait_max * SHARED_WAIT_FACTOR };
-            if group.started_at.is_some_and(|at| env.now.since(at) >= run_max()) {
-                let has_waited = |it: &Group| env.now.since(it.members[0].arrived_at) >= wait_max;
-                overdue
-                    .extend(group.successors.iter().filter(|key| self.group(**key).is_some_and(has_waited)));
+            let has_waited = |key: &SlabId| {
+                self.group(*key).is_some_and(|it| env.now.since(it.members[0].arrived_at) >= wait_max)
+            };
+            if group.started_at.is_some_and(|at| env.now.since(at) >= run_max())
+                && group.successors.iter().any(has_waited)
+            {
+                overdue.push(key);
             }
             if group.phase == Phase::BackingOff {
                 self.ready.push_back(key);
             }
         }
         while let Some(key) = overdue.pop() {
-            if let Some(group) = self.group_mut(key).filter(|group| group.predecessors > 0) {
-                group.predecessors = 0;
-                overdue.extend(&group.successors);
+            for key in
+                self.group_mut(key).map(|group| std::mem::take(&mut group.successors)).unwrap_or_default()
+            {
+                let Some(successor) = self.group_mut(key) else { continue };
+                successor.predecessors -= 1;
+                // Requests that cannot share a transaction form long chains.
+                overdue.extend(
+                    (successor.predecessors == 0 && !successor.members[0].may_share()).then_some(key),
+                );
                 self.ready.push_back(key);
             }
         }
@@ -235,7 +244,7 @@ impl Transactions {
         for key in &group.successors {
             if let Some(Some(successor)) = transactions.groups.get_mut(*key) {
                 successor.inherit_contention(group);
-                successor.predecessors = successor.predecessors.saturating_sub(1);
+                successor.predecessors -= 1;
             }
             transactions.ready.push_back(*key);
         }
