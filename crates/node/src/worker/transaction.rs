@@ -12,7 +12,7 @@ mod participant;
 mod patience;
 mod pipeline;
 mod recovery;
-mod run_ahead;
+pub(crate) mod run_ahead;
 pub(crate) mod scheduling;
 mod scripts;
 mod split_read;

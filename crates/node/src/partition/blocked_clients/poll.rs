@@ -2,11 +2,9 @@
 
 use super::queue::{Queue, kind_of};
 use super::{Client, Place};
-use crate::base::transaction_id::Mode;
 use crate::partition::branch::Branch;
 use crate::partition::{LockName, State};
 use crate::wire::poll::Finding;
-use std::time::Duration;
 use stdx::{Mono, Wall};
 
 impl State {

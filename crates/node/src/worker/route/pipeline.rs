@@ -15,6 +15,7 @@ use crate::worker::request::{Invocation, Outcome};
 use crate::worker::route::order::{is_plain, is_plain_multi};
 use crate::worker::route::submit;
 use crate::worker::scripts::script_of;
+use crate::worker::transaction::run_ahead::can_run_on_guesses;
 use cluster::FeatureLevel;
 use commands::{ConnectionOp, Flags, Run};
 
@@ -121,7 +122,7 @@ fn fits(env: &Env, batch: &ParsedBatch, step: &Step) -> bool {
             }
             Run::Connection(ConnectionOp::Multi | ConnectionOp::Exec) => true,
             // Those with more keys gather with other clients' scripts on these keys.
-            Run::Script(_) => batch.locations(step).len() == 1,
+            Run::Script(_) => can_run_on_guesses(command) && batch.locations(step).len() == 1,
             _ => {
                 is_publish(command)
                     || is_plain(command) && !command.derives_keys() && !batch.locations(step).is_empty()

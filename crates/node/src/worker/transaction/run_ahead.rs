@@ -50,7 +50,10 @@ impl Unpredictable {
     pub(super) fn guesses_for(&mut self, env: &Env, group: &Group) -> Guesses {
         while self.0.pop_front_if(|(_, until)| *until <= env.now).is_some() {}
         let may_guess = group.may_guess
-            && group.members.iter().all(|member| member.scope == Scope::Keys && member.has_scripts())
+            && group
+                .members
+                .iter()
+                .all(|member| member.scope == Scope::Keys && can_run_on_guesses(member.command))
             && env.routing.has_partners()
             && env.routing.map.feature_level() >= FeatureLevel::V0_2
             && !env.is_pressed
@@ -144,4 +147,9 @@ pub(super) fn choose_way(env: &Env, attempt: &mut Attempt, db: u8, command: &Com
 /// A hash of the body, digest or function that the first request names.
 fn first_script(env: &Env, group: &Group) -> u64 {
     env.shared.hash(group.members[0].statements[0].argv.iter().nth(1).unwrap_or_default())
+}
+
+/// Whether it is a script. A function could keep a wrong guess in a local variable of its library.
+pub(crate) fn can_run_on_guesses(command: &Command) -> bool {
+    matches!(command.run, Run::Script(scripted) if !scripted.is_function())
 }

@@ -151,3 +151,17 @@ fn jobs_from_all_nodes_get_their_own_ids_through_broken_links() {
         );
     }
 }
+
+#[test]
+fn a_function_keeps_no_guess_in_its_library() {
+    let mut cluster = near(Setup::default());
+    let key = cluster.key_on(2, "counter");
+    let code = format!(
+        "#!lua name=kept\nlocal kept = {{}} redis.register_function('keep', function() \
+         for i = 1, 5 do local n = redis.call('INCR', '{key}') kept[i] = kept[i] or n end return kept end)"
+    );
+    let client = cluster.connect(0);
+    cluster.send_words(client, &[b"FUNCTION", b"LOAD", code.as_bytes()]);
+    assert_eq!(text(&cluster.wait(client)), "\"kept\"");
+    cluster.check(client, "FCALL keep 0", "[(1) (2) (3) (4) (5)]");
+}
