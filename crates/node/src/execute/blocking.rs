@@ -160,6 +160,7 @@ impl Executor<'_> {
         command: &Command,
         args: Args<'_>,
         routes: &[Route],
+        blocked_at: u64,
         reply_to: ReplyTo,
     ) -> Result<(), Refusal> {
         let mut locked = self.lock(routes)?;
@@ -172,7 +173,7 @@ impl Executor<'_> {
             };
             if let Some((_, state)) = states.iter_mut().find(|(held, _)| *held == id) {
                 let place = (self.db, state.store.hash(key));
-                state.cancel_await(place, reply_to, self.wall, self.woken);
+                state.cancel_await(place, blocked_at, reply_to, self.wall, self.woken);
             }
         }
         Ok(())

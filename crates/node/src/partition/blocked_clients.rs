@@ -316,7 +316,7 @@ impl State {
 
     /// Removes a client that has made its attempt from a key's queue.
     pub(crate) fn end_attempt(&mut self, place: Place, client: ClientKey, now: Wall, woken: &mut Vec<Wake>) {
-        self.dequeue(place, |other| other.key == Some(client), now, woken);
+        self.dequeue(place, |queue| queue.position_of(Some(client)), now, woken);
     }
 
     /// Like [`State::end_attempt`], for the attempts of a transaction that has committed.
@@ -328,8 +328,15 @@ impl State {
     }
 
     /// Removes the client of this await from a key's queue.
-    pub(crate) fn cancel_await(&mut self, place: Place, reply_to: ReplyTo, now: Wall, woken: &mut Vec<Wake>) {
-        self.dequeue(place, |client| client.reply_to == reply_to, now, woken);
+    pub(crate) fn cancel_await(
+        &mut self,
+        place: Place,
+        since: u64,
+        reply_to: ReplyTo,
+        now: Wall,
+        woken: &mut Vec<Wake>,
+    ) {
+        self.dequeue(place, |queue| queue.search(since, |client| client.reply_to == reply_to), now, woken);
     }
 
     /// Removes the clients that blocked over a link that is gone.
@@ -365,10 +372,16 @@ impl State {
         self.refresh_access_state();
     }
 
-    fn dequeue(&mut self, place: Place, is_it: impl Fn(&Client) -> bool, now: Wall, woken: &mut Vec<Wake>) {
+    fn dequeue(
+        &mut self,
+        place: Place,
+        find: impl Fn(&Queue) -> Option<usize>,
+        now: Wall,
+        woken: &mut Vec<Wake>,
+    ) {
         let view = View { store: &self.store, now };
         self.blocked.change(place, |queue| {
-            if queue.remove(is_it, woken) {
+            if queue.remove(find(queue), woken) {
                 queue.wake(view, false, woken);
             }
         });

@@ -20,7 +20,7 @@ impl State {
         let name = LockName::in_database(db, hash);
         let position = self.blocked.queues.get_mut(&place).and_then(|queue| queue.hear_from(client));
         let queue = self.blocked.queues.get(&place);
-        let own = queue.zip(position).map(|(queue, at)| &queue.clients()[at]);
+        let own = queue.zip(position).map(|(queue, at)| &*queue.clients()[at]);
         let is_locked = self.branches.locks.is_locked(db, hash);
         // The store may lack a write that has been answered.
         let is_hidden = is_locked && !self.branches.open.iter().all(Branch::is_applied);
@@ -62,7 +62,7 @@ impl State {
 /// younger one, so no two wait for each other.
 fn is_promised(queue: &Queue, position: Option<usize>, mut len: usize) -> bool {
     match position {
-        Some(at) => queue.is_reserved() && queue.clients().range(..at).any(Client::is_exclusive),
+        Some(at) => queue.is_reserved() && queue.clients().range(..at).any(|it| it.is_exclusive()),
         None => queue.clients().iter().filter_map(|client| client.take).any(|take| {
             len = len.saturating_sub(take.count);
             len == 0

@@ -41,7 +41,10 @@ pub(super) struct Queue {
     place: Place,
     key: Vec<u8>,
     /// In the order in which they began to wait. A woken one stays until its attempt.
-    clients: VecDeque<Client>,
+    /// Boxed, since thousands may have to move for one that comes or goes.
+    clients: VecDeque<Box<Client>>,
+    /// Every client so far has waited to pop elements.
+    has_only_takers: bool,
     /// How many of them have a reservation, and how many an exclusive one.
     reserved: usize,
     exclusive: usize,
@@ -58,6 +61,7 @@ impl Queue {
             place,
             key: key.to_vec(),
             clients: VecDeque::new(),
+            has_only_takers: true,
             reserved: 0,
             exclusive: 0,
             held_workers: SmallVec::new(),
@@ -66,7 +70,7 @@ impl Queue {
         }
     }
 
-    pub(super) fn clients(&self) -> &VecDeque<Client> {
+    pub(super) fn clients(&self) -> &VecDeque<Box<Client>> {
         &self.clients
     }
 
@@ -88,13 +92,21 @@ impl Queue {
         let at = self.clients.partition_point(|other| other.since <= client.since);
         let mut as_old = self.clients.range(..at).rev().take_while(|other| other.since == client.since);
         if !as_old.any(|other| other.reply_to == client.reply_to) {
-            self.clients.insert(at, client);
+            self.has_only_takers &= client.take.is_some();
+            self.clients.insert(at, Box::new(client));
         }
     }
 
-    /// Removes the first such client. Returns whether something that was reserved for it is free again.
-    pub(super) fn remove(&mut self, is_it: impl Fn(&Client) -> bool, woken: &mut Vec<Wake>) -> bool {
-        let client = self.clients.iter().position(is_it).and_then(|at| self.clients.remove(at));
+    /// The position of such a client among those that began to wait at `since`.
+    pub(super) fn search(&self, since: u64, is_it: impl Fn(&Client) -> bool) -> Option<usize> {
+        let first = self.clients.partition_point(|other| other.since < since);
+        let mut as_old = self.clients.range(first..).take_while(|other| other.since == since);
+        Some(first + as_old.position(|other| is_it(other))?)
+    }
+
+    /// Removes a client. Returns whether something that was reserved for it is free again.
+    pub(super) fn remove(&mut self, at: Option<usize>, woken: &mut Vec<Wake>) -> bool {
+        let client = at.and_then(|at| self.clients.remove(at));
         client.is_some_and(|client| self.end_reservation(&client, woken))
     }
 
@@ -121,7 +133,7 @@ impl Queue {
             |client: &Client| client.is_exclusive() || (is_token_due && client.wants_token == Some(true));
         let is_held = if let Some(at) = self.position_of(intent.client) {
             // A queued client waits only for older ones, so no two wait for each other.
-            self.clients.range(..at).any(is_first)
+            self.clients.range(..at).any(|it| is_first(it))
         } else if self.exclusive > 0 {
             let takers = self.clients.iter().filter(|it| it.is_exclusive()).take(self.exclusive);
             let is_behind = { takers }.all(|client| client.is_unaffected_by(intent));
@@ -130,7 +142,7 @@ impl Queue {
             // A stream's reader loses nothing by further entries.
             let is_write =
                 intent.mode == Mode::Exclusive && !intent.properties.has(Properties::APPENDS_ENTRY);
-            (is_write && self.is_reserved()) || (is_token_due && self.clients.iter().any(is_first))
+            (is_write && self.is_reserved()) || (is_token_due && self.clients.iter().any(|it| is_first(it)))
         };
         if is_held {
             self.hold_worker(intent.worker);
@@ -157,9 +169,7 @@ impl Queue {
 
     /// The position of a client that has given a sign of life, which renews its reservation.
     pub(super) fn hear_from(&mut self, client: &Client) -> Option<usize> {
-        let first = self.clients.partition_point(|other| other.since < client.since);
-        let mut as_old = self.clients.range(first..).take_while(|other| other.since == client.since);
-        let at = first + as_old.position(|other| other.key == client.key)?;
+        let at = self.search(client.since, |other| other.key == client.key)?;
         self.clients[at].reservation.iter_mut().for_each(|reservation| reservation.sweeps = 0);
         Some(at)
     }
@@ -200,7 +210,7 @@ impl Queue {
     pub(super) fn expire(&mut self, woken: &mut Vec<Wake>) {
         self.held_pushes = 0;
         let mut silent = HashSet::new();
-        for client in &mut self.clients {
+        for client in self.clients.iter_mut().filter(|it| it.reservation.is_some()).take(self.reserved) {
             let Some(reservation) = &mut client.reservation else { continue };
             reservation.sweeps += 1;
             if reservation.sweeps > SWEEPS_MAX {
@@ -222,7 +232,7 @@ impl Queue {
         woken.extend(
             self.clients.iter().filter(|it| it.reservation.is_none()).map(|it| Wake::Waiter(it.reply_to)),
         );
-        woken.extend(self.clients.iter().filter_map(Client::waiting_writer));
+        woken.extend(self.clients.iter().filter_map(|it| it.waiting_writer()));
         self.wake_workers(woken);
     }
 
@@ -278,6 +288,9 @@ impl Queue {
         let mut due = Vec::new();
         let mut exclusive = self.exclusive;
         for (at, client) in self.clients.iter().enumerate().filter(|(_, it)| it.reservation.is_none()) {
+            if self.has_only_takers && (available == 0 || exclusive >= EXCLUSIVE_MAX) {
+                break;
+            }
             let is_wanted = client.kind.is_none() || client.kind == kind;
             let consumes =
                 client.group.as_deref().and_then(|name| Some((name, stream?, stream?.group(name)?)));

@@ -59,6 +59,7 @@ impl LocalRunner<'_> {
         &mut self,
         request: &Request,
         routes: &[Route],
+        blocked_at: u64,
         reply_to: ReplyTo,
     ) -> Result<(), Refusal> {
         if routes.is_empty() {
@@ -68,7 +69,9 @@ impl LocalRunner<'_> {
         let args = Args::new(&argv);
         let (command, _) = row_of(args);
         let meta = meta_of(request, self.env.now);
-        self.executor(&meta, reply_to, |executor| executor.cancel_await(command, args, routes, reply_to))
+        self.executor(&meta, reply_to, |executor| {
+            executor.cancel_await(command, args, routes, blocked_at, reply_to)
+        })
     }
 
     /// Removes the clients that blocked over a link that is gone.

@@ -86,8 +86,8 @@ fn cancel_for_peer(
     its_reply: ReplyTo,
 ) -> Result<Outcome, Refusal> {
     // A command that is neither deferred nor in a transaction has run already.
-    if let Message::Await { request, .. } = original {
-        worker.local().cancel_await(request, routes, its_reply)?;
+    if let Message::Await { request, blocked_at } = original {
+        worker.local().cancel_await(request, routes, *blocked_at, its_reply)?;
     }
     Ok(Outcome::Ready)
 }

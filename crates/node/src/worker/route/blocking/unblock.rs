@@ -57,7 +57,7 @@ pub(super) fn cancel_awaits(worker: &mut Worker, key: SlabId, has_attempted: boo
             continue;
         }
         // If this is refused, the end of the primary epoch has already dequeued the client.
-        let _: Result<(), Refusal> = worker.local().cancel_await(&request, &routes, reply_to);
+        let _: Result<(), Refusal> = worker.local().cancel_await(&request, &routes, blocked_at, reply_to);
     }
 }
 
