@@ -101,7 +101,19 @@ impl Executor<'_> {
     /// Takes a blocked client that has made its attempt out of the queues of its keys.
     pub(super) fn end_attempt(&mut self, command: &Command, args: Args<'_>, states: &mut [LockedState<'_>]) {
         let Some(client) = self.client() else { return };
+        let mut destinations =
+            command.key_positions(args).skip(command.awaited().key_positions(args).count());
+        // A mover at a node of release 0.1.0 sends no cancel.
+        let wakes_mover = self.routing.map.feature_level() >= cluster::FeatureLevel::V0_2
+            && destinations.any(|at| {
+                states
+                    .iter()
+                    .any(|(_, state)| state.blocked.has_mover((self.db, state.store.hash(args.at(at)))))
+            });
         self.each_key(command, args, states, |executor, state, place, _| {
+            if wakes_mover {
+                state.blocked.await_chain(place, client);
+            }
             state.end_attempt(place, client, executor.wall, executor.woken);
         });
     }

@@ -9,7 +9,8 @@
 //! other commands on the key wait as for a lock, so they find what they would if the client had been served
 //! as part of the write. Woken clients wait for older ones. A reservation ends with the client's attempt,
 //! with its cancel, or after a few sweeps; the next client is woken in the same step. The destination of a
-//! BLMOVE may be on another node and has no reservation, so the writer's reply waits for the move.
+//! BLMOVE may be on another node and has no reservation, so the writer's reply waits for the move. If that
+//! wakes another mover, it waits for the first one's cancel, which follows the whole chain.
 //!
 //! The periodic sweep also notices what no write announces: a lease that has run out, or an entry that has
 //! become claimable. The queues are under the partition's lock and do not migrate: when this node stops being
@@ -20,7 +21,7 @@ mod queue;
 #[cfg(test)]
 mod tests;
 
-use self::queue::{Queue, Reservation, View};
+use self::queue::{Queue, Reservation, SWEEPS_MAX, View};
 use crate::base::transaction_id::Mode;
 use crate::base::{Owner, ReplyTo, SlabId, TransactionId, Wake};
 use crate::partition::State;
@@ -48,6 +49,15 @@ pub(crate) struct BlockedClients {
     locked: BTreeSet<Place>,
     /// Attempts that are part of transactions. Their clients keep their places until those commit.
     attempts: Vec<(TransactionId, Place, ClientKey)>,
+    chains: Vec<Chain>,
+}
+
+/// A write whose element has been moved to a key on which another mover waited.
+struct Chain {
+    writer: ReplyTo,
+    /// The await of the first mover.
+    mover: ReplyTo,
+    sweeps: u8,
 }
 
 /// What all requests of one blocking command have in common at a primary.
@@ -135,7 +145,7 @@ impl Client {
 impl BlockedClients {
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
-        self.queues.is_empty()
+        self.queues.is_empty() && self.chains.is_empty()
     }
 
     /// Whether a woken client has yet to make its attempt.
@@ -167,6 +177,24 @@ impl BlockedClients {
     pub(crate) fn await_moves(&mut self, woken: &[Wake], writer: ReplyTo) -> u32 {
         let places = self.reserved.iter().take_while(|_| !woken.is_empty());
         places.filter_map(|place| Some(self.queues.get_mut(place)?.await_moves(woken, writer))).sum()
+    }
+
+    /// Makes the write that has woken this mover wait beyond its attempt, until its await is cancelled.
+    pub(crate) fn await_chain(&mut self, place: Place, mover: ClientKey) {
+        let queue =
+            self.queues.get_mut(&place).filter(|_| !stdx::planted("answer-a-push-before-its-last-move"));
+        self.chains.extend(queue.and_then(|queue| queue.begin_chain(mover)));
+    }
+
+    /// The same for the attempts of a transaction.
+    pub(crate) fn await_chains_of(&mut self, id: TransactionId) {
+        for (_, place, mover) in self.attempts.clone().into_iter().filter(|attempt| attempt.0 == id) {
+            self.await_chain(place, mover);
+        }
+    }
+
+    fn end_chains(&mut self, is_over: impl FnMut(&mut Chain) -> bool, woken: &mut Vec<Wake>) {
+        woken.extend(self.chains.extract_if(.., is_over).map(|chain| Wake::Writer(chain.writer)));
     }
 
     /// One more client waits for a key.
@@ -336,6 +364,7 @@ impl State {
         now: Wall,
         woken: &mut Vec<Wake>,
     ) {
+        self.blocked.end_chains(|chain| chain.mover == reply_to, woken);
         self.dequeue(place, |queue| queue.search(since, |client| client.reply_to == reply_to), now, woken);
     }
 
@@ -356,6 +385,8 @@ impl State {
 
     /// Ends old reservations, and wakes clients for whatever they could find.
     pub(crate) fn sweep_blocked(&mut self, now: Wall, woken: &mut Vec<Wake>) {
+        self.blocked.chains.iter_mut().for_each(|chain| chain.sweeps += 1);
+        self.blocked.end_chains(|chain| chain.sweeps > SWEEPS_MAX, woken);
         self.blocked.attempts.retain(|(id, ..)| self.branches.has(*id));
         for place in self.blocked.places() {
             // The woken clients of a locked key may be waiting for the lock.
@@ -368,6 +399,7 @@ impl State {
 
     /// Dequeues all clients.
     pub(crate) fn wake_all_blocked(&mut self, woken: &mut Vec<Wake>) {
+        self.blocked.end_chains(|_| true, woken);
         std::mem::take(&mut self.blocked).queues.into_values().for_each(|queue| queue.dissolve(woken));
         self.refresh_access_state();
     }

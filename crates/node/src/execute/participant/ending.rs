@@ -29,6 +29,11 @@ impl Executor<'_> {
         // The only participant may skip the prepare, unless a failure could split its writes.
         let is_committed = end == End::Decide && !self.needs_prepare(id, &mut states);
         let mut unchanged_for = Duration::MAX;
+        let wakes_mover = states.iter().any(|(_, state)| state.will_wake_mover(id, self.wall))
+            && self.routing.map.feature_level() >= FeatureLevel::V0_2;
+        if wakes_mover && is_committed {
+            states.iter_mut().for_each(|(_, state)| state.blocked.await_chains_of(id));
+        }
         let executed = match end {
             End::Unlocked => self.check_unchanged(step, &mut states, &mut unchanged_for),
             End::Prepare | End::Decide if !is_committed => {
@@ -36,13 +41,12 @@ impl Executor<'_> {
             }
             _ => self.commit_branches(id, &mut states),
         };
-        let wakes_mover = states.iter().any(|(_, state)| state.will_wake_mover(id, self.wall))
-            && self.routing.map.feature_level() >= FeatureLevel::V0_2;
+
         let has_stopped = states.iter().any(|(_, state)| state.is_stopped());
         drop(states);
         let executed = self.finish(locked, executed);
         Response::complete(&mut step.out, is_committed, unchanged_for);
-        if wakes_mover {
+        if wakes_mover && !is_committed {
             Response::announce_move(&mut step.out);
         }
         if executed.lease_lost || has_stopped {
@@ -175,6 +179,9 @@ impl Executor<'_> {
                 let is_prepared = states[0].1.branches.get_mut(id).is_some_and(|branch| branch.is_prepared);
                 let mut executed = Executed::default();
                 if is_prepared {
+                    if is_awaited {
+                        states[0].1.blocked.await_chains_of(id);
+                    }
                     executed = executor.commit_branches(id, &mut states);
                     states[0].1.trust_last_record();
                     states[0].1.change_times.stamp(|| executor.shared.clock.mono());

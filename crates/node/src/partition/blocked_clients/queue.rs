@@ -1,6 +1,6 @@
 //! The clients that are blocked on one key: which of them are woken, and which commands wait for those.
 
-use super::{Client, ClientKey, Intent, Place};
+use super::{Chain, Client, ClientKey, Intent, Place};
 use crate::base::transaction_id::Mode;
 use crate::base::{Owner, ReplyTo, TransactionId, Wake};
 use commands::Properties;
@@ -13,7 +13,7 @@ use store::{Group, Partition, Stream, ValueRef};
 /// Most exclusive reservations of a key. Their attempts wait for each other when they arrive out of order.
 const EXCLUSIVE_MAX: usize = 32;
 /// Sweeps that a reservation outlasts. The client's node may have failed.
-const SWEEPS_MAX: u8 = 4;
+pub(super) const SWEEPS_MAX: u8 = 4;
 /// How often pushes behind the reserved elements are held between two sweeps; further ones run at once.
 /// Otherwise the producers of a queue with idle consumers would get one push per round trip.
 const HELD_PUSHES_MAX: u32 = 16;
@@ -204,6 +204,13 @@ impl Queue {
             gates += 1;
         }
         gates
+    }
+
+    /// Takes the reply that waits for this client's reservation, if one does.
+    pub(super) fn begin_chain(&mut self, mover: ClientKey) -> Option<Chain> {
+        let at = self.position_of(Some(mover))?;
+        let client = &mut self.clients[at];
+        Some(Chain { writer: client.reservation.as_mut()?.writer.take()?, mover: client.reply_to, sweeps: 0 })
     }
 
     /// Ends the reservations of clients that have not come.

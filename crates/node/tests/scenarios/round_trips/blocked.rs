@@ -142,3 +142,27 @@ fn a_push_between_two_pops_of_a_group_is_seen() {
     test();
     assert!(fails_with("take-a-filled-list-for-empty", test));
 }
+
+#[test]
+fn a_push_is_answered_after_a_whole_chain_of_moves() {
+    let test = || {
+        for seed in 0..18 {
+            let mut cluster =
+                near(Setup { seed: seed as u64, copies: 1 + seed as u8 % 2, ..Setup::default() });
+            let first = cluster.key_on(0, "first");
+            let next =
+                |node, name| if seed < 9 { format!("{name}{{{first}}}") } else { cluster.key_on(node, name) };
+            let lists = [first.clone(), next(1, "second"), next(seed % 3, "third"), first.clone()];
+            for (at, pair) in lists.windows(2).enumerate() {
+                send(&mut cluster, (seed / 3 + at) % 3, &[format!("BRPOPLPUSH {} {} 0", pair[0], pair[1])]);
+            }
+            cluster.run(Duration::from_millis(20));
+            let (client, pushed_at) = (cluster.connect(seed % 3), cluster.now());
+            cluster.check(client, &format!("RPUSH {first} v"), "(1)");
+            cluster.check(client, &format!("LLEN {first}"), "(1)");
+            assert!(cluster.now().since(pushed_at) < Duration::from_millis(100), "seed {seed}");
+        }
+    };
+    test();
+    assert!(fails_with("answer-a-push-before-its-last-move", test));
+}
