@@ -147,6 +147,7 @@ impl Executor<'_> {
 
     /// Commits the branches that a transaction has among these partitions, and unlocks its keys.
     fn commit_branches(&mut self, id: TransactionId, states: &mut [LockedState<'_>]) -> Executed {
+        let mut moves = 0;
         for (partition, state) in states.iter_mut() {
             if let Some(branch) = state.branches.get_mut(id) {
                 branch.lookups.count_in(self.stats);
@@ -154,13 +155,18 @@ impl Executor<'_> {
             // The callers see that the partition has stopped; its locks have gone with it.
             let Ok(mut events) = state.commit(id, self.now) else { continue };
             self.events.append(&mut events);
+            let woken = self.woken.len();
             self.unlock(id, *partition, state);
             if state.touched.is_empty() {
                 self.log_records(*partition, state);
+            } else if self.woken.len() > woken {
+                // A sweep has left these clients to the release of the lock, so the write finds them woken.
+                moves += state.blocked.await_moves(&self.woken[woken..], self.reply_to);
             }
         }
         // It may have read anything.
-        let executed = self.close(states, |_, state| state.last().counter);
+        let mut executed = self.close(states, |_, state| state.last().counter);
+        executed.gates += moves;
         for (_, state) in states.iter_mut().filter(|(_, state)| !state.blocked.is_empty()) {
             state.end_attempts_of(id, self.wall, self.woken);
         }

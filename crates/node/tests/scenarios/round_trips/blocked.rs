@@ -166,3 +166,23 @@ fn a_push_is_answered_after_a_whole_chain_of_moves() {
     test();
     assert!(fails_with("answer-a-push-before-its-last-move", test));
 }
+
+/// At this distance the list is locked during a sweep of the blocked clients.
+#[test]
+fn a_slow_transaction_is_answered_after_the_move_that_it_wakes() {
+    let mut cluster = Apart::new(Setup { copies: 1, ..Setup::default() }, Duration::from_millis(60)).cluster;
+    let [source, other] = [0, 1].map(|node| cluster.key_on(node, "k"));
+    send(&mut cluster, 2, &[format!("BRPOPLPUSH {source} to{{{source}}} 0")]);
+    cluster.run(Duration::from_millis(200));
+    let client = send(
+        &mut cluster,
+        0,
+        &repeated(1, &["MULTI", &format!("RPUSH {source} v"), &format!("INCR {other}"), "EXEC"]),
+    );
+    // The commit goes on, but the mover does not hear of it yet.
+    cluster.net.stall(0, 2, true);
+    cluster.run(Duration::from_millis(160));
+    cluster.net.stall(0, 2, false);
+    super::pipelines::replies(&mut cluster, client, 4);
+    cluster.check(client, &format!("LLEN to{{{source}}}"), "(1)");
+}
