@@ -40,7 +40,11 @@ impl Shared {
     /// Follows the clock of a peer's transaction. `wall` is a recent reading, which mostly saves another.
     pub(crate) fn note_age(&self, age_us: u64, wall: Wall) {
         if self.time_of_age(age_us) > wall && !planted("age-by-the-wall-clock") {
-            self.age_offset_us.fetch_max(age_us.saturating_sub(self.clock.wall_us()), Ordering::Relaxed);
+            let offset_us = age_us.saturating_sub(self.clock.wall_us());
+            // Even a write that changes nothing takes the cache line from the other workers.
+            if offset_us > self.age_offset_us.load(Ordering::Relaxed) {
+                self.age_offset_us.fetch_max(offset_us, Ordering::Relaxed);
+            }
         }
     }
 
