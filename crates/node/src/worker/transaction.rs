@@ -60,7 +60,7 @@ pub(crate) struct Transactions {
     /// The newest one that names a key, by the key's hash.
     by_key: HashMap<u64, SlabId, BuildHasherDefault<IdHasher>>,
     /// The one that the next requests of a connection's pipeline may join, and how many have joined.
-    by_connection: HashMap<SlabId, (SlabId, u32)>,
+    by_connection: HashMap<SlabId, (SlabId, u32), BuildHasherDefault<IdHasher>>,
     interpreters: Interpreters,
     /// When a script last gave its interpreter back.
     script_ended_at: stdx::Mono,
@@ -135,7 +135,7 @@ impl Transactions {
             yielded: VecDeque::new(),
             paused: HashMap::new(),
             by_key: HashMap::default(),
-            by_connection: HashMap::new(),
+            by_connection: HashMap::default(),
             interpreters: Interpreters::default(),
             script_ended_at: stdx::Mono(0),
             unpredictable: run_ahead::Unpredictable::default(),
