@@ -30,6 +30,14 @@ struct Held {
     map: Arc<ClusterMap>,
 }
 
+impl Held {
+    /// The lease counts from the request: the leader may have granted it at any time of the round trip.
+    fn take_grant(&mut self, id: u64, grant: Grant, round_trip: Duration) {
+        let late = if planted("count-the-lease-from-receipt") { round_trip } else { Duration::ZERO };
+        self.holder.granted(id, Grant { duration: grant.duration + late, ..grant });
+    }
+}
+
 /// Follows the map and renews the lease, for as long as this process is a member.
 pub(super) async fn run(core: Arc<Core>) {
     let held = Mutex::new(Held::default());
@@ -125,12 +133,7 @@ async fn renew(core: &Arc<Core>, held: &Mutex<Held>) {
         let pause = match answer {
             Ok(Answer::Lease(Ok(grant))) => {
                 let mut held = held.lock();
-                let late = if planted("count-the-lease-from-receipt") {
-                    core.clock.mono().since(sent)
-                } else {
-                    Duration::ZERO
-                };
-                held.holder.granted(id, Grant { duration: grant.duration + late, ..grant });
+                held.take_grant(id, grant, core.clock.mono().since(sent));
                 extend(core, &held);
                 core.settings.lease_renew.saturating_sub(core.clock.mono().since(sent))
             }
@@ -199,5 +202,24 @@ async fn watch(core: &Arc<Core>) {
             was_held = Some(is_held);
         }
         sleep(RETRY_PAUSE * 2).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn take_a_late_grant() {
+        let (mut held, sent) = (Held::default(), Mono(5));
+        let grant = Grant { duration: Duration::from_millis(600), map_version: MapVersion(1) };
+        held.holder.sent(0, sent);
+        held.take_grant(0, grant, Duration::from_millis(100));
+        assert_eq!(held.holder.valid_until(grant.map_version), Some(sent + grant.duration));
+    }
+
+    #[test]
+    fn a_lease_counts_from_its_request() {
+        take_a_late_grant();
+        assert!(stdx::planted::fails_with("count-the-lease-from-receipt", take_a_late_grant));
     }
 }
