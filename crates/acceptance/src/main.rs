@@ -88,5 +88,10 @@ fn run_all(scenarios: &[&Scenario], context: &Context) -> ExitCode {
     let failed = reports.iter().filter(|(_, report)| !report.passed()).count();
     let skipped: usize = reports.iter().map(|(_, report)| report.skipped_count()).sum();
     println!("\nacceptance: {} passed, {failed} failed, {skipped} skipped", reports.len() - failed);
+    for (scenario, report) in &reports {
+        for row in report.failed_rows() {
+            println!("FAILED {}: {row}", scenario.name);
+        }
+    }
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

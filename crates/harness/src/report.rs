@@ -12,6 +12,12 @@ struct Figure {
     holds: bool,
 }
 
+impl Figure {
+    fn row(&self) -> String {
+        format!("{}: {} ({}) {}", self.name, self.measured, self.limit, verdict(self.holds))
+    }
+}
+
 /// The results of one scenario.
 #[derive(Default)]
 pub struct Report {
@@ -100,10 +106,13 @@ impl Report {
     pub fn rows(&self) -> Vec<String> {
         let mut rows: Vec<String> = self.notes.clone();
         rows.extend(self.skipped.iter().map(|skipped| format!("skipped: {skipped}")));
-        rows.extend(self.figures.iter().map(|figure| {
-            format!("{}: {} ({}) {}", figure.name, figure.measured, figure.limit, verdict(figure.holds))
-        }));
+        rows.extend(self.figures.iter().map(Figure::row));
         rows
+    }
+
+    /// The lines of the checks that do not hold.
+    pub fn failed_rows(&self) -> Vec<String> {
+        self.figures.iter().filter(|figure| !figure.holds).map(Figure::row).collect()
     }
 
     /// The lines of the closing table.
