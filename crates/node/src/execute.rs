@@ -21,6 +21,7 @@ use crate::base::stats::HeldLookups;
 use crate::base::transaction_id::Mode;
 use crate::base::{KeyLocation, Limits, Outgoing, Published, ReplyTo, Stats, Wake};
 use crate::partition::{ALL_KEYS, Locked, LockedState, PartitionLocks, Refusal, State};
+use crate::shared::LARGE_BYTES;
 use crate::shared::Shared;
 use crate::wire::calls::Calls;
 use crate::wire::{Route, Scope};
@@ -48,6 +49,18 @@ pub(crate) struct Executed {
     pub(crate) wrote: bool,
     /// What it left to be freed.
     pub(crate) garbage: SmallVec<[Garbage; 1]>,
+}
+
+/// Whether a read may keep a large reply while memory in transit is over its budget.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum ReplyRoom {
+    /// It may: memory is reserved, or the caller decides.
+    #[default]
+    Given,
+    /// It may not.
+    Unreserved,
+    /// It was refused for that reason, and its reply had this many bytes.
+    Missing(usize),
 }
 
 /// The things every execution needs.
@@ -91,6 +104,7 @@ pub(crate) struct Executor<'a> {
     pub(crate) refused: &'a mut Vec<Refused>,
     /// Blocked clients that may find data now.
     pub(crate) woken: &'a mut Vec<Wake>,
+    pub(crate) reply_room: &'a mut ReplyRoom,
     /// Whether hits and misses are counted.
     pub(crate) counts_lookups: bool,
     /// Where they collect while what runs may be undone and run again.
@@ -135,6 +149,14 @@ impl<'a> Executor<'a> {
         if !finds_nothing {
             let placed = place(routes, locations, keys.clone());
             self.run_on(command, run, &mut states, &placed, args, reply);
+        }
+        // Before the reply is registered for a commit, which cannot be taken back.
+        if *self.reply_room == ReplyRoom::Unreserved
+            && reply.len() > LARGE_BYTES
+            && self.shared.transit_bytes() > self.shared.transit_budget()
+        {
+            *self.reply_room = ReplyRoom::Missing(reply.len());
+            return Err(Refusal::NotNow);
         }
         if self.scope.is_reattempt() {
             self.end_attempt(command, args, &mut states);

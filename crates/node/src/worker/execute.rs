@@ -74,6 +74,7 @@ impl LocalRunner<'_> {
             outgoing: &mut self.queues.outgoing,
             published,
             refused: &mut refused,
+            reply_room: &mut self.queues.reply_room,
             woken: &mut woken,
             counts_lookups: true,
             held_lookups: None,

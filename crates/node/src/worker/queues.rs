@@ -1,7 +1,7 @@
 //! The queues of a worker's turn.
 
 use crate::base::{Delivery, IdHasher, Outgoing, Owner, ReplyTo, SlabId};
-use crate::execute::NodeHost;
+use crate::execute::{NodeHost, ReplyRoom};
 use crate::partition::{Blocker, State};
 use crate::shared::Mail;
 use crate::wire::calls::Calls;
@@ -39,6 +39,8 @@ pub(crate) struct Queues {
     pub(super) should_retry: bool,
     /// The lock that blocked the last request tried, if any.
     pub(super) blocker: Option<Blocker>,
+    /// Set while a deferred read runs.
+    pub(super) reply_room: ReplyRoom,
     /// Killed connections, whose scripts on other nodes are still to be cancelled.
     pub(super) killed: Vec<SlabId>,
     /// ACL denials in scripts, for the nodes at the other end of these links to log.

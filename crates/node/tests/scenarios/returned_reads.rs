@@ -1,14 +1,20 @@
 //! Reads that were sent to a failed primary, and then run on their client's node.
 
 use crate::harness::{Cluster, Setup, fails_with};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
+
+/// A key that node 0 takes over when node 2 fails.
+fn inherited_key(cluster: &Cluster) -> String {
+    let mut keys = (0..1_000).map(|number| format!("k{number}"));
+    keys.find(|key| cluster.primary_of(key) == 2 && cluster.replicas_of(key) == [0]).unwrap()
+}
 
 /// The client is disconnected if its unread replies ever pass 4 MB.
 fn read_through_a_failover(value_bytes: usize) {
     let mut cluster =
         Cluster::settled(Setup { replica_reads: false, output_bytes_max: 4 << 20, ..Setup::default() });
-    let mut keys = (0..1_000).map(|number| format!("k{number}"));
-    let key = keys.find(|key| cluster.primary_of(key) == 2 && cluster.replicas_of(key) == [0]).unwrap();
+    let key = inherited_key(&cluster);
     let client = cluster.connect(0);
     cluster.check(client, &format!("SET {key} {}", "v".repeat(value_bytes)), "OK");
     cluster.nodes[2].paused = true;
@@ -31,4 +37,41 @@ fn they_are_answered_only_as_fast_as_the_client_reads() {
     read_through_a_failover(60_000);
     read_through_a_failover(500_000);
     assert!(fails_with("answer-all-deferred-reads-at-once", || read_through_a_failover(60_000)));
+}
+
+fn many_clients_read_without_room() {
+    const VALUE_BYTES: usize = 500_000;
+    let mut cluster = Cluster::settled(Setup {
+        replica_reads: false,
+        workers: 1,
+        transit_bytes_max: 1 << 20,
+        ..Setup::default()
+    });
+    let key = inherited_key(&cluster);
+    let mut clients: Vec<_> = (0..60).map(|_| cluster.connect(0)).collect();
+    cluster.check(clients[0], &format!("SET {key} {}", "v".repeat(VALUE_BYTES)), "OK");
+    cluster.nodes[2].paused = true;
+    for client in &clients {
+        cluster.send(*client, &format!("GET {key}"));
+    }
+    cluster.run(Duration::from_millis(20));
+    cluster.fail_over(2);
+    cluster.until("all are answered", |cluster| {
+        // What stays allocated comes to count as overhead.
+        cluster.nodes[0].allocated.fetch_add(1 << 30, Relaxed);
+        let waiting = clients.len();
+        clients.retain(|client| {
+            let reply = cluster.reply(*client);
+            reply.inspect(|reply| assert_eq!(reply.as_bytes().map(<[u8]>::len), Some(VALUE_BYTES))).is_none()
+        });
+        // A worker has up to three turns in a round.
+        assert!(waiting - clients.len() <= 3, "{} replies at once", waiting - clients.len());
+        clients.is_empty()
+    });
+}
+
+#[test]
+fn their_clients_take_turns_while_memory_is_short() {
+    many_clients_read_without_room();
+    assert!(fails_with("answer-deferred-reads-without-room", many_clients_read_without_room));
 }

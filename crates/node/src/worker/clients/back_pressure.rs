@@ -28,6 +28,17 @@ const BLAMED_SHARE: u64 = 16;
 const MESSAGE_COPIES: u64 = 5;
 
 impl Clients {
+    /// Whether this is a client that has not asked for memory.
+    pub(crate) fn is_unreserved(&self, client: ReplyTo) -> bool {
+        match client.owner {
+            Owner::Connection(key) => self.get(key).is_some_and(|it| it.flow.reservation.is_none()),
+            Owner::Call(key) => {
+                self.callers.get(key).is_some_and(|caller| !caller.has_room && caller.reservation.is_none())
+            }
+            _ => false,
+        }
+    }
+
     /// Makes the deferred requests of this client wait for room; `reply_bytes` is the reply's size, if known.
     pub(crate) fn note_throttled(
         &mut self,
@@ -36,13 +47,7 @@ impl Clients {
         root: ReplyTo,
         reply_bytes: Option<u64>,
     ) {
-        let needs_room = match root.owner {
-            Owner::Connection(key) => self.get(key).is_some_and(|it| it.flow.reservation.is_none()),
-            Owner::Call(key) => {
-                self.callers.get(key).is_some_and(|caller| !caller.has_room && caller.reservation.is_none())
-            }
-            _ => false,
-        };
+        let needs_room = self.is_unreserved(root);
         let reservation =
             reply_bytes.filter(|_| needs_room).and_then(|bytes| reserve(env, || Mail::RetryDeferred, bytes));
         match root.owner {

@@ -1,6 +1,7 @@
 //! Deferred commands: each is retried, in order, when something has changed, until its deadline.
 
 use crate::base::{CLUSTER_DOWN, Cause, Delivery, FENCED, NO_QUORUM, Owner, ReplyTo};
+use crate::execute::ReplyRoom;
 use crate::partition::locked_out;
 use crate::shared::LARGE_BYTES;
 use crate::wire::{Message, Request, Scope};
@@ -14,7 +15,7 @@ use crate::worker::deferred::Deferred;
 use crate::worker::env::Env;
 use crate::worker::peer::PeerLinks;
 use crate::worker::request::{
-    Invocation, Outcome, is_ordered, meta_of, orders_by_commit, partitions_of, refuse,
+    Invocation, Outcome, is_ordered, meta_of, only_reads, orders_by_commit, partitions_of, refuse,
 };
 use crate::worker::route::attempt;
 use crate::worker::route::metadata::answer_follow;
@@ -72,9 +73,15 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
         }
         let count = worker.deferred.commands.len();
         let reply_bytes = replied.entry(root.owner).or_default();
-        if let Some(deferred) = retry(worker, deferred, reply_bytes) {
+        let kept = retry(worker, deferred, reply_bytes);
+        let room = std::mem::take(&mut worker.queues.reply_room);
+        if let Some(deferred) = kept {
             blocked.extend(deferred.blocker.map(|_| client));
-            worker.clients.end_throttle(root);
+            if let ReplyRoom::Missing(bytes) = room {
+                worker.clients.note_throttled(&worker.env, &mut worker.queues, root, Some(bytes as u64));
+            } else {
+                worker.clients.end_throttle(root);
+            }
 
             worker.deferred.commands.push_back(deferred);
         }
@@ -170,6 +177,12 @@ fn retry_command(
     let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
     let args = Args::new(&argv);
     let Some(command) = meta.scope.command(args) else { return Some(Outcome::Ready) };
+    if only_reads(command)
+        && worker.clients.is_unreserved(reply_to)
+        && !planted("answer-deferred-reads-without-room")
+    {
+        worker.queues.reply_room = ReplyRoom::Unreserved;
+    }
     match refusal_of_deferred(&worker.clients, &worker.env, reply_to, meta.scope, meta.db, command, args) {
         Some(error) => Some(refuse(&error, &meta, out)),
         None => attempt(worker, &Invocation { command, args, meta: &meta, reply_to }, out),
