@@ -135,7 +135,15 @@ pub fn invalidated<'a>(command: &Command, args: Args<'a>) -> Vec<Probed<'a>> {
     if matches!(command.permission, Permission::Prefix) {
         return vec![Probed::Prefix(args.at(1))];
     }
-    parse_invalidation(args).map_or(Vec::new(), |(tags, _)| tags.iter().map(|tag| Probed::Tag(tag)).collect())
+    invalidated_tags(command, args).iter().map(|tag| Probed::Tag(tag)).collect()
+}
+
+/// The tags among [`invalidated`].
+pub fn invalidated_tags<'a>(command: &Command, args: Args<'a>) -> &'a [&'a [u8]] {
+    match command.permission {
+        Permission::Prefix => &[],
+        _ => parse_invalidation(args).map_or(&[], |(tags, _)| tags),
+    }
 }
 
 fn check_invalidation(args: Args<'_>) -> Result<(), String> {

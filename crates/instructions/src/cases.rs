@@ -29,6 +29,8 @@ enum Request {
     GetMany,
     /// `MULTI`, an `INCR` of each key, `EXEC`.
     Transaction,
+    /// `TAG.INVALIDATE` of a tag that no key has. All keys have another.
+    Invalidation,
 }
 
 /// One kind of request.
@@ -92,6 +94,14 @@ pub(crate) const CASES: &[Case] = &[
         path: &[(Counter::Transactions, 1), (Counter::TransactionRetries, 0)],
         ..MGET
     },
+    Case {
+        name: "absent-tag",
+        nodes: 3,
+        request: Request::Invalidation,
+        placements: &[|_| true],
+        path: &[(Counter::Forwarded, 4), (Counter::Transactions, 0)],
+        ..GET
+    },
 ];
 
 /// What one connection sends in a round, and what it must receive.
@@ -134,6 +144,10 @@ impl Case {
                 }
                 Request::Get | Request::GetMany | Request::Set => {
                     keys.iter().for_each(|key| exchange.push(&["SET", key, VALUE], "+OK\r\n"));
+                }
+                Request::Invalidation if pass > 0 => exchange.push(&["TAG.INVALIDATE", &keys[0]], "+OK\r\n"),
+                Request::Invalidation => {
+                    exchange.push(&["SET", &keys[0], VALUE, "TAGS", "1", "all"], "+OK\r\n")
                 }
                 Request::Incr => exchange.push(&["INCR", &keys[0]], &format!(":{}\r\n", pass + 1)),
                 Request::Ping => exchange.push(&["PING"], "+PONG\r\n"),

@@ -6,12 +6,13 @@ mod blocking;
 mod commit;
 mod expiry;
 pub(crate) mod host;
-mod invalidation;
+pub(crate) mod invalidation;
 mod keyspace_events;
 pub(crate) mod participant;
 mod preconditions;
 mod readers;
 pub(crate) mod script;
+pub(crate) mod tag_search;
 
 pub(crate) use self::host::NodeHost;
 pub(crate) use self::participant::Stop;

@@ -81,6 +81,12 @@ impl CacheLeaseCounters {
         self.tags.lock().expect("nothing panics under this lock")
     }
 
+    /// Like [`CacheLeases::invalidate_tag`], for each partition that then calls [`CacheLeases::follow_node`].
+    pub fn invalidate_tags(&self, db: u8, tags: &[u64]) {
+        let sequence = self.sequence.load(Relaxed);
+        self.tags().take_over(tags.iter().map(|tag| ((db, *tag), sequence)));
+    }
+
     /// Sets all but the number of keys to 0.
     pub fn reset(&self) {
         self.counts.iter().for_each(|count| count.store(0, Relaxed));
@@ -125,7 +131,7 @@ pub struct CacheLeases {
     leases: BTreeMap<Place, Lease>,
     by_end: BTreeSet<(Wall, Place)>,
     tags: InvalidatedTags,
-    /// Whether it has passed invalidations on to the node, which may still have them.
+    /// Whether the node may have invalidations that concern its tokens.
     has_older_tags: bool,
     /// Makes the tokens differ from those of other partitions, primaries and processes.
     nonce: u64,
@@ -239,6 +245,11 @@ impl CacheLeases {
             self.counters.tags().take_over(older);
             self.has_older_tags = true;
         }
+    }
+
+    /// See [`CacheLeaseCounters::invalidate_tags`].
+    pub fn follow_node(&mut self) {
+        self.has_older_tags = true;
     }
 
     /// Frees what dead holders have left.

@@ -70,6 +70,7 @@ mod sorted_set;
 mod stream;
 mod string;
 mod table;
+mod tag_writes;
 mod tombstones;
 mod undo;
 mod varint;
@@ -97,4 +98,5 @@ pub use stream::{
     Consumer, Group, Pending, Producers, Stream, StreamEntry, StreamRange, StreamRangeBack, Trim, Trimmed,
 };
 pub use string::{StringBytes, StringRef};
+pub use tag_writes::TagWrites;
 pub use undo::Undo;

@@ -45,11 +45,13 @@ use crate::database::Database;
 use crate::filter::FilterUndo;
 use crate::key_record::{self, KeyRecord};
 use crate::table::POSITIONS;
+use crate::tag_writes::TagWrites;
 use crate::undo::Inverse;
 use crate::{EntryRef, Filter, FilterMut, FilterTotals, Garbage, Locator, Undo};
 use databases::Databases;
 use effect::{Effect, INVALIDATED, Kind};
 use std::cell::Cell;
+use std::sync::Arc;
 use stdx::hash::{hash64, mix64};
 use stdx::{Random, Wall};
 use transactions::Transactions;
@@ -84,6 +86,8 @@ pub struct Partition {
     garbage: Garbage,
     /// Which tokens may fill keys. Not part of the content: only a primary has any.
     pub cache_leases: CacheLeases,
+    /// Shared with the other partitions of the node.
+    pub tag_writes: Arc<TagWrites>,
     undo: Undo,
     transactions: Transactions,
     checkpoints: Vec<Checkpoint>,
@@ -102,6 +106,7 @@ impl Partition {
             databases: Databases::default(),
             garbage: Garbage::default(),
             cache_leases: CacheLeases::default(),
+            tag_writes: Arc::default(),
             hooks: Hooks::default(),
             has_default_ttls: false,
             marks_default_ttls: false,
@@ -196,6 +201,7 @@ impl Partition {
             }
             Effect::Flush { db } => self.flush(db),
             Effect::SetAttributes { db, key, attributes } => {
+                self.tag_writes.note(attributes.tags.iter().map(|tag| self.hash(tag)));
                 if let Some(database) = self.databases.get_mut(db) {
                     database.set_attributes(at, key, attributes, &mut self.serial);
                 }

@@ -8,7 +8,55 @@ use crate::transaction::Conflict;
 use crate::wire::{Route, Scope};
 use commands::table::PartitionFn;
 use commands::{Args, Command, Gather, WriteCtx};
+use protocol::{Reply, Value};
 use std::sync::Arc;
+use stdx::PartitionId;
+use stdx::hash::mix64;
+
+/// What primaries say of a pass. On links it is an array of little-endian numbers, told apart by their lengths.
+#[derive(Default)]
+pub(crate) struct PassReport {
+    /// The partitions that could not take it now.
+    pub(crate) left_out: Vec<PartitionId>,
+    /// Of the others' versions. The sum over a pass does not depend on how it was split.
+    pub(crate) digest: u64,
+    /// A search cannot rule out keys with the tags.
+    pub(crate) has_found: bool,
+}
+
+impl PassReport {
+    /// Adds a partition with its version, which every write of such a key changes.
+    #[inline]
+    pub(crate) fn add(&mut self, route: Route, version: u64) {
+        // The versions of two primaries cannot be compared.
+        let primary = mix64(route.primary_epoch.0 << u16::BITS | u64::from(route.partition.0));
+        self.digest = self.digest.wrapping_add(mix64(primary ^ version));
+    }
+
+    pub(crate) fn write(&self, reply: &mut Reply<'_>) {
+        reply.array(self.left_out.len() + 1 + usize::from(self.has_found));
+        self.left_out.iter().for_each(|partition| reply.bulk(&partition.0.to_le_bytes()));
+        reply.bulk(&self.digest.to_le_bytes());
+        if self.has_found {
+            reply.bulk(&[1]);
+        }
+    }
+
+    /// Adds the reports in a reply; false if it is an error.
+    pub(crate) fn merge(&mut self, reply: &[u8]) -> bool {
+        let Ok(Some((Value::Array(numbers), _))) = protocol::decode(reply) else { return false };
+        for number in numbers.iter().filter_map(Value::as_bytes) {
+            if let Ok(partition) = number.try_into() {
+                self.left_out.push(PartitionId(u16::from_le_bytes(partition)));
+            } else if let Ok(digest) = number.try_into() {
+                self.digest = self.digest.wrapping_add(u64::from_le_bytes(digest));
+            } else {
+                self.has_found = true;
+            }
+        }
+        true
+    }
+}
 
 impl Executor<'_> {
     /// Runs an invalidation in one partition.

@@ -247,6 +247,7 @@ impl Shared {
             (state.invalidations, state.meter) =
                 (self.listeners.invalidations(), Arc::clone(&self.memory.data));
             state.store.cache_leases.count_in(Arc::clone(&self.cache_leases));
+            state.store.tag_writes = Arc::clone(&self.tag_writes);
         }
         if let Some(journal) = &*self.durability.journal.read() {
             journal.cluster(cluster_id, partitions);

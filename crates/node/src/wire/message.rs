@@ -46,6 +46,7 @@ pub(super) mod code {
     pub(super) const EXECUTED: u8 = 35;
     pub(super) const POLL: u8 = 36;
     pub(super) const CLAIM: u8 = 37;
+    pub(super) const TAG_SEARCH: u8 = 38;
 }
 
 /// Stands for the time of a [`Notice::EventsWanted`] that has none.

@@ -19,6 +19,8 @@ pub(crate) enum Scope {
     Partitions,
     /// Like `Partitions`, for the first of an invalidation's passes: [`crate::partition::running_invalidations`].
     FirstPass,
+    /// Like `Partitions`, for a pass that only looks for keys with the tags: [`crate::execute::tag_search`].
+    TagSearch,
     /// This node's part of a command over all nodes.
     Node,
     /// The watched keys and commands of a MULTI: the arguments are [`crate::transaction::multi::WirePlan`].
@@ -50,7 +52,7 @@ impl Scope {
 
     /// Whether it runs on exactly the routed partitions.
     pub(crate) fn is_share(self) -> bool {
-        matches!(self, Scope::Partitions | Scope::FirstPass)
+        matches!(self, Scope::Partitions | Scope::FirstPass | Scope::TagSearch)
     }
 
     /// Whether its reply is empty if there is no data.

@@ -1,7 +1,7 @@
 //! Tags and prefixes: once an invalidation has answered, no client of any node reads what it has hit.
 
 use crate::harness::client::{ClientId, code, text};
-use crate::harness::{Cluster, Setup};
+use crate::harness::{Cluster, Setup, fails_with};
 use protocol::Value;
 use std::time::Duration;
 
@@ -14,6 +14,12 @@ fn fill(cluster: &mut Cluster, client: ClientId) -> [String; 3] {
     let keys = [0, 1, 2].map(|node| cluster.key_on(node, "k"));
     keys.iter().for_each(|key| cluster.check(client, &format!("SET {key} old TAGS 1 t"), "OK"));
     keys
+}
+
+/// Gives node 0 a key with the tag, so that its invalidations begin without a search.
+fn skip_the_search(cluster: &mut Cluster, client: ClientId) {
+    let key = cluster.key_on(0, "k-near");
+    cluster.check(client, &format!("SET {key} old TAGS 1 t"), "OK");
 }
 
 fn heard(cluster: &mut Cluster, client: ClientId, time: Duration) -> Vec<String> {
@@ -52,6 +58,7 @@ fn a_value_does_not_escape_by_moving_to_a_partition_that_is_done() {
             let (from, to) = (cluster.key_on(1, "k"), cluster.key_on(2, "k"));
             cluster.check(client, &format!("SET {from} old TAGS 1 t"), "OK");
             cluster.call(client, &format!("SETRANGE {from} {padding} x"));
+            skip_the_search(&mut cluster, client);
             cluster.run(A_WHILE);
             cluster.net.stall(0, 1, true);
             cluster.send(client, line);
@@ -73,6 +80,7 @@ fn a_value_computed_from_an_old_one_does_not_outlive_the_answer() {
         let keys = [1, 2, 1, 2].into_iter().zip(["ka", "kb", "kc", "kd"]);
         let keys: Vec<String> = keys.map(|(node, name)| cluster.key_on(node, name)).collect();
         cluster.check(client, &format!("SET {} old TAGS 1 t", keys[0]), "OK");
+        skip_the_search(&mut cluster, client);
         cluster.net.stall(0, 1, true);
         cluster.send(client, line);
         let mut fill = String::new();
@@ -104,6 +112,7 @@ fn writes_and_leases_after_the_old_value_is_gone_are_not_invalidated() {
         let [a, b, c] = ["ka", "kb", "kc"].map(|name| cluster.key_on(2, name));
         let far = cluster.key_on(0, "k");
         cluster.check(client, &format!("SET {a} old TAGS 1 t"), "OK");
+        skip_the_search(&mut cluster, client);
         cluster.net.stall(0, 1, true);
         cluster.send(client, line);
         cluster.run(Duration::from_millis(10));
@@ -342,4 +351,55 @@ fn dbsize_leaves_out_invalidated_keys_before_and_after_they_are_freed() {
             cluster.run(Duration::from_millis(10));
         }
     }
+}
+
+fn move_a_key_ahead_of_both_searches() {
+    let mut cluster = Cluster::settled(Setup { copies: 1, ..Setup::default() });
+    let (client, mover) = (cluster.connect(0), cluster.connect(2));
+    let keys = [0, 1, 2].map(|node| cluster.key_on(node, "k"));
+    cluster.check(client, &format!("SET {} old TAGS 1 t", keys[1]), "OK");
+    cluster.net.stall(0, 1, true);
+    cluster.send(client, "TAG.INVALIDATE t");
+    for (late, early) in [(1, 2), (2, 1)] {
+        cluster.run(Duration::from_millis(10));
+        cluster.check(mover, &format!("RENAME {} {}", keys[late], keys[early]), "OK");
+        cluster.run(Duration::from_millis(10));
+        cluster.net.stall(0, early, early == 2);
+        cluster.net.stall(0, late, false);
+    }
+    assert_eq!(text(&cluster.wait(client)), "OK");
+    cluster.check(mover, "KEYS *", "[]");
+}
+
+#[test]
+fn a_key_that_no_search_meets_is_invalidated() {
+    move_a_key_ahead_of_both_searches();
+    assert!(fails_with("search-tags-without-versions", move_a_key_ahead_of_both_searches));
+}
+
+fn fill_after_a_search() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let client = cluster.connect(0);
+    // New primaries write a record for their first invalidation.
+    cluster.check(client, "TAG.INVALIDATE t", "OK");
+    cluster.run(Duration::from_secs(2));
+    for (node, tag, filled) in [(0, "t", "(0)"), (1, "t", "(0)"), (1, "u", "(1)")] {
+        let key = cluster.key_on(node, tag);
+        let Value::Array(reply) = cluster.call(client, &format!("CACHE.GET {key}")) else {
+            panic!("no array")
+        };
+        cluster.check(client, "TAG.INVALIDATE s t", "OK");
+        let token = text(&reply[2]);
+        cluster.check(
+            client,
+            &format!("CACHE.FILL {key} {} v TAGS 1 {tag}", token.trim_matches('"')),
+            filled,
+        );
+    }
+}
+
+#[test]
+fn a_tag_without_keys_still_voids_its_pending_fills() {
+    fill_after_a_search();
+    assert!(fails_with("search-tags-without-voiding", fill_after_a_search));
 }

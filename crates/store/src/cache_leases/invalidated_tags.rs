@@ -42,7 +42,7 @@ impl InvalidatedTags {
     }
 
     /// Takes the older invalidations of a partition.
-    pub(super) fn take_over(&mut self, older: Generation) {
+    pub(super) fn take_over(&mut self, older: impl IntoIterator<Item = (Place, u64)>) {
         for (tag, sequence) in older {
             if let Some(dropped) = self.add(tag, sequence, NODE_TAGS_MAX) {
                 self.forgotten = dropped.into_values().fold(self.forgotten, u64::max);

@@ -19,6 +19,7 @@ pub(in crate::wire) fn decode(code: u8, whole: RequestRef<'_>) -> Option<Receive
         code::KEYS => Scope::Keys,
         code::PARTITIONS => Scope::Partitions,
         code::FIRST_PASS => Scope::FirstPass,
+        code::TAG_SEARCH => Scope::TagSearch,
         code::NODE => Scope::Node,
         code::MULTI => Scope::Multi,
         code::WATCH => Scope::Watch,

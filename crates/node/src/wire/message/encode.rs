@@ -156,6 +156,7 @@ fn code_of(scope: Scope) -> u8 {
         Scope::Keys => code::KEYS,
         Scope::Partitions => code::PARTITIONS,
         Scope::FirstPass => code::FIRST_PASS,
+        Scope::TagSearch => code::TAG_SEARCH,
         Scope::Node => code::NODE,
         Scope::Multi => code::MULTI,
         Scope::Watch => code::WATCH,

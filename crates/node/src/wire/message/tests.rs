@@ -78,6 +78,7 @@ fn commands_keep_their_bytes() {
         (Scope::Claim, 37),
         (Scope::LastAttempt, 26),
         (Scope::FirstPass, 33),
+        (Scope::TagSearch, 38),
     ] {
         check(request(scope, &[b"GET", b""]).into(), [code, 4, 3], &[b"GET", b""]);
     }

@@ -1,18 +1,19 @@
 //! This node's share of a SCAN or of an invalidation.
 
 use crate::execute::Executed;
+use crate::execute::invalidation::PassReport;
 use crate::partition::Refusal;
 use crate::partition::running_invalidations::Target;
 use crate::wire::Route;
+use crate::wire::Scope;
 use crate::worker::execute::LocalRunner;
 use crate::worker::request::Invocation;
+use commands::Gather;
 use commands::generic::scan;
 use commands::table::PartitionFn;
-use commands::{Gather, Merge};
 use protocol::Reply;
 use std::sync::Arc;
 use stdx::Random;
-use stdx::hash::mix64;
 
 impl LocalRunner<'_> {
     pub(crate) fn run_scan(
@@ -69,10 +70,17 @@ impl LocalRunner<'_> {
         out: &mut Vec<u8>,
     ) -> Result<Executed, Refusal> {
         let Invocation { command, args, meta, reply_to } = *call;
+        let mut report = PassReport::default();
+        if meta.scope == Scope::TagSearch {
+            let tags = commands::tags::invalidated_tags(command, args);
+            let executed =
+                self.executor(meta, reply_to, |executor| executor.search_tags(tags, routes, &mut report))?;
+            report.write(&mut Reply::new(out, meta.version));
+            return Ok(executed);
+        }
         let target = Arc::new(Target::of(meta.db, command, args));
         let mut gather = Gather::new(Random::seeded(0));
         let mut total = Executed::default();
-        let mut digest = 0u64;
         self.executor(meta, reply_to, |executor| {
             executor.check(routes)?;
             for route in routes {
@@ -80,7 +88,7 @@ impl LocalRunner<'_> {
                     Ok(done) => done,
                     Err(refusal) if routes.len() == 1 => return Err(refusal),
                     Err(_) => {
-                        gather.items.push(route.partition.0.to_le_bytes().to_vec());
+                        report.left_out.push(route.partition);
                         continue;
                     }
                 };
@@ -90,15 +98,11 @@ impl LocalRunner<'_> {
                 total.lease_lost |= done.lease_lost;
                 total.wrote |= done.wrote;
                 total.gates += done.gates;
-                // The versions of two primaries cannot be compared.
-                let primary = mix64(route.primary_epoch.0 << u16::BITS | u64::from(route.partition.0));
-                digest =
-                    digest.wrapping_add(mix64(primary ^ std::mem::take(&mut gather.sum).cast_unsigned()));
+                report.add(*route, std::mem::take(&mut gather.sum).cast_unsigned());
             }
             Ok(())
         })?;
-        gather.items.push(digest.to_le_bytes().to_vec());
-        gather.finish(Merge::Concat, &mut Reply::new(out, meta.version));
+        report.write(&mut Reply::new(out, meta.version));
         Ok(total)
     }
 }

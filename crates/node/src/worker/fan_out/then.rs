@@ -90,6 +90,8 @@ pub(crate) struct Invalidating {
 
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Progress {
+    /// The passes only look for keys so far.
+    pub(crate) is_search: bool,
     /// Passes that are complete.
     pub(crate) passes: u32,
     /// The sum of the digests of the last of them.

@@ -11,12 +11,15 @@
 //! ends it. Usually two passes do, because such writes and leases wait between the first and the second
 //! ([`crate::partition::running_invalidations`]).
 //!
-//! A primary answers with an array of little-endian numbers: two bytes for each partition that it has left
-//! out, and eight for a digest of the others' probes.
+//! Most tags have no keys, so two cheap passes that only search come first ([`crate::execute::tag_search`]).
+//! If they find no key and no write between them, the same argument holds, and nothing more is needed.
 
 use crate::base::{Delivery, IN_DOUBT, ReplyTo};
+use crate::execute::invalidation::PassReport;
+use crate::execute::tag_search::needs_passes;
 use crate::wire::Scope;
 use crate::worker::Worker;
+use crate::worker::env::Env;
 use crate::worker::fan_out::then::{Invalidating, Progress, Then};
 use crate::worker::request::{Invocation, Meta, Outcome, meta_of};
 use crate::worker::route::fan_out::is_half_done;
@@ -24,7 +27,7 @@ use crate::worker::route::scatter::{shares_of, start_shares};
 use crate::worker::transaction::scheduling::Hints;
 use cluster::FeatureLevel;
 use commands::Args;
-use protocol::{Reply, Value};
+use protocol::Reply;
 use stdx::PartitionId;
 
 /// Passes before it resorts to a transaction.
@@ -43,9 +46,21 @@ pub(super) fn begin_invalidation(
         // Only a transaction can be refused as a whole.
         return Some(worker.transaction_runner().begin_transaction(call, Hints::default(), out));
     }
-    start_pass(worker, call, Progress::default());
+    let is_search = is_worth_a_search(&worker.env, call);
+    start_pass(worker, call, Progress { is_search, ..Progress::default() });
     // A later write of the connection must not be hit by a later pass.
     Some(Outcome::Deferred)
+}
+
+/// Not if a key with one of the tags is here: the search would cost a round trip for nothing.
+fn is_worth_a_search(env: &Env, call: &Invocation<'_>) -> bool {
+    let (routing, db) = (&env.routing, call.meta.db);
+    let tags = commands::tags::invalidated_tags(call.command, call.args);
+    let mut own = env.partition_locks.iter().filter(|it| routing.primary(it.id) == Some(routing.me));
+    !tags.is_empty()
+        && routing.layout().width(db) > 1
+        && routing.map.feature_level() >= FeatureLevel::V0_2
+        && !(routing.has_partners() && own.any(|it| needs_passes(&it.state.lock(), db, tags)))
 }
 
 fn start_pass(worker: &mut Worker, call: &Invocation<'_>, progress: Progress) {
@@ -68,7 +83,12 @@ fn send_invalidation(
     let holds_writes = progress.passes == 0
         && routing.layout().width(meta.db) > 1
         && routing.map.feature_level() >= FeatureLevel::V0_2;
-    let meta = Meta { scope: if holds_writes { Scope::FirstPass } else { Scope::Partitions }, ..*meta };
+    let scope = match (progress.is_search, holds_writes) {
+        (true, _) => Scope::TagSearch,
+        (false, true) => Scope::FirstPass,
+        (false, false) => Scope::Partitions,
+    };
+    let meta = Meta { scope, ..*meta };
     start_shares(worker, &Invocation { meta: &meta, ..*call }, shares, Then::Invalidation(Box::new(state)));
 }
 
@@ -79,33 +99,32 @@ pub(crate) fn invalidation_answered(
     reply_to: ReplyTo,
     parts: &[Vec<u8>],
 ) {
-    let mut left = Vec::new();
     let mut progress = state.progress;
-    for part in parts {
-        let Ok(Some((Value::Array(numbers), _))) = protocol::decode(part) else {
-            // Once any partition is done, "not executed" would be wrong.
-            let error = if progress != Progress::default() || is_half_done(parts) { IN_DOUBT } else { part };
-            return worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(error.to_vec())));
-        };
-        for number in numbers.iter().filter_map(Value::as_bytes) {
-            if let Ok(partition) = number.try_into() {
-                left.push(vec![PartitionId(u16::from_le_bytes(partition))]);
-            } else if let Ok(digest) = number.try_into() {
-                progress.digest = progress.digest.wrapping_add(u64::from_le_bytes(digest));
-            }
-        }
+    let mut report = PassReport { digest: progress.digest, ..PassReport::default() };
+    if let Some(error) = parts.iter().find(|part| !report.merge(part)) {
+        // Once any partition is done, "not executed" would be wrong.
+        let has_begun = !progress.is_search && (progress != Progress::default() || is_half_done(parts));
+        let error = if has_begun { IN_DOUBT } else { error };
+        return worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(error.to_vec())));
     }
+    progress.digest = report.digest;
     let argv: Vec<&[u8]> = state.request.argv.iter().collect();
     let meta = meta_of(&state.request, state.deadline);
     let call = Invocation { command: state.command, args: Args::new(&argv), meta: &meta, reply_to };
-    if !left.is_empty() {
+    if report.has_found {
+        return start_pass(worker, &call, Progress::default());
+    }
+    if !report.left_out.is_empty() {
+        let left = report.left_out.iter().map(|partition| vec![*partition]).collect();
         return send_invalidation(worker, &call, left, progress);
     }
-    let next = Progress { passes: progress.passes + 1, former: Some(progress.digest), digest: 0 };
+    let next = Progress { passes: progress.passes + 1, former: Some(progress.digest), digest: 0, ..progress };
     let mut out = Vec::new();
     // Equal digests: no such key was written between the two passes. One partition needs one pass.
     if progress.former == next.former || worker.env.routing.layout().width(meta.db) == 1 {
         Reply::new(&mut out, meta.version).ok();
+    } else if progress.is_search && progress.former.is_some() {
+        return start_pass(worker, &call, Progress::default());
     } else if next.passes < PASSES_MAX {
         return start_pass(worker, &call, next);
     } else if worker.transaction_runner().begin_transaction(&call, Hints::default(), &mut out)
