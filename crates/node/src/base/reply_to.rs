@@ -18,6 +18,8 @@ pub(crate) enum Owner {
     Blocked(SlabId),
     /// No reply: the worker retries the requests and steps that wait.
     Retry,
+    /// No reply: the worker sends the invalidations that it holds back in this partition; the slot is a counter.
+    Invalidations(stdx::PartitionId),
 }
 
 /// The worker, the owner and its slot.

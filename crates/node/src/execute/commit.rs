@@ -54,9 +54,7 @@ impl Executor<'_> {
             return if state.is_settled() { 0 } else { seen(id, state) };
         };
         executed.wrote = true;
-        if let Some(invalidations) = &mut state.invalidations {
-            invalidations.made_by(self.reply_to);
-        }
+        state.note_writer(id, self.reply_to);
         self.queue_replication(id, state);
         if state.store.has_garbage() {
             executed.garbage.push(state.store.take_garbage());

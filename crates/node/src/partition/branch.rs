@@ -271,7 +271,7 @@ impl State {
     /// Tells tracking clients of a prepared branch's changes. The writer gets its reply before the commit comes
     /// here, and must not find old values in its cache then. The locks keep reads from seeing them again.
     #[inline]
-    pub(crate) fn invalidate_prepared(&mut self, id: TransactionId, by: ReplyTo) {
+    pub(crate) fn invalidate_prepared(&mut self, id: TransactionId, partition: PartitionId, by: ReplyTo) {
         // The keys of a tag or prefix are looked up in the store, which a sync may have left without the effects.
         // A branch without a time has only taken locks.
         let Some(time) = self.branches.time_of(id) else { return };
@@ -282,8 +282,8 @@ impl State {
         }
         if let (Some(invalidations), Some(branch)) = (&mut self.invalidations, self.branches.get_mut(id)) {
             invalidations.note(&branch.effects, &self.store);
-            invalidations.made_by(by);
             branch.has_invalidated = true;
+            self.note_writer(partition, by);
         }
     }
 

@@ -1,7 +1,11 @@
 //! The keys that a partition has changed, until they are sent to the clients that cache them.
 
+use super::State;
+use crate::base::Owner;
 use crate::base::ReplyTo;
 use crate::base::invalidation::Change;
+use std::collections::HashMap;
+use stdx::PartitionId;
 use store::Partition;
 
 /// Changes of one partition for which no invalidation has been sent yet.
@@ -11,6 +15,8 @@ pub(crate) struct PendingInvalidations {
     /// Where those of the last record begin.
     last: usize,
     skips_next: bool,
+    /// Those that wait for a commit, by its notification.
+    held: HashMap<ReplyTo, Vec<Change>>,
 }
 
 impl PendingInvalidations {
@@ -47,7 +53,7 @@ impl PendingInvalidations {
     }
 
     /// Sets the client whose command wrote the last record.
-    pub(crate) fn made_by(&mut self, reply_to: ReplyTo) {
+    fn made_by(&mut self, reply_to: ReplyTo) {
         self.changes[self.last..].iter_mut().for_each(|change| change.by = Some(reply_to));
     }
 
@@ -55,6 +61,40 @@ impl PendingInvalidations {
     pub(crate) fn take(&mut self, into: &mut Vec<Change>) {
         self.last = 0;
         into.append(&mut self.changes);
+    }
+}
+
+impl State {
+    /// Names the client that wrote the last record, before its reply is registered for the commit.
+    #[inline]
+    pub(crate) fn note_writer(&mut self, partition: PartitionId, reply_to: ReplyTo) {
+        if let Some(invalidations) = &mut self.invalidations {
+            invalidations.made_by(reply_to);
+            self.hold_invalidations(partition, reply_to.worker);
+        }
+    }
+
+    /// While replicas answer reads, keeps invalidations until their commit: a client would cache the old value
+    /// again. `worker` hears of that commit before it gets the writer's reply.
+    #[inline(never)]
+    pub(crate) fn hold_invalidations(&mut self, partition: PartitionId, worker: u16) {
+        let commit = ReplyTo { worker, owner: Owner::Invalidations(partition), slot: self.last().counter };
+        if self.invalidations.as_ref().is_some_and(|it| !it.changes.is_empty())
+            && self.awaits_readers(commit.slot)
+            && self.wait_for(commit.slot, commit, false)
+            && let Some(invalidations) = &mut self.invalidations
+        {
+            invalidations.last = 0;
+            invalidations.held.entry(commit).or_default().append(&mut invalidations.changes);
+        }
+    }
+
+    /// Moves the changes that were held for `commit` to `into`. If its reply was given up, they wait on.
+    pub(crate) fn release_invalidations(&mut self, commit: ReplyTo, into: &mut Vec<Change>) {
+        let waits = self.awaits_readers(commit.slot) && self.wait_for(commit.slot, commit, false);
+        if let Some(invalidations) = self.invalidations.as_mut().filter(|_| !waits) {
+            into.extend(invalidations.held.remove(&commit).into_iter().flatten());
+        }
     }
 }
 

@@ -99,6 +99,15 @@ impl State {
         }
     }
 
+    /// Whether a replica that answers reads may lack the record of this counter.
+    pub(crate) fn awaits_readers(&self, counter: u64) -> bool {
+        let Role::Primary(primary) = &self.role else { return false };
+        self.readers.are_recent()
+            && primary.committed() < counter
+            && counter <= primary.last().counter
+            && !planted("announce-an-unconfirmed-write")
+    }
+
     /// The last write to the key of this hash, in any database, that a replica which answers reads may lack.
     #[inline]
     pub(crate) fn unseen_write(&self, hash: u64, now: Mono) -> Option<u64> {

@@ -37,11 +37,6 @@ impl Listeners {
         self.all.read().clone()
     }
 
-    /// Whether there is any listener.
-    pub(crate) fn has_any(&self) -> bool {
-        self.has_any.load(Ordering::Relaxed)
-    }
-
     /// What a new partition begins with.
     pub(crate) fn invalidations(&self) -> Option<Box<PendingInvalidations>> {
         self.has_any.load(Ordering::SeqCst).then(Box::default)

@@ -114,7 +114,7 @@ fn replicate_partition<'c>(
         .change_times
         .stamp(|| if env.shared.config.workers == 1 { env.now } else { env.shared.clock.mono() });
     // Whichever worker sends the records, the writer gets its invalidations before it can read again.
-    notify.take_changes(state);
+    notify.take_changes(env, partition, state);
     let sender = choose_sender(peers, env, partition, state);
     if sender != env.index {
         state.is_replication_queued = true;

@@ -1,5 +1,6 @@
 //! What clients are sent without asking: keyspace events, invalidations and MONITOR lines.
 
+mod held_events;
 mod invalidation;
 pub(crate) mod messages;
 mod renames;
@@ -29,6 +30,7 @@ pub(crate) struct Notifications {
     pub(crate) held: HeldReplies,
     /// Used by the worker that publishes events, which also gets those of other nodes.
     pub(crate) renames: Renames,
+    pub(crate) held_events: held_events::HeldEvents,
     /// Clients with CLIENT TRACKING, and key changes to send to the tracking clients of all nodes.
     trackers: Trackers,
     changes: Vec<Change>,
@@ -53,7 +55,10 @@ impl Notifications {
 
     /// Takes the key changes of a partition, to be sent when the turn ends.
     #[inline]
-    pub(crate) fn take_changes(&mut self, state: &mut State) {
+    pub(crate) fn take_changes(&mut self, env: &Env, partition: stdx::PartitionId, state: &mut State) {
+        if state.invalidations.is_some() {
+            state.hold_invalidations(partition, env.worker());
+        }
         if let Some(invalidations) = &mut state.invalidations {
             invalidations.take(&mut self.changes);
         }

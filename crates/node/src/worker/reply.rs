@@ -51,6 +51,7 @@ pub(crate) fn deliver(worker: &mut Worker, reply_to: ReplyTo, delivery: Delivery
         Owner::Call(key) => worker.clients.deliver_to_caller(&worker.env, &mut worker.queues, key, delivery),
         Owner::Blocked(key) => deliver_to_blocked(worker, key, reply_to.slot, delivery),
         Owner::Retry => worker.queues.should_retry = true,
+        Owner::Invalidations(partition) => worker.notifier().spread_confirmed(partition, reply_to),
     }
 }
 

@@ -170,13 +170,13 @@ pub(crate) fn is_ordered(env: &Env, command: &Command, args: Args<'_>) -> bool {
         || command.key_positions(args).nth(1).is_some()
 }
 
-/// Whether this node uses and grants read leases. Events and invalidations would overtake their writes.
+/// Whether this node uses and grants read leases. Only primaries raise `keymiss` events.
 #[inline]
 pub(crate) fn allows_replica_reads(env: &Env) -> bool {
+    let events = env.shared.events.enabled();
     env.limits.replica_reads
         && env.shared.config.wait_for_in_sync
-        && !env.shared.listeners.has_any()
-        && !env.shared.events.enabled().is_on()
+        && !(events.is_on() && events.tells_misses())
 }
 
 pub(crate) fn log_denial(env: &Env, refused: Refused) {

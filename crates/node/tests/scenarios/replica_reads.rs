@@ -117,11 +117,50 @@ fn no_replica_answers_where_that_is_off_or_unsafe() {
     for setup in hasty.chain([Setup { replica_reads: false, ..usual }]) {
         assert!(!Scene::new(setup).comes_to_answer("GET $"));
     }
-    for command in ["CLIENT TRACKING ON BCAST", "CONFIG SET notify-keyspace-events KEA"] {
+    for command in ["CLIENT TRACKING ON", "CLIENT TRACKING ON BCAST", "CONFIG SET notify-keyspace-events Km"]
+    {
         let mut scene = Scene::leased(usual);
-        assert_eq!(scene.call(scene.writer, command), "OK");
+        assert_eq!(scene.call(scene.reader, command), "OK");
         scene.cluster.run(MOMENT);
         assert!(!scene.comes_to_answer("GET $"), "{command}");
+    }
+}
+
+#[test]
+fn a_write_is_announced_only_when_the_replicas_that_answer_have_it() {
+    guards_against("announce-an-unconfirmed-write", || {
+        for listen in [
+            ["HELLO 3", "CLIENT TRACKING ON BCAST"],
+            ["CONFIG SET notify-keyspace-events KEA", "SUBSCRIBE __keyspace@0__:$"],
+        ] {
+            for write in ["SET $ new", "DEL $", "MSET $ new @ v", "EVAL redis.call('set',KEYS[1],1) 1 $"] {
+                let mut scene = Scene::new(Setup::default());
+                let listener = scene.cluster.connect(scene.third);
+                for command in listen {
+                    scene.call(listener, command);
+                }
+                assert!(scene.waits(listener) && scene.comes_to_answer("GET $"), "{listen:?}");
+                scene.cluster.net.stall(0, scene.replica, true);
+                scene.send(scene.writer, &write.replace('@', &scene.key_at(0, scene.replica)));
+                assert!(scene.waits(listener), "{listen:?}, {write}");
+                scene.cluster.net.stall(0, scene.replica, false);
+                assert!(!scene.waits(listener), "{listen:?}, {write}");
+                assert_ne!(scene.read("GET $").0, "\"old\"");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_writer_gets_its_invalidation_no_later_than_its_reply() {
+    for seed in 0..9 {
+        let mut scene = Scene::new(Setup { seed, ..Setup::default() });
+        let client = scene.cluster.connect(seed as usize % 3);
+        for command in ["HELLO 3", "CLIENT TRACKING ON", "GET $"] {
+            scene.call(client, command);
+        }
+        assert!(scene.comes_to_answer("GET $"));
+        assert!(scene.call(client, "SET $ new").contains("invalidate"), "seed {seed}");
     }
 }
 

@@ -132,7 +132,7 @@ impl Executor<'_> {
             if state.prepare(id, participants, self.now).is_err() {
                 break;
             }
-            state.invalidate_prepared(id, self.reply_to);
+            state.invalidate_prepared(id, *partition, self.reply_to);
             state.branches.locks.prepared(id, step.header.has_all_locks);
             self.queue_replication(*partition, state);
             if !planted("acknowledge-an-unconfirmed-prepare") {

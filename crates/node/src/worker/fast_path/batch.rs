@@ -518,8 +518,8 @@ impl CommitContext<'_> {
         if !state.blocked.is_empty() {
             state.wake_blocked(self.wall, &mut self.woken);
         }
-        if let Some(invalidations) = &mut state.invalidations {
-            invalidations.made_by(ReplyTo { slot: self.to_come.gated(), ..self.reply_to });
+        if state.invalidations.is_some() {
+            state.note_writer(location.partition, ReplyTo { slot: self.to_come.gated(), ..self.reply_to });
         }
         if state.has_peers() && !std::mem::replace(&mut state.is_replication_queued, true) {
             self.to_replicate.push(location.partition);

@@ -209,6 +209,14 @@ impl Notifier<'_> {
         }
     }
 
+    /// Distributes the key changes that have waited for `commit`, ahead of the reply to their writer.
+    pub(crate) fn spread_confirmed(&mut self, partition: PartitionId, commit: ReplyTo) {
+        if let Some(handle) = self.env.partition_locks.get(partition) {
+            handle.state.lock().release_invalidations(commit, &mut self.notify.changes);
+        }
+        self.spread_changes();
+    }
+
     /// Distributes the key changes of the partitions that this worker replicates.
     pub(crate) fn spread_changes(&mut self) {
         if !self.notify.changes.is_empty() {

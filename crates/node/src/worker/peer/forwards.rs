@@ -103,7 +103,7 @@ pub(crate) fn tag_of(client: Owner) -> u64 {
         Owner::Connection(key) => key.index % (OF_CALL - 1) + 1,
         Owner::Link(key) => OF_LINK | (key.index % (1 << 22)),
         Owner::Call(key) | Owner::FanOut(key) | Owner::Blocked(key) => OF_CALL | (key.index % (1 << 22)),
-        Owner::Retry => OF_CALL,
+        Owner::Retry | Owner::Invalidations(_) => OF_CALL,
     })
 }
 

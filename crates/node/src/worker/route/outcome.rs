@@ -91,6 +91,6 @@ pub(super) fn deliver_gated(worker: &mut Worker, reply_to: ReplyTo, reply: Vec<u
             worker.blocking.gate_blocked(&worker.env, &mut worker.queues, key, reply, gates);
         }
         Owner::Call(key) => worker.clients.gate_call(key, reply, gates),
-        Owner::Retry => {}
+        Owner::Retry | Owner::Invalidations(_) => {}
     }
 }

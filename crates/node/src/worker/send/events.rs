@@ -74,7 +74,12 @@ impl Sender<'_> {
             }
         } else if events.is_on() {
             let happened = std::mem::take(&mut *self.env.shared.events.unpublished.lock());
-            happened.iter().for_each(|event| self.publish_event(event, events));
+            happened.into_iter().for_each(|event| self.notify.held_events.push(self.env, event));
+            while let Some(event) = self.notify.held_events.pop(self.env) {
+                self.publish_event(&event, events);
+            }
+        } else {
+            self.notify.held_events.clear();
         }
         self.send_published();
     }
