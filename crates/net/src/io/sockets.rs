@@ -233,6 +233,15 @@ impl Core {
         }
     }
 
+    /// What the request or frame that has begun still lacks, at least.
+    #[cfg(target_os = "linux")]
+    pub(super) fn missing_bytes(&self, place: Place) -> usize {
+        match place {
+            Place::Client(key) => self.worker.missing_input(key),
+            Place::Link(key) => self.worker.missing_link_input(key),
+        }
+    }
+
     /// Whether to stop reading for now.
     pub(super) fn is_choked(&self, place: Place) -> bool {
         match place {

@@ -10,6 +10,7 @@
 //! A socket has at most one receive and one send in flight. Closing it cancels both; its descriptor is closed
 //! after the last completion, so that no operation ever meets a reused descriptor.
 
+mod long_reads;
 mod outgoing;
 mod probe;
 mod sizing;
@@ -23,6 +24,7 @@ use super::open_sockets::{Shown, Socket as AnySocket};
 use super::sockets::{Arrived, Core, Place, Places, STOP_MAX, say, set_nodelay, take_in};
 use super::{Arrival, Connection, Waker};
 use crate::tls::Session;
+use long_reads::LongReads;
 use node::Flush;
 use slab::Slab;
 use std::io;
@@ -44,6 +46,8 @@ const STOP_STEP: Duration = Duration::from_millis(10);
 enum Receiving {
     No,
     Yes,
+    /// Ends with its first bytes.
+    Once,
     /// Cancelled, and not ended yet.
     Ending,
 }
@@ -65,6 +69,7 @@ struct Socket {
     place: Place,
     generation: u32,
     receiving: Receiving,
+    long_reads: LongReads,
     sending: Sending,
     /// Bytes received in this turn.
     received: usize,
@@ -304,6 +309,7 @@ impl Loop {
             place,
             generation: self.generation,
             receiving: Receiving::No,
+            long_reads: LongReads::default(),
             sending: Sending::No,
             received: len,
             ready: false,
@@ -362,9 +368,18 @@ impl Loop {
             self.reap(index);
             return Ok(());
         }
-        let (place, ended) = (socket.place, socket.ended);
-        self.core.run(place, received);
-        if ended { self.write(index) } else { self.steer(index) }
+        self.core.run(socket.place, received);
+        if socket.session.is_none() {
+            socket.long_reads.note_received(received);
+        }
+        if socket.long_reads.is_on()
+            && socket.receiving == Receiving::No
+            && let Err(error) = socket.long_reads.read(&mut self.core, socket.place, &socket.stream)
+        {
+            tracing::debug!(%error, "receiving");
+            socket.ended = true;
+        }
+        if socket.ended { self.write(index) } else { self.steer(index) }
     }
 
     /// Receives, or stops receiving, as the worker can take it.
@@ -375,11 +390,17 @@ impl Loop {
         }
         let choked = self.core.is_choked(socket.place);
         match (socket.receiving, choked) {
+            // Its input has yet to run, and may be continued by a long read.
+            (Receiving::No, false) if socket.long_reads.is_on() && socket.ready => {}
+            (Receiving::No, false) if socket.long_reads.is_on() => {
+                self.ring.receive_once(&socket.stream, socket.token(index))?;
+                socket.receiving = Receiving::Once;
+            }
             (Receiving::No, false) => {
                 self.ring.receive(&socket.stream, socket.token(index))?;
                 socket.receiving = Receiving::Yes;
             }
-            (Receiving::Yes, true) => {
+            (Receiving::Yes, _) if choked || socket.long_reads.is_on() => {
                 self.ring.cancel_receive(socket.token(index))?;
                 socket.receiving = Receiving::Ending;
             }
@@ -513,7 +534,7 @@ impl Loop {
         if let (Some(session), Sending::No) = (&mut socket.session, socket.sending) {
             say(&socket.stream, &session.end());
         }
-        if socket.receiving == Receiving::Yes {
+        if matches!(socket.receiving, Receiving::Yes | Receiving::Once) {
             self.ring.cancel_receive(token)?;
             socket.receiving = Receiving::Ending;
         }

@@ -310,5 +310,12 @@ pub(super) fn end_before(out: &mut [u8], start: usize, more: usize) {
     out[start..start + 4].copy_from_slice(&len.to_le_bytes());
 }
 
+/// How many bytes the first frame of `input` lacks, as far as its length has arrived.
+pub(crate) fn missing_bytes(input: &[u8]) -> usize {
+    input
+        .split_first_chunk()
+        .map_or(0, |(len, body)| (u32::from_le_bytes(*len) as usize).saturating_sub(body.len()))
+}
+
 #[cfg(test)]
 mod tests;

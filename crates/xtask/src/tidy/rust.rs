@@ -29,6 +29,7 @@ const UNSAFE_MODULES: &[&str] = &[
     "crates/process/src/huge_pages.rs",
     "crates/process/src/usage.rs",
     "crates/net/src/io/poll/aio.rs",
+    "crates/net/src/io/uring/long_reads.rs",
     "crates/net/src/io/uring/sys.rs",
     "crates/node/src/execute/script/fiber.rs",
     "crates/protocol/src/append.rs",

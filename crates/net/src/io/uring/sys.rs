@@ -211,6 +211,13 @@ impl Ring {
         self.push(opcode::RecvMulti::new(fd, GROUP).build().user_data(pack(RECEIVE, token)))
     }
 
+    /// Receives at most one buffer.
+    pub(super) fn receive_once(&mut self, socket: &impl AsFd, token: Token) -> io::Result<()> {
+        let receive =
+            opcode::Recv::new(Fd(socket.as_fd().as_raw_fd()), std::ptr::null_mut(), 0).buf_group(GROUP);
+        self.push(receive.build().flags(Flags::BUFFER_SELECT).user_data(pack(RECEIVE, token)))
+    }
+
     /// Sends what is unsent of `outgoing`.
     pub fn send(
         &mut self,

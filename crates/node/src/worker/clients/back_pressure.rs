@@ -271,8 +271,9 @@ pub(crate) fn expect_input(
     let is_large = expected > LARGE_BYTES || connection.input.capacity() > CHOKE_BYTES;
     if is_large || env.is_pressed || connection.flow.reservation.is_some() || connection.flow.has_overflow() {
         expect_large(queues, env, conn_id, connection, expected, missing);
-    } else {
-        connection.input.reserve(missing);
+    } else if missing > 0 {
+        // Options may follow a value, and must not make the buffer grow again.
+        connection.input.reserve(missing + missing / 16);
     }
     connection.flow.expected_bytes = expected;
 }

@@ -136,6 +136,11 @@ impl Worker {
         self.clients.departed.push(conn_id);
     }
 
+    /// How many bytes the request that has begun still lacks, at least.
+    pub fn missing_input(&self, conn_id: SlabId) -> usize {
+        self.clients.get(conn_id).map_or(0, |it| it.flow.expected_bytes.saturating_sub(it.unparsed_bytes()))
+    }
+
     /// Whether the driver should stop reading from this client for now: it has sent far more than can be run.
     pub fn is_choked(&self, conn_id: SlabId) -> bool {
         self.clients.is_choked(&self.env, conn_id)

@@ -74,6 +74,11 @@ impl Worker {
         Some(&mut self.peers.link_mut(link_id)?.input)
     }
 
+    /// How many bytes the frame that has begun still lacks.
+    pub fn missing_link_input(&self, link_id: SlabId) -> usize {
+        self.peers.link(link_id).map_or(0, |link| frame::missing_bytes(&link.input))
+    }
+
     /// The bytes to send on a link; the driver removes what it has sent.
     pub fn link_output(&mut self, link_id: SlabId) -> Option<&mut Vec<u8>> {
         Some(&mut self.peers.link_mut(link_id)?.output)
