@@ -4,16 +4,17 @@
 //! later writes get a new id under the same name. A label goes with its last key. B-trees hold them, because
 //! they shrink by themselves and never rehash.
 
+mod by_name;
 mod marks;
 
 pub(crate) use self::marks::Marks;
 use crate::memory::allocation_bytes;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use stdx::Wall;
 use stdx::hash::{hash64, mix64};
 
-/// A label's share of `by_id` and `by_name`: 44 bytes in nodes that are about two-thirds full.
-const LABEL_BYTES: usize = 76;
+/// A label's share of `by_id` and `by_name`: 44 bytes in nodes that are about two-thirds full, and 2 of a filter.
+const LABEL_BYTES: usize = 78;
 /// Likewise of `retired`.
 const RETIRED_BYTES: usize = 36;
 
@@ -58,8 +59,8 @@ impl Label {
 pub(crate) struct Labels {
     hash_seed: u64,
     by_id: BTreeMap<u32, Label>,
-    /// The hash of each name, and the id. At most one id of a name is not retired.
-    by_name: BTreeSet<(u32, u32)>,
+    /// At most one id of a name is not retired.
+    by_name: by_name::ByName,
     retired: BTreeMap<u32, Retired>,
     bytes: usize,
 }
@@ -87,9 +88,7 @@ impl Labels {
 
     /// All ids of a name, retired or not.
     pub(crate) fn ids(&self, name: Name<'_>) -> impl Iterator<Item = u32> {
-        let hash = self.hash(name);
-        let ids = self.by_name.range((hash, 0)..=(hash, u32::MAX)).map(|(_, id)| *id);
-        ids.filter(move |id| self.name(*id) == name)
+        self.by_name.get(self.hash(name)).filter(move |id| self.name(*id) == name)
     }
 
     pub(crate) fn live_id(&self, name: Name<'_>) -> Option<u32> {
@@ -123,7 +122,7 @@ impl Labels {
         let hash = self.hash(name);
         let label = self.by_id.entry(id).or_insert_with(|| {
             let label = Label { name: [&[name.0 as u8], name.1].concat().into(), marks: Marks::EMPTY };
-            self.by_name.insert((hash, id));
+            self.by_name.insert(hash, id);
             self.bytes += label.bytes();
             label
         });
@@ -139,7 +138,7 @@ impl Labels {
         if label.marks.len() > 0 {
             self.bytes += label.bytes();
         } else if let Some(label) = self.by_id.remove(&id) {
-            self.by_name.remove(&(self.hash(label.name()), id));
+            self.by_name.remove(self.hash(label.name()), id);
             self.retired.remove(&id);
         }
     }
