@@ -1,6 +1,6 @@
-//! The README's table: one node beside the default cluster.
+//! The README's tables: one node beside the default cluster, and that cluster at a distance.
 //!
-//! Its cells are copied from two tables of `docs/performance.md`, so either part can be measured alone and
+//! Their cells are copied from `docs/performance.md`, so each part can be measured alone and
 //! the two pages cannot disagree.
 
 use super::document::block;
@@ -9,6 +9,9 @@ use harness::Result;
 const REQUESTS: [&str; 4] = ["GET", "SET", "GET, pipeline 16", "SET, pipeline 16"];
 const HEAD: &str = "| request | one node: requests a second | one node: CPU time | Valkey | \
                     default cluster: CPU time | Valkey with a replica |\n|---|--:|--:|--:|--:|--:|\n";
+
+const DISTANCE_HEAD: &str =
+    "| requests a second | default cluster, nodes 1 ms apart | one Valkey, 1 ms away |\n|---|--:|--:|\n";
 
 /// The README with the figures of `performance`, the text of `docs/performance.md`.
 pub(super) fn updated(mut readme: String, performance: &str) -> Result<String> {
@@ -20,8 +23,19 @@ pub(super) fn updated(mut readme: String, performance: &str) -> Result<String> {
         let cluster = cluster_cells(&cluster, request).unwrap_or_else(|| "not measured | -".to_owned());
         table += &format!("| {request} | {one_node} | {cluster} |\n");
     }
+    table += &distance_table(&rows(&performance[block(performance, "distance")?]));
     readme.replace_range(block(&readme, "summary")?, &(table + "\n"));
     Ok(readme)
+}
+
+/// The rates at 1 ms, if they are measured. Rows of latencies have a cell less.
+fn distance_table(rows: &[Vec<&str>]) -> String {
+    let line = |row: &Vec<&str>| match row[..] {
+        ["1 ms", request, ours, valkey, _, _] => Some(format!("| {request} | {ours} | {valkey} |\n")),
+        _ => None,
+    };
+    let lines: String = rows.iter().filter_map(line).collect();
+    if lines.is_empty() { lines } else { format!("\n{DISTANCE_HEAD}{lines}") }
 }
 
 /// The cells of a Markdown table, without emphasis.
