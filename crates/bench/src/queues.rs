@@ -1,12 +1,12 @@
-//! `compare queues`: jobs per second of Sidekiq, RQ and BullMQ in a `together` store, beside one Valkey.
+//! `compare queues`: jobs per second of four frameworks on three nodes 1 ms apart, beside a Valkey as far away.
 //!
-//! Each `*_rate` script of `tests/frameworks` enqueues empty jobs one by one, then works them off; its
-//! rate counts both. The three nodes have their defaults, so every write waits for a replica.
-//! Valkey has none. Clients connect to the store's primary, and then to another node. Servers take turns.
+//! Each `*_rate` script of `tests/frameworks` enqueues empty jobs one by one, then works them off. The nodes
+//! have their defaults, so every write waits for a replica; Valkey has none. Servers take turns.
 
 use harness::Result;
 use harness::cluster::{Cluster, Options};
 use harness::context::Context;
+use harness::delay::DelayProxy;
 use harness::histogram::median;
 use harness::multi_key::execute;
 use harness::report::Report;
@@ -19,13 +19,19 @@ use std::time::Duration;
 const USAGE: &str = "usage: compare queues [--short] [--rounds N] [--binary PATH]";
 const TIMEOUT: Duration = Duration::from_secs(30);
 const SCRIPT_SECONDS_MAX: &str = "60";
-const RATIO_MIN: f64 = 0.7;
+const ROUND_TRIP: Duration = Duration::from_millis(1);
+const WORKERS: u64 = 50;
+/// The workers' targets, as shares of their rate on Valkey.
+const SPREAD_RATIO_MIN: f64 = 0.5;
+const TOGETHER_RATIO_MIN: f64 = 0.8;
+const TOGETHER_DB: u64 = 1;
 
 /// Name, interpreter and script, from the repository's root; and the jobs of one run.
-const FRAMEWORKS: [(&str, &str, &str, u64); 3] = [
-    ("Sidekiq", "ruby", "tests/frameworks/sidekiq_rate.rb", 5_000),
+const FRAMEWORKS: [(&str, &str, &str, u64); 4] = [
+    ("Sidekiq", "ruby", "tests/frameworks/sidekiq_rate.rb", 1_500),
     ("RQ", ".tools/venv/bin/python", "tests/frameworks/rq_rate.py", 400),
-    ("BullMQ", "node", "tests/frameworks/bullmq_rate.mjs", 4_000),
+    ("BullMQ", "node", "tests/frameworks/bullmq_rate.mjs", 1_000),
+    ("Celery", ".tools/venv/bin/python", "tests/frameworks/celery_rate.py", 500),
 ];
 
 /// Measures every framework and prints the results.
@@ -43,31 +49,38 @@ pub(crate) fn main(arguments: &[String]) -> ExitCode {
 
 fn measure(context: &Context) -> Result<Report> {
     let valkey = Running::start(&Target::valkey(&context.root)?, BOTH_PROCESSORS, 1)?;
-    let options = Options::nodes(3).flag("--store", "jobs DB 1 PLACEMENT together");
+    let proxy = DelayProxy::start(valkey.address, ROUND_TRIP)?;
+    let options = Options { round_trip: ROUND_TRIP, ..Options::nodes(3) }
+        .flag("--store", &format!("jobs DB {TOGETHER_DB} PLACEMENT together"));
     let cluster = Cluster::formed(&context.binary, &options)?;
     let primary = primary_of_jobs(&cluster)?;
     let node = |index: usize| cluster.nodes[index % cluster.nodes.len()].address.resp;
     let mut report = Report::default();
     for (name, interpreter, script, jobs) in FRAMEWORKS {
-        let mut rates: [Vec<f64>; 3] = Default::default();
+        let jobs = context.operations(jobs, jobs / 20);
+        let mut turns: [Vec<[f64; 2]>; 4] = Default::default();
         for round in 0..context.rounds(3, 1) as usize {
-            for (rates, server) in
-                rates.iter_mut().zip([valkey.address, node(primary), node(primary + 1 + round % 2)])
-            {
-                rates.push(rate(
-                    context,
-                    [interpreter, script],
-                    server,
-                    context.operations(jobs, jobs / 20),
-                )?);
+            let places = [
+                (proxy.address, 0),
+                (node(round), 0),
+                (node(primary), TOGETHER_DB),
+                (node(primary + 1 + round % 2), TOGETHER_DB),
+            ];
+            for (turns, (server, db)) in turns.iter_mut().zip(places) {
+                turns.push(rates(context, [interpreter, script], server, db, jobs)?);
             }
         }
-        let [theirs, direct, forwarded] = rates.map(|rates| median(&rates));
-        report.note(format!(
-            "{name}, jobs/s: Valkey {theirs:.0}, primary {direct:.0}, other node {forwarded:.0}"
-        ));
-        report.at_least(&format!("{name} at the primary, of Valkey"), direct / theirs, RATIO_MIN, "");
-        report.at_least(&format!("{name} at another node, of Valkey"), forwarded / theirs, RATIO_MIN, "");
+        let medians = |phase: usize| {
+            turns.each_ref().map(|turns| median(&turns.iter().map(|it| it[phase]).collect::<Vec<_>>()))
+        };
+        for (phase, title) in ["enqueued", "worked off"].into_iter().enumerate() {
+            let [theirs, spread, direct, forwarded] = medians(phase);
+            report.note(format!("{name}, jobs/s {title}: Valkey {theirs:.0}, default database {spread:.0}, store's primary {direct:.0}, other node {forwarded:.0}"));
+        }
+        let [theirs, spread, direct, forwarded] = medians(1);
+        report.at_least(&format!("{name} in the default database"), spread / theirs, SPREAD_RATIO_MIN, "");
+        report.at_least(&format!("{name} at the store's primary"), direct / theirs, TOGETHER_RATIO_MIN, "");
+        report.at_least(&format!("{name} at another node"), forwarded / theirs, TOGETHER_RATIO_MIN, "");
     }
     Ok(report)
 }
@@ -84,19 +97,23 @@ fn primary_of_jobs(cluster: &Cluster) -> Result<usize> {
     Err("no node is the primary of the store".into())
 }
 
-/// Runs a script, which prints how many seconds its jobs have taken.
-fn rate(context: &Context, command: [&str; 2], server: SocketAddr, jobs: u64) -> Result<f64> {
+/// Runs a script; the jobs that it has enqueued, and worked off, in a second.
+fn rates(context: &Context, command: [&str; 2], server: SocketAddr, db: u64, jobs: u64) -> Result<[f64; 2]> {
     execute(&mut RespClient::connect(server, TIMEOUT)?, &["FLUSHALL"])?;
     let output = Command::new("timeout")
         .arg(SCRIPT_SECONDS_MAX)
         .args(command)
-        .args([server.port().to_string(), jobs.to_string()])
+        .args([server.port().into(), db, jobs, WORKERS].map(|number| number.to_string()))
         .current_dir(&context.root)
         .env("CLIENT_MODULES", context.root.join(".tools/node"))
         .env("PYTHONDONTWRITEBYTECODE", "1")
         .output()?;
-    match String::from_utf8_lossy(&output.stdout).trim().parse::<f64>() {
-        Ok(seconds) if output.status.success() => Ok(jobs as f64 / seconds),
+    let printed: Vec<_> =
+        String::from_utf8_lossy(&output.stdout).split_whitespace().map(str::parse::<f64>).collect();
+    match printed[..] {
+        [Ok(enqueuing), Ok(working)] if output.status.success() => {
+            Ok([enqueuing, working].map(|seconds| jobs as f64 / seconds))
+        }
         _ => Err(format!("{command:?}: {output:?}").into()),
     }
 }
