@@ -15,7 +15,8 @@ const NODES: usize = 3;
 const CLIENTS: [usize; 3] = [30, 300, 3_000];
 const TIMEOUT: Duration = Duration::from_secs(120);
 const LISTS: u64 = 30;
-const JOB_PERIOD: Duration = Duration::from_millis(20);
+/// How many jobs are pushed in one pipeline, and the pause after it.
+const JOBS: [(usize, Duration); 2] = [(1, Duration::from_millis(20)), (300, Duration::from_millis(1_500))];
 const ADD_JOB: &str = "local id = redis.call('INCR', KEYS[1]) redis.call('HSET', 'job:' .. id, 'state', 'new') \
     redis.call('LPUSH', KEYS[2], id) redis.call('XADD', KEYS[3], '*', 'added', id) return id";
 
@@ -47,8 +48,10 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     let mut clients = (0..CLIENTS[2]).map(connect).collect::<std::io::Result<Vec<_>>>()?;
     let time = Duration::from_secs(context.rounds(10, 3));
     let mut report = Report::default();
-    let waited = idle_workers(&mut clients, 2 * time, &mut report);
-    report.require_ok("idle workers get no error", waited);
+    for (burst, period) in JOBS {
+        let waited = idle_workers(&mut clients, burst, period, 2 * time, &mut report);
+        report.require_ok(&format!("idle workers get no error, {burst} jobs at a time"), waited);
+    }
     for (name, load) in LOADS {
         for count in CLIENTS {
             let name = format!("{name}, {count} clients");
@@ -69,18 +72,22 @@ fn rate_of(clients: &mut [RespClient], load: Load, time: Duration) -> Result<f64
 }
 
 /// One client pushes jobs, which hold their time, and all others wait on all lists.
-fn idle_workers(clients: &mut [RespClient], time: Duration, report: &mut Report) -> Result<()> {
+fn idle_workers(
+    clients: &mut [RespClient],
+    burst: usize,
+    period: Duration,
+    time: Duration,
+    report: &mut Report,
+) -> Result<()> {
     let lists = (0..LISTS).map(|list| format!("list:{list}")).collect::<Vec<_>>().join(" ");
     let mut delays = repeat(clients, time, |number, client, random, start| {
         if number == 0 {
             // The last jobs must still find a worker.
             if start.elapsed() < time * 3 / 4 {
-                exchange(
-                    client,
-                    &[format!("LPUSH list:{} {}", random.below(LISTS), start.elapsed().as_micros())],
-                )?;
+                let push = |_| format!("LPUSH list:{} {}", random.below(LISTS), start.elapsed().as_micros());
+                exchange(client, &(0..burst).map(push).collect::<Vec<_>>())?;
             }
-            thread::sleep(JOB_PERIOD);
+            thread::sleep(period);
             return Ok(None);
         }
         let Reply::Array(popped) = exchange(client, &[format!("BRPOP {lists} 2")])? else { return Ok(None) };

@@ -62,7 +62,7 @@ impl Executor<'_> {
             polled.findings.push(finding);
             polled.queued_for = polled.queued_for.min(queued_at.map(|at| executor.now.since(at)));
         });
-        if polled.findings.len() != command.key_positions(args).count()
+        if polled.findings.len() != command.awaited().key_positions(args).count()
             || self.layout.closed() == Some(self.db)
         {
             return Err(Refusal::Stale);
@@ -137,8 +137,10 @@ impl Executor<'_> {
             let id = self.layout.partition_of(self.db, key);
             let Ok(at) = states.binary_search_by_key(&id, |(id, _)| *id) else { continue };
             let state = &mut *states[at].1;
-            if state.is_reserved((self.db, state.store.hash(key)), &intent, self.wall) {
-                return Err(Refusal::Locked(Blocker::Ending));
+            let place = (self.db, state.store.hash(key));
+            if state.is_reserved(place, &intent, self.wall) {
+                let is_moving = state.blocked.is_moving(place, self.wall);
+                return Err(Refusal::Locked(if is_moving { Blocker::MovingQueue } else { Blocker::Ending }));
             }
         }
         Ok(())
@@ -146,7 +148,7 @@ impl Executor<'_> {
 
     /// The current request's use of a key.
     pub(super) fn intent(&self, mode: Mode, properties: Properties) -> Intent {
-        Intent { client: self.client(), worker: self.reply_to.worker, mode, properties }
+        Intent { client: self.client(), worker: self.reply_to.worker, mode, properties, is_in_burst: false }
     }
 
     pub(super) fn client(&self) -> Option<ClientKey> {

@@ -82,6 +82,7 @@ pub(crate) struct Step {
     locked_db: Option<u8>,
     is_script: bool,
     orders_events: bool,
+    is_in_burst: bool,
     /// The lock at which it has just stopped, and since when that has been held.
     pub(crate) awaited: Option<(Conflict, Mono)>,
     /// The id for the events of the current operation, should it be a rename.
@@ -117,6 +118,7 @@ impl Step {
             locked_db: None,
             is_script: false,
             orders_events: false,
+            is_in_burst: false,
             awaited: None,
             rename_id: None,
             times: SmallVec::new(),
@@ -214,6 +216,7 @@ impl Executor<'_> {
         step.action = operation.action;
         step.member = operation.member;
         step.orders_events = operation.orders_events;
+        step.is_in_burst = operation.is_in_burst;
         step.properties = Properties::NONE;
         step.locked_db = None;
         step.is_script = !operation.has_no_script;

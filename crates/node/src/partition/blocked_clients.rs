@@ -34,6 +34,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use stdx::{Mono, Wall};
 
+/// A queue that has served no client for this long has met a fault.
+const MOVING_MS: u64 = 1_000;
+
 /// Database and hash of a key.
 pub(crate) type Place = (u8, u64);
 
@@ -88,6 +91,8 @@ pub(crate) struct Intent {
     pub(crate) worker: u16,
     pub(crate) mode: Mode,
     pub(crate) properties: Properties,
+    /// It is one of many requests in a transaction, which would have to be cut at each held push.
+    pub(crate) is_in_burst: bool,
 }
 
 /// One client in one queue.
@@ -164,6 +169,12 @@ impl BlockedClients {
         self.queues.get(&place).is_some_and(|queue| {
             queue.position_of(client).is_some_and(|at| queue.clients()[at].is_exclusive())
         })
+    }
+
+    /// Whether the woken clients of this key are being served.
+    pub(crate) fn is_moving(&self, place: Place, now: Wall) -> bool {
+        self.queues.get(&place).is_some_and(|queue| now.0.abs_diff(queue.served_at.0) < MOVING_MS)
+            && !stdx::planted("time-out-behind-woken-clients")
     }
 
     /// Whether a client waits to move an element of this key.
@@ -414,6 +425,7 @@ impl State {
         let view = View { store: &self.store, now };
         self.blocked.change(place, |queue| {
             if queue.remove(find(queue), woken) {
+                queue.served_at = now;
                 queue.wake(view, false, woken);
             }
         });

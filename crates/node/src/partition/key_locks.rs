@@ -68,6 +68,8 @@ pub(crate) enum Blocker {
     Running,
     /// Any other transaction, or other waiting requests.
     Ending,
+    /// Woken clients that are being served one after the other. Waiting for them is no failure.
+    MovingQueue,
 }
 
 /// Why a lock was not granted.
@@ -307,7 +309,9 @@ fn blocker_among<'a>(owners: impl Iterator<Item = &'a Owner>) -> Option<Blocker>
 pub(crate) fn locked_out(blocker: Blocker) -> &'static [u8] {
     match blocker {
         Blocker::Running => BUSY,
-        Blocker::Ending => b"-TRYAGAIN A key is locked by a transaction whose outcome is not known yet\r\n",
+        Blocker::Ending | Blocker::MovingQueue => {
+            b"-TRYAGAIN A key is locked by a transaction whose outcome is not known yet\r\n"
+        }
     }
 }
 

@@ -282,6 +282,8 @@ pub(crate) struct Operation {
     pub(crate) has_no_script: bool,
     /// Its events follow those of the request before. Each request then is one operation on one key.
     pub(crate) orders_events: bool,
+    /// Its transaction has so many requests that pushes do not wait for woken clients. Release 0.1.0 ignores this.
+    pub(crate) is_in_burst: bool,
     /// Which request of the group it belongs to.
     pub(crate) member: u16,
 }
@@ -296,6 +298,7 @@ impl Operation {
             self.is_in_script,
             self.has_no_script,
             self.orders_events,
+            self.is_in_burst,
         ]);
         let mut head = [place_in(&ACTIONS, self.action), self.db, flags, 0, 0, 0, 0, 0, 0];
         head[3..5].copy_from_slice(&self.member.to_le_bytes());
@@ -308,8 +311,16 @@ impl Operation {
     /// Decodes the next operation and its arguments, of which there is at least one.
     pub(crate) fn decode<'a>(argv: &mut ArgvIter<'a>) -> Option<(Operation, SmallVec<[&'a [u8]; 8]>)> {
         let ([action, db, flags, low, high], count) = argv.next()?.split_first_chunk()?;
-        let [is_exclusive, is_resp3, touch, is_uncounted, is_in_script, has_no_script, orders_events] =
-            flags_of(*flags);
+        let [
+            is_exclusive,
+            is_resp3,
+            touch,
+            is_uncounted,
+            is_in_script,
+            has_no_script,
+            orders_events,
+            is_in_burst,
+        ] = flags_of(*flags);
         let operation = Operation {
             action: *ACTIONS.get(usize::from(*action))?,
             db: *db,
@@ -320,6 +331,7 @@ impl Operation {
             is_in_script,
             has_no_script,
             orders_events,
+            is_in_burst,
             member: u16::from_le_bytes([*low, *high]),
         };
         let count = u32::from_le_bytes(count.try_into().ok()?) as usize;
@@ -444,7 +456,7 @@ impl Response<'_> {
             Refused::Late(lock, Lateness::Waited) => [&b"w"[..], &lock.to_bytes()].concat(),
             Refused::Late(lock, Lateness::Changed) => [&b"t"[..], &lock.to_bytes()].concat(),
             Refused::TimedOut(Blocker::Running) => b"r".to_vec(),
-            Refused::TimedOut(Blocker::Ending) => b"e".to_vec(),
+            Refused::TimedOut(Blocker::Ending | Blocker::MovingQueue) => b"e".to_vec(),
             Refused::NeedsLocks => b"n".to_vec(),
             Refused::Full => b"f".to_vec(),
             Refused::NoReplicas => b"g".to_vec(),
@@ -538,6 +550,7 @@ mod tests {
                 is_uncounted: true,
                 is_in_script: true,
                 has_no_script: true,
+                is_in_burst: true,
                 orders_events: true,
                 member: 300,
             };

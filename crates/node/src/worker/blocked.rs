@@ -56,6 +56,21 @@ impl Blocked {
         self.until.is_some_and(|until| until <= now)
     }
 
+    /// Whether it pushes what it pops to another key.
+    pub(crate) fn moves(&self) -> bool {
+        self.blocking.takes.is_some() && self.blocking.on_some.is_none()
+    }
+
+    /// Whether it awaits the keys of several primaries, or moves between partitions.
+    pub(crate) fn needs_transaction(&self, routing: &Routing) -> bool {
+        if !self.moves() {
+            return self.shares(routing).len() > 1;
+        }
+        let argv: Vec<&[u8]> = self.request.argv.iter().collect();
+        let partitions = routing.partitions_named(self.request.db, self.command, Args::new(&argv));
+        partitions.first() != partitions.last()
+    }
+
     /// Its command on the keys with these numbers.
     pub(crate) fn on_keys(&self, keys: impl Iterator<Item = usize>, scope: Scope) -> Request {
         let Some(on_some) = self.blocking.on_some else { return Request { scope, ..self.request.clone() } };

@@ -184,14 +184,34 @@ fn overlapping_msets() {
     assert_eq!(apart.within(60, &msets), "OK");
 }
 
-#[test]
-fn scripts_that_add_jobs_to_one_queue() {
+fn add_job() -> String {
     let body = "local id = redis.call('INCR', KEYS[1]) redis.call('HSET', 'job:' .. id, 'state', 'new') \
                 if redis.call('HEXISTS', KEYS[2], 'paused') == 0 then redis.call('LPUSH', KEYS[3], id) end \
                 redis.call('ZADD', KEYS[4], 0, 'next') redis.call('XADD', KEYS[5], '*', 'added', id) \
                 redis.call('XADD', KEYS[5], '*', 'waiting', id)";
-    let add = eval(body, &repeated(5, &["queue#"]));
+    eval(body, &repeated(5, &["queue#"]))
+}
+
+/// Each worker's clients share its turn at the locks.
+#[test]
+fn scripts_that_add_jobs_through_all_nodes() {
+    let Apart { mut cluster, round_trip } = Apart::far();
+    let began = cluster.now();
+    let mut clients = Vec::new();
+    for number in 0..30 {
+        clients.push(pipelines::send(&mut cluster, number % 3, &vec![add_job(); 8]));
+        cluster.run(round_trip / 10);
+    }
+    for client in clients {
+        assert_eq!(pipelines::replies(&mut cluster, client, 8), ["nil"; 8]);
+    }
+    let per_job = cluster.now().since(began).div_duration_f64(round_trip) / 240.0;
+    assert!(per_job < 1.5, "{per_job} round trips for a job");
+}
+
+#[test]
+fn scripts_that_add_jobs_to_one_queue() {
     let mut apart = Apart::far();
-    apart.within(60, &vec![vec![add; 4]; 30]);
+    apart.within(60, &vec![vec![add_job(); 4]; 30]);
     assert_eq!(apart.within(2, &[repeated(1, &["LLEN queue2"])]), "(120)");
 }

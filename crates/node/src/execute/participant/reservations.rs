@@ -21,7 +21,7 @@ impl Executor<'_> {
     /// Whether the current operation may take these locks before the clients that are blocked on them.
     pub(super) fn give_way(
         &mut self,
-        step: &Step,
+        step: &mut Step,
         states: &mut [LockedState<'_>],
         locks: &[Wanted<'_>],
         mode: Mode,
@@ -48,7 +48,7 @@ impl Executor<'_> {
 
     fn give_way_on_key(
         &mut self,
-        step: &Step,
+        step: &mut Step,
         state: &mut State,
         lock: Lock,
         mode: Mode,
@@ -56,7 +56,8 @@ impl Executor<'_> {
         let header = step.header;
         let place = (self.db, lock.1);
         // After a restart, nothing would wait for a token that is due but not reserved yet.
-        let intent = self.intent(mode, step.properties.without(Properties::GRANTS_TOKEN));
+        let mut intent = self.intent(mode, step.properties.without(Properties::GRANTS_TOKEN));
+        intent.is_in_burst = step.is_in_burst;
         let is_reserved = match step.action {
             // A lock names no command, and may be for all databases.
             Action::Lock => {
@@ -69,6 +70,9 @@ impl Executor<'_> {
             _ => state.is_reserved(place, &intent, self.wall),
         };
         if is_reserved {
+            if state.blocked.is_moving((step.locked_db.unwrap_or(self.db), lock.1), self.wall) {
+                step.awaited = Some((step.conflict(lock), self.now));
+            }
             return Err(if step.is_unlocked() {
                 Stop::Refused(Refused::NeedsLocks)
             } else if header.holds_locks && !header.is_long() {

@@ -51,6 +51,8 @@ pub(super) struct Queue {
     /// Workers with commands that wait for the reservations.
     held_workers: SmallVec<[u16; 2]>,
     held_pushes: u32,
+    /// When a woken client last had its turn.
+    pub(super) served_at: Wall,
     /// The last transaction that has locked the key for writing, and the first of its requests to do so.
     pub(super) writer: Option<(TransactionId, u16)>,
 }
@@ -66,6 +68,7 @@ impl Queue {
             exclusive: 0,
             held_workers: SmallVec::new(),
             held_pushes: 0,
+            served_at: Wall(0),
             writer: None,
         }
     }
@@ -132,12 +135,13 @@ impl Queue {
         let is_first =
             |client: &Client| client.is_exclusive() || (is_token_due && client.wants_token == Some(true));
         let is_held = if let Some(at) = self.position_of(intent.client) {
+            self.clients[at].renew_reservation();
             // A queued client waits only for older ones, so no two wait for each other.
             self.clients.range(..at).any(|it| is_first(it))
         } else if self.exclusive > 0 {
             let takers = self.clients.iter().filter(|it| it.is_exclusive()).take(self.exclusive);
             let is_behind = { takers }.all(|client| client.is_unaffected_by(intent));
-            !is_behind || self.holds_push()
+            !is_behind || self.holds_push(intent)
         } else {
             // A stream's reader loses nothing by further entries.
             let is_write =
@@ -154,7 +158,7 @@ impl Queue {
     pub(super) fn would_hold(&mut self, intent: &Intent, view: View<'_>) -> bool {
         let due = self.due(view, false);
         let is_behind = due.iter().all(|(at, _)| self.clients[*at].is_unaffected_by(intent));
-        !due.is_empty() && (!is_behind || self.holds_push())
+        !due.is_empty() && (!is_behind || self.holds_push(intent))
     }
 
     pub(super) fn hold_worker(&mut self, worker: u16) {
@@ -170,7 +174,7 @@ impl Queue {
     /// The position of a client that has given a sign of life, which renews its reservation.
     pub(super) fn hear_from(&mut self, client: &Client) -> Option<usize> {
         let at = self.search(client.since, |other| other.key == client.key)?;
-        self.clients[at].reservation.iter_mut().for_each(|reservation| reservation.sweeps = 0);
+        self.clients[at].renew_reservation();
         Some(at)
     }
 
@@ -243,9 +247,9 @@ impl Queue {
         self.wake_workers(woken);
     }
 
-    fn holds_push(&mut self) -> bool {
+    fn holds_push(&mut self, intent: &Intent) -> bool {
         self.held_pushes = self.held_pushes.saturating_add(1);
-        self.held_pushes <= HELD_PUSHES_MAX
+        self.held_pushes <= HELD_PUSHES_MAX && !intent.is_in_burst
     }
 
     /// Accounts for a client that has left; returns whether it had an exclusive reservation.
@@ -333,6 +337,10 @@ impl Queue {
 }
 
 impl Client {
+    fn renew_reservation(&mut self) {
+        self.reservation.iter_mut().for_each(|reservation| reservation.sweeps = 0);
+    }
+
     fn waiting_writer(&self) -> Option<Wake> {
         self.reservation?.writer.map(Wake::Writer)
     }

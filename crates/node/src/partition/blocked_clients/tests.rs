@@ -87,7 +87,8 @@ impl Fixture {
     }
 
     fn holds(&mut self, client: &Client, mode: Mode) -> bool {
-        let intent = Intent { client: client.key, worker: 0, mode, properties: Properties::NONE };
+        let intent =
+            Intent { client: client.key, worker: 0, mode, properties: Properties::NONE, is_in_burst: false };
         self.state.is_reserved(self.place, &intent, NOW)
     }
 }

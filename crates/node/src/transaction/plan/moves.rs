@@ -39,8 +39,9 @@ pub(super) fn begin(planner: &mut Planner<'_>) -> Option<Next> {
         if matches!(planner.scope, Scope::Attempt | Scope::Reattempt) { Action::Peek } else { Action::Run };
     let found =
         planner.read(from, look, &[transfer.look, args.at(1), transfer.index.unwrap_or_else(|| args.at(3))]);
-    // Idle consumers retry often, and do not need the destination for that.
-    let destination = (!planner.scope.is_attempt()).then(|| look_at_destination(planner, &transfer));
+    // An idle consumer does not need the destination. One that has been woken does.
+    let destination = (!planner.scope.is_attempt() || planner.scope == Scope::Reattempt)
+        .then(|| look_at_destination(planner, &transfer));
     let source =
         transfer.index.is_none().then(|| planner.read(from, Action::Run, &[transfer.len, args.at(1)]));
     if let (Some(index), Scope::Keys, Run::Write(_)) = (transfer.index, planner.scope, planner.command.run) {

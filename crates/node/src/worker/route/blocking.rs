@@ -15,6 +15,7 @@
 //! A blocked client's later commands do not run.
 //!
 //! A pop from the keys of several primaries first polls them ([`poll`]), which mostly saves it the transaction.
+//! So does a move between partitions, before it waits and at its timeout.
 
 mod poll;
 pub(crate) mod unblock;
@@ -138,7 +139,10 @@ fn begin_round(worker: &mut Worker, key: SlabId) {
         Reply::new(&mut out, request.version).error(&error);
         return answer_blocked(worker, key, out);
     }
-    if may_poll(worker, key) {
+    // A mover has one source, so a poll would add nothing to its wake-up.
+    let is_woken_mover =
+        blocked.moves() && request.scope == Scope::Reattempt && !blocked.is_over(worker.env.now);
+    if !is_woken_mover && may_poll(worker, key) {
         start_poll(worker, key);
     } else {
         attempt_all(worker, key);

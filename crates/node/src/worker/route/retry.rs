@@ -2,6 +2,7 @@
 
 use crate::base::{CLUSTER_DOWN, Cause, Delivery, FENCED, NO_QUORUM, Owner, ReplyTo};
 use crate::execute::ReplyRoom;
+use crate::partition::key_locks::Blocker;
 use crate::partition::locked_out;
 use crate::shared::LARGE_BYTES;
 use crate::wire::{Message, Request, Scope};
@@ -41,6 +42,9 @@ pub(crate) fn retry_deferred(worker: &mut Worker) {
         let Some(mut deferred) = worker.deferred.commands.pop_front() else { break };
         let root = worker.fan_outs.root(deferred.reply_to);
         let client = (root.owner, worker.peers.client_on_link(root));
+        if deferred.blocker == Some(Blocker::MovingQueue) {
+            deferred.deadline = deferred.deadline.max(worker.env.deadline_for_link());
+        }
         if let Owner::Link(link) = root.owner
             && (blocked.contains(&client)
                 || worker.peers.link(link).is_some_and(|link| link.waiting.is_in_transaction(client.1)))

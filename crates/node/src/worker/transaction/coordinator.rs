@@ -107,6 +107,13 @@ impl TransactionRunner<'_> {
         let Phase::Round(end) = group.phase else { unreachable!("one round is under way at a time") };
         self.env.now = self.env.shared.clock.mono();
         let responses = self.take_responses(&mut group, responses);
+        if group.has_conflicted()
+            && responses.is_ok()
+            && self.transactions.absorb_successor(self.env, key, &mut group)
+        {
+            group.note_sharing();
+            group.attempt.guesses = self.transactions.unpredictable.guesses_for(self.env, &group);
+        }
         // The responses have been charged to one request at most.
         if group.members.len() > 1 {
             self.charge(&group, if self.env.routing.has_partners() { Cause::CLUSTER } else { Cause::LOCK });
@@ -516,8 +523,7 @@ impl Transactions {
 
     fn begin_attempt(&mut self, env: &Env, group: &mut Group) -> Turn {
         self.last_id.sequence += 1;
-        let is_shared = group.client().is_none();
-        group.members.iter_mut().for_each(|member| member.is_shared = is_shared);
+        group.note_sharing();
         group.attempt = Attempt {
             id: self.last_id,
             began_at: env.now,

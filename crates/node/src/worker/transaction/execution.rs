@@ -259,8 +259,8 @@ pub(super) fn planner<'a>(
 }
 
 /// `mode` is the weakest mode in which its keys are locked.
-fn context_of(member: &Member, at: usize, mode: Mode, wall: Wall, until: Mono) -> Context {
-    let Member { version, touch, scope, reply_to, is_full, orders_events, .. } = *member;
+pub(super) fn context_of(member: &Member, at: usize, mode: Mode, wall: Wall, until: Mono) -> Context {
+    let Member { version, touch, scope, reply_to, is_full, orders_events, is_in_burst, .. } = *member;
     let is_pipelined = member.pipelined.is_some();
     let has_no_script = member.is_shared || !member.has_scripts();
     let member = u16::try_from(at).expect("a group is small");
@@ -275,6 +275,7 @@ fn context_of(member: &Member, at: usize, mode: Mode, wall: Wall, until: Mono) -
             is_in_script: false,
             has_no_script,
             orders_events,
+            is_in_burst,
             member,
         },
         scope,

@@ -22,6 +22,8 @@ use stdx::NodeId;
 
 /// Most requests of a group.
 const MEMBERS_MAX: usize = 128;
+/// So many requests are a burst, whose pushes do not wait for the clients that earlier ones wake.
+const BURST_MIN: usize = 16;
 /// A group with this many bytes of arguments takes no more requests.
 const BYTES_MAX: usize = 1024 * 1024;
 /// Or this share of the limit of a store that it adds to: its keys cannot be evicted before it ends.
@@ -176,6 +178,22 @@ impl Group {
             && self.members[0].may_share()
     }
 
+    /// Whether the requests of a transaction that waits only for this one may join it, before its own have begun.
+    pub(crate) fn may_absorb(&self, next: &Group) -> bool {
+        let may_grow = self.members[0].may_share()
+            && !self.is_pipeline()
+            && !self.is_split_off
+            && self.rest.is_empty()
+            && self.late.locks.is_empty();
+        may_grow
+            && !self.attempt.rounds.uses_time
+            && !self.members[0].progress.has_begun
+            && next.is_open()
+            && next.predecessors == 1
+            && self.members.len() + next.members.len() <= MEMBERS_MAX
+            && self.bytes + next.bytes < self.bytes_max.min(next.bytes_max)
+    }
+
     pub(crate) fn add(&mut self, member: Member) {
         self.writes |= member.writes();
         self.bytes += member.len_bytes();
@@ -259,6 +277,16 @@ impl Group {
     pub(crate) fn client(&self) -> Option<ReplyTo> {
         let first = self.members[0].reply_to;
         self.members[1..].iter().all(|other| other.reply_to.is_same_client(first)).then_some(first)
+    }
+
+    /// Tells its requests with whom they share it.
+    pub(crate) fn note_sharing(&mut self) {
+        let is_shared = self.client().is_none();
+        let is_burst = self.members.len() >= BURST_MIN;
+        for member in &mut self.members {
+            member.is_shared = is_shared;
+            member.is_in_burst = is_burst;
+        }
     }
 
     /// Leaves the requests from this one on to a later transaction.

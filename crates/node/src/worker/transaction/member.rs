@@ -63,6 +63,8 @@ pub(crate) struct Member {
     pub(crate) orders_events: bool,
     /// Other clients have requests in this attempt.
     pub(crate) is_shared: bool,
+    /// See [`crate::transaction::Operation::is_in_burst`].
+    pub(crate) is_in_burst: bool,
     pub(crate) progress: Progress,
     /// What its scripts have called in this attempt. It is reported with the reply, so not for a restart.
     pub(crate) calls: Option<Box<Calls>>,
@@ -116,6 +118,7 @@ impl Member {
             is_full: false,
             has_pauses: false,
             is_shared: false,
+            is_in_burst: false,
             orders_events: false,
             pipelined: None,
             progress: Progress::default(),

@@ -269,6 +269,7 @@ fn operation_of(&Meta { db, version, touch, .. }: &Meta<'_>) -> Operation {
         is_uncounted: false,
         is_in_script: false,
         has_no_script: true,
+        is_in_burst: false,
         orders_events: false,
         member: 0,
     }

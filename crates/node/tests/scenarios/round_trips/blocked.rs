@@ -186,3 +186,58 @@ fn a_slow_transaction_is_answered_after_the_move_that_it_wakes() {
     super::pipelines::replies(&mut cluster, client, 4);
     cluster.check(client, &format!("LLEN to{{{source}}}"), "(1)");
 }
+
+#[test]
+fn a_burst_of_jobs_reaches_workers_whose_timeouts_pass_meanwhile() {
+    for timeout in ["0", "0.2"] {
+        let mut cluster = Apart::new(Setup::default(), Duration::from_millis(2)).cluster;
+        let pop = [format!("BRPOP {} {timeout}", repeated(30, &["list#"]).join(" "))];
+        let workers: Vec<_> = (0..300).map(|number| send(&mut cluster, number % 3, &pop)).collect();
+        cluster.run(Duration::from_millis(150));
+        let pushes: Vec<_> = (0..300).map(|job| format!("LPUSH list{} {job}", job % 30)).collect();
+        let (producer, pushed_at) = (send(&mut cluster, 0, &pushes), cluster.now());
+        let mut jobs = Vec::new();
+        while jobs.len() < pushes.len() {
+            cluster.round();
+            assert!(cluster.now().since(pushed_at) < Duration::from_millis(400), "only {} jobs", jobs.len());
+            for worker in &workers {
+                let Some(reply) = cluster.reply(*worker).map(|it| text(&it)) else { continue };
+                jobs.extend((reply != "nil").then(|| *numbers(&reply).get(1).expect(&reply)));
+                cluster.send(*worker, &pop[0]);
+            }
+        }
+        jobs.sort_unstable();
+        assert!(jobs.into_iter().eq(0..300));
+        assert!(super::pipelines::replies(&mut cluster, producer, 300).iter().all(|it| it.starts_with('(')));
+    }
+}
+
+#[test]
+fn no_command_times_out_behind_a_long_line_of_movers() {
+    let test = || {
+        let setup = Setup { forward_timeout: Duration::from_millis(400), ..Setup::default() };
+        let mut cluster = Apart::new(setup, Duration::from_millis(10)).cluster;
+        let movers: Vec<_> = (0..60)
+            .map(|at| send(&mut cluster, at % 3, &[format!("BLMOVE jobs own{at} RIGHT LEFT 0")]))
+            .collect();
+        cluster.run(Duration::from_millis(300));
+        let producer = send(&mut cluster, 0, &[format!("LPUSH jobs {}", repeated(60, &["#"]).join(" "))]);
+        cluster.run(Duration::from_millis(30));
+        let readers = [0, 1, 2].map(|node| send(&mut cluster, node, &repeated(1, &["RPOP jobs"])));
+
+        let mut moved: Vec<_> = movers.into_iter().flat_map(|it| numbers(&text(&cluster.wait(it)))).collect();
+        moved.sort_unstable();
+        assert_eq!(moved, Vec::from_iter(0..60));
+        assert_eq!(text(&cluster.wait(producer)), "(60)");
+        assert_eq!(readers.map(|it| text(&cluster.wait(it))), ["nil"; 3]);
+    };
+    test();
+    assert!(fails_with("time-out-behind-woken-clients", test));
+}
+
+#[test]
+fn idle_movers_wait_and_time_out_together() {
+    let movers: Vec<_> =
+        repeated(300, &["BLMOVE jobs own# RIGHT LEFT 0.1"]).into_iter().map(|it| vec![it]).collect();
+    assert_eq!(Apart::far().within(8, &movers), "nil");
+}

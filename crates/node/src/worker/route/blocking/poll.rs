@@ -9,7 +9,7 @@ use crate::worker::blocked::poll::{Next, Part, Situation};
 use crate::worker::blocked::{Await, End, Share, State};
 use cluster::FeatureLevel;
 
-/// Whether a blocked client pops from the keys of several primaries, and can be queued at them.
+/// Whether a blocked client would need a transaction to pop, and can be queued at its keys' primaries.
 pub(super) fn may_poll(worker: &Worker, key: SlabId) -> bool {
     let routing = &worker.env.routing;
     worker.blocking.blocked.get(key).is_some_and(|blocked| {
@@ -19,7 +19,7 @@ pub(super) fn may_poll(worker: &Worker, key: SlabId) -> bool {
             && routing.layout().closed() != Some(blocked.request.db)
             && !worker.peers.has_relays()
             && !worker.env.shared.serving.is_cut_off()
-            && blocked.shares(routing).len() > 1
+            && blocked.needs_transaction(routing)
     })
 }
 
@@ -82,6 +82,7 @@ pub(super) fn take_polled(worker: &mut Worker, key: SlabId, round: u64, reply: &
     match next {
         None => {}
         Some(Next::Attempt) => attempt_all(worker, key),
+        Some(Next::Claim(_)) if blocked.moves() => attempt_all(worker, key),
         Some(Next::AttemptUpTo(last)) => {
             let request = blocked.on_keys(0..=last, Scope::Attempt);
             send_attempt(worker, key, &request);

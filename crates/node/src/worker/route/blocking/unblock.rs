@@ -48,7 +48,7 @@ pub(super) fn cancel_awaits(worker: &mut Worker, key: SlabId, has_attempted: boo
     // An attempt dequeues its client wherever it looks, but it may stop at the first of several primaries.
     let is_dequeued = has_attempted && blocked.has_tried_all && awaits.len() == 1;
     // The write that has woken a mover may wait for its cancel.
-    let is_needed = !is_dequeued || blocked.blocking.takes.is_some() && blocked.blocking.on_some.is_none();
+    let is_needed = !is_dequeued || blocked.moves();
     for Await { request, routes, reply_to, sent } in awaits {
         if let Some((link, id)) = sent {
             let is_unanswered = worker.peers.take_forward(id).is_some();
