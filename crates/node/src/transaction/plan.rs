@@ -21,6 +21,7 @@ use crate::base::{ScanPlan, merge_parts};
 use crate::shared::Routing;
 use crate::transaction::{Operation, Rounds};
 use crate::wire::Scope;
+use commands::cross_shard;
 use commands::generic::{scan, sort};
 use commands::table::Blocking;
 use commands::{Args, Command, ConnectionOp, Merge, Run};
@@ -109,13 +110,9 @@ impl Planner<'_> {
             return self.error(&text);
         }
         let derives_keys = command.derives_keys() && sort::derives_keys(args);
-        let rounds = &*self.rounds;
-        let routing = self.routing;
-        let partitions = partitions_of(routing, self.operation.db, command, args);
-        let mut primaries = partitions.iter().map(|partition| rounds.primary(routing, *partition));
-        let has_one_primary = primaries.next().is_some_and(|first| primaries.all(|other| other == first));
+        let partitions = partitions_of(self.routing, self.operation.db, command, args);
         match command.run {
-            _ if has_one_primary && !derives_keys => {
+            _ if self.has_one_primary(&partitions) && !derives_keys => {
                 let participant = self.include(&partitions)[0];
                 let action = self.action_or(Action::Run);
                 Next::Done(Answer::Result(self.run(participant, action, args.as_slice())))
@@ -128,6 +125,32 @@ impl Planner<'_> {
                 .or_else(|| each::begin(self))
                 .unwrap_or_else(|| copies::begin(self, derives_keys)),
         }
+    }
+
+    /// Like [`Planner::begin`], if the command's first round only reads; otherwise it adds nothing.
+    pub(crate) fn begin_reads(&mut self) -> Option<Plan> {
+        let (command, args) = (self.command, self.args);
+        let reads_first = match command.run {
+            Run::Read(_) | Run::Write(_) => cross_shard::waiting_form(command).is_none(),
+            Run::Blocking(_) => cross_shard::transfer(command, args).is_some(),
+            _ => false,
+        };
+        if !reads_first
+            || self.has_one_primary(&partitions_of(self.routing, self.operation.db, command, args))
+        {
+            return None;
+        }
+        match self.begin() {
+            Next::Wait(plan) => Some(plan),
+            // An error of its arguments, which it finds again in its turn.
+            Next::Done(_) => None,
+        }
+    }
+
+    #[inline]
+    fn has_one_primary(&self, partitions: &[PartitionId]) -> bool {
+        let mut primaries = partitions.iter().map(|partition| self.rounds.primary(self.routing, *partition));
+        primaries.next().is_some_and(|first| primaries.all(|other| other == first))
     }
 
     /// Goes on with the results of the last round.

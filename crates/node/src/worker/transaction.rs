@@ -11,6 +11,7 @@ mod observation;
 mod participant;
 mod patience;
 mod pipeline;
+mod read_ahead;
 mod recovery;
 pub(crate) mod run_ahead;
 pub(crate) mod scheduling;

@@ -14,6 +14,7 @@ use crate::worker::transaction::group::{Attempt, Effort, Group};
 use crate::worker::transaction::keyless::{lock_named_keys, plan_without_keys};
 use crate::worker::transaction::member::{Member, Statement};
 use crate::worker::transaction::patience;
+use crate::worker::transaction::read_ahead::read_ahead;
 use commands::transaction::EXEC_REFUSED;
 use commands::{Args, Command, Flags};
 use protocol::Reply;
@@ -62,6 +63,9 @@ impl TransactionRunner<'_> {
                 }
             }
             let planned = self.plan_members(group, until);
+            if matches!(planned, Err(Pause::Round)) {
+                read_ahead(self.env, group, until);
+            }
             self.env.now = self.env.shared.clock.mono();
             if group.attempt.guesses.has_diverged() {
                 let base = context_of(&group.members[0], 0, Mode::Shared, Wall(0), until).operation;
@@ -129,8 +133,8 @@ impl TransactionRunner<'_> {
             return Err(Pause::Failed(format!("-{}\r\n", commands::stores::placement::CLOSED).into_bytes()));
         }
         if !std::mem::replace(&mut member.progress.has_begun, true) {
-            member.progress.first_timer = attempt.rounds.timers.open(member.statements.len());
-            attempt.rounds.timers.current = member.progress.first_timer;
+            attempt.rounds.timers.current =
+                member.progress.open_timers(&mut attempt.rounds, member.statements.len());
             begin_member(self.env, member, &mut attempt.rounds, context)?;
         }
         let progress = &mut member.progress;
@@ -168,6 +172,7 @@ impl TransactionRunner<'_> {
             match progress
                 .plan
                 .take()
+                .or_else(|| progress.read_ahead.remove(&progress.answers.len()))
                 .map(|plan| resume_timed(self.env, &mut planner, plan))
                 .unwrap_or_else(|| planner.begin())
             {

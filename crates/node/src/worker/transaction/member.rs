@@ -18,6 +18,7 @@ use commands::{Args, Command, ConnectionOp, Flags, Merge, Properties, Run};
 use protocol::{Reply, Version};
 use scripting::Libraries;
 use smallvec::SmallVec;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use stdx::Mono;
 use stdx::NodeId;
@@ -76,6 +77,7 @@ pub(crate) struct Progress {
     pub(crate) has_begun: bool,
     /// The timer of its first statement; those of the others follow.
     pub(crate) first_timer: Timer,
+    has_timers: bool,
     /// The nanoseconds of its long steps on other nodes.
     pub(crate) long_steps: Vec<(NodeId, u64)>,
     /// Watched keys are being compared.
@@ -84,9 +86,21 @@ pub(crate) struct Progress {
     pub(crate) answers: SmallVec<[Answer; 1]>,
     /// The next statement, if it has begun.
     pub(crate) plan: Option<Plan>,
+    /// Later ones that have, by their indices ([`super::read_ahead`]).
+    pub(crate) read_ahead: BTreeMap<usize, Plan>,
     pub(crate) script: Option<Box<Suspended>>,
     /// The whole reply, where no statement runs.
     pub(crate) refusal: Option<Vec<u8>>,
+}
+
+impl Progress {
+    /// Gives each statement a timer, once; returns the first.
+    pub(crate) fn open_timers(&mut self, rounds: &mut Rounds, statements: usize) -> Timer {
+        if !std::mem::replace(&mut self.has_timers, true) {
+            self.first_timer = rounds.timers.open(statements);
+        }
+        self.first_timer
+    }
 }
 
 impl Statement {

@@ -19,7 +19,7 @@ use crate::worker::transaction::group::{Attempt, Group};
 use crate::worker::transaction::guesses::{Guesses, Logged};
 use crate::worker::transaction::observation::count_call;
 use cluster::FeatureLevel;
-use commands::{Args, Command, Properties, Run, Shortcut};
+use commands::{Args, Command, Flags, Properties, Run, Shortcut};
 use std::collections::VecDeque;
 use std::time::Duration;
 use stdx::Mono;
@@ -135,7 +135,12 @@ pub(super) fn choose_way(env: &Env, attempt: &mut Attempt, db: u8, command: &Com
     let takes_one_round =
         || !command.derives_keys() && (matches!(command.run, Run::Fanout { .. }) || keys().count() == 1);
     let is_remote = |key| env.routing.own_primary_epoch(env.routing.layout().partition_of(db, key)).is_none();
-    if guesses.is_repetition(command) && takes_one_round() && (guesses.has_open() || keys().any(is_remote)) {
+    let saves_a_round = || {
+        command.has(Properties::INVALIDATES)
+            || matches!(command.run, Run::Partitions { .. }) && !command.flags.has(Flags::WRITE)
+            || takes_one_round() && (guesses.has_open() || keys().any(is_remote))
+    };
+    if guesses.is_repetition(command) && saves_a_round() {
         Way::Guessed
     } else if guesses.has_open() {
         Way::Postponed

@@ -233,3 +233,42 @@ fn keyspace_events_come_in_the_order_of_the_pipeline() {
     compare_events_with_one_node();
     assert!(fails_with("raise-the-events-of-a-pipeline-by-partition", compare_events_with_one_node));
 }
+
+/// Moves between few keys, so that some depend on earlier ones and some do not.
+fn moves_answer_as_on_one_node() {
+    let forms = [
+        "RPUSH $ $",
+        "RENAME $ $",
+        "LMOVE $ $ LEFT RIGHT",
+        "COPY $ $ REPLACE",
+        "SADD $ $",
+        "SUNIONSTORE $ $ $",
+        "SMOVE $ $ $",
+        "RENAMENX $ $",
+        "LMOVE $ $ UP DOWN",
+        "LRANGE $ 0 -1",
+    ];
+    for seed in 0..8 {
+        let mut random = stdx::Random::seeded(seed);
+        let mut line = |_| {
+            let words = forms[random.below(forms.len() as u64) as usize].split(' ');
+            words
+                .map(|word| word.replace('$', &format!("k{}", random.below(24))))
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
+        let mut lines: Vec<String> = (0..200).map(&mut line).collect();
+        lines.extend(repeated(24, &["LRANGE k# 0 -1", "SCARD k#"]));
+        if seed % 2 == 1 {
+            lines = [vec!["MULTI".to_owned()], lines, vec!["EXEC".to_owned()]].concat();
+        }
+        let expected = run(&mut Cluster::settled(Setup { nodes: 1, ..Setup::default() }), &lines);
+        assert_eq!(run(&mut near(Setup { seed, ..Setup::default() }), &lines), expected);
+    }
+}
+
+#[test]
+fn no_key_is_read_ahead_of_a_command_that_names_it() {
+    moves_answer_as_on_one_node();
+    assert!(fails_with("read-ahead-of-a-write", moves_answer_as_on_one_node));
+}
