@@ -2,7 +2,7 @@
 //!
 //! | a command without keys | runs |
 //! |---|---|
-//! | PUBLISH before a keyed command, or beside a script | with the keyed commands, as a script's would |
+//! | PUBLISH before a keyed command, beside a script, or one of many in its MULTI or pipeline | with the keyed commands, as a script's would |
 //! | TIME beside a keyed command or a script, from feature level 8 | the same, so that all share one time |
 //! | any other after the last keyed command | on the client's node, once those have committed |
 //! | one whose place the keyed commands cannot tell (PING, SELECT, FUNCTION LOAD) | the same, at the latest |
@@ -25,6 +25,9 @@ use stdx::{Layout, PartitionId};
 
 /// For the keyed commands of a MULTI that started again, and then found a watched key changed.
 const WATCH_FAILED_LATE: &[u8] = b"-TRYAGAIN A watched key has changed, so this command was not executed\r\n";
+
+/// So many messages after the last keyed command are sent one by one, with a round trip each.
+const SINGLE_MESSAGES_MAX: usize = 2;
 
 /// The part of a MULTI that runs atomically.
 pub(crate) struct Keyed {
@@ -201,13 +204,16 @@ pub(crate) fn entries_of(
     layout: &Layout,
     keyed: &mut Keyed,
     orders_time: bool,
+    is_in_pipeline_run: bool,
     refusal: impl Fn(u8, &Command, Args<'_>) -> Option<String>,
 ) -> Vec<Entry> {
+    let last_keyed = queue.iter().rposition(|queued| queued.command.run.is_keyed()).unwrap_or(0);
+    let after = || queue[last_keyed..].iter().map(|it| it.command).filter(|it| !it.run.is_keyed());
+    let has_many_messages = after().count() > SINGLE_MESSAGES_MAX && after().all(is_publish);
     // A script's messages leave from its primary, so a PUBLISH from here could overtake them.
-    let messages_end = match queue.iter().any(|queued| matches!(queued.command.run, Run::Script(_))) {
-        true => queue.len(),
-        false => queue.iter().rposition(|queued| queued.command.run.is_keyed()).unwrap_or(0),
-    };
+    let has_scripts = queue.iter().any(|queued| matches!(queued.command.run, Run::Script(_)));
+    let messages_end =
+        if has_scripts || has_many_messages || is_in_pipeline_run { queue.len() } else { last_keyed };
     let has_keys =
         |queued: &Queued| queued.command.run.is_keyed() || matches!(queued.command.run, Run::Script(_));
     let shares_time = orders_time && queue.iter().any(has_keys);

@@ -66,7 +66,9 @@ impl Apart {
 
     /// Returns the last reply of the first client.
     fn within(&mut self, limit: u32, pipelines: &[Vec<String>]) -> String {
-        let Counted { replies, .. } = self.count(pipelines, limit).expect("too many round trips");
+        let Counted { replies, round_trips } =
+            self.count(pipelines, 4 * limit).expect("far too many round trips");
+        assert!(round_trips <= limit, "{round_trips} round trips");
 
         assert_eq!(replies.iter().flatten().find(|reply| matches!(reply, Value::Error(_))).map(text), None);
         text(replies[0].last().unwrap())
@@ -123,6 +125,20 @@ fn a_pipeline_of_multis() {
         Apart::far().within(5, &[repeated(50, &["MULTI", "INCR k#", "EXPIRE k# 60", "EXEC"])]),
         "[(1) (1)]"
     );
+}
+
+#[test]
+fn a_pipeline_of_multis_that_publish() {
+    assert_eq!(
+        Apart::far().within(8, &[repeated(50, &["MULTI", "LPUSH k# v", "PUBLISH news #", "EXEC"])]),
+        "[(1) (0)]"
+    );
+}
+
+#[test]
+fn a_pipeline_of_pushes_with_pings_between() {
+    let lines = ["PING", "ECHO #", "LPUSH k# v"];
+    assert_eq!(Apart::far().within(6, &[repeated(50, &lines)]), "(1)");
 }
 
 #[test]

@@ -174,7 +174,7 @@ fn run_steps(
     at: &mut usize,
 ) -> bool {
     let mut next = steps.start;
-    expect_waits(&worker.env, connection, steps.len());
+    expect_waits(&worker.env, connection, batch.several(steps.clone()));
     while let Some(step) = batch.step(next).filter(|_| next < steps.end && !connection.closing) {
         if next > steps.start
             && must_wait(&worker.peers, &mut worker.env, &worker.transactions, conn_id, connection)

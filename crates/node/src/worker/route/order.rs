@@ -123,7 +123,7 @@ fn path_of_multi(peers: &PeerLinks, env: &Env, connection: &Connection) -> Path 
 fn may_join(connection: &Connection, command: &Command, args: Args<'_>) -> bool {
     match (&connection.transaction, command.run) {
         _ if connection.grouping == Grouping::On => true,
-        (Some(_), Run::Connection(ConnectionOp::Exec)) => is_plain_multi(connection),
+        (Some(_), Run::Connection(ConnectionOp::Exec)) => is_multi_of(connection, is_plain),
         (Some(_), _) => is_plain(command),
         (None, Run::Connection(ConnectionOp::Multi)) => true,
         (None, _) => {
@@ -137,10 +137,9 @@ pub(super) fn is_plain(command: &Command) -> bool {
     matches!(command.run, Run::Read(_) | Run::Write(_) | Run::Fanout { .. })
 }
 
-/// Whether the connection has queued only such commands, and none is refused, so that all run together.
-pub(super) fn is_plain_multi(connection: &Connection) -> bool {
-    let is_sound =
-        |it: &Queued| is_plain(it.command) && it.command.check_words(it.argv.count as usize).is_ok();
+/// Whether the connection has queued only commands that fit, and none is refused, so that all run together.
+pub(super) fn is_multi_of(connection: &Connection, fits: impl Fn(&Command) -> bool) -> bool {
+    let is_sound = |it: &Queued| fits(it.command) && it.command.check_words(it.argv.count as usize).is_ok();
     connection.watches.is_empty()
         && connection.watches_to_come == 0
         && connection.session.user.is_unrestricted()

@@ -3,33 +3,41 @@
 //! The transaction only saves time. If it meets a fault, a limit or contention, it is undone and its commands
 //! run one by one, so each succeeds, waits or fails as it would have alone.
 
+use crate::base::Counter;
 use crate::base::SlabId;
-use crate::shared::shortcuts::BATCHED_BYTES_MAX;
 use crate::transaction::multi::is_publish;
 use crate::worker::Worker;
 use crate::worker::connection::order::Grouping;
 use crate::worker::connection::{Connection, knows_cluster};
 use crate::worker::env::Env;
 use crate::worker::parse::{ParsedBatch, Step};
-use crate::worker::request::{Invocation, Outcome};
-use crate::worker::route::order::{is_plain, is_plain_multi};
+use crate::worker::request::{Invocation, Outcome, orders_by_commit};
+use crate::worker::route::order::{is_multi_of, is_plain};
 use crate::worker::route::submit;
 use crate::worker::scripts::script_of;
 use crate::worker::transaction::run_ahead::can_run_on_guesses;
 use cluster::FeatureLevel;
-use commands::{ConnectionOp, Flags, Run};
+use commands::table::Group;
+use commands::{Command, ConnectionOp, Flags, Run};
 
 /// A transaction takes two round trips, and more processor time than its commands do.
 const WAITS_MIN: usize = 4;
+/// A transaction sends its effects twice. For a longer command that costs about as much as a round trip.
+const COMMAND_BYTES_MAX: usize = 64 * 1024;
 /// No run begins beside so many transactions, or deferred commands, of its worker. Their clients keep the links
 /// busy anyway, and a fault would add every run to the deferred commands at once.
 const TRANSACTIONS_MAX: usize = 64;
 const DEFERRED_MAX: usize = 256;
 
-/// While every write is ordered, so many `commands` are looked at before the first has waited.
+/// Where writes wait even at one node, `steps` are looked at before the first has waited.
 #[inline]
-pub(crate) fn expect_waits(env: &Env, connection: &mut Connection, commands: usize) {
-    if commands > WAITS_MIN && env.wanted_events().tells_commands() && env.routing.has_partners() {
+pub(crate) fn expect_waits(env: &Env, connection: &mut Connection, steps: &[Step]) {
+    let waits = || {
+        env.wanted_events().tells_commands()
+            || orders_by_commit(env)
+                && steps[..2].iter().any(|step| step.command.is_some_and(Command::notifies))
+    };
+    if steps.len() > WAITS_MIN && env.routing.has_partners() && waits() {
         connection.note_order_wait(env.now);
     }
 }
@@ -58,13 +66,18 @@ pub(crate) fn choose_grouping(
     }
     let has_room =
         worker.transactions.count() < TRANSACTIONS_MAX && worker.deferred.commands.len() < DEFERRED_MAX;
-    if !joins || !has_room || expected_waits(env, batch, steps) < WAITS_MIN {
+    let waits = if joins && has_room { expected_waits(env, batch, steps) } else { Waits::default() };
+    if waits.for_nodes + waits.for_replicas < WAITS_MIN {
         connection.grouping = Grouping::Off;
         return true;
     }
     // The steps of a transaction would overtake requests that wait at other nodes.
     if connection.in_flight > 0 || connection.gated > 0 {
         return false;
+    }
+    if waits.for_nodes < WAITS_MIN {
+        // Only replica reads make this a transaction, and they pause where they cost more than they save.
+        env.stat(Counter::ReplicaReadWaits, waits.for_replicas as u64);
     }
     connection.grouping = Grouping::On;
     true
@@ -106,13 +119,14 @@ fn allows_grouping(env: &Env, conn_id: SlabId, connection: &Connection) -> bool 
 
 fn may_join(env: &Env, connection: &Connection, batch: &ParsedBatch, step: &Step) -> bool {
     let is_exec = step.command.is_some_and(|command| command.is(ConnectionOp::Exec));
-    fits(env, batch, step) && (!is_exec || is_plain_multi(connection))
+    fits(env, batch, step) && (!is_exec || is_multi_of(connection, |it| is_plain(it) || is_publish(it)))
 }
 
 /// Whether a run may hold this command, as far as the command itself tells.
 fn fits(env: &Env, batch: &ParsedBatch, step: &Step) -> bool {
-    step.span.len() <= BATCHED_BYTES_MAX
+    step.span.len() <= COMMAND_BYTES_MAX
         && step.command.is_some_and(|command| match command.run {
+            _ if is_independent(command) => true,
             // Only their events can be kept in order.
             _ if env.wanted_events().tells_commands() => {
                 is_plain(command)
@@ -130,9 +144,18 @@ fn fits(env: &Env, batch: &ParsedBatch, step: &Step) -> bool {
         })
 }
 
-/// How many of the commands that fit would wait for one at another node.
-fn expected_waits(env: &Env, batch: &ParsedBatch, steps: &[Step]) -> usize {
-    let mut waits = 0;
+/// How many commands would wait for the one before.
+#[derive(Default)]
+struct Waits {
+    /// That is at another node.
+    for_nodes: usize,
+    /// It is at the same node, whose replicas answer reads.
+    for_replicas: usize,
+}
+
+/// The waits of the commands that fit.
+fn expected_waits(env: &Env, batch: &ParsedBatch, steps: &[Step]) -> Waits {
+    let mut waits = Waits::default();
     let mut last_primary = None;
     let mut has_changed_node = false;
     let mut is_queued = false;
@@ -155,10 +178,21 @@ fn expected_waits(env: &Env, batch: &ParsedBatch, steps: &[Step]) -> usize {
             || command.flags.has(Flags::WRITE) && env.wanted_events().tells_commands()
             || locations.len() > 1;
         if is_ordered && !is_queued {
-            waits += usize::from(std::mem::take(&mut has_changed_node));
+            if std::mem::take(&mut has_changed_node) {
+                waits.for_nodes += 1;
+            } else {
+                waits.for_replicas += usize::from(orders_by_commit(env));
+            }
         }
     }
     waits
+}
+
+/// PING and the like, which are answered at once within a run.
+fn is_independent(command: &Command) -> bool {
+    command.group == Group::Connection
+        && command.flags.has(Flags::FAST)
+        && !command.flags.has(Flags::NOSCRIPT)
 }
 
 fn is_script(step: &Step) -> bool {

@@ -14,6 +14,7 @@ use crate::worker::admit::acl::refusal_in_exec;
 use crate::worker::backup::begin_backup;
 use crate::worker::clients::monitor::begin_monitoring;
 use crate::worker::connection::answers::answer;
+use crate::worker::connection::order::Grouping;
 use crate::worker::connection::order::Path;
 use crate::worker::connection::{Connection, Fetch, Transaction, end_transaction};
 use crate::worker::env::Env;
@@ -116,8 +117,14 @@ fn exec(worker: &mut Worker, conn_id: SlabId, connection: &mut Connection, mode:
     let mut keyed = Keyed::new(&watches, layout, caller);
     let refusal =
         |db, command: &Command, args: Args<'_>| refusal_in_exec(&worker.env, connection, db, command, args);
-    let entries =
-        entries_of(transaction.queue, layout, &mut keyed, worker.env.routing.orders_time(), refusal);
+    let entries = entries_of(
+        transaction.queue,
+        layout,
+        &mut keyed,
+        worker.env.routing.orders_time(),
+        connection.grouping == Grouping::On,
+        refusal,
+    );
     // A command that names no keys after all runs anywhere.
     if keyed.partitions.is_empty() && keyed.commands > 0 {
         keyed.partitions.push(any_partition(&worker.env));
@@ -225,6 +232,9 @@ fn exec_in_parts(
     let libraries = worker.local().libraries_of(&entries);
     // Only this node has these libraries yet.
     let coordinates = !libraries.is_empty() || must_coordinate(&worker.env, &keyed);
+    if has_rest {
+        connection.note_order_wait(worker.env.now);
+    }
     connection.note_sent(Path::Other, true);
     connection.await_reply(has_rest || coordinates, discard);
     let Keyed { argv, partitions, pauses, .. } = keyed;

@@ -56,6 +56,7 @@ fn replies_and_counts_are_those_of_one_node() {
         "GET A",
         "PUBLISH news 1",
         "MULTI; INCR A; RPUSH B 5; EXEC",
+        "MULTI; INCR A; PUBLISH news 3; EXEC",
         "MGET A B",
         "LMOVE A B LEFT RIGHT",
         "EXPIRE A 0",
