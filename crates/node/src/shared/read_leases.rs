@@ -26,6 +26,8 @@ const PAUSE: Duration = Duration::from_secs(30);
 pub(crate) struct ReadLeases {
     /// When the last one ends, in monotonic nanoseconds.
     until: AtomicU64,
+    /// About until when this node has leases from others.
+    holds_until: AtomicU64,
     /// They promise that the wall clock is at most this many milliseconds ahead of the monotonic one.
     lead_ms: AtomicU64,
     review: Mutex<Review>,
@@ -43,6 +45,20 @@ struct Review {
 }
 
 impl ReadLeases {
+    /// This node has been granted a lease.
+    pub(crate) fn note_grant(&self, now: Mono) {
+        // Seldom written, since all workers read this cache line.
+        if self.holds_until.load(Ordering::Relaxed) < (now + REVIEW_PERIOD).0 {
+            self.holds_until.store((now + 2 * REVIEW_PERIOD).0, Ordering::Relaxed);
+        }
+    }
+
+    /// A hint that replicas answer reads, here or elsewhere.
+    #[inline]
+    pub(crate) fn are_in_use(&self, now: Mono) -> bool {
+        self.has_readers(now) || now.0 < self.holds_until.load(Ordering::Relaxed)
+    }
+
     /// Whether replicas may answer reads of this node's keys. If not, any later lease covers what has run.
     #[inline]
     pub(crate) fn has_readers(&self, now: Mono) -> bool {

@@ -83,6 +83,7 @@ impl PeerLinks {
                 }
             }
             Message::Grant(grant) => {
+                env.shared.read_leases.note_grant(env.now);
                 env.partition_locks
                     .get(grant.ask.partition)
                     .ok_or(Malformed)?

@@ -11,7 +11,7 @@ use crate::worker::connection::order::Grouping;
 use crate::worker::connection::{Connection, knows_cluster};
 use crate::worker::env::Env;
 use crate::worker::parse::{ParsedBatch, Step};
-use crate::worker::request::{Invocation, Outcome, orders_by_commit};
+use crate::worker::request::{Invocation, Outcome};
 use crate::worker::route::order::{is_multi_of, is_plain};
 use crate::worker::route::submit;
 use crate::worker::scripts::script_of;
@@ -34,7 +34,7 @@ const DEFERRED_MAX: usize = 256;
 pub(crate) fn expect_waits(env: &Env, connection: &mut Connection, steps: &[Step]) {
     let waits = || {
         env.wanted_events().tells_commands()
-            || orders_by_commit(env)
+            || env.shared.read_leases.are_in_use(env.now)
                 && steps[..2].iter().any(|step| step.command.is_some_and(Command::notifies))
     };
     if steps.len() > WAITS_MIN && env.routing.has_partners() && waits() {
@@ -181,7 +181,7 @@ fn expected_waits(env: &Env, batch: &ParsedBatch, steps: &[Step]) -> Waits {
             if std::mem::take(&mut has_changed_node) {
                 waits.for_nodes += 1;
             } else {
-                waits.for_replicas += usize::from(orders_by_commit(env));
+                waits.for_replicas += usize::from(env.shared.read_leases.are_in_use(env.now));
             }
         }
     }
