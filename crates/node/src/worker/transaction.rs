@@ -11,6 +11,7 @@ mod observation;
 mod participant;
 mod patience;
 mod pipeline;
+mod predictions;
 mod read_ahead;
 mod recovery;
 pub(crate) mod run_ahead;
@@ -65,7 +66,7 @@ pub(crate) struct Transactions {
     interpreters: Interpreters,
     /// When a script last gave its interpreter back.
     script_ended_at: stdx::Mono,
-    unpredictable: run_ahead::Unpredictable,
+    script_history: run_ahead::ScriptHistory,
     /// Outcome records that no participant needs any more.
     forgettable: Vec<(PartitionId, TransactionId)>,
     /// Steps that wait at this participant.
@@ -139,7 +140,7 @@ impl Transactions {
             by_connection: HashMap::default(),
             interpreters: Interpreters::default(),
             script_ended_at: stdx::Mono(0),
-            unpredictable: run_ahead::Unpredictable::default(),
+            script_history: run_ahead::ScriptHistory::default(),
             forgettable: Vec::new(),
             waiting: Vec::new(),
             recovering: BTreeSet::new(),

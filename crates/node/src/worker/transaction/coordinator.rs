@@ -112,7 +112,7 @@ impl TransactionRunner<'_> {
             && self.transactions.absorb_successor(self.env, key, &mut group)
         {
             group.note_sharing();
-            group.attempt.guesses = self.transactions.unpredictable.guesses_for(self.env, &group);
+            group.attempt.guesses = self.transactions.script_history.guesses_for(self.env, &group);
         }
         // The responses have been charged to one request at most.
         if group.members.len() > 1 {
@@ -326,6 +326,7 @@ impl TransactionRunner<'_> {
             self.send_commit(group, Vec::new());
         }
         self.queues.outgoing.append(&mut group.attempt.outgoing);
+        group.attempt.guesses.teach(&mut self.transactions.script_history.predictions, self.env.now);
         let mut first_reply = self.queues.deliveries.len();
         for member in &mut group.members {
             self.count_where_it_ran(member);
@@ -536,7 +537,7 @@ impl Transactions {
             is_unlocked: !group.needs_locks
                 && group.members.iter().all(Member::may_go_unlocked)
                 && !env.wanted_events().tells_misses(),
-            guesses: self.unpredictable.guesses_for(env, group),
+            guesses: self.script_history.guesses_for(env, group),
             ..Attempt::default()
         };
         if env.shared.serving.is_cut_off() {

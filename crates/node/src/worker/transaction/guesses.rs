@@ -4,9 +4,11 @@ use crate::execute::script::Called;
 use crate::transaction::plan::Answer;
 use crate::transaction::round::Rounds;
 use crate::transaction::timers::{Spent, Timer};
+use crate::worker::transaction::predictions::{CallSite, PredictionCache, Predictions, site_of};
 use commands::Command;
 use std::collections::{BTreeMap, VecDeque};
-use stdx::planted;
+use std::sync::Arc;
+use stdx::{Mono, planted};
 
 /// Most bytes of the log. Calls beyond it wait for their replies.
 const LOG_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -18,7 +20,7 @@ const OPEN_PER_CHECKED: usize = 4;
 /// Most calls in one turn of a loop that is recognized.
 const LOOP_CALLS_MAX: usize = 8;
 /// A group of so many scripts is like a loop from its first call.
-const SCRIPTS_MIN: usize = 4;
+pub(super) const SCRIPTS_MIN: usize = 4;
 /// Guessing ends after so many undos, or once each call has been replayed so often on average.
 const UNDOS_MAX: u8 = 3;
 const REPLAYS_MAX: usize = 8;
@@ -48,6 +50,8 @@ struct Open {
     at: usize,
     answer: Answer,
     timer: Timer,
+    /// Its site, if it is the reply of the last run.
+    predicted: Option<CallSite>,
 }
 
 /// The guesses of one attempt. The default makes none.
@@ -71,11 +75,46 @@ pub(crate) struct Guesses {
     undos: u8,
     has_guessed: bool,
     has_diverged: bool,
+    /// A hash of the script that learns from this attempt, and what its last run predicts until an undo.
+    script: Option<u64>,
+    predictions: Option<Arc<Predictions>>,
+    /// The predictions that the last check found wrong, by their places in the log.
+    mispredicted: Vec<(usize, CallSite)>,
+    /// The one that is taken for the cause of an undo.
+    misleading: Option<CallSite>,
+    /// The newest open call has no likely reply. It only travels with the others, and the script waits for it.
+    awaits_last: bool,
 }
 
 impl Guesses {
     pub(super) fn for_scripts(scripts: usize) -> Guesses {
         Guesses { is_on: true, scripts, ..Guesses::default() }
+    }
+
+    /// Uses the last run of the script with this hash, which all requests run.
+    pub(super) fn predict(&mut self, script: u64, cache: &mut PredictionCache, now: Mono) {
+        self.script = Some(script);
+        self.predictions = cache.get(script, now);
+    }
+
+    /// The attempt has committed, so its log predicts the next run.
+    pub(super) fn teach(&mut self, cache: &mut PredictionCache, now: Mono) {
+        if let Some(script) = self.script {
+            self.predictions = None;
+            cache.learn(script, &self.log, self.misleading, now);
+        }
+    }
+
+    /// Whether the last run predicts this call's reply, or the call can share a round with some that it has.
+    pub(super) fn follows_predictions(&self, member: u16, command: &Command) -> bool {
+        self.is_on
+            && self.predictions.is_some()
+            && (self.has_open() || self.prediction(member, command).is_some())
+    }
+
+    fn prediction(&self, member: u16, command: &Command) -> Option<(CallSite, &[u8])> {
+        let site = site_of(&self.log, member, command)?;
+        Some((site, self.predictions.as_ref()?.reply(site)?))
     }
 
     pub(super) fn is_on(&self) -> bool {
@@ -104,7 +143,8 @@ impl Guesses {
     pub(super) fn is_full(&self) -> bool {
         let checked = self.open.first().map_or(0, |open| open.at);
         self.has_open()
-            && (self.log_bytes > LOG_BYTES_MAX
+            && (self.awaits_last
+                || self.log_bytes > LOG_BYTES_MAX
                 || self.open_bytes > OPEN_BYTES_MAX
                 || self.open.len() >= OPEN_AT_FIRST * self.scripts + OPEN_PER_CHECKED * checked)
     }
@@ -140,7 +180,11 @@ impl Guesses {
 
     /// Logs a call that the next round will answer, and guesses its reply.
     pub(super) fn guess(&mut self, call: Call, answer: Answer, timer: Timer, rounds: &Rounds) -> Vec<u8> {
-        let reply = self.take_former(&call).unwrap_or_else(|| {
+        let is_repetition = self.is_repetition(call.command);
+        let prediction = if is_repetition { None } else { self.prediction(call.member, call.command) };
+        let (predicted, reply) = prediction.map(|(site, reply)| (site, reply.to_vec())).unzip();
+        self.awaits_last = !is_repetition && predicted.is_none();
+        let reply = reply.or_else(|| self.take_former(&call)).unwrap_or_else(|| {
             let is_alike = |it: &&Logged| {
                 it.call.command.index() == call.command.index()
                     && it.call.called.version == call.called.version
@@ -153,7 +197,7 @@ impl Guesses {
                 .map_or(FIRST_GUESS, |it| &it.reply)
                 .to_vec()
         });
-        self.open.push(Open { at: self.log.len(), answer, timer });
+        self.open.push(Open { at: self.log.len(), answer, timer, predicted });
         self.open_bytes += call.called.argv.len_bytes() + reply.len();
         self.open_since = rounds.sent;
         self.has_guessed = true;
@@ -168,10 +212,15 @@ impl Guesses {
             return true;
         }
         let mut are_right = true;
-        for Open { at, answer, timer } in self.open.drain(..) {
+        self.mispredicted.clear();
+        for Open { at, answer, timer, predicted } in self.open.drain(..) {
             let logged = &mut self.log[at];
             let reply = answer.resolve(rounds, logged.call.called.version);
-            are_right &= reply == logged.reply || planted("trust-a-guess");
+            let is_right = reply == logged.reply
+                || planted("trust-a-guess")
+                || predicted.is_some() && planted("trust-a-prediction");
+            are_right &= is_right;
+            self.mispredicted.extend(predicted.filter(|_| !is_right).map(|site| (at, site)));
             self.log_bytes = self.log_bytes + reply.len() - logged.reply.len();
             (logged.reply, logged.spent) = (reply, rounds.timers.take(timer));
             checked(logged);
@@ -194,7 +243,7 @@ impl Guesses {
         let next = &self.log[self.made];
         self.has_diverged =
             (next.call.member, next.call.db) != (call.member, call.db) || next.call.called != call.called;
-        self.made += 1;
+        self.made += usize::from(!self.has_diverged);
         (!self.has_diverged).then_some(next)
     }
 
@@ -212,6 +261,15 @@ impl Guesses {
     /// The participants undo all calls. Their replies are the next guesses.
     pub(super) fn undo(&mut self) {
         debug_assert!(!self.has_open(), "scripts diverge only in a replay, which guesses nothing");
+        self.predictions = None;
+        let misleading = self.mispredicted.drain(..).rfind(|(at, _)| *at < self.made);
+        if let Some((_, site)) = misleading {
+            // The next run waits for that reply. This one goes on as if it had had no predictions.
+            self.misleading = Some(site);
+            self.log.clear();
+        } else {
+            self.undos += 1;
+        }
         self.former.clear();
         for Logged { call, reply, .. } in self.log.drain(..) {
             self.former.entry((call.member, call.command.index())).or_default().push_back(reply);
@@ -220,7 +278,6 @@ impl Guesses {
         self.made = 0;
         self.replayed = 0;
         self.has_diverged = false;
-        self.undos += 1;
         self.is_on &= !self.is_futile();
     }
 

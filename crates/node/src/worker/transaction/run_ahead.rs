@@ -1,4 +1,5 @@
-//! Scripts run ahead of their replies, so that the calls of a loop, or of a group's scripts, share a round.
+//! Scripts run ahead of their replies, so that calls share a round: those of a loop, of a group's scripts, or of
+//! a script that has run before ([`super::predictions`]).
 //!
 //! ```text
 //!  run, and guess replies --> round --> all were right: go on, or commit
@@ -16,8 +17,10 @@ use crate::wire::Scope;
 use crate::worker::env::Env;
 use crate::worker::transaction::TransactionRunner;
 use crate::worker::transaction::group::{Attempt, Group};
-use crate::worker::transaction::guesses::{Guesses, Logged};
+use crate::worker::transaction::guesses::{Guesses, Logged, SCRIPTS_MIN};
+use crate::worker::transaction::member::Member;
 use crate::worker::transaction::observation::count_call;
+use crate::worker::transaction::predictions::PredictionCache;
 use cluster::FeatureLevel;
 use commands::{Args, Command, Flags, Properties, Run, Shortcut};
 use std::collections::VecDeque;
@@ -30,9 +33,13 @@ const AGE_MAX: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_secs(10);
 const PAUSED_MAX: usize = 64;
 
-/// The scripts whose calls depend on their replies too much: a hash of each, and the end of its pause.
+/// What a worker has learnt of the scripts that it has coordinated.
 #[derive(Default)]
-pub(super) struct Unpredictable(VecDeque<(u64, Mono)>);
+pub(super) struct ScriptHistory {
+    /// Those whose calls depend on their replies too much: a hash of each, and the end of its pause.
+    unpredictable: VecDeque<(u64, Mono)>,
+    pub(super) predictions: PredictionCache,
+}
 
 /// How a script's call gets its reply.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,10 +52,10 @@ pub(super) enum Way {
     Awaited,
 }
 
-impl Unpredictable {
+impl ScriptHistory {
     /// The guesses of an attempt that begins.
     pub(super) fn guesses_for(&mut self, env: &Env, group: &Group) -> Guesses {
-        while self.0.pop_front_if(|(_, until)| *until <= env.now).is_some() {}
+        while self.unpredictable.pop_front_if(|(_, until)| *until <= env.now).is_some() {}
         let may_guess = group.may_guess
             && group
                 .members
@@ -57,17 +64,27 @@ impl Unpredictable {
             && env.routing.has_partners()
             && env.routing.map.feature_level() >= FeatureLevel::V0_2
             && !env.is_pressed
-            && (self.0.is_empty() || !self.has(first_script(env, group)));
-        if may_guess { Guesses::for_scripts(group.members.len()) } else { Guesses::default() }
+            && (self.unpredictable.is_empty() || !self.is_paused(first_script(env, group)));
+        if !may_guess {
+            return Guesses::default();
+        }
+        let mut guesses = Guesses::for_scripts(group.members.len());
+        // A restricted user's script must not see what another was answered.
+        let is_alike =
+            |it: &Member| it.statements[0].caller.is_none() && script_of(it) == script_of(&group.members[0]);
+        if group.members.len() < SCRIPTS_MIN && group.members.iter().all(is_alike) {
+            guesses.predict(first_script(env, group), &mut self.predictions, env.now);
+        }
+        guesses
     }
 
-    fn has(&self, script: u64) -> bool {
-        self.0.iter().any(|(other, _)| *other == script)
+    fn is_paused(&self, script: u64) -> bool {
+        self.unpredictable.iter().any(|(other, _)| *other == script)
     }
 
-    fn add(&mut self, script: u64, now: Mono) {
-        if !self.has(script) && self.0.len() < PAUSED_MAX {
-            self.0.push_back((script, now + PAUSE));
+    fn pause(&mut self, script: u64, now: Mono) {
+        if !self.is_paused(script) && self.unpredictable.len() < PAUSED_MAX {
+            self.unpredictable.push_back((script, now + PAUSE));
         }
     }
 }
@@ -98,7 +115,7 @@ impl TransactionRunner<'_> {
     /// Forgets all that the scripts have done at the coordinator.
     fn run_again(&mut self, group: &mut Group) {
         if group.attempt.guesses.is_futile() {
-            self.transactions.unpredictable.add(first_script(self.env, group), self.env.now);
+            self.transactions.script_history.pause(first_script(self.env, group), self.env.now);
         }
         for member in &mut group.members {
             let progress = std::mem::take(&mut member.progress);
@@ -140,7 +157,8 @@ pub(super) fn choose_way(env: &Env, attempt: &mut Attempt, db: u8, command: &Com
             || matches!(command.run, Run::Partitions { .. }) && !command.flags.has(Flags::WRITE)
             || takes_one_round() && (guesses.has_open() || keys().any(is_remote))
     };
-    if guesses.is_repetition(command) && saves_a_round() {
+    let member = u16::try_from(attempt.at).expect("a group is small");
+    if (guesses.is_repetition(command) || guesses.follows_predictions(member, command)) && saves_a_round() {
         Way::Guessed
     } else if guesses.has_open() {
         Way::Postponed
@@ -151,7 +169,11 @@ pub(super) fn choose_way(env: &Env, attempt: &mut Attempt, db: u8, command: &Com
 
 /// A hash of the body, digest or function that the first request names.
 fn first_script(env: &Env, group: &Group) -> u64 {
-    env.shared.hash(group.members[0].statements[0].argv.iter().nth(1).unwrap_or_default())
+    env.shared.hash(script_of(&group.members[0]))
+}
+
+fn script_of(member: &Member) -> &[u8] {
+    member.statements[0].argv.iter().nth(1).unwrap_or_default()
 }
 
 /// Whether it is a script. A function could keep a wrong guess in a local variable of its library.

@@ -59,6 +59,9 @@ fn compare_with_one_node() {
                 body.join(" ")
             );
             lines.extend(repeated(scripts, &[&eval(&body, &["n#".to_owned()])]));
+            // The same script again and again, each in a transaction of its own.
+            let again = body.replace(&format!("# + {turns}"), "#").replace('#', "KEYS[2]");
+            lines.extend(repeated(6, &[&eval(&again, &["n0".to_owned(), "#".to_owned()])]));
         }
         let expected = outcome(&mut near(Setup { nodes: 1, copies: 1, ..Setup::default() }), &lines);
         assert_eq!(outcome(&mut cluster, &lines), expected, "seed {seed}");
@@ -164,4 +167,23 @@ fn a_function_keeps_no_guess_in_its_library() {
     cluster.send_words(client, &[b"FUNCTION", b"LOAD", code.as_bytes()]);
     assert_eq!(text(&cluster.wait(client)), "\"kept\"");
     cluster.check(client, "FCALL keep 0", "[(1) (2) (3) (4) (5)]");
+}
+
+#[test]
+fn a_script_without_a_loop_waits_only_for_the_replies_that_it_has_needed() {
+    let test = || {
+        let mut apart = Apart::new(Setup { workers: 1, ..Setup::default() }, Duration::from_millis(20));
+        let [first, second] = [1, 2].map(|node| apart.cluster.key_on(node, "k"));
+        let body = "local c, k = redis.call, '{' .. KEYS[2] .. '}' c('EXISTS', k) local id = c('INCR', KEYS[1]) \
+             c('HSET', k .. id, 'a', 1) c('EXPIRE', k .. id, 99) c('ZADD', k .. 'z', id, id) \
+             c('SADD', k .. 's', id) c('XADD', k .. 'x', '*', 'id', id) c('DEL', k) return c('RPUSH', KEYS[2], id)";
+        let add = [vec![eval(body, &[first, second.clone()])]];
+        // It learns the replies, and then that the id matters.
+        for (id, limit) in (1..).zip([12, 13, 4, 4]) {
+            assert_eq!(apart.within(limit, &add), format!("({id})"));
+        }
+        assert_eq!(numbers(&apart.within(2, &[vec![format!("LRANGE {second} 0 -1")]])), [1, 2, 3, 4]);
+    };
+    test();
+    assert!(fails_with("trust-a-prediction", test));
 }
