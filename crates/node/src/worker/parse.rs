@@ -67,7 +67,7 @@ pub(crate) struct Step {
     pub(crate) span: Range<usize>,
     argv: StepArgs,
     /// Its keys in `ParsedBatch::locations`; not all of them if they did not fit.
-    locations: Range<u32>,
+    pub(crate) locations: Range<u32>,
 }
 
 /// Where the arguments of a command are stored.

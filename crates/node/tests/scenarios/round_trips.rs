@@ -231,3 +231,10 @@ fn scripts_that_add_jobs_to_one_queue() {
     apart.within(60, &vec![vec![add_job(); 4]; 30]);
     assert_eq!(apart.within(2, &[repeated(1, &["LLEN queue2"])]), "(120)");
 }
+
+#[test]
+fn a_pipeline_of_scripts_that_add_jobs() {
+    let mut apart = Apart::far();
+    apart.within(12, &[vec![add_job(); 100]]);
+    assert_eq!(apart.within(2, &[repeated(1, &["LLEN queue2"])]), "(100)");
+}

@@ -22,6 +22,8 @@ use commands::{Command, ConnectionOp, Flags, Run};
 
 /// A transaction takes two round trips, and more processor time than its commands do.
 const WAITS_MIN: usize = 4;
+/// Scripts with so many keys nearly fill a parsed batch, so their pipeline is likely to be long.
+const SCRIPT_KEYS_MIN: usize = 48;
 /// A transaction sends its effects twice. For a longer command that costs about as much as a round trip.
 const COMMAND_BYTES_MAX: usize = 64 * 1024;
 /// No run begins beside so many transactions, or deferred commands, of its worker. Their clients keep the links
@@ -29,11 +31,12 @@ const COMMAND_BYTES_MAX: usize = 64 * 1024;
 const TRANSACTIONS_MAX: usize = 64;
 const DEFERRED_MAX: usize = 256;
 
-/// Where writes wait even at one node, `steps` are looked at before the first has waited.
+/// Where commands wait wherever their keys are, `steps` are looked at before the first has waited.
 #[inline]
 pub(crate) fn expect_waits(env: &Env, connection: &mut Connection, steps: &[Step]) {
     let waits = || {
-        env.wanted_events().tells_commands()
+        is_multi_key_script(&steps[0])
+            || env.wanted_events().tells_commands()
             || env.shared.read_leases.are_in_use(env.now)
                 && steps[..2].iter().any(|step| step.command.is_some_and(Command::notifies))
     };
@@ -66,7 +69,17 @@ pub(crate) fn choose_grouping(
     }
     let has_room =
         worker.transactions.count() < TRANSACTIONS_MAX && worker.deferred.commands.len() < DEFERRED_MAX;
-    let waits = if joins && has_room { expected_waits(env, batch, steps) } else { Waits::default() };
+    // A few scripts on several keys do better to gather with those of other clients.
+    let may_contend = || {
+        is_multi_key_script(&steps[0])
+            && (steps.iter().map(|step| step.locations.len()).sum::<usize>() < SCRIPT_KEYS_MIN
+                || worker.transactions.have_scripts())
+    };
+    let waits = if joins && has_room && !may_contend() {
+        expected_waits(env, batch, steps)
+    } else {
+        Waits::default()
+    };
     if waits.for_nodes + waits.for_replicas < WAITS_MIN {
         connection.grouping = Grouping::Off;
         return true;
@@ -135,8 +148,7 @@ fn fits(env: &Env, batch: &ParsedBatch, step: &Step) -> bool {
                     && batch.locations(step).len() == 1
             }
             Run::Connection(ConnectionOp::Multi | ConnectionOp::Exec) => true,
-            // Those with more keys gather with other clients' scripts on these keys.
-            Run::Script(_) => can_run_on_guesses(command) && batch.locations(step).len() == 1,
+            Run::Script(_) => can_run_on_guesses(command) && !batch.locations(step).is_empty(),
             _ => {
                 is_publish(command)
                     || is_plain(command) && !command.derives_keys() && !batch.locations(step).is_empty()
@@ -197,4 +209,8 @@ fn is_independent(command: &Command) -> bool {
 
 fn is_script(step: &Step) -> bool {
     step.command.is_some_and(|command| matches!(command.run, Run::Script(_)))
+}
+
+fn is_multi_key_script(step: &Step) -> bool {
+    step.locations.len() > 1 && is_script(step)
 }

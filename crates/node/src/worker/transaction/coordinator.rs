@@ -173,7 +173,7 @@ impl TransactionRunner<'_> {
             Err(_)
                 if group.is_pipeline()
                     && !script_time.is_zero()
-                    && (is_slow || !group.attempt.guesses.is_on()) =>
+                    && (is_slow || !group.attempt.guesses.guesses_repetitions()) =>
             {
                 return Turn::Retry(Refused::Unavailable);
             }

@@ -58,6 +58,8 @@ struct Open {
 #[derive(Default)]
 pub(crate) struct Guesses {
     is_on: bool,
+    /// If not, only predictions are used.
+    guesses_repetitions: bool,
     /// The number of scripts; 0 if none may guess.
     scripts: usize,
     /// What the participants have run or are about to, in order.
@@ -87,8 +89,8 @@ pub(crate) struct Guesses {
 }
 
 impl Guesses {
-    pub(super) fn for_scripts(scripts: usize) -> Guesses {
-        Guesses { is_on: true, scripts, ..Guesses::default() }
+    pub(super) fn for_scripts(scripts: usize, guesses_repetitions: bool) -> Guesses {
+        Guesses { is_on: true, guesses_repetitions, scripts, ..Guesses::default() }
     }
 
     /// Uses the last run of the script with this hash, which all requests run.
@@ -117,8 +119,8 @@ impl Guesses {
         Some((site, self.predictions.as_ref()?.reply(site)?))
     }
 
-    pub(super) fn is_on(&self) -> bool {
-        self.is_on
+    pub(super) fn guesses_repetitions(&self) -> bool {
+        self.is_on && self.guesses_repetitions
     }
 
     /// Makes no further guess. Those that are open are still checked.
@@ -162,7 +164,7 @@ impl Guesses {
                 .checked_sub(back)
                 .is_some_and(|at| self.log[at].call.command.index() == command.index())
         };
-        self.is_on
+        self.guesses_repetitions()
             && (self.scripts >= SCRIPTS_MIN
                 || self.undos > 0
                 || (1..=LOOP_CALLS_MAX).any(|calls| was(calls) && was(2 * calls)))

@@ -29,7 +29,7 @@ use stdx::Mono;
 
 /// An older attempt guesses no more: running it again would take long, and `TIME` is about to move on.
 const AGE_MAX: Duration = Duration::from_secs(2);
-/// For how long a script does not guess after that was futile, and how many such scripts a worker remembers.
+/// For how long a script guesses no repetitions after that was futile, and how many such scripts a worker remembers.
 const PAUSE: Duration = Duration::from_secs(10);
 const PAUSED_MAX: usize = 64;
 
@@ -63,17 +63,18 @@ impl ScriptHistory {
                 .all(|member| member.scope == Scope::Keys && can_run_on_guesses(member.command))
             && env.routing.has_partners()
             && env.routing.map.feature_level() >= FeatureLevel::V0_2
-            && !env.is_pressed
-            && (self.unpredictable.is_empty() || !self.is_paused(first_script(env, group)));
+            && !env.is_pressed;
         if !may_guess {
             return Guesses::default();
         }
-        let mut guesses = Guesses::for_scripts(group.members.len());
+        let script = first_script(env, group);
+        let is_paused = self.is_paused(script);
+        let mut guesses = Guesses::for_scripts(group.members.len(), !is_paused);
         // A restricted user's script must not see what another was answered.
         let is_alike =
             |it: &Member| it.statements[0].caller.is_none() && script_of(it) == script_of(&group.members[0]);
-        if group.members.len() < SCRIPTS_MIN && group.members.iter().all(is_alike) {
-            guesses.predict(first_script(env, group), &mut self.predictions, env.now);
+        if (is_paused || group.members.len() < SCRIPTS_MIN) && group.members.iter().all(is_alike) {
+            guesses.predict(script, &mut self.predictions, env.now);
         }
         guesses
     }

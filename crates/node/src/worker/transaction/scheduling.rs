@@ -102,6 +102,15 @@ impl Transactions {
         joined == Some(connection.deferred) && self.has_open_group(conn_id)
     }
 
+    /// Whether any begins with a script.
+    pub(crate) fn have_scripts(&self) -> bool {
+        self.groups
+            .keys()
+            .into_iter()
+            .filter_map(|key| self.group(key))
+            .any(|group| group.members[0].has_scripts())
+    }
+
     /// Whether any has a command for this database.
     pub(crate) fn use_database(&self, db: u8) -> bool {
         let groups = self.groups.keys().into_iter().filter_map(|key| self.group(key));
