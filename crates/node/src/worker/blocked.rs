@@ -61,10 +61,12 @@ impl Blocked {
         self.blocking.takes.is_some() && self.blocking.on_some.is_none()
     }
 
-    /// Whether it awaits the keys of several primaries, or moves between partitions.
+    /// Whether it uses several partitions. A first pop at one primary does not count: a poll would only delay it.
     pub(crate) fn needs_transaction(&self, routing: &Routing) -> bool {
         if !self.moves() {
-            return self.shares(routing).len() > 1;
+            let shares = self.shares(routing);
+            return shares.len() > 1
+                || self.request.scope == Scope::Reattempt && shares.iter().any(|it| it.routes.len() > 1);
         }
         let argv: Vec<&[u8]> = self.request.argv.iter().collect();
         let partitions = routing.partitions_named(self.request.db, self.command, Args::new(&argv));
@@ -158,9 +160,17 @@ pub(crate) struct BlockedCommands {
     pub(crate) attempts: Vec<(SlabId, u64)>,
     /// Blocked clients to retry soon, each with its time.
     retries: Vec<(Mono, ReplyTo)>,
+    last_since: u64,
 }
 
 impl BlockedCommands {
+    /// The [`Blocked::since`] of a new client: later than that of the one before, even by a coarse clock.
+    pub(crate) fn next_since(&mut self, env: &Env) -> u64 {
+        self.last_since =
+            env.shared.wall_origin.wrapping_add(env.shared.clock.mono().0).max(self.last_since + 1);
+        self.last_since
+    }
+
     /// Prunes the timeout entries of answered commands once they are the majority.
     pub(crate) fn forget_answered(&mut self) {
         if self.deadlines.len() > DEADLINES_MIN.max(self.blocked.len() * 2) {

@@ -47,9 +47,15 @@ impl State {
             }
             // The release of the lock will wake it.
             Some(_) if own.is_some() && is_locked => Finding::Changing,
+            // It has come after younger clients were woken. They may be waiting for it at another key.
+            Some(_) if own.is_some() && queue.is_some_and(Queue::is_reserved) => Finding::Reserved,
             Some(_) => Finding::NeedsAttempt,
         };
-        (finding, own.map(|own| own.queued_at))
+        let queued_at = own.map(|own| own.queued_at);
+        if let Some(at) = position.filter(|_| finding == Finding::Reserved) {
+            self.blocked.change(place, |queue| queue.confirm_reservation(at, wall));
+        }
+        (finding, queued_at)
     }
 
     fn is_changed_by_branch(&self, name: LockName) -> bool {
@@ -62,7 +68,7 @@ impl State {
 /// younger one, so no two wait for each other.
 fn is_promised(queue: &Queue, position: Option<usize>, mut len: usize) -> bool {
     match position {
-        Some(at) => queue.is_reserved() && queue.clients().range(..at).any(|it| it.is_exclusive()),
+        Some(at) => queue.is_reserved() && queue.older_than(at).any(Client::is_exclusive),
         None => queue.clients().iter().filter_map(|client| client.take).any(|take| {
             len = len.saturating_sub(take.count);
             len == 0

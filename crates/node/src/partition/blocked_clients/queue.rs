@@ -51,7 +51,7 @@ pub(super) struct Queue {
     /// Workers with commands that wait for the reservations.
     held_workers: SmallVec<[u16; 2]>,
     held_pushes: u32,
-    /// When a woken client last had its turn.
+    /// When a woken client last had its turn, or polled for it.
     pub(super) served_at: Wall,
     /// The last transaction that has locked the key for writing, and the first of its requests to do so.
     pub(super) writer: Option<(TransactionId, u16)>,
@@ -137,7 +137,7 @@ impl Queue {
         let is_held = if let Some(at) = self.position_of(intent.client) {
             self.clients[at].renew_reservation();
             // A queued client waits only for older ones, so no two wait for each other.
-            self.clients.range(..at).any(|it| is_first(it))
+            self.older_than(at).any(is_first)
         } else if self.exclusive > 0 {
             let takers = self.clients.iter().filter(|it| it.is_exclusive()).take(self.exclusive);
             let is_behind = { takers }.all(|client| client.is_unaffected_by(intent));
@@ -152,6 +152,12 @@ impl Queue {
             self.hold_worker(intent.worker);
         }
         is_held
+    }
+
+    /// The clients that began to wait before this one. Those of the same age are in another order at other keys.
+    pub(super) fn older_than(&self, at: usize) -> impl Iterator<Item = &Client> {
+        let since = self.clients[at].since;
+        self.clients.iter().map(|it| &**it).take_while(move |it| it.since < since)
     }
 
     /// Whether a command would have to wait if the changes made so far had woken their clients.
@@ -182,20 +188,32 @@ impl Queue {
     pub(super) fn wake(&mut self, view: View<'_>, has_changed: bool, woken: &mut Vec<Wake>) {
         let mut leaving = HashSet::new();
         for (at, mode) in self.due(view, has_changed) {
-            let client = &mut self.clients[at];
+            let client = &self.clients[at];
             woken.push(Wake::Waiter(client.reply_to));
             // Readers come back at once, and would otherwise keep a write waiting for ever.
             if client.key.is_none() || (mode == Mode::Shared && !self.held_workers.is_empty()) {
                 leaving.insert(client.reply_to);
                 continue;
             }
-            client.reservation = Some(Reservation { mode, made_at: view.now, sweeps: 0, writer: None });
-            self.reserved += 1;
-            self.exclusive += usize::from(mode == Mode::Exclusive);
+            self.reserve(at, mode, view.now);
         }
         if !leaving.is_empty() {
             self.clients.retain(|client| !leaving.contains(&client.reply_to));
         }
+    }
+
+    /// A poll has told this client that elements are reserved for it.
+    pub(super) fn confirm_reservation(&mut self, at: usize, now: Wall) {
+        if self.clients[at].reservation.is_none() {
+            self.reserve(at, Mode::Exclusive, now);
+        }
+        self.served_at = now;
+    }
+
+    fn reserve(&mut self, at: usize, mode: Mode, now: Wall) {
+        self.clients[at].reservation = Some(Reservation { mode, made_at: now, sweeps: 0, writer: None });
+        self.reserved += 1;
+        self.exclusive += usize::from(mode == Mode::Exclusive);
     }
 
     /// Makes a reply wait for those of the `woken` clients that move their elements; returns how many.

@@ -1,4 +1,4 @@
-//! What a pop from the keys of several primaries does next, given their answers to a poll.
+//! What a pop from the keys of several partitions does next, given their answers to a poll.
 //!
 //! A poll takes no locks, yet shows the keys of a queued client as of one moment, its start. A key that is empty
 //! has had nothing for the client since it was queued, or that would be reserved; and a reserved element stays
@@ -209,6 +209,10 @@ impl Polls {
         if has_failed && unclear_for > patience {
             return Next::Unavailable;
         }
+        // Its attempt would wait there for younger clients too, which may be waiting for it.
+        if self.has(Answer::NotQueued) && !has_failed {
+            return Next::Await;
+        }
         let stays_unclear = unclear_for > unclear_max && self.unclear_polls >= UNCLEAR_POLLS_MIN;
         // Attempts that are under way may be waiting for this client's reservation.
         if (stays_unclear || self.has(Answer::Found(Finding::NeedsAttempt)))
@@ -225,7 +229,9 @@ impl Polls {
             return Next::Nothing;
         }
         if has_nothing || self.is_woken || is_reserved && !has_failed {
-            return Next::PollAgain;
+            // Without a round trip, nothing could change between two polls.
+            let is_local = self.parts.iter().all(|part| part.is_local);
+            return if is_local { Next::PollAfter(PAUSE_MIN) } else { Next::PollAgain };
         }
         self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
         Next::PollAfter(self.pause)

@@ -15,7 +15,7 @@
 //! A blocked client's later commands do not run.
 //!
 //! A pop from the keys of several primaries first polls them ([`poll`]), which mostly saves it the transaction.
-//! So does a move between partitions, before it waits and at its timeout.
+//! So does a woken pop from several partitions, and a move between two before it waits and at its timeout.
 
 mod poll;
 pub(crate) mod unblock;
@@ -96,8 +96,7 @@ fn block(
         request: Request { scope: Scope::Attempt, ..meta.request(args) },
         reply_to,
         until,
-        since: worker.env.shared.wall_origin.wrapping_add(worker.env.shared.clock.mono().0),
-
+        since: worker.blocking.next_since(&worker.env),
         round: 0,
         await_round: 0,
         polls: Polls::default(),

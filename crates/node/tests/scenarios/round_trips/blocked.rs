@@ -241,3 +241,34 @@ fn idle_movers_wait_and_time_out_together() {
         repeated(300, &["BLMOVE jobs own# RIGHT LEFT 0.1"]).into_iter().map(|it| vec![it]).collect();
     assert_eq!(Apart::far().within(8, &movers), "nil");
 }
+
+#[test]
+fn bursts_reach_workers_that_each_wait_on_some_of_the_lists() {
+    for seed in 0..2 {
+        let mut cluster = Apart::new(Setup { seed, ..Setup::default() }, Duration::from_millis(2)).cluster;
+        let mut lists = repeated(6, &["list#"]);
+        let mut workers = Vec::new();
+        for number in 0..600 {
+            (0..3).for_each(|at| lists.swap(at, cluster.random.below(6) as usize));
+            let pop = format!("BRPOP {} 0", lists[..3].join(" "));
+            workers.push(send(&mut cluster, number % 3, &vec![pop; 200]));
+        }
+        cluster.run(Duration::from_millis(50));
+        for node in 0..3 {
+            let push = |job: usize| {
+                format!("LPUSH list{} {}", cluster.random.below(11).saturating_sub(5), job * 3 + node)
+            };
+            let pushes: Vec<_> = (0..600).map(push).collect();
+            send(&mut cluster, node, &pushes);
+        }
+        let (mut jobs, pushed_at) = (Vec::new(), cluster.now());
+        cluster.until("all jobs are taken", |cluster| {
+            let replies = workers.iter().filter_map(|worker| cluster.reply(*worker)).map(|it| text(&it));
+            jobs.extend(replies.map(|it| *numbers(&it).get(1).expect(&it)));
+            jobs.len() >= 1_800
+        });
+        let took = cluster.now().since(pushed_at);
+        jobs.sort_unstable();
+        assert!(jobs.into_iter().eq(0..1_800) && took < Duration::from_secs(4), "seed {seed}: {took:?}");
+    }
+}
