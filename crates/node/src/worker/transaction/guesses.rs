@@ -14,6 +14,7 @@ use stdx::{Mono, planted};
 const LOG_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Bytes of arguments and guessed replies after which guesses are checked.
 const OPEN_BYTES_MAX: usize = 64 * 1024;
+const OPEN_BYTES_PER_SCRIPT: usize = 4 * 1024;
 /// Open guesses that each script may have at first, and how many more every checked call allows.
 const OPEN_AT_FIRST: usize = 128;
 const OPEN_PER_CHECKED: usize = 4;
@@ -22,8 +23,10 @@ const LOOP_CALLS_MAX: usize = 8;
 /// A group of so many scripts is like a loop from its first call.
 pub(super) const SCRIPTS_MIN: usize = 4;
 /// Guessing ends after so many undos, or once each call has been replayed so often on average.
-const UNDOS_MAX: u8 = 3;
+const UNDOS_MAX: usize = 3;
 const REPLAYS_MAX: usize = 8;
+/// So many scripts save the round trips for one more undo.
+const SCRIPTS_PER_UNDO: usize = 32;
 /// How far back a reply of the same command is looked for.
 const LOOK_BACK_MAX: usize = 64;
 /// The guess for a command that has not been called yet: most writes answer this.
@@ -74,7 +77,7 @@ pub(crate) struct Guesses {
     /// The replies before the last undo, by request and command.
     former: BTreeMap<(u16, usize), VecDeque<Vec<u8>>>,
     replayed: usize,
-    undos: u8,
+    undos: usize,
     has_guessed: bool,
     has_diverged: bool,
     /// A hash of the script that learns from this attempt, and what its last run predicts until an undo.
@@ -147,13 +150,14 @@ impl Guesses {
         self.has_open()
             && (self.awaits_last
                 || self.log_bytes > LOG_BYTES_MAX
-                || self.open_bytes > OPEN_BYTES_MAX
+                || self.open_bytes > OPEN_BYTES_MAX.max(OPEN_BYTES_PER_SCRIPT * self.scripts)
                 || self.open.len() >= OPEN_AT_FIRST * self.scripts + OPEN_PER_CHECKED * checked)
     }
 
     /// Whether wrong guesses have cost more than they may.
     pub(super) fn is_futile(&self) -> bool {
-        self.undos >= UNDOS_MAX || self.replayed > REPLAYS_MAX * self.log.len()
+        self.undos >= UNDOS_MAX + self.scripts / SCRIPTS_PER_UNDO
+            || self.replayed > REPLAYS_MAX * self.log.len()
     }
 
     /// Whether a call of this command repeats what has gone before. Other guesses would seldom be right.
