@@ -40,7 +40,7 @@ pub(crate) fn expect_waits(env: &Env, connection: &mut Connection, steps: &[Step
             || env.shared.read_leases.are_in_use(env.now)
                 && steps[..2].iter().any(|step| step.command.is_some_and(Command::notifies))
     };
-    if steps.len() > WAITS_MIN && env.routing.has_partners() && waits() {
+    if steps.len() > WAITS_MIN && waits() && env.routing.has_partners() {
         connection.note_order_wait(env.now);
     }
 }
