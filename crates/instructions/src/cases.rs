@@ -147,7 +147,7 @@ impl Case {
                 }
                 Request::Invalidation if pass > 0 => exchange.push(&["TAG.INVALIDATE", &keys[0]], "+OK\r\n"),
                 Request::Invalidation => {
-                    exchange.push(&["SET", &keys[0], VALUE, "TAGS", "1", "all"], "+OK\r\n")
+                    exchange.push(&["SET", &keys[0], VALUE, "TAGS", "1", "all"], "+OK\r\n");
                 }
                 Request::Incr => exchange.push(&["INCR", &keys[0]], &format!(":{}\r\n", pass + 1)),
                 Request::Ping => exchange.push(&["PING"], "+PONG\r\n"),

@@ -5,10 +5,13 @@ use harness::Result;
 use harness::cluster::{Cluster, Options};
 use harness::context::Context;
 use harness::report::Report;
+use harness::servers::cpu_of;
 use std::time::Instant;
 
 const BYTES_MAX: f64 = 16.0;
 const RATIO_MAX: f64 = 5.0;
+/// What the invalidation of a tag without keys may cost, in DELs.
+const ABSENT_DELS_MAX: f64 = 20.0;
 const FEW_KEYS: u64 = 10;
 
 /// In the short form, fixed costs weigh too much for most limits.
@@ -35,7 +38,33 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
             report.at_most(&format!("{title}: many keys against few"), many / few, RATIO_MAX, "times");
         }
     }
+    report.at_most(
+        "a tag without keys, on three nodes",
+        cost_of_absent_tag(context)?,
+        ABSENT_DELS_MAX,
+        "DELs",
+    );
     Ok(report)
+}
+
+/// The CPU time of all nodes for such an invalidation, over that for a DEL. The client waits for each reply.
+fn cost_of_absent_tag(context: &Context) -> Result<f64> {
+    let cluster = Cluster::formed(&context.binary, &Options::nodes(3))?;
+    let client = &mut connect(&cluster, 0)?;
+    pipeline(
+        client,
+        (0..10_000).map(|number| format!("SET key:{number} value TAGS 1 tag:{}", number / 10)),
+        drop,
+    )?;
+    let cpu = || cluster.nodes.iter().map(|node| Ok(cpu_of(node.pid()?)?.as_secs_f64())).sum::<Result<f64>>();
+    let mut cpu_for = |command: &str| -> Result<f64> {
+        let before = cpu()?;
+        for number in 0..context.operations(20_000, 5_000) {
+            pipeline(client, [format!("{command} absent:{number}")], drop)?;
+        }
+        Ok(cpu()? - before)
+    };
+    Ok(cpu_for("TAG.INVALIDATE")? / cpu_for("DEL")?)
 }
 
 /// Values have many lengths, so that rounding to the allocator's size classes averages out.
