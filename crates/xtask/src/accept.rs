@@ -85,7 +85,7 @@ pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
         }
         "queues" => {
             tools::install_clients(root)?;
-            frameworks::install_only(root, &["Valkey", "Sidekiq", "RQ", "BullMQ"])?;
+            frameworks::install_only(root, &["Valkey", "Sidekiq", "RQ", "BullMQ", "Celery"])?;
             return comparison(root, arguments);
         }
         "backup" => return comparison(root, arguments),
