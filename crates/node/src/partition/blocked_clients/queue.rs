@@ -267,7 +267,8 @@ impl Queue {
 
     fn holds_push(&mut self, intent: &Intent) -> bool {
         self.held_pushes = self.held_pushes.saturating_add(1);
-        self.held_pushes <= HELD_PUSHES_MAX && !intent.is_in_burst
+        self.held_pushes <= HELD_PUSHES_MAX
+            && (!intent.is_in_burst || stdx::planted("hold-the-pushes-of-a-burst"))
     }
 
     /// Accounts for a client that has left; returns whether it had an exclusive reservation.

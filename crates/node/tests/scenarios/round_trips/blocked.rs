@@ -189,27 +189,37 @@ fn a_slow_transaction_is_answered_after_the_move_that_it_wakes() {
 
 #[test]
 fn a_burst_of_jobs_reaches_workers_whose_timeouts_pass_meanwhile() {
-    for timeout in ["0", "0.2"] {
-        let mut cluster = Apart::new(Setup::default(), Duration::from_millis(2)).cluster;
-        let pop = [format!("BRPOP {} {timeout}", repeated(30, &["list#"]).join(" "))];
-        let workers: Vec<_> = (0..300).map(|number| send(&mut cluster, number % 3, &pop)).collect();
-        cluster.run(Duration::from_millis(150));
-        let pushes: Vec<_> = (0..300).map(|job| format!("LPUSH list{} {job}", job % 30)).collect();
-        let (producer, pushed_at) = (send(&mut cluster, 0, &pushes), cluster.now());
-        let mut jobs = Vec::new();
-        while jobs.len() < pushes.len() {
-            cluster.round();
-            assert!(cluster.now().since(pushed_at) < Duration::from_millis(400), "only {} jobs", jobs.len());
-            for worker in &workers {
-                let Some(reply) = cluster.reply(*worker).map(|it| text(&it)) else { continue };
-                jobs.extend((reply != "nil").then(|| *numbers(&reply).get(1).expect(&reply)));
-                cluster.send(*worker, &pop[0]);
+    let test = || {
+        for timeout in ["0", "0.2"] {
+            let mut cluster = Apart::new(Setup::default(), Duration::from_millis(2)).cluster;
+            let pop = [format!("BRPOP {} {timeout}", repeated(30, &["list#"]).join(" "))];
+            let workers: Vec<_> = (0..300).map(|number| send(&mut cluster, number % 3, &pop)).collect();
+            cluster.run(Duration::from_millis(150));
+            let pushes: Vec<_> = (0..300).map(|job| format!("LPUSH list{} {job}", job % 30)).collect();
+            let (producer, pushed_at) = (send(&mut cluster, 0, &pushes), cluster.now());
+            let mut jobs = Vec::new();
+            while jobs.len() < pushes.len() {
+                cluster.round();
+                assert!(
+                    cluster.now().since(pushed_at) < Duration::from_millis(400),
+                    "only {} jobs",
+                    jobs.len()
+                );
+                for worker in &workers {
+                    let Some(reply) = cluster.reply(*worker).map(|it| text(&it)) else { continue };
+                    jobs.extend((reply != "nil").then(|| *numbers(&reply).get(1).expect(&reply)));
+                    cluster.send(*worker, &pop[0]);
+                }
             }
+            jobs.sort_unstable();
+            assert!(jobs.into_iter().eq(0..300));
+            assert!(
+                super::pipelines::replies(&mut cluster, producer, 300).iter().all(|it| it.starts_with('('))
+            );
         }
-        jobs.sort_unstable();
-        assert!(jobs.into_iter().eq(0..300));
-        assert!(super::pipelines::replies(&mut cluster, producer, 300).iter().all(|it| it.starts_with('(')));
-    }
+    };
+    test();
+    assert!(fails_with("hold-the-pushes-of-a-burst", test));
 }
 
 #[test]
@@ -237,9 +247,14 @@ fn no_command_times_out_behind_a_long_line_of_movers() {
 
 #[test]
 fn idle_movers_wait_and_time_out_together() {
-    let movers: Vec<_> =
-        repeated(300, &["BLMOVE jobs own# RIGHT LEFT 0.1"]).into_iter().map(|it| vec![it]).collect();
-    assert_eq!(Apart::far().within(8, &movers), "nil");
+    let test = || {
+        let mut apart = Apart::far();
+let line = format!("BLMOVE {} own# RIGHT LEFT 0.1", apart.cluster.key_on(1, "jobs"));
+let movers: Vec<_> = repeated(300, &[&line]).into_iter().map(|it| vec![it]).collect();
+        assert_eq!(apart.within(8, &movers), "nil");
+    };
+    test();
+    assert!(fails_with("lock-for-idle-movers", test));
 }
 
 #[test]
