@@ -107,13 +107,6 @@ impl TransactionRunner<'_> {
         let Phase::Round(end) = group.phase else { unreachable!("one round is under way at a time") };
         self.env.now = self.env.shared.clock.mono();
         let responses = self.take_responses(&mut group, responses);
-        if group.has_conflicted()
-            && responses.is_ok()
-            && self.transactions.absorb_successor(self.env, key, &mut group)
-        {
-            group.note_sharing();
-            group.attempt.guesses = self.transactions.script_history.guesses_for(self.env, &group);
-        }
         // The responses have been charged to one request at most.
         if group.members.len() > 1 {
             self.charge(&group, if self.env.routing.has_partners() { Cause::CLUSTER } else { Cause::LOCK });

@@ -178,22 +178,6 @@ impl Group {
             && self.members[0].may_share()
     }
 
-    /// Whether the requests of a transaction that waits only for this one may join it, before its own have begun.
-    pub(crate) fn may_absorb(&self, next: &Group) -> bool {
-        let may_grow = self.members[0].may_share()
-            && !self.is_pipeline()
-            && !self.is_split_off
-            && self.rest.is_empty()
-            && self.late.locks.is_empty();
-        may_grow
-            && !self.attempt.rounds.uses_time
-            && !self.members[0].progress.has_begun
-            && next.is_open()
-            && next.predecessors == 1
-            && self.members.len() + next.members.len() <= MEMBERS_MAX
-            && self.bytes + next.bytes < self.bytes_max.min(next.bytes_max)
-    }
-
     pub(crate) fn add(&mut self, member: Member) {
         self.writes |= member.writes();
         self.bytes += member.len_bytes();

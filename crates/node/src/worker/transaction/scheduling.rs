@@ -228,28 +228,6 @@ impl Transactions {
         }
     }
 
-    /// A transaction has waited for a contended lock. The requests that have gathered behind it meanwhile join it,
-    /// instead of waiting for another turn of all workers. Returns whether there were any.
-    pub(super) fn absorb_successor(&mut self, env: &Env, key: SlabId, group: &mut Group) -> bool {
-        let fits = |next: &SlabId| self.group(*next).is_some_and(|next| group.may_absorb(next));
-        let Some(at) = group.successors.iter().position(fits) else { return false };
-        let next_key = group.successors.remove(at);
-        let next = self.groups.remove(next_key).flatten().expect("it was just looked at");
-        self.close_group(next_key, &next);
-        for hash in next.keys {
-            if let Some(holder) = self.by_key.get_mut(&hash).filter(|holder| **holder == next_key) {
-                *holder = key;
-                group.keys.push(hash);
-            }
-        }
-        // One that follows both is listed twice, as it counts two predecessors.
-        group.successors.extend(next.successors);
-        for member in next.members {
-            group.add(Member { deadline: member.deadline + env.now.since(member.arrived_at), ..member });
-        }
-        true
-    }
-
     /// A transaction takes no more requests.
     pub(super) fn close_group(&mut self, key: SlabId, group: &Group) {
         for member in &group.members {

@@ -249,8 +249,8 @@ fn no_command_times_out_behind_a_long_line_of_movers() {
 fn idle_movers_wait_and_time_out_together() {
     let test = || {
         let mut apart = Apart::far();
-let line = format!("BLMOVE {} own# RIGHT LEFT 0.1", apart.cluster.key_on(1, "jobs"));
-let movers: Vec<_> = repeated(300, &[&line]).into_iter().map(|it| vec![it]).collect();
+        let line = format!("BLMOVE {} own# RIGHT LEFT 0.1", apart.cluster.key_on(1, "jobs"));
+        let movers: Vec<_> = repeated(300, &[&line]).into_iter().map(|it| vec![it]).collect();
         assert_eq!(apart.within(8, &movers), "nil");
     };
     test();
