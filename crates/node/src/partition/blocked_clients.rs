@@ -166,9 +166,9 @@ impl BlockedClients {
 
     /// Whether a woken client has yet to take its elements from this key.
     pub(crate) fn is_reserved_for(&self, place: Place, client: Option<ClientKey>) -> bool {
-        self.queues.get(&place).is_some_and(|queue| {
-            queue.position_of(client).is_some_and(|at| queue.clients()[at].is_exclusive())
-        })
+        self.queues
+            .get(&place)
+            .is_some_and(|queue| queue.position_of(client).is_some_and(|at| queue.clients()[at].may_claim()))
     }
 
     /// Whether the woken clients of this key are being served.

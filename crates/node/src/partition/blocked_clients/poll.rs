@@ -27,6 +27,7 @@ impl State {
         let is_changing =
             || self.unconfirmed_write(name).is_some() || is_locked && self.is_changed_by_branch(name);
         let entry = self.store.peek(db, key, hash, wall);
+        let len = entry.as_ref().and_then(|entry| entry.value().elements_len()).unwrap_or(0);
         let finding = match entry.as_ref().map(|entry| entry.value()) {
             _ if own.is_some_and(Client::is_exclusive) => Finding::Reserved,
             _ if is_hidden && own.is_some() => Finding::Changing,
@@ -40,11 +41,7 @@ impl State {
                     Finding::OtherType
                 }
             }
-            Some(value)
-                if queue.is_some_and(|it| is_promised(it, position, value.elements_len().unwrap_or(0))) =>
-            {
-                Finding::Promised
-            }
+            Some(_) if queue.is_some_and(|it| is_promised(it, position, len)) => Finding::Promised,
             // The release of the lock will wake it.
             Some(_) if own.is_some() && is_locked => Finding::Changing,
             // It has come after younger clients were woken. They may be waiting for it at another key.
@@ -53,7 +50,7 @@ impl State {
         };
         let queued_at = own.map(|own| own.queued_at);
         if let Some(at) = position.filter(|_| finding == Finding::Reserved) {
-            self.blocked.change(place, |queue| queue.confirm_reservation(at, wall));
+            self.blocked.change(place, |queue| queue.confirm_reservation(at, len, wall));
         }
         (finding, queued_at)
     }

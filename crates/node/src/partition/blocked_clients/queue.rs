@@ -27,6 +27,8 @@ pub(super) struct Reservation {
     sweeps: u8,
     /// The reply that waits for it to end.
     writer: Option<ReplyTo>,
+    /// How many elements are left of those that were there at the client's last poll.
+    polled_len: usize,
 }
 
 /// The key as the clients would find it.
@@ -51,6 +53,8 @@ pub(super) struct Queue {
     /// Workers with commands that wait for the reservations.
     held_workers: SmallVec<[u16; 2]>,
     held_pushes: u32,
+    /// The elements of the key at its last change or poll, while any are reserved.
+    len: usize,
     /// When a woken client last had its turn, or polled for it.
     pub(super) served_at: Wall,
     /// The last transaction that has locked the key for writing, and the first of its requests to do so.
@@ -68,6 +72,7 @@ impl Queue {
             exclusive: 0,
             held_workers: SmallVec::new(),
             held_pushes: 0,
+            len: 0,
             served_at: Wall(0),
             writer: None,
         }
@@ -186,6 +191,9 @@ impl Queue {
 
     /// Wakes the clients that may find data now.
     pub(super) fn wake(&mut self, view: View<'_>, has_changed: bool, woken: &mut Vec<Wake>) {
+        if self.exclusive > 0 {
+            self.note_pops(view);
+        }
         let mut leaving = HashSet::new();
         for (at, mode) in self.due(view, has_changed) {
             let client = &self.clients[at];
@@ -202,16 +210,30 @@ impl Queue {
         }
     }
 
+    fn note_pops(&mut self, View { store, now }: View<'_>) {
+        let entry = store.peek(self.place.0, &self.key, self.place.1, now);
+        let len = entry.and_then(|entry| entry.value().elements_len()).unwrap_or(0);
+        let popped = std::mem::replace(&mut self.len, len).saturating_sub(len);
+        for reservation in
+            self.clients.iter_mut().filter_map(|it| it.reservation.as_mut()).take(self.reserved)
+        {
+            reservation.polled_len = reservation.polled_len.saturating_sub(popped);
+        }
+    }
+
     /// A poll has told this client that elements are reserved for it.
-    pub(super) fn confirm_reservation(&mut self, at: usize, now: Wall) {
+    pub(super) fn confirm_reservation(&mut self, at: usize, len: usize, now: Wall) {
         if self.clients[at].reservation.is_none() {
             self.reserve(at, Mode::Exclusive, now);
         }
+        self.clients[at].reservation.iter_mut().for_each(|reservation| reservation.polled_len = len);
         self.served_at = now;
+        self.len = len;
     }
 
     fn reserve(&mut self, at: usize, mode: Mode, now: Wall) {
-        self.clients[at].reservation = Some(Reservation { mode, made_at: now, sweeps: 0, writer: None });
+        self.clients[at].reservation =
+            Some(Reservation { mode, made_at: now, sweeps: 0, writer: None, polled_len: 0 });
         self.reserved += 1;
         self.exclusive += usize::from(mode == Mode::Exclusive);
     }
@@ -362,6 +384,12 @@ impl Client {
 
     fn waiting_writer(&self) -> Option<Wake> {
         self.reservation?.writer.map(Wake::Writer)
+    }
+
+    /// Not if an older client has come late and taken all that its poll saw: by the time of the next push, a key
+    /// that it prefers may have had elements too.
+    pub(super) fn may_claim(&self) -> bool {
+        self.reservation.is_some_and(|it| it.polled_len > 0)
     }
 
     pub(super) fn is_exclusive(&self) -> bool {

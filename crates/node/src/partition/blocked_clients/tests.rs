@@ -156,3 +156,21 @@ fn clients_of_other_types_and_of_lost_links_are_not_woken() {
     // A woken reader holds up writes only.
     assert!(it.holds(&taker(5), Mode::Exclusive) && !it.holds(&taker(5), Mode::Shared));
 }
+
+#[test]
+fn a_claim_takes_no_element_that_came_after_its_poll() {
+    let mut it = Fixture::new([taker(2)]);
+    assert_eq!(it.put(&[b"a"]), [2]);
+    it.state.poll(it.place, b"key", &taker(2), NOW);
+    it.state.blocked.add(it.place, b"key", taker(1));
+    assert_eq!(it.put(&[b"b"]), [1]);
+    assert!(it.state.blocked.is_reserved_for(it.place, taker(2).key));
+    it.apply(&Effect::DropElements {
+        db: 0,
+        key: b"key",
+        kind: Kind::SortedSet,
+        elements: Elements::words(&[b"a"]),
+    });
+    it.leave(&taker(1));
+    assert!(!it.state.blocked.is_reserved_for(it.place, taker(2).key));
+}
