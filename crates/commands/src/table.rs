@@ -437,6 +437,12 @@ impl Command {
         self.keys.0.iter().any(|spec| spec.find == Find::Nowhere)
     }
 
+    /// Whether it does so with these arguments.
+    #[inline]
+    pub fn derives_keys_from(&self, args: Args<'_>) -> bool {
+        self.derives_keys() && crate::generic::sort::derives_keys(args)
+    }
+
     /// The indices of the keys among `args` with the flags of the specification that names each; what is only
     /// routed like a key is left out.
     pub fn keys_with_flags<'w>(&self, args: Args<'w>) -> impl Iterator<Item = (usize, KeyFlags)> + use<'w> {

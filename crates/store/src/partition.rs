@@ -307,6 +307,11 @@ impl Partition {
         changed
     }
 
+    /// Makes the next draws depend only on `seed`.
+    pub fn seed_draws(&mut self, seed: u64) {
+        self.noise.set(seed);
+    }
+
     /// A random seed for commands that choose at random.
     pub fn draw(&mut self) -> u64 {
         mix64(self.next_noise())

@@ -298,11 +298,15 @@ impl Executor<'_> {
         let mut invalidated = None;
         // A long script is not restarted; a further pass of the invalidation sees what it writes.
         let may_restart = !step.header.is_long();
+        let id = step.header.id;
         self.with_locks(step, &locks, operation.mode, |executor, states, out| {
             invalidated =
                 may_restart.then(|| executor.key_being_invalidated(states, command, args)).flatten();
             if invalidated.is_some() {
                 return;
+            }
+            if command.has(Properties::DRAWS_AT_RANDOM) {
+                states[0].1.seed_draws(id, locks[0].lock.1);
             }
             if let Some(copies) = copies {
                 let call = CallWithCopies {

@@ -47,6 +47,8 @@ pub(crate) struct Branch {
     pub(crate) lookups: HeldLookups,
     /// Tracking clients have been told of its changes.
     has_invalidated: bool,
+    /// How many of its commands have drawn at random.
+    draws: u64,
 }
 
 /// No transaction of this coordinator up to this sequence may open a branch any more.
@@ -105,6 +107,7 @@ impl Branch {
             events: Vec::new(),
             lookups: HeldLookups::default(),
             has_invalidated: false,
+            draws: 0,
         }
     }
 
@@ -330,6 +333,15 @@ impl State {
             self.log(now);
         }
         self.refresh_access_state();
+    }
+
+    /// Before a command such as SPOP: makes it draw the same again after [`State::undo_branch`].
+    #[cold]
+    pub(crate) fn seed_draws(&mut self, id: TransactionId, key_hash: u64) {
+        if let Some(branch) = self.branches.get_mut(id).filter(|_| !planted("draw-anew-after-an-undo")) {
+            branch.draws += 1;
+            self.store.seed_draws(stdx::hash::hash64(key_hash ^ branch.draws, &id.to_bytes()));
+        }
     }
 
     /// Undoes what an unprepared branch has done. It stays open, with its locks and its time.

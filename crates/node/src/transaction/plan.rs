@@ -22,7 +22,7 @@ use crate::shared::Routing;
 use crate::transaction::{Operation, Rounds};
 use crate::wire::Scope;
 use commands::cross_shard;
-use commands::generic::{scan, sort};
+use commands::generic::scan;
 use commands::table::Blocking;
 use commands::{Args, Command, ConnectionOp, Merge, Run};
 use protocol::{Reply, Version};
@@ -109,7 +109,7 @@ impl Planner<'_> {
         {
             return self.error(&text);
         }
-        let derives_keys = command.derives_keys() && sort::derives_keys(args);
+        let derives_keys = command.derives_keys_from(args);
         let partitions = partitions_of(self.routing, self.operation.db, command, args);
         match command.run {
             _ if self.has_one_primary(&partitions) && !derives_keys => {

@@ -11,12 +11,12 @@ fn scripts_that_wait_long_in_line_all_run() {
     assert!(crate::harness::fails_with("time-out-in-a-moving-line", queue_up_scripts));
 }
 
-/// After a random draw, each call waits for its reply.
+/// After RANDOMKEY, each call waits for its reply.
 fn queue_up_scripts() {
     let mut cluster =
         Cluster::settled(Setup { forward_timeout: Duration::from_millis(400), ..Setup::default() });
     let keys: Vec<String> = (0..3).map(|node| cluster.key_on(node, "counter")).collect();
-    let script = b"redis.call('spop', 'none') for i = 1, 20 do for j = 1, 3 do redis.call('incr', KEYS[j]) end end return 1";
+    let script = b"redis.call('select', 1) redis.call('randomkey') redis.call('select', 0) for i = 1, 20 do for j = 1, 3 do redis.call('incr', KEYS[j]) end end return 1";
     let clients: Vec<_> = (0..30).map(|number| cluster.connect(number % 3)).collect();
     let words: Vec<&[u8]> =
         [&b"EVAL"[..], script, b"3"].into_iter().chain(keys.iter().map(String::as_bytes)).collect();

@@ -51,10 +51,10 @@ pub(super) struct Context {
 impl TransactionRunner<'_> {
     /// Plans as far as possible; `Ok` if nothing but the last round is left.
     pub(super) fn plan_group(&mut self, group: &mut Group, until: Mono) -> Result<(), Pause> {
-        if group.attempt.guesses.has_open() {
-            self.check_guesses(group);
-        }
         loop {
+            if group.attempt.guesses.has_open() {
+                self.check_guesses(group)?;
+            }
             // The lock of a conflict comes first, while the attempt holds nothing.
             if let Some(why) = group.attempt.early_locks.take_if(|_| group.conflict.is_none()) {
                 let base = context_of(&group.members[0], 0, Mode::Shared, Wall(0), until).operation;
@@ -70,6 +70,9 @@ impl TransactionRunner<'_> {
             if group.attempt.guesses.has_diverged() {
                 let base = context_of(&group.members[0], 0, Mode::Shared, Wall(0), until).operation;
                 self.undo_calls(group, base);
+                continue;
+            }
+            if matches!(planned, Err(Pause::Round)) && group.attempt.guesses.has_queued() {
                 continue;
             }
             // A script may have stopped to ask for locks.

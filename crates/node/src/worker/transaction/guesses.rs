@@ -1,5 +1,8 @@
 //! The log of an attempt's script calls, and the replies that are guessed from it ([`super::run_ahead`]).
 
+mod queued;
+
+use self::queued::Queued;
 use crate::execute::script::Called;
 use crate::transaction::plan::Answer;
 use crate::transaction::round::Rounds;
@@ -51,7 +54,8 @@ pub(super) struct Logged {
 struct Open {
     /// Its place in the log.
     at: usize,
-    answer: Answer,
+    /// `None` while the call is queued.
+    answer: Option<Answer>,
     timer: Timer,
     /// Its site, if it is the reply of the last run.
     predicted: Option<CallSite>,
@@ -72,8 +76,10 @@ pub(crate) struct Guesses {
     made: usize,
     open: Vec<Open>,
     open_bytes: usize,
-    /// The rounds that had been sent before the open guesses.
-    open_since: u32,
+    /// The last of the open calls, from the first one that takes several rounds.
+    queued: VecDeque<Queued>,
+    /// The round that brings the last result for an open guess.
+    awaited_round: u32,
     /// The replies before the last undo, by request and command.
     former: BTreeMap<(u16, usize), VecDeque<Vec<u8>>>,
     replayed: usize,
@@ -162,16 +168,14 @@ impl Guesses {
 
     /// Whether a call of this command repeats what has gone before. Other guesses would seldom be right.
     pub(super) fn is_repetition(&self, command: &Command) -> bool {
-        let was = |back| {
-            self.log
-                .len()
-                .checked_sub(back)
-                .is_some_and(|at| self.log[at].call.command.index() == command.index())
-        };
         self.guesses_repetitions()
-            && (self.scripts >= SCRIPTS_MIN
-                || self.undos > 0
-                || (1..=LOOP_CALLS_MAX).any(|calls| was(calls) && was(2 * calls)))
+            && (self.scripts >= SCRIPTS_MIN || self.undos > 0 || last_turn(&self.log, command).is_some())
+    }
+
+    /// The last turn of a loop of this request's script, if a call of this command begins another.
+    pub(super) fn loop_of(&self, member: u16, command: &Command) -> Option<&[Logged]> {
+        let own = &self.log[self.log.partition_point(|it| it.call.member < member)..];
+        last_turn(own, command).filter(|_| self.guesses_repetitions())
     }
 
     /// Logs a call whose reply is known.
@@ -186,6 +190,11 @@ impl Guesses {
 
     /// Logs a call that the next round will answer, and guesses its reply.
     pub(super) fn guess(&mut self, call: Call, answer: Answer, timer: Timer, rounds: &Rounds) -> Vec<u8> {
+        self.awaited_round = rounds.sent + 1;
+        self.open_guess(call, Some(answer), timer)
+    }
+
+    fn open_guess(&mut self, call: Call, answer: Option<Answer>, timer: Timer) -> Vec<u8> {
         let is_repetition = self.is_repetition(call.command);
         let prediction = if is_repetition { None } else { self.prediction(call.member, call.command) };
         let (predicted, reply) = prediction.map(|(site, reply)| (site, reply.to_vec())).unzip();
@@ -205,7 +214,7 @@ impl Guesses {
         });
         self.open.push(Open { at: self.log.len(), answer, timer, predicted });
         self.open_bytes += call.called.argv.len_bytes() + reply.len();
-        self.open_since = rounds.sent;
+
         self.has_guessed = true;
         self.push(Logged { call, reply: reply.clone(), spent: Spent::default() });
         reply
@@ -214,14 +223,14 @@ impl Guesses {
     /// Replaces the open guesses by their replies if those have come, and shows each call to `checked`. False if
     /// one was wrong: the scripts must then start again, and their calls are replayed.
     pub(super) fn check(&mut self, rounds: &mut Rounds, mut checked: impl FnMut(&Logged)) -> bool {
-        if !self.has_open() || rounds.sent == self.open_since {
+        if !self.has_open() || self.has_queued() || rounds.sent < self.awaited_round {
             return true;
         }
         let mut are_right = true;
         self.mispredicted.clear();
         for Open { at, answer, timer, predicted } in self.open.drain(..) {
             let logged = &mut self.log[at];
-            let reply = answer.resolve(rounds, logged.call.called.version);
+            let reply = answer.expect("no call is queued").resolve(rounds, logged.call.called.version);
             let is_right = reply == logged.reply
                 || planted("trust-a-guess")
                 || predicted.is_some() && planted("trust-a-prediction");
@@ -297,4 +306,12 @@ impl Guesses {
         self.log.push(logged);
         self.made += 1;
     }
+}
+
+/// The last calls, if they began with this command and as many before them did too.
+fn last_turn<'a>(log: &'a [Logged], command: &Command) -> Option<&'a [Logged]> {
+    let was =
+        |back| log.len().checked_sub(back).is_some_and(|at| log[at].call.command.index() == command.index());
+    let calls = (1..=LOOP_CALLS_MAX).find(|calls| was(*calls) && was(2 * calls))?;
+    Some(&log[log.len() - calls..])
 }

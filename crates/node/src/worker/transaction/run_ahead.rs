@@ -10,8 +10,11 @@
 //!     +-- participants undo all, and keep their locks
 //! ```
 //! So what commits is always a run that has seen only true replies, and has made exactly the calls that were
-//! executed. `TIME` and `math.random` are the same in all runs of an attempt.
+//! executed. `TIME`, `math.random` and draws such as `SPOP` are the same in all runs of an attempt.
 
+use super::execution::Pause;
+use super::guesses::Call;
+use crate::shared::routing::Destination;
 use crate::transaction::message::{Action, Operation};
 use crate::wire::Scope;
 use crate::worker::env::Env;
@@ -23,9 +26,11 @@ use crate::worker::transaction::observation::count_call;
 use crate::worker::transaction::predictions::PredictionCache;
 use cluster::FeatureLevel;
 use commands::{Args, Command, Flags, Properties, Run, Shortcut};
+use std::collections::BTreeSet;
 use std::collections::VecDeque;
 use std::time::Duration;
 use stdx::Mono;
+use stdx::planted;
 
 /// An older attempt guesses no more: running it again would take long, and `TIME` is about to move on.
 const AGE_MAX: Duration = Duration::from_secs(2);
@@ -46,6 +51,8 @@ pub(super) struct ScriptHistory {
 pub(super) enum Way {
     Replayed,
     Guessed,
+    /// Guessed too, but it begins only once the script stops.
+    Queued,
     /// It begins once the open guesses have been checked.
     Postponed,
     /// The script waits for it, unless it is known at once.
@@ -91,9 +98,11 @@ impl ScriptHistory {
 }
 
 impl TransactionRunner<'_> {
-    /// Checks the guesses that a round has answered.
-    pub(super) fn check_guesses(&mut self, group: &mut Group) {
+    /// Plans the queued calls, and checks the guesses that a round has answered.
+    pub(super) fn check_guesses(&mut self, group: &mut Group) -> Result<(), Pause> {
         let Group { attempt, members, .. } = group;
+        let had_queued = attempt.guesses.has_queued();
+        attempt.guesses.plan_queued(self.env, &mut attempt.rounds);
         let are_right = attempt.guesses.check(&mut attempt.rounds, |Logged { call, reply, spent }| {
             let calls = members[usize::from(call.member)].calls.get_or_insert_default();
             count_call(self.env, calls, call.command, &call.called.argv, *spent, reply);
@@ -101,6 +110,7 @@ impl TransactionRunner<'_> {
         if !are_right {
             self.run_again(group);
         }
+        if had_queued && group.attempt.guesses.has_open() { Err(Pause::Round) } else { Ok(()) }
     }
 
     /// Has the participants undo all calls, ahead of those of the next run.
@@ -142,30 +152,58 @@ pub(super) fn choose_way(env: &Env, attempt: &mut Attempt, db: u8, command: &Com
     if guesses.is_replaying() {
         return Way::Replayed;
     }
-    // An undo would draw again, and so favour the results that lead to none.
-    if command.has(Properties::DRAWS_AT_RANDOM) || env.now.since(attempt.began_at) > AGE_MAX {
+    // Unlike a draw from one key, RANDOMKEY would draw anew after an undo, and so favour results that lead to none.
+    let draws_anew = command.has(Properties::DRAWS_AT_RANDOM) && command.run.is_everywhere();
+    if draws_anew || env.now.since(attempt.began_at) > AGE_MAX {
         guesses.stop();
     }
-    if command.shortcut_for(args.len()) == Shortcut::Set {
+    let has_queued = guesses.has_queued() && !planted("overtake-a-queued-call");
+    if command.shortcut_for(args.len()) == Shortcut::Set && !has_queued {
         return Way::Awaited;
     }
-    let keys = || command.key_positions(args).filter_map(|at| args.get(at));
-    let takes_one_round =
-        || !command.derives_keys() && (matches!(command.run, Run::Fanout { .. }) || keys().count() == 1);
-    let is_remote = |key| env.routing.own_primary_epoch(env.routing.layout().partition_of(db, key)).is_none();
-    let saves_a_round = || {
-        command.has(Properties::INVALIDATES)
-            || matches!(command.run, Run::Partitions { .. }) && !command.flags.has(Flags::WRITE)
-            || takes_one_round() && (guesses.has_open() || keys().any(is_remote))
-    };
+
     let member = u16::try_from(attempt.at).expect("a group is small");
-    if (guesses.is_repetition(command) || guesses.follows_predictions(member, command)) && saves_a_round() {
-        Way::Guessed
-    } else if guesses.has_open() {
-        Way::Postponed
-    } else {
-        Way::Awaited
-    }
+    let keys = || command.key_positions(args).filter_map(|at| args.get(at));
+    let is_remote = |key| env.routing.own_primary_epoch(env.routing.layout().partition_of(db, key)).is_none();
+    let has_likely_reply = || guesses.is_repetition(command) || guesses.follows_predictions(member, command);
+    let guessed = if has_queued { Way::Queued } else { Way::Guessed };
+    let way = match command.run {
+        // Each call needs the cursor of the one before.
+        Run::Scan => None,
+        // A flush on a wrong guess is expensive.
+        Run::Partitions { .. }
+            if command.flags.has(Flags::WRITE) && !command.has(Properties::INVALIDATES) =>
+        {
+            guesses.loop_of(member, command).map(|_| guessed)
+        }
+        Run::Partitions { .. } => has_likely_reply().then_some(guessed),
+        _ if command.derives_keys_from(args) || !(guesses.has_open() || keys().any(is_remote)) => None,
+        run if matches!(run, Run::Fanout { .. }) || keys().count() == 1 => {
+            has_likely_reply().then_some(guessed)
+        }
+        _ => guesses
+            .loop_of(member, command)
+            .filter(|turn| shares_rounds(env, turn, args))
+            .map(|_| Way::Queued),
+    };
+    way.unwrap_or(if guesses.has_open() { Way::Postponed } else { Way::Awaited })
+}
+
+/// Whether a call on several keys needs no round beyond those of the last `turn` of its loop. Otherwise each
+/// call on a wrong guess would cost one.
+fn shares_rounds(env: &Env, turn: &[Logged], args: Args<'_>) -> bool {
+    let Call { command, db, ref called, .. } = turn[0].call;
+    let argv: Vec<&[u8]> = called.argv.iter().collect();
+    let former: BTreeSet<&[u8]> =
+        command.key_positions(Args::new(&argv)).filter_map(|at| argv.get(at).copied()).collect();
+    let repeats_move =
+        turn.len() == 1 && command.has(Properties::MOVES_LIST_ELEMENT) && argv == args.as_slice();
+    repeats_move
+        || !matches!(
+            env.routing.destination(&env.routing.partitions_named(db, command, args)),
+            Destination::Split
+        )
+        || command.key_positions(args).filter_map(|at| args.get(at)).all(|key| !former.contains(key))
 }
 
 /// A hash of the body, digest or function that the first request names.

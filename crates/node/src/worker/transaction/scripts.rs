@@ -255,6 +255,10 @@ impl TransactionRunner<'_> {
             let call = Call { member: context.operation.member, db: script.db, command, called };
             return match way {
                 Way::Guessed => self.guess_reply(script, call, attempt, context),
+                Way::Queued => {
+                    let guess = attempt.guesses.queue(call, context, &mut attempt.rounds);
+                    self.answer_by_guess(script, guess, attempt)
+                }
                 _ => self.replay_call(script, &call, attempt),
             };
         }
@@ -277,7 +281,7 @@ impl TransactionRunner<'_> {
         take_next(self.env, &mut self.queues.calls, script, attempt, (command, called, first_slot), next)
     }
 
-    /// Queues a call, and answers it with a guess. It is counted when its true reply comes.
+    /// Adds a call to the next round, and answers it with a guess. It is counted when its true reply comes.
     fn guess_reply(
         &mut self,
         script: &mut Suspended,
@@ -299,7 +303,16 @@ impl TransactionRunner<'_> {
             let known = (call.command, call.called, rounds.next_slot());
             return take_next(self.env, &mut self.queues.calls, script, attempt, known, Next::Done(answer));
         }
-        let reply = attempt.guesses.guess(call, answer, timer, rounds);
+        let guess = attempt.guesses.guess(call, answer, timer, rounds);
+        self.answer_by_guess(script, guess, attempt)
+    }
+
+    fn answer_by_guess(
+        &mut self,
+        script: &mut Suspended,
+        reply: Vec<u8>,
+        attempt: &Attempt,
+    ) -> Result<(), Pause> {
         script.ticks_since_guess = 0;
         script.last_error.note(&mut self.queues.calls, &reply);
         script.answer(reply);

@@ -22,6 +22,10 @@ const STATEMENTS: &[&str] = &[
     "if type(redis.pcall('LLEN', 's' .. i % 3)) == 'table' then n = n + 1 end",
     "if n % 11 == 10 then c('HLEN', 'n1') end",
     "c('PUBLISH', 'news', n)",
+    "n = n + c('COPY', 'n' .. i % 7, 's' .. i % 3, 'REPLACE')",
+    "if redis.pcall('RENAME', 's' .. i % 3, 'n' .. i % 7).ok then n = n + 1 end",
+    "n = n + (c('RPOPLPUSH', 'l' .. i % 3, 'l' .. 3 + i % 4) or 0)",
+    "if n % 5 < 3 then c('FLUSHDB') end",
     "c('SELECT', n % 2)",
     "n = n + c('DBSIZE')",
     "redis.pcall('BLPOP', 'l1', 'never')",
@@ -72,6 +76,7 @@ fn compare_with_one_node() {
 fn random_scripts_do_what_they_do_on_one_node() {
     compare_with_one_node();
     assert!(fails_with("trust-a-guess", compare_with_one_node));
+    assert!(fails_with("overtake-a-queued-call", compare_with_one_node));
     assert!(fails_with("keep-the-writes-of-a-wrong-guess", compare_with_one_node));
 }
 
@@ -186,4 +191,34 @@ fn a_script_without_a_loop_waits_only_for_the_replies_that_it_has_needed() {
     };
     test();
     assert!(fails_with("trust-a-prediction", test));
+}
+
+#[test]
+fn a_loop_moves_the_elements_of_one_list() {
+    let mut apart = Apart::far();
+    let lists = [1, 2].map(|node| apart.cluster.key_on(node, "list"));
+    apart.within(2, &[vec![format!("RPUSH {} {}", lists[0], repeated(100, &["#"]).join(" "))]]);
+    let body =
+        "while redis.call('RPOPLPUSH', KEYS[1], KEYS[2]) do end return redis.call('LRANGE', KEYS[2], 0, -1)";
+    assert!(numbers(&apart.within(14, &[vec![eval(body, &lists)]])).into_iter().eq(0..100));
+}
+
+#[test]
+fn draws_are_the_same_in_each_run_and_fair() {
+    let test = || {
+        let mut apart = Apart::far();
+        let set = apart.cluster.key_on(1, "set");
+        apart.within(2, &[vec![format!("SADD {set} 0 1 2")]]);
+        let body = "for i = 1, 60 do redis.call('INCR', 'n' .. redis.call('SRANDMEMBER', KEYS[1])) end";
+        for _ in 0..10 {
+            apart.within(14, &[vec![eval(body, std::slice::from_ref(&set))]]);
+        }
+        let counts = numbers(&run(&mut apart.cluster, &["MGET n0 n1 n2".to_owned()])[0]);
+        assert!(
+            counts.iter().sum::<usize>() == 600 && counts.iter().all(|it| (130..270).contains(it)),
+            "{counts:?}"
+        );
+    };
+    test();
+    assert!(fails_with("draw-anew-after-an-undo", test));
 }
