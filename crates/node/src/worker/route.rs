@@ -49,7 +49,6 @@ use crate::worker::request::{
 use crate::worker::scripts::{script_of, whole};
 use crate::worker::transaction::scheduling::Hints;
 use commands::fast_op::Client;
-use commands::generic::sort;
 use commands::other_nodes::Question;
 use commands::table::{Scripted, lookup};
 use commands::{Args, Gather, Merge, Properties, Run};
@@ -154,8 +153,7 @@ fn attempt_routed(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>)
     let Invocation { command, args, meta, reply_to } = *call;
     let mut partitions = partitions_of(&worker.env, command, args, meta)?;
     let derives_keys = meta.scope == Scope::Keys
-        && command.derives_keys()
-        && sort::derives_keys(args)
+        && command.derives_keys_from(args)
         && worker.env.routing.layout().home(meta.db).is_none();
     if derives_keys {
         partitions = SmallVec::from_vec(worker.env.routing.all());
@@ -164,6 +162,15 @@ fn attempt_routed(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>)
         (Owner::Connection(key), _) if worker.transactions.has_open_group(key) => Destination::Split,
         _ if worker.notify.tracker_of_script(&worker.fan_outs, reply_to).is_some() => Destination::Split,
         (_, Destination::There(_) | Destination::Nowhere) if derives_keys => Destination::Split,
+        (Owner::Connection(_), Destination::Split) if meta.scope == Scope::Keys => {
+            match worker.transactions.contended.home_of(&worker.env, meta.db, command, args) {
+                Some(home) => {
+                    partitions = SmallVec::from_slice(&[home]);
+                    worker.env.routing.destination(&partitions)
+                }
+                None => Destination::Split,
+            }
+        }
         (_, destination) => destination,
     };
     let routes = |env: &Env| match partitions[..] {

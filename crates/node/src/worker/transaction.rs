@@ -1,5 +1,6 @@
 //! A worker's roles in transactions ([`crate::transaction`]): coordinator, participant and recovery.
 
+mod contended;
 mod coordinator;
 mod early_locks;
 mod execution;
@@ -67,6 +68,7 @@ pub(crate) struct Transactions {
     /// When a script last gave its interpreter back.
     script_ended_at: stdx::Mono,
     script_history: run_ahead::ScriptHistory,
+    pub(super) contended: contended::ContendedKeys,
     /// Outcome records that no participant needs any more.
     forgettable: Vec<(PartitionId, TransactionId)>,
     /// Steps that wait at this participant.
@@ -141,6 +143,7 @@ impl Transactions {
             interpreters: Interpreters::default(),
             script_ended_at: stdx::Mono(0),
             script_history: run_ahead::ScriptHistory::default(),
+            contended: contended::ContendedKeys::default(),
             forgettable: Vec::new(),
             waiting: Vec::new(),
             recovering: BTreeSet::new(),

@@ -11,6 +11,7 @@ mod pipelines;
 mod scripts;
 
 use crate::harness::client::{ClientId, text};
+use crate::harness::fails_with;
 use crate::harness::{Cluster, Setup};
 use protocol::Value;
 use std::time::Duration;
@@ -208,10 +209,10 @@ fn add_job() -> String {
     eval(body, &repeated(5, &["queue#"]))
 }
 
-/// Each worker's clients share its turn at the locks.
-#[test]
-fn scripts_that_add_jobs_through_all_nodes() {
-    let Apart { mut cluster, round_trip } = Apart::far();
+fn round_trips_per_job_through_all_nodes(workers: usize) -> f64 {
+    let Apart { mut cluster, round_trip } =
+        Apart::new(Setup { workers, ..Setup::default() }, Duration::from_millis(20));
+    cluster.run(Duration::from_millis(130));
     let began = cluster.now();
     let mut clients = Vec::new();
     for number in 0..30 {
@@ -221,8 +222,18 @@ fn scripts_that_add_jobs_through_all_nodes() {
     for client in clients {
         assert_eq!(pipelines::replies(&mut cluster, client, 8), ["nil"; 8]);
     }
-    let per_job = cluster.now().since(began).div_duration_f64(round_trip) / 240.0;
-    assert!(per_job < 1.5, "{per_job} round trips for a job");
+    cluster.now().since(began).div_duration_f64(round_trip) / 240.0
+}
+
+/// They gather at one node, where each worker's clients share its turn at the locks.
+#[test]
+fn scripts_that_add_jobs_through_all_nodes() {
+    let test = || {
+        let per_job = [1, 2].map(round_trips_per_job_through_all_nodes);
+        assert!(per_job[0] < 0.5 && per_job[1] < 1.2, "{per_job:?} round trips for a job");
+    };
+    assert!(fails_with("coordinate-hot-keys-everywhere", test));
+    test();
 }
 
 #[test]

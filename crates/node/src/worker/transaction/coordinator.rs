@@ -402,6 +402,7 @@ impl TransactionRunner<'_> {
             // One conflict is chance. On hot keys, commands without locks get further than runs that take turns.
             Refused::Conflict(conflict) if !(group.is_pipeline() && group.has_conflicted()) => {
                 group.note_conflict(conflict);
+                self.transactions.contended.note_conflict(self.env, group);
             }
             Refused::NeedsLocks => {}
             _ if group.is_pipeline() && !planted("refuse-a-whole-pipeline") => {
