@@ -4,6 +4,7 @@ use crate::base::{Delivery, IdHasher, Outgoing, Owner, ReplyTo, SlabId};
 use crate::execute::{NodeHost, ReplyRoom};
 use crate::partition::{Blocker, State};
 use crate::shared::Mail;
+use crate::wire::Request;
 use crate::wire::calls::Calls;
 use crate::wire::query::SubscriptionChange;
 use crate::wire::replica_reads::Ask;
@@ -56,6 +57,24 @@ pub(crate) struct Queues {
     pub(super) ended_fan_outs: Vec<SlabId>,
     /// Subscriptions that have begun or ended.
     pub(super) subscription_changes: Vec<SubscriptionChange>,
+    pub(super) invalidations: CollectedInvalidations,
+}
+
+/// Consecutive TAG.INVALIDATEs of the connection that is being served.
+#[derive(Default)]
+pub(crate) struct CollectedInvalidations {
+    /// The first, with the tags of all.
+    pub(crate) request: Option<Request>,
+    pub(crate) clients: Vec<ReplyTo>,
+}
+
+impl CollectedInvalidations {
+    /// Most tags before the last command, and in it.
+    pub(crate) const TAGS_MAX: usize = effect::TAGS_MAX / 8;
+
+    pub(crate) fn has_room(&self) -> bool {
+        self.request.as_ref().is_none_or(|it| (it.argv.count as usize) < Self::TAGS_MAX)
+    }
 }
 
 /// Something a driver has to write out or close.

@@ -35,6 +35,8 @@ pub(crate) enum Grouping {
     Considered,
     /// The next command joins the transaction.
     On,
+    /// The next command joins the invalidations that are being collected.
+    Merging,
     /// The transaction was undone, and its commands run one by one.
     Undone,
 }

@@ -22,8 +22,10 @@ use crate::worker::parse::prefetch::prefetched_locations;
 use crate::worker::parse::{Argv, ParsedBatch, Tail, parse_input};
 use crate::worker::queues::Queues;
 use crate::worker::request::{Invocation, Meta, Outcome, only_reads};
+use crate::worker::route::invalidate::merged;
 use crate::worker::route::order::{awaits_own_messages, follows_replies, must_wait, path_of, would_overtake};
 use crate::worker::route::outcome::{room_for_reply, take_outcome};
+use crate::worker::route::pipeline::Upcoming;
 use crate::worker::route::pipeline::{choose_grouping, expect_waits, submit_next};
 use crate::worker::route::read_replica;
 use crate::worker::route::redirect::answer_in_place;
@@ -179,7 +181,12 @@ fn run_steps(
         if next > steps.start
             && must_wait(&worker.peers, &mut worker.env, &worker.transactions, conn_id, connection)
             || connection.grouping != Grouping::Off
-                && !choose_grouping(worker, conn_id, connection, batch, batch.several(next..steps.end))
+                && !choose_grouping(
+                    worker,
+                    conn_id,
+                    connection,
+                    &Upcoming { batch, input, steps: batch.several(next..steps.end), first: next },
+                )
         {
             connection.stalled = true;
             return false;
@@ -442,6 +449,10 @@ fn settle_input(
     taken: usize,
     mut missing: usize,
 ) {
+    if connection.grouping == Grouping::Merging {
+        connection.grouping = Grouping::Considered;
+        merged::start(worker);
+    }
     if taken > 0 {
         connection.session.traffic.pipelines += 1;
         connection.spend_room();

@@ -19,6 +19,8 @@ pub(crate) enum Then {
     Scan(ScanPlan),
     /// Send this reply, whatever they are.
     Reply(Vec<u8>),
+    /// The only one answers all these requests.
+    ReplyToAll(Vec<ReplyTo>),
     /// They are the tokens of these watched keys.
     Watch { connection: SlabId, keys: Vec<(u8, Vec<u8>)> },
     /// A round of this transaction ends.

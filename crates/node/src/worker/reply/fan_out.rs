@@ -42,6 +42,10 @@ fn finish_fan_out(worker: &mut Worker, key: SlabId) {
         }
         Then::Scan(plan) => plan.merge(&parts, &mut reply),
         Then::Reply(prepared) => reply.raw(&prepared),
+        Then::ReplyToAll(all) => {
+            let replies = all.into_iter().map(|it| (it, Delivery::Bytes(parts[0].clone())));
+            return worker.queues.deliveries.extend(replies);
+        }
         Then::Watch { connection, keys } => {
             finish_watch(&mut worker.clients, connection, keys, &parts, &mut reply);
         }

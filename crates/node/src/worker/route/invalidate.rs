@@ -14,6 +14,8 @@
 //! Most tags have no keys, so two cheap passes that only search come first ([`crate::execute::tag_search`]).
 //! If they find no key and no write between them, the same argument holds, and nothing more is needed.
 
+pub(crate) mod merged;
+
 use crate::base::{Delivery, IN_DOUBT, ReplyTo};
 use crate::execute::invalidation::PassReport;
 use crate::execute::tag_search::needs_passes;

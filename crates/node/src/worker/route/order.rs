@@ -58,7 +58,8 @@ pub(crate) fn would_overtake(
     let is_exec = command.is(ConnectionOp::Exec) && connection.transaction.is_some();
     if connection.deferred > 0 {
         // Deferred commands may belong to a transaction that has not started, which this one can join.
-        return !(transactions.may_extend_group(conn_id, connection) && may_join(connection, command, args));
+        return connection.grouping != Grouping::Merging
+            && !(transactions.may_extend_group(conn_id, connection) && may_join(connection, command, args));
     }
     let is_routed =
         !matches!(command.run, Run::Session(_) | Run::Connection(_)) && connection.transaction.is_none();
@@ -157,7 +158,9 @@ pub(crate) fn must_wait(
 ) -> bool {
     connection.flow.is_backed_up = is_backed_up(env, connection);
     connection.flow.is_backed_up
-        || (connection.deferred > 0 && !transactions.may_extend_group(conn_id, connection))
+        || (connection.deferred > 0
+            && connection.grouping != Grouping::Merging
+            && !transactions.may_extend_group(conn_id, connection))
         || connection.is_saturated(env.is_pressed)
         || (connection.in_flight > 0 && connection.in_flight_version != peers.hop_version(env))
 }

@@ -3,6 +3,10 @@
 //! The transaction only saves time. If it meets a fault, a limit or contention, it is undone and its commands
 //! run one by one, so each succeeds, waits or fails as it would have alone.
 
+mod steps;
+
+pub(crate) use self::steps::Upcoming;
+use self::steps::{Kind, Waits, is_multi_key_script, is_never_located};
 use crate::base::Counter;
 use crate::base::SlabId;
 use crate::transaction::multi::is_publish;
@@ -10,22 +14,21 @@ use crate::worker::Worker;
 use crate::worker::connection::order::Grouping;
 use crate::worker::connection::{Connection, knows_cluster};
 use crate::worker::env::Env;
-use crate::worker::parse::{ParsedBatch, Step};
+use crate::worker::parse::Step;
 use crate::worker::request::{Invocation, Outcome};
+use crate::worker::route::invalidate::merged;
 use crate::worker::route::order::{is_multi_of, is_plain};
 use crate::worker::route::submit;
 use crate::worker::scripts::script_of;
-use crate::worker::transaction::run_ahead::can_run_on_guesses;
 use cluster::FeatureLevel;
-use commands::table::Group;
-use commands::{Command, ConnectionOp, Flags, Run};
+
+use commands::{Command, ConnectionOp, Run};
 
 /// A transaction takes two round trips, and more processor time than its commands do.
 const WAITS_MIN: usize = 4;
 /// Scripts with so many keys nearly fill a parsed batch, so their pipeline is likely to be long.
 const SCRIPT_KEYS_MIN: usize = 48;
-/// A transaction sends its effects twice. For a longer command that costs about as much as a round trip.
-const COMMAND_BYTES_MAX: usize = 64 * 1024;
+
 /// No run begins beside so many transactions, or deferred commands, of its worker. Their clients keep the links
 /// busy anyway, and a fault would add every run to the deferred commands at once.
 const TRANSACTIONS_MAX: usize = 64;
@@ -36,6 +39,7 @@ const DEFERRED_MAX: usize = 256;
 pub(crate) fn expect_waits(env: &Env, connection: &mut Connection, steps: &[Step]) {
     let waits = || {
         is_multi_key_script(&steps[0])
+            || is_never_located(&steps[0])
             || env.wanted_events().tells_commands()
             || env.shared.read_leases.are_in_use(env.now)
                 && steps[..2].iter().any(|step| step.command.is_some_and(Command::notifies))
@@ -45,27 +49,36 @@ pub(crate) fn expect_waits(env: &Env, connection: &mut Connection, steps: &[Step
     }
 }
 
-/// Decides whether the first of `steps` is part of such a run. Returns false if it has to wait for replies.
+/// Decides whether the first upcoming command is part of such a run. Returns false if it has to wait for replies.
 #[inline(never)]
 pub(crate) fn choose_grouping(
     worker: &Worker,
     conn_id: SlabId,
     connection: &mut Connection,
-    batch: &ParsedBatch,
-    steps: &[Step],
+    upcoming: &Upcoming<'_>,
 ) -> bool {
-    let env = &worker.env;
-    let joins = allows_grouping(env, conn_id, connection) && may_join(env, connection, batch, &steps[0]);
+    let (env, steps) = (&worker.env, upcoming.steps);
+    let kind = upcoming
+        .kind(env, 0)
+        .filter(|_| allows_grouping(env, conn_id, connection) && may_join(connection, &steps[0]));
     if connection.deferred > 0 {
-        // Scripts guess their replies only among themselves.
-        let is_alike = is_script(&steps[0]) == worker.transactions.has_open_group_of_scripts(conn_id);
-        return joins && is_alike || connection.grouping != Grouping::On;
+        return match connection.grouping {
+            Grouping::On => kind
+                .zip(worker.transactions.first_of_open_group(conn_id))
+                .is_some_and(|(kind, first)| Kind::of(first).takes(kind)),
+            Grouping::Merging => kind == Some(Kind::Tags) && worker.queues.invalidations.has_room(),
+            _ => true,
+        };
     }
     connection.grouping = Grouping::Considered;
     let is = |op| steps[0].command.is_some_and(|command| command.is(op));
     if is(ConnectionOp::Multi) || connection.transaction.is_some() && !is(ConnectionOp::Exec) {
         // Its EXEC decides.
         return true;
+    }
+    if kind == Some(Kind::Tags) && upcoming.kind(env, 1) == kind {
+        connection.grouping = Grouping::Merging;
+        return connection.in_flight == 0 && connection.gated == 0;
     }
     let has_room =
         worker.transactions.count() < TRANSACTIONS_MAX && worker.deferred.commands.len() < DEFERRED_MAX;
@@ -75,10 +88,9 @@ pub(crate) fn choose_grouping(
             && (steps.iter().map(|step| step.locations.len()).sum::<usize>() < SCRIPT_KEYS_MIN
                 || worker.transactions.have_scripts())
     };
-    let waits = if joins && has_room && !may_contend() {
-        expected_waits(env, batch, steps)
-    } else {
-        Waits::default()
+    let waits = match kind {
+        Some(kind) if has_room && !may_contend() => upcoming.expected_waits(env, kind),
+        _ => Waits::default(),
     };
     if waits.for_nodes + waits.for_replicas < WAITS_MIN {
         connection.grouping = Grouping::Off;
@@ -112,6 +124,7 @@ pub(crate) fn submit_next(
             }
             worker.transaction_runner().join_pipeline(call, out)
         }
+        Grouping::Merging => merged::collect(worker, call),
         _ => submit(worker, call, out),
     }
 }
@@ -130,87 +143,7 @@ fn allows_grouping(env: &Env, conn_id: SlabId, connection: &Connection) -> bool 
         && !knows_cluster(env, conn_id, connection)
 }
 
-fn may_join(env: &Env, connection: &Connection, batch: &ParsedBatch, step: &Step) -> bool {
+fn may_join(connection: &Connection, step: &Step) -> bool {
     let is_exec = step.command.is_some_and(|command| command.is(ConnectionOp::Exec));
-    fits(env, batch, step) && (!is_exec || is_multi_of(connection, |it| is_plain(it) || is_publish(it)))
-}
-
-/// Whether a run may hold this command, as far as the command itself tells.
-fn fits(env: &Env, batch: &ParsedBatch, step: &Step) -> bool {
-    step.span.len() <= COMMAND_BYTES_MAX
-        && step.command.is_some_and(|command| match command.run {
-            _ if is_independent(command) => true,
-            // Only their events can be kept in order.
-            _ if env.wanted_events().tells_commands() => {
-                is_plain(command)
-                    && !command.derives_keys()
-                    && command.first_database().is_none()
-                    && batch.locations(step).len() == 1
-            }
-            Run::Connection(ConnectionOp::Multi | ConnectionOp::Exec) => true,
-            Run::Script(_) => can_run_on_guesses(command) && !batch.locations(step).is_empty(),
-            _ => {
-                is_publish(command)
-                    || is_plain(command) && !command.derives_keys() && !batch.locations(step).is_empty()
-            }
-        })
-}
-
-/// How many commands would wait for the one before.
-#[derive(Default)]
-struct Waits {
-    /// That is at another node.
-    for_nodes: usize,
-    /// It is at the same node, whose replicas answer reads.
-    for_replicas: usize,
-}
-
-/// The waits of the commands that fit.
-fn expected_waits(env: &Env, batch: &ParsedBatch, steps: &[Step]) -> Waits {
-    let mut waits = Waits::default();
-    let mut last_primary = None;
-    let mut has_changed_node = false;
-    let mut is_queued = false;
-    for step in
-        steps.iter().take_while(|step| fits(env, batch, step) && is_script(step) == is_script(&steps[0]))
-    {
-        let Some(command) = step.command else { break };
-        let locations = batch.locations(step);
-        for primary in locations.iter().map(|location| env.routing.primary(location.partition)) {
-            has_changed_node |= last_primary.replace(primary).is_some_and(|last| last != primary);
-        }
-        // A message goes to all nodes.
-        has_changed_node |= is_publish(command) && last_primary.take().is_some();
-        let is_exec = command.is(ConnectionOp::Exec);
-        is_queued = command.is(ConnectionOp::Multi) || is_queued && !is_exec;
-        let is_ordered = is_exec
-            || is_script(step)
-            || env.limits.has_strict_pipelines
-            || command.notifies()
-            || command.flags.has(Flags::WRITE) && env.wanted_events().tells_commands()
-            || locations.len() > 1;
-        if is_ordered && !is_queued {
-            if std::mem::take(&mut has_changed_node) {
-                waits.for_nodes += 1;
-            } else {
-                waits.for_replicas += usize::from(env.shared.read_leases.are_in_use(env.now));
-            }
-        }
-    }
-    waits
-}
-
-/// PING and the like, which are answered at once within a run.
-fn is_independent(command: &Command) -> bool {
-    command.group == Group::Connection
-        && command.flags.has(Flags::FAST)
-        && !command.flags.has(Flags::NOSCRIPT)
-}
-
-fn is_script(step: &Step) -> bool {
-    step.command.is_some_and(|command| matches!(command.run, Run::Script(_)))
-}
-
-fn is_multi_key_script(step: &Step) -> bool {
-    step.locations.len() > 1 && is_script(step)
+    !is_exec || is_multi_of(connection, |it| is_plain(it) || is_publish(it))
 }

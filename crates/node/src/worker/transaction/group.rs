@@ -175,7 +175,7 @@ impl Group {
         self.phase == Phase::Collecting
             && self.members.len() < MEMBERS_MAX
             && self.bytes < self.bytes_max
-            && self.members[0].may_share()
+            && (self.is_pipeline() || self.members[0].may_share())
     }
 
     pub(crate) fn add(&mut self, member: Member) {

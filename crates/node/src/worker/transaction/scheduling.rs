@@ -89,11 +89,9 @@ impl Transactions {
         self.open_group_of(connection).is_some()
     }
 
-    /// Whether that transaction consists of scripts.
-    pub(crate) fn has_open_group_of_scripts(&self, connection: SlabId) -> bool {
-        self.open_group_of(connection)
-            .and_then(|key| self.group(key))
-            .is_some_and(|group| group.members[0].has_scripts())
+    /// The command that begins that transaction.
+    pub(crate) fn first_of_open_group(&self, connection: SlabId) -> Option<&'static commands::Command> {
+        Some(self.group(self.open_group_of(connection)?)?.members[0].command)
     }
 
     /// Like `has_open_group`, and all deferred commands of the connection are in that transaction.

@@ -1,7 +1,4 @@
 //! Every row of the command table that has keys or notifies, 10 and 100 times on different keys.
-//!
-//! The commands whose round trips still grow are listed in `growing`. The lists must be exact, so they can
-//! only shrink.
 
 use super::{Apart, eval, repeated};
 use crate::harness::Setup;
@@ -15,10 +12,14 @@ use std::time::Duration;
 const SLACK: u32 = 6;
 /// More than this for 10 commands is growth by itself.
 const FOR_TEN_MAX: u32 = 12;
+/// That of a script which the nodes have.
+const DIGEST: &str = "930269f31393d0be681588b6ab08dccee7d6bb67";
 
 /// Short, since each round trip costs rounds of the harness.
 fn near() -> Apart {
-    Apart::new(Setup { workers: 1, ..Setup::default() }, Duration::from_millis(4))
+    let mut apart = Apart::new(Setup { workers: 1, ..Setup::default() }, Duration::from_millis(4));
+    assert!(apart.within(4, &[vec!["SCRIPT LOAD return(1)".to_owned()]]).contains(DIGEST));
+    apart
 }
 
 /// `request` sends a command so many times, or declines it.
@@ -55,10 +56,16 @@ fn check(listed: &str, request: impl Fn(&Command, &[String], usize) -> Option<Ve
 
 #[test]
 fn in_a_pipeline() {
-    check(include_str!("growing/pipeline.txt"), |command, words, count| {
+    check("", |command, words, count| {
         let argv: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
+
+        let line = words.join(" ").replacen("evalsha 1", &format!("evalsha {DIGEST}"), 1).replacen(
+            "evalsha_ro 1",
+            &format!("evalsha_ro {DIGEST}"),
+            1,
+        );
         // One that blocks waits out its timeout before the next begins, as in Redis.
-        (!command.may_block(Args::new(&argv))).then(|| repeated(count, &[&words.join(" ")]))
+        (!command.may_block(Args::new(&argv))).then(|| repeated(count, &[&line]))
     });
 }
 
@@ -72,7 +79,8 @@ fn in_a_multi() {
 
 #[test]
 fn in_the_loop_of_a_script() {
-    check(include_str!("growing/script.txt"), |command, words, count| {
+    // A scan needs the cursor of the call before, and a guess would bias RANDOMKEY.
+    check("randomkey scan tag.keys", |command, words, count| {
         let arguments = words.join("','").replace('#', "'..i..'");
         let body = format!("for i = 1, {count} do redis.pcall('{arguments}') end");
         (!command.flags.has(Flags::NOSCRIPT)).then(|| vec![eval(&body, &[])])

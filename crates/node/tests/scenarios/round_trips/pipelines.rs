@@ -72,6 +72,8 @@ fn replies_and_counts_are_those_of_one_node() {
         "DBSIZE",
         "MULTI; INCR A; DISCARD",
         "MOVE A 2",
+        "DBSIZE; INCR A; DBSIZE; DELPREFIX B; SWAPDB 0 1; KEYS A; SWAPDB 0 99; MOVE A 1; FLUSHDB; DBSIZE",
+        "SORT A STORE B; COPY A B DB 1; XREADGROUP GROUP g c STREAMS A >; MOVE A 99",
         "MULTI; INCR A; GET; EXEC",
         "MULTI; PUBLISH news 2; INCR A; EXEC",
         "WATCH A; SET A 1; MULTI; INCR B; EXEC",
@@ -272,4 +274,18 @@ fn moves_answer_as_on_one_node() {
 fn no_key_is_read_ahead_of_a_command_that_names_it() {
     moves_answer_as_on_one_node();
     assert!(fails_with("read-ahead-of-a-write", moves_answer_as_on_one_node));
+}
+
+#[test]
+fn consecutive_invalidations_run_as_one() {
+    let test = || {
+        let mut apart = Apart::far();
+        apart.within(9, &[repeated(60, &["SET k# v TAGS 1 t#"])]);
+        let mut lines = repeated(50, &["TAG.INVALIDATE t#"]);
+        lines.extend(["TAG.INVALIDATE stale", "TAG.INVALIDATE 5", "SET k0 v TAGS 1 t0"].map(str::to_owned));
+        lines.push(format!("EXISTS {}", repeated(60, &["k#"]).join(" ")));
+        assert_eq!(apart.within(16, &[lines]), "(11)");
+    };
+    test();
+    assert!(fails_with("drop-the-tags-of-a-merged-invalidation", test));
 }
