@@ -8,6 +8,7 @@
 //! lag of its replicas (`execute::preconditions`). Making room by eviction is the worker's job.
 
 pub(crate) mod acl;
+mod login;
 pub(crate) mod pause;
 mod replicas;
 pub(crate) mod script_flags;
@@ -85,6 +86,22 @@ pub(crate) enum NotAdmitted {
 }
 
 impl<'a> Source<'a> {
+    /// The partitions that a command names, or those that it runs as an EXEC.
+    #[cold]
+    pub(crate) fn partitions(
+        &self,
+        routing: &Routing,
+        command: &Command,
+        args: Args<'_>,
+    ) -> Vec<stdx::PartitionId> {
+        let mut partitions = routing.partitions_named(self.db, command, args).into_vec();
+        for queued in self.queue_run_by(command).unwrap_or_default() {
+            let argv: Vec<&[u8]> = queued.argv.iter().collect();
+            partitions.extend(routing.partitions_named(queued.db, queued.command, Args::new(&argv)));
+        }
+        partitions
+    }
+
     /// The commands that `command` runs if it is the EXEC of an open MULTI.
     fn queue_run_by(&self, command: &Command) -> Option<&'a [Queued]> {
         match self.entrance {
@@ -154,6 +171,9 @@ fn check_entrance(
 ) -> Result<(), NotAdmitted> {
     match source.entrance {
         Entrance::Connection(client) => {
+            if !client.knows_stores {
+                login::check_early(node, command, args)?;
+            }
             if stores::are_awaited(node, client, command, args) {
                 Err(NotAdmitted::Wait)
             } else if !client.session.authenticated && !command.flags.has(Flags::NO_AUTH) {

@@ -223,8 +223,16 @@ impl Denial {
         format!("ERR ACL failure in script: {}", text.strip_prefix("NOPERM ").unwrap_or(&text))
     }
 
+    /// Whether Redis finds it only as the command runs, and so queues that in a MULTI.
+    pub fn is_found_late(&self) -> bool {
+        self.text.is_some()
+    }
+
     /// The error in EXEC of a command that was allowed when it was queued.
     pub fn error_in_exec(&self) -> String {
+        if let Some(text) = self.text {
+            return text.to_owned();
+        }
         let reason = match self.reason {
             Reason::Command => "no permission to execute the command or subcommand",
             Reason::Database => "no permission to access the database",

@@ -35,6 +35,7 @@ fn deny(
 ) -> Result<(), NotAdmitted> {
     let entry = match entrance {
         Entrance::Connection(client) if is_waived(client, command, denial) => return Ok(()),
+        Entrance::Connection(client) if client.multi.is_some() && denial.is_found_late() => return Ok(()),
         Entrance::Connection(Client { session, multi, .. }) => {
             let context = if multi.is_some() { LogContext::Multi } else { LogContext::Toplevel };
             log_entry(session, denial, context, now)

@@ -269,3 +269,37 @@ fn a_user_stays_in_its_databases_on_every_path() {
     check("SELECT 2", "QUEUED");
     check(&format!("GET {there}"), denied);
 }
+
+#[test]
+fn a_login_at_a_restarted_node_waits_for_its_users() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let admin = cluster.connect(0);
+    cluster.check(admin, "ACL SETUSER app on >secret +@all", "OK");
+    cluster.restart(1);
+    cluster.nodes[1].isolated = true;
+    let clients = ["AUTH app secret", "HELLO 2 AUTH app secret", "AUTH app wrong"].map(|line| {
+        let client = cluster.connect(1);
+        cluster.send(client, line);
+        client
+    });
+    cluster.run(Duration::from_millis(100));
+    cluster.nodes[1].isolated = false;
+    assert_eq!(clients.map(|client| text(&cluster.wait(client)).starts_with('-')), [false, false, true]);
+}
+
+#[test]
+fn a_denied_pattern_of_sort_fails_alone_in_its_multi() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let client = cluster.connect(0);
+    for line in ["ACL SETUSER app on nopass ~k* +@all", "AUTH app x", "MULTI"] {
+        cluster.check(client, line, "OK");
+    }
+    for line in ["SORT k1 GET *", "INCR k2"] {
+        cluster.check(client, line, "QUEUED");
+    }
+    cluster.check(
+        client,
+        "EXEC",
+        "[-ERR GET option of SORT denied due to insufficient ACL permissions. (1)]",
+    );
+}
