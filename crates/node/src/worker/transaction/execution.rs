@@ -40,6 +40,8 @@ pub(super) struct Context {
     pub(super) reply_to: ReplyTo,
     pub(super) is_full: bool,
     pub(super) is_pipelined: bool,
+    /// Other clients have requests in this attempt.
+    pub(super) is_shared: bool,
     /// When the attempt began; all its commands see this time.
     pub(super) wall: Wall,
     /// The end of the time slice.
@@ -268,7 +270,8 @@ pub(super) fn planner<'a>(
 
 /// `mode` is the weakest mode in which its keys are locked.
 pub(super) fn context_of(member: &Member, at: usize, mode: Mode, wall: Wall, until: Mono) -> Context {
-    let Member { version, touch, scope, reply_to, is_full, orders_events, is_in_burst, .. } = *member;
+    let Member { version, touch, scope, reply_to, is_full, orders_events, is_in_burst, is_shared, .. } =
+        *member;
     let is_pipelined = member.pipelined.is_some();
     let has_no_script = member.is_shared || !member.has_scripts();
     let member = u16::try_from(at).expect("a group is small");
@@ -290,6 +293,7 @@ pub(super) fn context_of(member: &Member, at: usize, mode: Mode, wall: Wall, unt
         reply_to,
         is_full,
         is_pipelined,
+        is_shared,
         wall,
         until,
         repeats: 0,

@@ -146,7 +146,10 @@ impl TransactionRunner<'_> {
             if script.verdict == Verdict::Continue
                 && (is_tick || self.env.now.since(script.began_at) > INLINE_MAX)
             {
-                if script.show(&self.env.shared.running_scripts[self.env.index], &statement.arguments())
+                // A long script soon starts again by itself, which would forget a kill.
+                let is_alone = !context.is_shared && !context.is_pipelined;
+                if is_alone
+                    && script.show(&self.env.shared.running_scripts[self.env.index], &statement.arguments())
                     || self.is_killed(context.reply_to)
                 {
                     script.verdict = Verdict::Kill;
