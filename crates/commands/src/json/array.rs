@@ -93,7 +93,7 @@ fn pop(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome
         let Some((_, element)) = elements.iter_from(at).next() else { return Ok(Some(None)) };
         let popped = text::compact(element)?;
         output_bytes += popped.len();
-        text::check_output(output_bytes)?;
+        text::OutputLimit::default().check(output_bytes)?;
         plan.splice(found, at..at + 1, elements.part([])).map(|()| Some(Some(popped)))
     })?;
     reply_each(reply, &path, NO_ARRAY, results, |reply, popped| match popped {

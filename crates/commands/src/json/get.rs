@@ -2,7 +2,7 @@
 
 use super::inspect::Query;
 use super::path::{Path, Work};
-use super::text::{Writer, check_output};
+use super::text::{OutputLimit, Writer};
 use super::{READ, READS, last_path, replying, root_of};
 use crate::error::{CommandError, Outcome};
 use crate::table::{KeySpec, Keys};
@@ -95,6 +95,7 @@ fn get(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<
         reply.null();
         return Ok(());
     };
+    writer.limit = OutputLimit::of_read(root.packed_len());
     if format != Format::String {
         if paths.is_empty() {
             paths.push(Path::parse(b"$")?);
@@ -160,7 +161,7 @@ impl Expander<'_> {
             }
             scalar => write_resp(reply, scalar),
         }
-        check_output(reply.len() - self.start)
+        self.writer.limit.check(reply.len() - self.start)
     }
 }
 
@@ -171,9 +172,12 @@ fn get_many(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Out
     let start = reply.len();
     let work = &mut Work::default();
     reply.array(keys.len());
+    let mut read_bytes = 0;
     for key in keys {
         // As in MGET, a key of another type reads as null.
         let root = root_of(ctx.get(key)).unwrap_or(None);
+        read_bytes += root.map_or(0, Json::packed_len);
+        writer.limit = OutputLimit::of_read(read_bytes);
         match root.map(|root| path.select(root, work)).transpose()? {
             Some(values) if !path.is_legacy() => writer.array(values)?,
             Some(values) if !values.is_empty() => writer.value(values[0])?,
@@ -182,7 +186,7 @@ fn get_many(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Out
                 continue;
             }
         }
-        check_output(reply.len() - start + writer.out.len())?;
+        writer.limit.check(reply.len() - start + writer.out.len())?;
         reply.bulk(&writer.out);
         writer.out.clear();
     }

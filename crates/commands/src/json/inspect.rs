@@ -122,12 +122,13 @@ impl<'a, 'p> Query<'a, 'p> {
                 }
             }
             (Some(values), false, _) => {
+                let limit = text::OutputLimit::of_read(root.map_or(0, Json::packed_len));
                 reply.array(values.len());
                 for value in values {
                     if !read(reply, *value, work)? {
                         reply.null();
                     }
-                    text::check_output(reply.len() - start)?;
+                    limit.check(reply.len() - start)?;
                 }
             }
         }

@@ -10,12 +10,35 @@ use store::json::{Builder, Json};
 /// Most bytes of one command's reply. Paths that match a value many times, and indentation, can ask for more.
 const OUTPUT_BYTES_MAX: usize = BULK_BYTES_MAX;
 
-pub(super) fn check_output(bytes: usize) -> Outcome<()> {
-    if bytes <= OUTPUT_BYTES_MAX {
-        return Ok(());
+/// A read has so many, and so many more for each byte of its documents.
+const OUTPUT_BYTES_MIN: usize = 32 << 20;
+const OUTPUT_PER_BYTE: usize = 16;
+
+/// Most bytes of a reply.
+#[derive(Clone, Copy)]
+pub(super) struct OutputLimit(usize);
+
+impl Default for OutputLimit {
+    fn default() -> OutputLimit {
+        OutputLimit(OUTPUT_BYTES_MAX)
     }
-    let most = OUTPUT_BYTES_MAX >> 20;
-    Err(CommandError::Echo(format!("output limit exceeded: a JSON reply takes at most {most} MiB")))
+}
+
+impl OutputLimit {
+    /// For a read of documents of this packed size.
+    pub(super) fn of_read(bytes: usize) -> OutputLimit {
+        OutputLimit(OUTPUT_BYTES_MAX.min(OUTPUT_BYTES_MIN + OUTPUT_PER_BYTE * bytes))
+    }
+
+    pub(super) fn check(self, bytes: usize) -> Outcome<()> {
+        if bytes <= self.0 {
+            return Ok(());
+        }
+        Err(CommandError::Echo(format!(
+            "output limit exceeded: this JSON reply may take at most {} MiB",
+            self.0 >> 20
+        )))
+    }
 }
 
 /// The packed value of a text, for [`Json::of`].
@@ -97,6 +120,7 @@ pub(super) struct Writer<'a> {
     pub(super) newline: &'a [u8],
     pub(super) space: &'a [u8],
     pub(super) out: Vec<u8>,
+    pub(super) limit: OutputLimit,
     level: usize,
 }
 
@@ -154,17 +178,17 @@ impl Writer<'_> {
             return Ok(());
         }
         self.put(self.newline)?;
-        check_output(self.out.len() + self.level * self.indent.len())?;
+        self.limit.check(self.out.len() + self.level * self.indent.len())?;
         (0..self.level).for_each(|_| self.out.extend_from_slice(self.indent));
         Ok(())
     }
 
     fn put(&mut self, bytes: &[u8]) -> Outcome<()> {
-        check_output(self.out.len() + bytes.len()).map(|()| self.out.extend_from_slice(bytes))
+        self.limit.check(self.out.len() + bytes.len()).map(|()| self.out.extend_from_slice(bytes))
     }
 
     fn scalar(&mut self, value: &impl Serialize) -> Outcome<()> {
         serde_json::to_writer(&mut self.out, value).expect("a vector takes any scalar");
-        check_output(self.out.len())
+        self.limit.check(self.out.len())
     }
 }

@@ -86,3 +86,12 @@ fn work() {
         assert!(count(path).expect_err(path).to_string().starts_with("ERR work limit exceeded"));
     }
 }
+
+#[test]
+fn a_short_path_cannot_multiply_a_document_without_end() {
+    let cluster = &mut Cluster::new(1);
+    assert_eq!(ask(cluster, &["JSON.SET", "k", "$", &format!("[\"{}\"]", "x".repeat(1 << 20))]), "OK");
+    for command in ["JSON.GET", "JSON.MGET", "JSON.RESP"] {
+        check_refused(cluster, &[command, "k", &format!("$[0{}]", ",0".repeat(50))], "output");
+    }
+}
