@@ -9,6 +9,7 @@ use stdx::allocator::Counting;
 static ALLOCATOR: Counting<Mimalloc> = Counting::new(Mimalloc);
 
 fn main() -> ExitCode {
+    process::allocator::fit_address_space();
     let allocator = Allocator {
         name: "mimalloc",
         held_bytes: || ALLOCATOR.held_bytes(),

@@ -63,14 +63,21 @@ pub(crate) fn check(config: &Config) -> Vec<String> {
     tls.chain(crate::platform::first_users(config).err()).chain(files::missing_directories(config)).collect()
 }
 
-/// Runs a node in the foreground; returns the exit code of the process.
-pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
-    files::start_log(&config)?;
+fn prepare_memory(config: &Config) {
+    if config.disable_thp {
+        process::allocator::refuse_huge_pages();
+    }
     if let Some(warning) =
         process::memory_limit::of_container().and_then(|bytes| config.memory_warning(bytes))
     {
         tracing::warn!("{warning}");
     }
+}
+
+/// Runs a node in the foreground; returns the exit code of the process.
+pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
+    files::start_log(&config)?;
+    prepare_memory(&config);
     let clock = Clock::system();
     let mut disk =
         control::disk::open(&config.dir, &config.node_id, &clock, || durability::make_room(&config))?;

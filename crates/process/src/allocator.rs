@@ -160,6 +160,32 @@ pub fn delay_purges(delay: Duration) {
     unsafe { ffi::mi_option_set_default(PURGE_DELAY, millis) };
 }
 
+/// Under a limit of the address space, keeps the allocators from reserving it all: mimalloc takes a gigabyte at a
+/// time, and glibc 64 MB for each thread. To be called before the first allocation.
+pub fn fit_address_space() {
+    /// `mi_option_arena_reserve`, and its value in KiB.
+    const ARENA_RESERVE: ffi::mi_option_t = 23;
+    const ARENA_KIB: c_long = 64 * 1024;
+    if rustix::process::getrlimit(rustix::process::Resource::As).current.is_none() {
+        return;
+    }
+    // SAFETY: each call only stores a setting of its allocator.
+    unsafe {
+        ffi::mi_option_set_default(ARENA_RESERVE, ARENA_KIB);
+        #[cfg(all(target_os = "linux", target_env = "gnu"))]
+        libc::mallopt(libc::M_ARENA_MAX, 2);
+    }
+}
+
+/// Keeps the kernel from giving this process huge pages, also where it is set to `always`.
+pub fn refuse_huge_pages() {
+    // SAFETY: it sets a flag of the process, and takes no pointer (prctl(2)).
+    #[cfg(target_os = "linux")]
+    if unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1usize, 0usize, 0usize, 0usize) } != 0 {
+        tracing::warn!(error = %std::io::Error::last_os_error(), "huge pages could not be disabled");
+    }
+}
+
 /// The allocator's own statistics as a table for people.
 pub fn report() -> String {
     unsafe extern "C" fn take(text: *const c_char, out: *mut c_void) {

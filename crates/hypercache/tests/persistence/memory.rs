@@ -174,4 +174,8 @@ fn data_goes_into_huge_pages_unless_they_are_disabled() {
         assert!(wait.has_time_left(), "{} KiB in huge pages", huge_kib(&usual));
     }
     assert_eq!(huge_kib(&disabled), 0);
+    // That flag is what holds where the kernel is set to `always`.
+    assert!(
+        read_to_string(disabled.proc_path().join("status")).expect("it runs").contains("THP_enabled:\t0")
+    );
 }
