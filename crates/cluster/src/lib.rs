@@ -10,6 +10,7 @@
 //! - [`lease`]: lets a primary serve, and lets other nodes know when it must have stopped.
 //! - [`raft`]: the group that agrees on the map.
 
+pub mod balance;
 pub mod gossip;
 pub mod lease;
 pub mod map;

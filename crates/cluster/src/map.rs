@@ -215,6 +215,10 @@ pub struct ClusterMap {
     /// until then. The ring starts from these, so moves are minimal and a returning member gets its own back.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub homes: Vec<Vec<NodeId>>,
+    /// If the homes were chosen by measured bytes ([`crate::balance`]): the members that were considered, each with
+    /// its relative share.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) shares: BTreeMap<NodeId, u64>,
     /// Users that were changed while the cluster ran.
     #[serde(default, skip_serializing_if = "AgreedTable::is_untouched")]
     pub users: AgreedTable,
@@ -281,6 +285,17 @@ impl ClusterMap {
             holders.retain(|member| !self.draining.contains(&member.node));
         }
         holders
+    }
+
+    /// Whether the homes hold as they are, instead of being evened out by the ring.
+    pub fn is_placed_by_bytes(&self) -> bool {
+        !self.shares.is_empty()
+    }
+
+    /// Whether they do, and a new member has yet to get some.
+    pub fn awaits_placement(&self) -> bool {
+        self.is_placed_by_bytes()
+            && self.holders().iter().any(|member| !self.shares.contains_key(&member.node))
     }
 
     /// The other live members that serve clients: never includes a witness, and is empty for a witness.

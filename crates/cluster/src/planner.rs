@@ -52,6 +52,9 @@ const ANSWERED_MAX: usize = 4;
 /// The ring's ordered owners of every partition over [`ClusterMap::holders`]. Prefer [`ClusterMap::desired`],
 /// which caches the result in the map.
 pub fn desired_owners(map: &ClusterMap) -> Owners {
+    if map.is_placed_by_bytes() {
+        return Arc::new(crate::balance::owners_at_home(map));
+    }
     let ring_member =
         |member: &Member| RingMember { node: member.node, zone: member.zone.clone(), weight: member.weight };
     let question = Question {
@@ -82,6 +85,7 @@ pub fn has_new_homes(map: &ClusterMap) -> bool {
     map.members.values().all(|member| member.state == MemberState::Up)
         && (map.members.keys().filter(|node| holds(node)).ne(at_home.iter())
             || map.homes.iter().zip(&map.assignments).any(|(home, held)| home.len() != held.in_sync.len()))
+        && !map.is_placed_by_bytes()
         && is_settled(map)
 }
 
@@ -223,7 +227,7 @@ pub fn hand_overs_at_stop(map: &ClusterMap, me: NodeId) -> Vec<(PartitionId, Epo
 
 /// Whether every partition is exactly where the ring wants it.
 pub fn is_settled(map: &ClusterMap) -> bool {
-    map.is_bootstrapped() && misplaced(map) == 0
+    map.is_bootstrapped() && !map.awaits_placement() && misplaced(map) == 0
 }
 
 /// How many partitions are not, or not yet, exactly where the ring wants them.
@@ -238,7 +242,7 @@ pub fn known_misplaced(map: &ClusterMap) -> Option<usize> {
 
 /// Like [`is_settled`], but false instead of computing the ring.
 pub fn is_known_settled(map: &ClusterMap) -> bool {
-    map.is_bootstrapped() && known_misplaced(map) == Some(0)
+    map.is_bootstrapped() && !map.awaits_placement() && known_misplaced(map) == Some(0)
 }
 
 fn count_misplaced(map: &ClusterMap, desired: &[Vec<NodeId>]) -> usize {

@@ -84,7 +84,9 @@ impl ClusterMap {
                 Ok(())
             }
             MapCommand::Settle { expected } if *expected != self.version => Err(Refusal::StaleMap),
+            MapCommand::Place { homes, shares } => self.place(homes, shares, effects),
             MapCommand::Settle { .. } => {
+                self.shares.clear();
                 self.homes = self.assignments.iter().map(Assignment::owners).collect();
                 self.desired = DesiredCache { are_homes_current: true, ..DesiredCache::default() };
                 effects.changed = true;
@@ -113,6 +115,23 @@ impl ClusterMap {
         self.assignments = vec![Assignment::unowned(); usize::from(partitions)];
         self.desired = DesiredCache::default();
         self.feature_level = level;
+        effects.changed = true;
+        Ok(())
+    }
+
+    fn place(
+        &mut self,
+        homes: &[Vec<NodeId>],
+        shares: &[(NodeId, u64)],
+        effects: &mut Effects,
+    ) -> Result<(), Refusal> {
+        let has_twice = |home: &Vec<NodeId>| (1..home.len()).any(|at| home[..at].contains(&home[at]));
+        if homes.len() != self.assignments.len() || homes.iter().any(has_twice) {
+            return Err(Refusal::Invalid);
+        }
+        self.homes = homes.to_vec();
+        self.shares = shares.iter().copied().collect();
+        self.desired = DesiredCache::default();
         effects.changed = true;
         Ok(())
     }

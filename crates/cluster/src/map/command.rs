@@ -101,6 +101,13 @@ pub enum MapCommand {
     },
     /// Creates, changes or drops a store.
     Stores(StoreCommand),
+    /// Sets homes that depart from the ring. From [`FeatureLevel::V0_2`] on.
+    Place {
+        /// The wanted owners of every partition, the primary first.
+        homes: Vec<Vec<NodeId>>,
+        /// The relative share of each member that was considered. Without any, the ring decides again.
+        shares: Vec<(NodeId, u64)>,
+    },
 }
 
 impl MapCommand {
