@@ -21,6 +21,10 @@ const EXAMINED_PER_SETTLED: usize = 8;
 /// With more tombstones than this in a database, their memory matters more than the cost of the sweep.
 const TOMBSTONES_FEW: usize = 64;
 
+/// A database keeps up to twice this many tombstones, or two for so many keys.
+const TOMBSTONES_KEPT: u64 = 8;
+const KEYS_PER_TOMBSTONE: u64 = 256;
+
 /// What a step of the sweep has done.
 #[derive(Debug, Default)]
 pub struct Swept {
@@ -97,6 +101,23 @@ impl Partition {
         self.database_mut(db).change_tombstones(|tombstones| tombstones.advance(next));
         self.free_if_empty(db);
         Some(())
+    }
+
+    /// Before a prefix is deleted: if there are many tombstones, sweeps so much that they end as fast as they come.
+    #[cold]
+    pub(super) fn pace_tombstones(&mut self, db: u8, now: Wall) {
+        let kept = TOMBSTONES_KEPT.max(self.len(db) / KEYS_PER_TOMBSTONE);
+        let count = self.database(db).and_then(Database::tombstones).map_or(0, |it| it.len() as u64);
+        if count > kept && !self.is_recording {
+            let budget = (self.len(db) / kept) as usize / EXAMINED_PER_SETTLED + 1;
+            let mut swept = Swept::default();
+            while swept.work < budget && self.sweep_table(db, budget, now, &mut swept).is_some() {}
+        }
+    }
+
+    /// The part of [`Partition::memory_bytes`] that the sweep will free without removing a key.
+    pub fn tombstone_bytes(&self) -> u64 {
+        self.databases.iter().filter_map(Database::tombstones).map(|it| it.bytes() as u64).sum()
     }
 
     /// Call before a key changes: settles it, and exempts what it becomes from the tombstones so far.

@@ -11,6 +11,8 @@ use stdx::hash::{hash64, mix64};
 
 /// A generation of probes ends at this size or age, and the one before it is forgotten.
 const GENERATION_PROBES_MAX: usize = 2 * effect::TAGS_MAX;
+/// Every partition has a probe for each prefix, and a command has only one.
+const GENERATION_PREFIXES_MAX: usize = 128;
 const GENERATION_MS_MAX: u64 = 500;
 
 /// The keys that a probe observes.
@@ -37,6 +39,7 @@ struct Generation {
     probes: BTreeMap<u64, Reading>,
     /// The databases and lengths of the prefixes among them.
     prefix_lens: BTreeSet<(u8, usize)>,
+    prefixes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -74,11 +77,14 @@ impl Partition {
         let id = id_of(self.hash_seed, db, probed);
         let known = probes.recent.probes.remove(&id).or_else(|| probes.former.probes.remove(&id));
         let reading = known.unwrap_or(changed);
-        if probes.recent.probes.len() >= GENERATION_PROBES_MAX {
+        if probes.recent.probes.len() >= GENERATION_PROBES_MAX
+            || probes.recent.prefixes >= GENERATION_PREFIXES_MAX
+        {
             probes.rotate(now);
         }
         probes.recent.probes.insert(id, Reading { is_unchanged: true, ..reading });
         if let Probed::Prefix(prefix) = probed {
+            probes.recent.prefixes += usize::from(known.is_none());
             probes.recent.prefix_lens.insert((db, prefix.len()));
         }
         self.refresh_write_path();
@@ -104,7 +110,7 @@ impl Partition {
         if matches!(change, KeyChange::Removal | KeyChange::Invalidation | KeyChange::Rollback) {
             return;
         }
-        for Generation { probes, prefix_lens } in [&mut probes.recent, &mut probes.former] {
+        for Generation { probes, prefix_lens, .. } in [&mut probes.recent, &mut probes.former] {
             let mut raise = |probed| {
                 if let Some(probe) = probes.get_mut(&id_of(self.hash_seed, db, probed)) {
                     self.serial += 1;
