@@ -43,3 +43,5 @@ pub const STORES_VERSION_ID: [u8; 16] = [0; 16];
 /// Another such id. Its record is a little-endian `u64`: the latest `TIME`, in microseconds, of a script that
 /// has written to the partition.
 pub const SCRIPT_TIME_ID: [u8; 16] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
+/// The id of no transaction either. Its record says when keys were used, and is not kept.
+pub const USES_ID: [u8; 16] = *b"hypercache:usage";

@@ -3,7 +3,7 @@
 //! Every key keeps both, whatever the policy, in four bytes: 24 bits of seconds and a use counter. That is
 //! Redis's logarithmic counter (`LFULogIncr` and `LFUDecrAndReturn` with the defaults `lfu-log-factor 10`,
 //! `lfu-decay-time 1`), unless the eviction policy counts differently ([`Counting`]). As in Redis, the clock
-//! wraps after 194 days, so a key idle for longer looks younger. Neither is replicated.
+//! wraps after 194 days, so a key idle for longer looks younger. Other copies learn both from `partition::uses`.
 
 use stdx::Wall;
 
@@ -119,6 +119,16 @@ impl Access {
     #[inline]
     pub(crate) fn with_uses(self, uses: u8) -> Access {
         Access(self.0 & !0xff | u32::from(uses))
+    }
+
+    /// Under [`Counting::Ticks`].
+    pub(crate) fn with_tick(self, tick: u8) -> Access {
+        self.with_uses(tick << USES_BITS | self.uses() & USES_MAX)
+    }
+
+    /// Under [`Counting::Ticks`]. A replica's new key has the byte of the default counting.
+    pub(crate) fn was_read(self) -> bool {
+        self.uses() & USES_MAX > 0 && self.uses() != FREQUENCY_NEW
     }
 
     /// Sets the last use to `seconds` before `now`, capped at the range of the clock.

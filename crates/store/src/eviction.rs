@@ -37,6 +37,7 @@ mod ring;
 mod sampled;
 mod shadow;
 mod sized;
+mod tick_times;
 mod token;
 
 pub use access_clock::AccessClock;

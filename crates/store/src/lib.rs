@@ -88,6 +88,7 @@ pub use garbage::Garbage;
 pub use hash::HashRef;
 pub use list::{Iter as ListIter, IterBack as ListIterBack, ListRef};
 pub use locator::Locator;
+pub use partition::uses::CopiedUses;
 pub use partition::{
     Encoding, HashRange, Hidden, Moved, PLACE_END, Partition, Probed, Reached, Reader, Reading, Swept,
     Wanted, get_many,

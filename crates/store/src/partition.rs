@@ -26,6 +26,7 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 mod transactions;
+pub(crate) mod uses;
 
 pub use self::attributes::Hidden;
 pub use self::batch::{Wanted, get_many};
@@ -168,6 +169,9 @@ impl Partition {
     #[inline(never)]
     fn apply_slowly(&mut self, effect: &Effect<'_>, at: Locator, now: Wall) -> bool {
         let Some(notice) = Notice::of(effect, at) else {
+            if let Effect::RemovePrefix { db, .. } = *effect {
+                self.pace_tombstones(db, now);
+            }
             return self.apply_unrecorded(effect, at, Moment::plain(seconds_of(now)));
         };
         if let Notice::Key { db, key, .. } = notice {
@@ -223,6 +227,7 @@ impl Partition {
                     key_record::of_elements(key, kind, elements, expire_at, access, hash_seed)
                 });
             }
+            Effect::Transaction { id: effect::USES_ID, record } => self.take_uses(record),
             Effect::Transaction { id, record } => {
                 self.transactions.set(id, record);
             }

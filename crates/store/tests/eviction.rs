@@ -244,7 +244,7 @@ fn a_partition_that_is_watched_late_is_known_whole() {
     let other = Evictor::new(policy("allkeys-lru"), 1);
     for (id, partition) in cache.partitions.0.iter_mut().enumerate() {
         partition.watch(Some((Arc::clone(other.access_clock()), PartitionId(id as u16))));
-        partition.enrol(usize::MAX);
+        partition.enrol(usize::MAX, stdx::Wall(0));
     }
     cache.evictor = other;
     assert_eq!(live_tokens(&mut cache), 1_000);
@@ -380,4 +380,25 @@ proptest! {
 /// Keys without a TTL.
 fn tracked_rest(cache: &Cache) -> u64 {
     cache.keys() - cache.partitions.0.iter().map(|partition| partition.expires_len(0)).sum::<u64>()
+}
+
+#[test]
+fn keys_in_constant_use_outlast_new_ones_that_are_never_read() {
+    const HOT: u64 = 50_000;
+    for name in ["allkeys-lru", "allkeys-lfu", "allkeys-s3fifo", "allkeys-gdsf", "allkeys-adaptive"] {
+        let mut cache = Cache::new(Policy::parse(name).unwrap(), 16, Unit::Objects, 3 * HOT);
+        // A node digests twenty times a second.
+        let set = |cache: &mut Cache, key: u64| {
+            cache.set(key, 1, None);
+            if key.is_multiple_of(4_000) {
+                cache.evictor.digest();
+            }
+        };
+        (0..HOT).for_each(|key| set(&mut cache, key));
+        for turn in 0..40 {
+            assert_eq!((0..HOT).filter(|key| !cache.get(*key)).count(), 0, "{name}, turn {turn}");
+            (0..8_000).for_each(|key| set(&mut cache, HOT + turn * 8_000 + key));
+        }
+        assert_eq!(cache.keys(), 3 * HOT);
+    }
 }

@@ -62,7 +62,7 @@ fn every_key_is_enrolled_once_while_the_table_grows_and_shrinks() {
         cache.partitions.0[0].watch(Some((Arc::clone(cache.evictor.access_clock()), PartitionId(0))));
         let mut steps = 0;
         while !cache.partitions.0[0].is_enrolled() {
-            cache.partitions.0[0].enrol(8);
+            cache.partitions.0[0].enrol(8, stdx::Wall(0));
             steps += 1;
             for _ in 0..200 {
                 let key = random.below(8_000);

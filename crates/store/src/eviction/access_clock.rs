@@ -5,6 +5,8 @@
 //! dozen ticks. A read costs a few instructions: it increments its partition's counter and stores the current
 //! tick in the entry. Only sampled, new and removed keys are reported to the evictor, through the inbox.
 
+use super::tick_times::TickTimes;
+use crate::access::Access;
 use crate::access::{Counting, Moment};
 use crate::eviction::policy::{Policy, Rule, Scope};
 use crate::eviction::token::{TICKS, Token};
@@ -19,6 +21,8 @@ const SPILLS_PER_TICK: u32 = 256;
 const SHARDS: usize = 64;
 /// Uses that a partition counts at least before it reports them to a sharded clock.
 const SHARDED_SPILL_MIN: u32 = 64;
+/// A tick lasts at least one use for so many enrolled keys.
+const ENROLLED_PER_USE: u64 = 16;
 /// No key is sampled.
 const SAMPLE_NONE: u64 = u64::MAX;
 
@@ -27,6 +31,8 @@ const SAMPLE_NONE: u64 = u64::MAX;
 pub(crate) enum Note {
     /// The key was inserted, with its size in bytes (0 if the policy ignores sizes).
     Inserted(Token, u32),
+    /// The same for a key that was there before its partition was attached.
+    Enrolled(Token, u32),
     /// The key was removed, or left the policy's scope.
     Removed(Token),
     /// A sampled key was overwritten.
@@ -48,6 +54,9 @@ pub struct AccessClock {
     spill: AtomicU32,
     shards: OnceLock<Box<[CachePadded<Inbox>]>>,
     told: CachePadded<Told>,
+    times: TickTimes,
+    /// Keys that attached partitions have brought along.
+    enrolled: AtomicU64,
 }
 
 type Inbox = Mutex<Vec<Note>>;
@@ -71,6 +80,8 @@ impl AccessClock {
             spill: AtomicU32::new(1),
             shards: OnceLock::new(),
             told: CachePadded::default(),
+            times: TickTimes::default(),
+            enrolled: AtomicU64::new(0),
         }
     }
 
@@ -142,15 +153,41 @@ impl AccessClock {
     }
 
     /// Counts uses. Two threads at once may tick once too often or too seldom, which does no harm.
-    pub(crate) fn count(&self, uses: u32) {
+    pub(crate) fn count(&self, uses: u32, seconds: u32) {
         let counted = self.told.uses.fetch_add(uses, Relaxed).wrapping_add(uses);
         let per_tick = self.uses_per_tick.load(Relaxed);
         if counted >= per_tick {
             self.told.uses.store(counted % per_tick, Relaxed);
             let tick = self.tick.load(Relaxed).wrapping_add(counted / per_tick);
             let ahead = self.tick_max.load(Relaxed).wrapping_sub(tick);
-            self.tick.store(if ahead < TICKS { tick } else { self.tick_max.load(Relaxed) }, Relaxed);
+            let tick = if ahead < TICKS { tick } else { self.tick_max.load(Relaxed) };
+            self.times.note(self.tick.swap(tick, Relaxed), tick, seconds);
         }
+    }
+
+    /// The second in which this tick last began.
+    pub(crate) fn began(&self, tick: u8) -> u32 {
+        self.times.began(tick)
+    }
+
+    /// Replaces the tick of a key, which is another clock's, by that of its last use.
+    pub(crate) fn adopt(&self, access: Access, seconds: u32) -> Access {
+        if !matches!(self.moment(seconds).counting, Counting::Ticks(_)) {
+            return access;
+        }
+        access.with_tick(self.times.tick_of(access, self.tick(), seconds))
+    }
+
+    /// A partition brings keys along. A new clock is so fast that their ticks would be merged at once.
+    pub(crate) fn attach(&self, keys: u64) {
+        let keys = self.enrolled.fetch_add(keys, Relaxed) + keys;
+        let uses = u32::try_from(keys / ENROLLED_PER_USE).unwrap_or(u32::MAX);
+        self.set_uses_per_tick(uses.max(self.uses_per_tick()));
+    }
+
+    /// Undoes the count of `attach`.
+    pub(crate) fn detach(&self, keys: u64) {
+        self.enrolled.fetch_sub(keys, Relaxed);
     }
 
     /// Spreads notes over several inboxes from now on, so that threads rarely write to the same one. The
@@ -168,6 +205,7 @@ impl AccessClock {
         // Asked again under the lock: a note left there after the switch could be overtaken.
         if let Some(shards) = self.shards.get() {
             let (Note::Inserted(token, _)
+            | Note::Enrolled(token, _)
             | Note::Removed(token)
             | Note::Written(token)
             | Note::Read(token, _)
@@ -224,14 +262,14 @@ mod tests {
     fn ticks_by_uses_up_to_the_limit() {
         let access_clock = AccessClock::new(Policy::Evict(Scope::All, Rule::Lru));
         access_clock.set_uses_per_tick(10);
-        (0..25).for_each(|_| access_clock.count(1));
+        (0..25).for_each(|_| access_clock.count(1, 0));
         assert_eq!(access_clock.tick(), 2);
-        access_clock.count(1_000_000);
+        access_clock.count(1_000_000, 0);
         assert_eq!(access_clock.tick(), TICKS - 2);
-        access_clock.count(1_000_000);
+        access_clock.count(1_000_000, 0);
         assert_eq!(access_clock.tick(), TICKS - 2, "the evictor has not caught up");
         access_clock.set_tick_max(TICKS + 30);
-        (0..100).for_each(|_| access_clock.count(1));
+        (0..100).for_each(|_| access_clock.count(1, 0));
         assert_eq!(access_clock.tick(), TICKS + 8);
         assert!(matches!(access_clock.moment(0).counting, Counting::Ticks(8)));
     }

@@ -111,7 +111,7 @@ impl Evictor {
 
     /// The next key to evict. Before any other call, the caller must remove it or call
     /// [`Evictor::give_back`]. `None` if there is no victim now: under `volatile-` there may be none at all;
-    /// after many removals the next call may find one.
+    /// among many removed or used keys the next call may find one.
     pub fn victim(&mut self, entries: &mut impl Entries) -> Option<Token> {
         self.digest();
         self.next_victim(entries)
@@ -198,6 +198,10 @@ impl Evictor {
     fn take(&mut self, note: Note) {
         match note {
             Note::Inserted(token, bytes) => self.insert(self.dead.current(token), bytes),
+            Note::Enrolled(token, bytes) => match &mut self.order {
+                Order::Queues(queues) => queues.enrol(self.dead.current(token), &self.access_clock),
+                _ => self.insert(self.dead.current(token), bytes),
+            },
             Note::Removed(token) => self.remove(token),
             Note::Flushed(token) => {
                 self.dead.flush(token);

@@ -11,9 +11,9 @@
 //! holds all keys, and a key used since it was queued moves to its tick ([`Ring`]). So a switch moves nothing
 //! at once: the main queue drains into the ring over the next evictions, or fills from it.
 //!
-//! A key has one eight-byte token. The steps of one eviction are bounded; at the bound, the least recently
-//! used of the examined keys is evicted.
+//! A key has one eight-byte token. The steps of one search are bounded; the next goes on where it stopped.
 
+use crate::access::seconds_of;
 use crate::eviction::access_clock::AccessClock;
 use crate::eviction::chunks::{Chunks, Queue, Region};
 use crate::eviction::dead::Dead;
@@ -24,11 +24,8 @@ use crate::eviction::ring::Ring;
 use crate::eviction::shadow::{Shadows, shift_for};
 use crate::eviction::token::Token;
 
-/// Most keys that one eviction examines, apart from saved looks.
+/// Most keys that one search examines.
 const LOOKS_MAX: u32 = 32;
-/// Most unused looks that LRU saves up. Keys that are read together lie together in the ring, and such a run
-/// must be passed to reach an idle key.
-const SAVED_LOOKS_MAX: u32 = 8_192;
 /// Most dead tokens that one eviction drops.
 const DROPS_MAX: u32 = 1_024;
 /// Tokens that move from the main queue to the ring per eviction, while LRU is followed.
@@ -57,7 +54,6 @@ pub(crate) struct Queues {
     /// Whether LRU is followed.
     by_recency: bool,
     has_evicted: bool,
-    saved_looks: u32,
 }
 
 impl Queues {
@@ -71,7 +67,6 @@ impl Queues {
             is_lru: rule == Rule::Lru,
             by_recency: rule == Rule::Lru,
             has_evicted: false,
-            saved_looks: 0,
         }
     }
 
@@ -109,6 +104,17 @@ impl Queues {
         }
     }
 
+    /// Like `insert`, for a key that has already outlived the small queue of another evictor.
+    pub(crate) fn enrol(&mut self, token: Token, access_clock: &AccessClock) {
+        if self.by_recency {
+            return self.insert(token, access_clock);
+        }
+        self.chunks.push(&mut self.main, token);
+        if self.shadows.is_some() && access_clock.is_sampled_token(token) {
+            self.written(token, access_clock);
+        }
+    }
+
     /// A sampled key was set.
     pub(crate) fn written(&mut self, token: Token, access_clock: &AccessClock) {
         self.choose_rule(access_clock);
@@ -138,7 +144,7 @@ impl Queues {
         self.chunks.sweep(&mut |token| dead.drops(token))
     }
 
-    /// Takes the token of the key to be evicted. `None` if there is none, or only dead ones were met.
+    /// Takes the token of the key to be evicted. `None` if there is none, or only dead and used ones were met.
     pub(crate) fn victim(
         &mut self,
         entries: &mut impl Entries,
@@ -167,10 +173,10 @@ impl Queues {
         dead: &mut Dead,
         access_clock: &AccessClock,
     ) -> Option<Token> {
-        let mut held: Option<Token> = None;
         let (mut looks, mut drops) = (0, 0);
-        while looks < LOOKS_MAX + self.saved_looks && drops < DROPS_MAX {
-            let Some(token) = self.ring.pop(&mut self.chunks) else { break };
+        while looks < LOOKS_MAX && drops < DROPS_MAX {
+            let token = self.ring.pop(&mut self.chunks)?;
+            let is_overdue = self.ring.is_newer_than_oldest(token);
             let Some(facts) = dead.facts(token, entries) else {
                 drops += 1;
                 continue;
@@ -179,29 +185,24 @@ impl Queues {
             // Another thread may have moved the clock on: ages are counted from what the entry can have seen.
             self.ring.catch_up(access_clock, &mut self.chunks);
             let used = token.with_tick(facts.bits >> USES_MASK.count_ones());
-            if used == token {
-                self.put_back(held.replace(token));
-                break;
+            // The clock may have come round to the tick of a token that has waited in a merged queue.
+            let is_used_again = || {
+                let used_at = seconds_of(entries.now()).saturating_sub(facts.idle_seconds);
+                used_at + u32::from(facts.bits & USES_MASK > 0) > access_clock.began(token.tick())
+            };
+            if used == token && !(is_overdue && is_used_again()) {
+                self.ghost.insert(token.key());
+                return Some(token);
             }
-            match held {
-                Some(older) if self.ring.age(older) >= self.ring.age(used) => self.put_back(Some(used)),
-                _ => self.put_back(held.replace(used)),
-            }
-            if looks >= LOOKS_MAX && held.is_some_and(|best| self.ring.age(best) > self.ring.age(token) / 2) {
-                break;
-            }
+            self.ring.push(used, &mut self.chunks);
         }
-        self.saved_looks = (self.saved_looks + LOOKS_MAX - looks).min(SAVED_LOOKS_MAX);
-        if let Some(token) = held {
-            self.ghost.insert(token.key());
-        }
-        held
+        None
     }
 
     /// Takes a victim by S3-FIFO.
     fn least_used(&mut self, entries: &mut impl Entries, dead: &mut Dead) -> Option<Token> {
         let (mut looks, mut drops) = (0, 0);
-        while drops < DROPS_MAX {
+        while looks < LOOKS_MAX && drops < DROPS_MAX {
             let small = self.is_small_full() || self.chunks.len(Region::Main) == 0;
             let token =
                 if small { self.ring.pop(&mut self.chunks) } else { self.chunks.pop(&mut self.main) }?;
@@ -212,7 +213,7 @@ impl Queues {
             looks += 1;
             let uses = facts.bits & USES_MASK;
             let stays = if small { uses >= PROMOTED_USES } else { uses > 0 };
-            if stays && looks < LOOKS_MAX {
+            if stays {
                 let left = if small { 0 } else { uses - 1 };
                 entries.set_bits(token, facts.bits & !USES_MASK | left);
                 self.chunks.push(&mut self.main, token);
@@ -232,13 +233,9 @@ impl Queues {
             let Some(token) = self.chunks.pop(&mut self.main) else { return };
             if let Some(facts) = dead.facts(token, entries) {
                 let used = token.with_tick(facts.bits >> USES_MASK.count_ones());
-                self.put_back(Some(used));
+                self.ring.push(used, &mut self.chunks);
             }
         }
-    }
-
-    fn put_back(&mut self, token: Option<Token>) {
-        token.into_iter().for_each(|token| self.ring.push(token, &mut self.chunks));
     }
 
     fn is_small_full(&self) -> bool {

@@ -12,7 +12,7 @@ use crate::eviction::chunks::{Chunks, Queue, Region};
 use crate::eviction::token::{TICKS, Token};
 
 /// Ticks that the tokens may span before the clock is made slower, and below which it is made faster.
-const SPAN_MAX: u32 = 48;
+pub(super) const SPAN_MAX: u32 = 48;
 const SPAN_MIN: u32 = 20;
 /// Ticks between two rate changes: the time it takes to see the effect of one.
 const RATE_CHANGE_TICKS: u32 = 8;
@@ -103,6 +103,11 @@ impl Ring {
         self.now.wrapping_sub(u32::from(token.tick())) % TICKS
     }
 
+    /// Whether the tick of a token from the oldest queue is also that of a newer one.
+    pub(crate) fn is_newer_than_oldest(&self, token: Token) -> bool {
+        self.age(token) < self.span()
+    }
+
     fn skip_unused(&mut self) {
         while self.oldest != self.now && self.queues[slot(self.oldest)].is_unused() {
             self.oldest = self.oldest.wrapping_add(1);
@@ -137,7 +142,7 @@ mod tests {
         let access_clock = AccessClock::new(Policy::Evict(Scope::All, Rule::Lru));
         let (mut ring, mut chunks) = (Ring::new(), Chunks::default());
         access_clock.set_uses_per_tick(10);
-        access_clock.count(300);
+        access_clock.count(300, 0);
         ring.catch_up(&access_clock, &mut chunks);
         let ages = [3, 30, 0, 17, 3];
         for (number, age) in ages.into_iter().enumerate() {
@@ -157,7 +162,7 @@ mod tests {
         let access_clock = AccessClock::new(Policy::Evict(Scope::All, Rule::Lru));
         let (mut ring, mut chunks) = (Ring::new(), Chunks::default());
         for number in 0..100_000 {
-            access_clock.count(1);
+            access_clock.count(1, 0);
             ring.catch_up(&access_clock, &mut chunks);
             ring.push(token(number).with_tick((access_clock.tick() % TICKS) as u8), &mut chunks);
             assert!(ring.span() <= REACH);
@@ -175,7 +180,7 @@ mod tests {
         let (mut ring, mut chunks) = (Ring::new(), Chunks::default());
         access_clock.set_uses_per_tick(1 << 16);
         for number in 0..2_000_000u64 {
-            access_clock.count(1);
+            access_clock.count(1, 0);
             ring.catch_up(&access_clock, &mut chunks);
             ring.push(token(number % 1_000).with_tick((access_clock.tick() % TICKS) as u8), &mut chunks);
             if number >= 1_000 {

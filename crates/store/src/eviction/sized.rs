@@ -9,7 +9,7 @@ use crate::eviction::dead::Dead;
 use crate::eviction::entries::{Entries, Facts};
 use crate::eviction::token::{TICKS, Token};
 
-/// Most keys that one eviction examines.
+/// Most keys that one search examines.
 const LOOKS_MAX: u32 = 32;
 /// Most dead tokens that one eviction drops.
 const DROPS_MAX: u32 = 1_024;
@@ -46,7 +46,7 @@ fn worth(uses: u8, bytes: u64) -> u32 {
 
 /// A token that remembers how often its key was used.
 fn seen(token: Token, uses: u8) -> Token {
-    token.with_tick(uses % TICKS as u8)
+    token.with_tick(uses.min(TICKS as u8 - 1))
 }
 
 impl Sized {
@@ -63,10 +63,10 @@ impl Sized {
         self.push(seen(token, 1), worth(1, bytes));
     }
 
-    /// Takes the token of the key to be evicted. `None` if there is none, or only dead ones were met.
+    /// Takes the token of the key to be evicted. `None` if there is none, or only dead and used ones were met.
     pub(crate) fn victim(&mut self, entries: &mut impl Entries, dead: &mut Dead) -> Option<Token> {
         let (mut looks, mut drops) = (0, 0);
-        while drops < DROPS_MAX {
+        while looks < LOOKS_MAX && drops < DROPS_MAX {
             let least = self.pop()?;
             let token = Token::from_words(least.token);
             let Some(Facts { bits: uses, bytes, .. }) = dead.facts(token, entries) else {
@@ -74,11 +74,16 @@ impl Sized {
                 continue;
             };
             looks += 1;
-            if seen(token, uses) == token || looks >= LOOKS_MAX {
+            if token.tick() == uses {
                 self.inflation = least.priority;
                 return Some(token);
             }
-            self.push(seen(token, uses), worth(uses, bytes));
+            let token = seen(token, uses);
+            if token.tick() != uses {
+                // The counter must stay within what a token holds, or further uses would not show.
+                entries.set_bits(token, token.tick());
+            }
+            self.push(token, worth(uses, bytes));
         }
         None
     }

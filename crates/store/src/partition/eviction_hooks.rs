@@ -28,6 +28,14 @@ pub(crate) struct EvictionHooks {
     uses: Cell<u32>,
     /// The evictor knows of the keys before this place, and of no others.
     enrolled: Cell<u64>,
+    /// The keys that it had when it was attached.
+    brought: u64,
+}
+
+impl Drop for EvictionHooks {
+    fn drop(&mut self) {
+        self.access_clock.detach(self.brought);
+    }
 }
 
 /// The evictors that a partition reports to.
@@ -73,10 +81,11 @@ fn reports_to(hooks: Option<&EvictionHooks>, access_clock: &Arc<AccessClock>) ->
 
 impl EvictionHooks {
     /// `None` if the policy tracks no keys.
-    fn new(access_clock: Arc<AccessClock>, id: PartitionId, has_keys: bool) -> Option<EvictionHooks> {
+    fn new(access_clock: Arc<AccessClock>, id: PartitionId, brought: u64) -> Option<EvictionHooks> {
         access_clock.tracked()?;
-        let enrolled = Cell::new(if has_keys { 0 } else { PLACE_END });
-        Some(EvictionHooks { access_clock, id, uses: Cell::new(id.0.into()), enrolled })
+        access_clock.attach(brought);
+        let enrolled = Cell::new(if brought > 0 { 0 } else { PLACE_END });
+        Some(EvictionHooks { access_clock, id, uses: Cell::new(id.0.into()), enrolled, brought })
     }
 
     fn flushed(&self, db: u8) {
@@ -95,7 +104,7 @@ impl EvictionHooks {
         let spill = self.access_clock.spill();
         self.uses.set(uses);
         if uses & (spill - 1) == 0 {
-            self.access_clock.count(spill);
+            self.access_clock.count(spill, seconds);
         }
         self.access_clock.moment(seconds)
     }
@@ -114,6 +123,12 @@ impl EvictionHooks {
         self.access_clock.note(Note::Inserted(token, bytes_of(record)));
     }
 
+    fn enrol(&self, db: u8, hash: u64, record: &KeyRecord, now: Wall) {
+        record.set_access(self.access_clock.adopt(record.access(), seconds_of(now)));
+        let token = self.token(db, hash).with_tick(record.access().uses() >> 2);
+        self.access_clock.note(Note::Enrolled(token, bytes_of(record)));
+    }
+
     fn token(&self, db: u8, hash: u64) -> Token {
         Token::new(self.id, db, hash)
     }
@@ -129,7 +144,7 @@ impl Partition {
     /// partition's keys become evictable on this node or cease to be.
     pub fn watch(&mut self, access_clock: Option<(Arc<AccessClock>, PartitionId)>) {
         self.used_databases().for_each(|db| self.note_flush(db));
-        let common = access_clock.and_then(|(clock, id)| EvictionHooks::new(clock, id, !self.is_empty()));
+        let common = access_clock.and_then(|(clock, id)| EvictionHooks::new(clock, id, self.len_all()));
         self.hooks = Hooks { common, own: None };
         self.refresh_write_path();
     }
@@ -149,10 +164,7 @@ impl Partition {
                 self.note_flush(db);
             }
             let kept = before.remove(&db).filter(|hooks| reports_to(hooks.as_ref(), clock));
-            after.insert(
-                db,
-                kept.unwrap_or_else(|| EvictionHooks::new(Arc::clone(clock), id, self.len(db) > 0)),
-            );
+            after.insert(db, kept.unwrap_or_else(|| EvictionHooks::new(Arc::clone(clock), id, self.len(db))));
         }
         if !reports_to(self.hooks.common.as_ref(), common) || before.keys().any(|db| self.len(*db) > 0) {
             self.watch(Some((Arc::clone(common), id)));
@@ -168,7 +180,7 @@ impl Partition {
 
     /// Reports up to about `keys_max` more existing keys to the evictor. Call until the partition [is
     /// enrolled](Partition::is_enrolled); it may change in any way in between.
-    pub fn enrol(&mut self, keys_max: usize) {
+    pub fn enrol(&mut self, keys_max: usize, now: Wall) {
         let Some((hooks, scope)) =
             self.hooks.enrolling().and_then(|hooks| Some((hooks, hooks.access_clock.tracked()?)))
         else {
@@ -187,7 +199,7 @@ impl Partition {
                 let hash = self.hash(record.key());
                 // Homes shift when the table is resized, so the first may start before `from`.
                 if place_of(db, hash) >= from && is_in(scope, record) {
-                    hooks.inserted(db, hash, record);
+                    hooks.enrol(db, hash, record, now);
                 }
                 seen += 1;
                 if seen < keys_max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
@@ -215,6 +227,17 @@ impl Partition {
         let database = self.database_mut_if_any(token.db());
         if let Some(record) = database.and_then(|database| database.find_token_mut(token)) {
             record.set_access(record.access().with_uses(bits));
+        }
+    }
+
+    /// Moves a victim that is not evicted to the newest tick. Its idle time stays.
+    pub fn spare(&mut self, token: Token) {
+        if let Some(Counting::Ticks(tick)) =
+            self.hooks.of(token.db()).map(|hooks| hooks.access_clock.moment(0).counting)
+            && let Some((record, _)) =
+                self.database(token.db()).and_then(|database| database.find_token(token))
+        {
+            record.set_access(record.access().with_tick(tick));
         }
     }
 

@@ -4,7 +4,7 @@
 //! records in the order in which they happened here, and applies both alike. The records keep keys behind the
 //! cursor correct; a key ahead of it may be wrong or partial on the learner (a splice of a value not sent
 //! yet) until its chunk sets all of it, and a key removed before its chunk is in neither. A large value takes
-//! several chunks (see `parts`). Left out: access data, which is local to a node.
+//! several chunks (see `parts`). Access data comes from `uses`.
 
 use super::Partition;
 use super::hash_range::{place, place_of};

@@ -113,7 +113,10 @@ impl Cache {
     pub(crate) fn shrink(&mut self) {
         while self.used > self.limit {
             let Some(token) = self.evictor.victim(&mut Group::new(&mut self.partitions, self.now)) else {
-                break;
+                if self.evictor.is_empty() {
+                    break;
+                }
+                continue;
             };
             self.evict(token);
         }
