@@ -441,6 +441,7 @@ impl Persistence {
         running.saver.stop();
         if let Some(journal) = &running.journal {
             while self.shared.backfill() {}
+            self.shared.journal_accesses();
             journal.stop();
         }
         for thread in std::mem::take(&mut *running.threads.lock()) {

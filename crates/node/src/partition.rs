@@ -8,6 +8,7 @@ pub(crate) mod branch;
 mod cache_leases;
 mod change_times;
 mod commit_gate;
+pub(crate) mod credit;
 pub(crate) mod data_meter;
 mod emptied;
 mod eviction;
@@ -139,6 +140,8 @@ pub(crate) struct State {
     /// Where the bytes of the store are counted, and how many are.
     pub(crate) meter: Arc<DataMeter>,
     pub(crate) counted_bytes: u64,
+    /// At a primary, those of its in-sync replicas.
+    pub(crate) credits: Box<[Arc<credit::Credit>]>,
     /// `Some` while any store has an eviction policy of its own.
     pooled: Option<Box<Pooled>>,
     /// The store was empty when the primary attached it last.
@@ -204,6 +207,7 @@ impl State {
             pooled: None,
             unpersisted: Box::default(),
             counted_bytes: 0,
+            credits: Box::default(),
             is_new_copy: false,
             given_up_bytes: 0,
         }
@@ -451,7 +455,7 @@ impl State {
     /// A chunk of the partition's data from `cursor` on, and the next cursor.
     pub(crate) fn piece(&mut self, cursor: Cursor) -> (Vec<u8>, Option<Cursor>) {
         self.hide_branches();
-        Chunks { store: &self.store }.piece(cursor)
+        Chunks::of(&self.store, &self.meter).piece(cursor)
     }
 
     /// Sends what the peers can take.
@@ -463,7 +467,7 @@ impl State {
             self.hide_branches();
         }
         if let Role::Primary(primary) = &mut self.role {
-            primary.send_to_peers(&mut Chunks { store: &self.store }, attach, send);
+            primary.send_to_peers(&mut Chunks::of(&self.store, &self.meter), attach, send);
         }
     }
 }

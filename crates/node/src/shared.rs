@@ -4,6 +4,7 @@ pub(crate) mod backup;
 mod big_keys;
 pub(crate) mod clients;
 pub(crate) mod coordinator;
+pub(crate) mod credit;
 pub(crate) mod defrag;
 mod delays;
 mod durability;
@@ -18,7 +19,6 @@ pub(crate) mod libraries;
 pub(crate) mod listeners;
 pub(crate) mod mail;
 pub(crate) mod memory;
-pub(crate) mod memory_budget;
 
 mod notifications;
 pub(crate) mod pipe;
@@ -159,6 +159,7 @@ pub struct Shared {
     pub(crate) tag_writes: Arc<store::TagWrites>,
     mailboxes: Vec<Mailbox>,
     pub(crate) eviction: Eviction,
+    pub(crate) credits: credit::Credits,
     pub(crate) store_rules: store_rules::AppliedRules,
     pub(crate) store_limits: store_limits::StoreLimits,
     store_figures: Mutex<BTreeMap<u8, store_figures::Heard>>,
@@ -237,6 +238,7 @@ impl Shared {
             age_offset_us: AtomicU64::new(0),
             transacting: (0..config.workers).map(|_| transactions::no_partitions()).collect(),
             eviction: Eviction::new(),
+            credits: credit::Credits::default(),
             store_rules: store_rules::AppliedRules::default(),
             store_limits: store_limits::StoreLimits::new(),
             store_figures: Mutex::default(),

@@ -197,6 +197,10 @@ impl Worker {
         if self.env.shared.store_limits.exist() {
             self.eviction.keep_store_limits(&self.env, &mut self.queues);
         }
+        if self.eviction.has_grown {
+            self.eviction.has_grown = false;
+            self.peers.report_growth(&self.env, &mut self.queues);
+        }
         // Deliveries and resumed connections may have raised more events.
         self.sender().send_messages();
         settle(self);
@@ -283,16 +287,10 @@ impl Worker {
             self.peers.send_settings(&self.env, &mut self.queues);
             self.peers.send_to_primaries(&mut self.queues, true);
             self.env.shared.digest_evictions();
-            self.survey_buffers();
+            self.maintain_memory();
             if self.env.index == 0 {
-                self.env.shared.limit_backups(self.env.limits.memory_bytes_max, self.env.now);
                 self.env.shared.time_out_hot_key_tracking(self.env.now);
             }
-            if self.env.index == 0 && (self.env.limits.has_budget() || self.env.now >= self.timers.idle_at) {
-                self.env.shared.survey_memory(self.env.now);
-            }
-            self.peers.ask_for_memory_budget(&self.env, &mut self.queues);
-            self.eviction.make_room(&self.env, &mut self.queues, Duration::ZERO);
             time_out_forwards(self);
             if self.env.routing.partitions() == 0 || self.env.is_configuring {
                 // Transactions wait for the first map, but not for ever.
@@ -328,6 +326,22 @@ impl Worker {
         self.cron.tick(&self.env, &mut self.queues, &mut self.notify);
         self.eviction.tick(&self.env, &mut self.queues);
         self.end_turn();
+    }
+
+    /// Twenty times a second.
+    fn maintain_memory(&mut self) {
+        self.survey_buffers();
+        let env = &self.env;
+        if env.index == 0 {
+            env.shared.limit_backups(env.limits.memory_bytes_max, env.now);
+            if env.limits.has_budget() || env.now >= self.timers.idle_at {
+                env.shared.survey_memory(env.now);
+            }
+            env.shared.survey_victims(&env.routing, &env.limits, env.now);
+            self.peers.ask_for_credit(env, &mut self.queues);
+        }
+        self.cron.send_accesses(env, &mut self.peers, &mut self.queues);
+        self.eviction.make_room(env, &mut self.queues, Duration::ZERO);
     }
 
     /// Handles messages from other threads.
@@ -378,7 +392,7 @@ impl Worker {
                 Mail::Unblock(key, how) => unblock(self, key, how),
                 Mail::WantEvents => self.sender().tell_wanted_events(),
                 Mail::AskForCopies => self.peers.ask_for_copies(&self.env, &mut self.queues),
-                Mail::TakeCopies => self.eviction.forget_down(),
+                Mail::TakeCopies => self.eviction.forget_down(&self.env),
                 Mail::Call(call) => run_call(self, call),
                 Mail::Pipe(channel) => serve_pipe(self, &channel),
                 Mail::Agreed(answered) => take_agreement(self, *answered),

@@ -179,3 +179,21 @@ fn data_goes_into_huge_pages_unless_they_are_disabled() {
         read_to_string(disabled.proc_path().join("status")).expect("it runs").contains("THP_enabled:\t0")
     );
 }
+
+#[test]
+fn the_use_of_keys_survives_a_clean_restart() {
+    for (mut node, stop) in [(Node::start("everysec"), "PING"), (Node::without_log(), "SAVE")] {
+        node.kill();
+        node.flags = &["--maxmemory-policy", "allkeys-lfu"];
+        node.restart();
+        let mut client = node.client();
+        client.ask(&["SET", "k", "v"]);
+        (0..2_000).for_each(|_| drop(client.ask(&["GET", "k"])));
+        let frequency = client.ask(&["OBJECT", "FREQ", "k"]);
+        assert_ne!(frequency, "5");
+        client.ask(&[stop]);
+        node.shut_down();
+        node.restart();
+        assert_eq!(node.client().ask(&["OBJECT", "FREQ", "k"]), frequency, "after {stop}");
+    }
+}

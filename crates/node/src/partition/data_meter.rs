@@ -16,6 +16,8 @@ pub(crate) enum Pool {
     Node,
     /// Those of a database with a policy of its own.
     Store(u8),
+    /// Those of any policy whose replica is short of memory.
+    Replicated,
 }
 
 /// Bytes of keys and values.
@@ -63,6 +65,10 @@ pub(crate) struct Pooled {
 pub(crate) struct DataMeter {
     /// Whether changes are counted as they happen: only a node with a limit or with pools pays for that.
     pub(crate) is_on: AtomicBool,
+    /// Whether the credit of some replica may be used up.
+    pub(crate) lacks_credit: AtomicBool,
+    /// Whether copies carry access data: a policy evicts, and all nodes can read that.
+    pub(crate) copies_uses: AtomicBool,
     /// A partition reports once its size has changed by this much, so that workers rarely write here.
     pub(crate) step_bytes: AtomicU64,
     pub(crate) bytes: CachePadded<AtomicU64>,
@@ -80,6 +86,8 @@ impl DataMeter {
     pub(crate) fn unused() -> DataMeter {
         DataMeter {
             is_on: AtomicBool::new(false),
+            lacks_credit: AtomicBool::new(false),
+            copies_uses: AtomicBool::new(false),
             step_bytes: AtomicU64::new(0),
             bytes: CachePadded::default(),
             pools: Box::default(),
@@ -88,7 +96,7 @@ impl DataMeter {
 
     fn counters(&self, pool: Pool) -> &[AtomicU64; 2] {
         match pool {
-            Pool::Node => &self.pools[usize::from(DATABASES_MAX)],
+            Pool::Node | Pool::Replicated => &self.pools[usize::from(DATABASES_MAX)],
             Pool::Store(db) => &self.pools[usize::from(db)],
         }
     }
@@ -124,10 +132,17 @@ impl State {
 
     #[inline(never)]
     fn count_changes(&mut self, step_bytes: u64) {
-        let bytes = self.store.memory_bytes();
+        // Tombstones are in transit: no key is evicted for them.
+        let bytes = self.store.memory_bytes()
+            - if self.store.has_invalidations() { self.store.tombstone_bytes() } else { 0 };
         if bytes.abs_diff(self.counted_bytes) > step_bytes {
             let before = std::mem::replace(&mut self.counted_bytes, bytes);
             self.meter.bytes.fetch_add(bytes.wrapping_sub(before), Relaxed);
+            for credit in &self.credits {
+                if credit.spend(bytes.wrapping_sub(before)) && !self.meter.lacks_credit.load(Relaxed) {
+                    self.meter.lacks_credit.store(true, Relaxed);
+                }
+            }
         }
         if self.pooled.is_some() {
             self.recount_pools(step_bytes);
@@ -164,18 +179,38 @@ impl State {
 
     /// About how much of the partition may be evicted on a node with this policy.
     pub(crate) fn evictable_bytes(&self, policy: Policy) -> u64 {
-        let store = &self.store;
-        match (&self.pooled, policy) {
-            (Some(pooled), _) => {
-                let of = |db| Usage::of(store, db, pooled.policies[usize::from(db)].1).evictable;
-                store.used_databases().map(of).sum()
-            }
-            (None, Policy::NoEviction) => 0,
-            (None, Policy::Evict(Scope::Volatile, _)) => {
-                let (keys, expiring) = store.lens().fold((0, 0), |sum, db| (sum.0 + db.1, sum.1 + db.2));
-                store.memory_bytes() / keys.max(1) * expiring
-            }
-            (None, Policy::Evict(..)) => store.memory_bytes(),
-        }
+        let of = |db| {
+            let Usage { used, evictable } = Usage::of(&self.store, db, self.policy_of(db, policy));
+            let is_mixed = matches!(self.policy_of(db, policy), Policy::Evict(Scope::Volatile, _))
+                && (1..self.store.len(db)).contains(&self.store.expires_len(db));
+            is_mixed.then(|| self.sampled_expiring_bytes(db)).flatten().unwrap_or(evictable).min(used)
+        };
+        self.store.used_databases().map(of).sum()
+    }
+
+    /// The mean of all keys would count most of a long queue beside a cache as evictable.
+    fn sampled_expiring_bytes(&self, db: u8) -> Option<u64> {
+        const SAMPLES: usize = 8;
+        let (mut bytes, mut keys) = (0, 0);
+        let random = &mut stdx::Random::seeded(0);
+        self.store.sample(
+            stdx::PartitionId(0),
+            [db].into_iter().collect(),
+            SAMPLES,
+            random,
+            stdx::Wall(0),
+            |_, facts| {
+                if facts.expires {
+                    bytes += facts.bytes;
+                    keys += 1;
+                }
+            },
+        );
+        Some(bytes.checked_div(keys)? * self.store.expires_len(db))
+    }
+
+    /// The policy of a database on a node with this one.
+    pub(crate) fn policy_of(&self, db: u8, of_node: Policy) -> Policy {
+        self.pooled.as_ref().map_or(of_node, |pooled| pooled.policies[usize::from(db)].1)
     }
 }

@@ -6,6 +6,7 @@
 //!
 //! Transaction records are not compared: a sync drops the follower's, and its last chunk has the primary's.
 
+use crate::partition::data_meter::DataMeter;
 use crate::partition::unpersisted::Unpersisted;
 use crate::partition::watched_keys::Watches;
 use crate::partition::{Copying, Kept};
@@ -150,12 +151,22 @@ pub(crate) fn apply_all(store: &mut Partition, effects: &[u8], now: Wall) -> boo
 /// The data of a primary.
 pub(crate) struct Chunks<'a> {
     pub(crate) store: &'a Partition,
+    meter: &'a DataMeter,
+}
+
+impl<'a> Chunks<'a> {
+    pub(crate) fn of(store: &'a Partition, meter: &'a DataMeter) -> Chunks<'a> {
+        Chunks { store, meter }
+    }
 }
 
 impl ChunkSource for Chunks<'_> {
     fn chunk(&mut self, cursor: Cursor, to: u64) -> (Vec<u8>, Option<Cursor>) {
         let mut record = RecordBuilder::new();
         let next = self.store.copy_piece(cursor, to, replication::CHUNK_BYTES, &mut record);
+        if self.meter.copies_uses.load(std::sync::atomic::Ordering::Relaxed) {
+            self.store.copy_uses_of_piece(cursor, next.map_or(to, |next| next.place), &mut record);
+        }
         (record.take(), next)
     }
 

@@ -2,10 +2,11 @@
 //!
 //! Replicas never evict by themselves: they receive removals like any other change (design rule 10). A node
 //! counts all its data against its limit, replicas included, but evicts only as primary.
-//! [`crate::shared::memory_budget`] keeps the replicas from crowding out its own keys.
+//! By [`crate::shared::credit`] it has the primaries of its replicas evict too.
 //!
 //! A store with a policy has an evictor of its own, which serves both its limit and the node's.
 
+use crate::partition::credit::Credit;
 use crate::partition::data_meter::{Policies, Pool};
 use crate::partition::{PartitionLocks, Role, State};
 use crate::shared::Shared;
@@ -13,7 +14,7 @@ use crossbeam_utils::CachePadded;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::time::Duration;
 use stdx::stores::Stores;
 use stdx::{DatabaseSet, Mono, PartitionId, Wall};
@@ -29,6 +30,9 @@ const EXCESS_SHARE: u64 = 128;
 /// `limit / AHEAD_SHARE` below the limit, so that the next writes need no evictor.
 const RUN_KEYS_MAX: usize = 64;
 const AHEAD_SHARE: u64 = 1_024;
+/// For a replica, a node also evicts colder keys that this does not hold, until their nodes have this share of
+/// its limit free. That keeps one order, and makes room for partitions to move there.
+const IDLE_SHARE: u64 = 8;
 /// Keys registered with the evictor at a time, after a change of policy or role.
 const ENROLLED_KEYS_MAX: usize = 512;
 
@@ -47,7 +51,7 @@ impl Evictors {
 
     fn of(&mut self, pool: Pool) -> Option<(&mut Evictor, DatabaseSet)> {
         match pool {
-            Pool::Node => Some((&mut self.node, self.common)),
+            Pool::Node | Pool::Replicated => Some((&mut self.node, self.common)),
             Pool::Store(db) => Some((self.stores.get_mut(&db)?, DatabaseSet::from_iter([db]))),
         }
     }
@@ -73,8 +77,6 @@ pub(crate) struct Eviction {
     is_enrolling: AtomicBool,
     /// The partitions below this number may have invalidated keys to free.
     reclaimable: AtomicU16,
-    /// Keys are evicted above this size for the sake of replicas: see [`crate::shared::memory_budget`].
-    pub(crate) allowed_bytes: AtomicU64,
 }
 
 /// The result of trying to free memory.
@@ -86,6 +88,16 @@ pub(crate) enum Room {
     Soon,
     /// No memory can be freed.
     None,
+}
+
+/// Which victims to take.
+#[derive(Clone, Copy)]
+struct Search {
+    databases: DatabaseSet,
+    /// Those stay whose replicas have room.
+    spares: bool,
+    now: Mono,
+    wall: Wall,
 }
 
 /// The result of trying to evict a key.
@@ -116,7 +128,6 @@ impl Eviction {
             enrolling: Mutex::default(),
             is_enrolling: AtomicBool::new(false),
             reclaimable: AtomicU16::new(0),
-            allowed_bytes: AtomicU64::new(u64::MAX),
         }
     }
 
@@ -239,12 +250,19 @@ impl Shared {
         self.count_evictors(evictors);
         let is_on = evictors.all().any(|evictor| evictor.policy() != Policy::NoEviction);
         self.eviction.is_on.store(is_on, Ordering::Release);
+        self.choose_what_copies_carry();
         let policies = evictors.policies();
         for handle in self.partition_locks().iter() {
             let mut state = handle.state.lock();
             state.set_policies(policies.clone());
             self.eviction.watch_by_role(&mut state, handle.id, evictors);
         }
+    }
+
+    /// After a change of a policy, or of the map.
+    pub(super) fn choose_what_copies_carry(&self) {
+        let copies_uses = self.eviction.evicts() && self.map().feature_level() >= cluster::FeatureLevel::V0_2;
+        self.memory.data.copies_uses.store(copies_uses, Ordering::Relaxed);
     }
 
     /// Updates a partition's eviction hooks after a possible change of role.
@@ -265,7 +283,7 @@ impl Shared {
         let mut enrolling = self.eviction.enrolling.lock();
         if let Some(handle) = enrolling.pop_front().and_then(|id| partition_locks.get(id)) {
             let is_done = handle.state.try_lock().is_some_and(|mut state| {
-                state.store.enrol(ENROLLED_KEYS_MAX);
+                state.store.enrol(ENROLLED_KEYS_MAX, self.clock.wall());
                 state.store.is_enrolled()
             });
             if !is_done {
@@ -328,6 +346,7 @@ impl Shared {
                 self.enrol();
             }
             let mut count = 0;
+            let mut has_given_back = false;
             for _ in 0..EVICTIONS_MAX {
                 if count >= EVICTIONS_MAX {
                     break;
@@ -336,15 +355,16 @@ impl Shared {
                     Attempt::Needless(room) => return room,
                     Attempt::Evicted(keys) => count += keys,
                     // If a transaction has locked all keys, going on only makes the oldest keys the newest.
-                    Attempt::GivenBack if is_near() => return Room::Enough,
-                    Attempt::GivenBack | Attempt::NotThisOne => {}
+                    Attempt::GivenBack if pool != Pool::Replicated && is_near() => return Room::Enough,
+                    Attempt::GivenBack => has_given_back = true,
+                    Attempt::NotThisOne => {}
                     Attempt::NothingLeft if is_enrolling => return Room::Enough,
                     Attempt::NothingLeft => return Room::None,
                 }
             }
             // A new value may be as large as thousands of old ones.
             let time = self.clock.mono();
-            if is_near() || count == 0 || time >= *until.get_or_insert(time + patience) {
+            if is_near() || (count == 0 && has_given_back) || time >= *until.get_or_insert(time + patience) {
                 return Room::Enough;
             }
         }
@@ -365,6 +385,11 @@ impl Shared {
     pub(crate) fn room_in(&self, pool: Pool, limit: u64) -> Room {
         match pool {
             Pool::Node => self.room_at_hand(limit),
+            // A replica that has just room for its partitions counts like this node at its own limit.
+            Pool::Replicated => match self.credits.excess() {
+                Some(excess) if self.memory.limit().saturating_add_signed(excess) > limit => Room::None,
+                _ => Room::Enough,
+            },
             Pool::Store(_) if self.memory.data.usage(pool).used <= limit => Room::Enough,
             Pool::Store(_) => Room::None,
         }
@@ -389,17 +414,18 @@ impl Shared {
         if let room @ (Room::Enough | Room::Soon) = self.room_in(pool, limit) {
             return Attempt::Needless(room);
         }
-        let from = if pool == Pool::Node { self.largest_pool(&evictors) } else { pool };
+        let from = if matches!(pool, Pool::Store(_)) { pool } else { self.largest_pool(&evictors) };
         let Some((evictor, databases)) = evictors.of(from) else { return Attempt::NothingLeft };
         let partition_locks = self.partition_locks();
-        let wall = self.clock.wall();
+        let spares = pool == Pool::Replicated && self.memory_kept() < limit - limit / IDLE_SHARE;
+        let search = Search { databases, spares, now, wall: self.clock.wall() };
         evictor.digest();
         let keys_max = if self.config.workers > 1 { RUN_KEYS_MAX } else { 1 };
         let mut count = 0;
         while count == 0
             || (count < keys_max && self.room_in(pool, limit - limit / AHEAD_SHARE) == Room::None)
         {
-            match self.evict_one(evictor, databases, &partition_locks, now, wall, evicted) {
+            match self.evict_one(evictor, &partition_locks, search, evicted) {
                 Attempt::Evicted(keys) => count += keys,
                 failure if count == 0 => return failure,
                 _ => break,
@@ -411,12 +437,11 @@ impl Shared {
     fn evict_one(
         &self,
         evictor: &mut Evictor,
-        databases: DatabaseSet,
         partition_locks: &PartitionLocks,
-        now: Mono,
-        wall: Wall,
+        search: Search,
         evicted: &mut dyn FnMut(u8, Option<PartitionId>),
     ) -> Attempt {
+        let Search { databases, spares, now, wall } = search;
         let victim =
             evictor.next_victim(&mut Group::new(&mut Evictable(partition_locks), wall).within(databases));
         let Some((victim, handle)) =
@@ -426,6 +451,13 @@ impl Shared {
             return if evictor.is_empty() { Attempt::NothingLeft } else { Attempt::NotThisOne };
         };
         let mut state = handle.state.lock();
+        let has_plenty = |credit: &Arc<Credit>| credit.left() > self.memory.limit() / IDLE_SHARE;
+        if spares && state.credits.iter().all(has_plenty) {
+            state.store.spare(victim);
+            drop(state);
+            evictor.give_back(victim);
+            return Attempt::GivenBack;
+        }
         let mut events = self.events.enabled().is_on().then(|| self.events.unpublished.lock());
         if !state.evict(evictor.policy(), victim, wall, now, events.as_deref_mut()) {
             drop((state, events));

@@ -79,6 +79,11 @@ impl Memory {
         }
     }
 
+    /// `maxmemory`.
+    pub(crate) fn limit(&self) -> u64 {
+        self.limit.load(Relaxed)
+    }
+
     fn reserved_bytes(&self) -> u64 {
         self.client_reservations.granted_bytes() + self.peer_reservations.granted_bytes()
     }
@@ -110,13 +115,32 @@ impl Memory {
 impl Shared {
     /// Applies the memory limits.
     pub(crate) fn set_memory_limits(&self, limits: &Limits) {
-        if self.memory.limit.swap(limits.memory_bytes_max, Relaxed) != limits.memory_bytes_max {
+        let is_new = self.memory.limit.swap(limits.memory_bytes_max, Relaxed) != limits.memory_bytes_max;
+        if is_new {
             self.count_exactly();
         }
         self.memory.transit_limit.store(limits.transit_bytes_max, Relaxed);
         let is_on = limits.has_budget() || self.eviction.has_store_policies();
         if !self.memory.data.is_on.swap(is_on, Relaxed) && is_on {
             self.partition_locks().iter().for_each(|handle| handle.state.lock().recount_data());
+        }
+        if is_new {
+            let used = self.memory_kept();
+            let keeps_some =
+                (self.memory.overhead_bytes.load(Relaxed) + 1..used).contains(&limits.memory_bytes_max);
+            let evicts =
+                limits.eviction != store::eviction::Policy::NoEviction || self.eviction.has_store_policies();
+            self.credits.descend_from(
+                if keeps_some
+                    && evicts
+                    && self.routing().has_partners()
+                    && !planted("lower-the-limit-at-once")
+                {
+                    used
+                } else {
+                    0
+                },
+            );
         }
     }
 

@@ -34,6 +34,8 @@ pub(crate) struct Routing {
     pub(crate) followers: BTreeSet<NodeId>,
     /// Some member is down.
     pub(crate) has_absent: bool,
+    /// Some partition has fewer copies than the members allow.
+    pub(crate) is_under_replicated: bool,
     primaries: Vec<Option<NodeId>>,
     primary_epochs: Vec<Epoch>,
     /// The primary epoch, where this node is primary.
@@ -66,6 +68,7 @@ impl Routing {
         let reads = map.feature_level() >= cluster::FeatureLevel::REPLICA_READS;
         let followed =
             |a: &Assignment| a.primary.filter(|_| reads && a.role_of(me) == Role::InSync).filter(alive);
+        let copies = map.holders().len().min(map.replication_factor.into());
         let led = map.assignments.iter().filter(|a| a.primary == Some(me));
         Routing {
             unheld: map.iter().filter(|(_, a)| a.role_of(me) == Role::None).map(|(id, _)| id).collect(),
@@ -73,6 +76,7 @@ impl Routing {
             held: map.partitions_of(me).map(|(id, _)| id).collect(),
             followers: led.flat_map(|a| a.replicas().chain(a.learners.iter().copied())).collect(),
             has_absent: map.members.values().any(|member| !member.is_alive()),
+            is_under_replicated: map.assignments.iter().any(|a| a.in_sync.len() < copies),
             own: map.assignments.iter().map(own).collect(),
             followed: map.assignments.iter().map(followed).collect(),
             primaries: map.assignments.iter().map(|a| a.primary.filter(alive)).collect(),
@@ -88,6 +92,17 @@ impl Routing {
         let Some(desired) = self.map.known_desired() else { return &self.unheld };
         let is_wanted = |id: &PartitionId| desired[usize::from(id.0)].contains(&self.me);
         self.awaited.get_or_init(|| self.unheld.iter().copied().filter(is_wanted).collect())
+    }
+
+    /// Whether a copy here would replace one that is missing, on top of this node's own share.
+    pub(crate) fn stands_in(&self, partition: PartitionId) -> bool {
+        let map = &self.map;
+        let lacks_copy = map
+            .assignment(partition)
+            .is_some_and(|it| it.in_sync.len() < usize::from(map.replication_factor));
+        let is_extra =
+            |home: &Vec<NodeId>| !home.contains(&self.me) && map.homes.iter().any(|it| it.contains(&self.me));
+        lacks_copy && map.homes.get(usize::from(partition.0)).map_or(self.has_absent, is_extra)
     }
 
     pub(crate) fn version(&self) -> MapVersion {

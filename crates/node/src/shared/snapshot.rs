@@ -58,6 +58,26 @@ impl Shared {
         })
     }
 
+    /// Before a clean stop: adds to the journal when the keys were used, which its records do not say.
+    pub fn journal_accesses(&self) {
+        const PIECE_KEYS: usize = 8 * 1024;
+        if !self.memory.data.copies_uses.load(std::sync::atomic::Ordering::Relaxed) {
+            return;
+        }
+        for handle in self.partition_locks().iter() {
+            let state = handle.state.lock();
+            let Some(kept) = state.kept.as_ref().filter(|_| state.is_whole() == Some(true)) else { continue };
+            let mut next = Some(0);
+            while let Some(from) = next {
+                let mut effects = effect::RecordBuilder::new();
+                next = state.store.copy_uses(from..store::PLACE_END, PIECE_KEYS, None, &mut effects).next;
+                if !effects.is_empty() {
+                    kept.journal.amend(handle.id, effects.bytes());
+                }
+            }
+        }
+    }
+
     /// Ends the snapshots of all partitions at one moment.
     pub fn end_copies(&self) {
         let partition_locks = self.partition_locks();

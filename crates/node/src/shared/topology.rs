@@ -90,6 +90,7 @@ impl Shared {
         *self.topology.routing.write() = Arc::new(Routing::new(Arc::clone(&map), self.me()));
         // Before workers see the new version: it may leave a partition short of replicas.
         self.reload_limits();
+        self.choose_what_copies_carry();
         self.serving.is_sole_member.store(is_sole, Ordering::SeqCst);
         if self.is_fenced() {
             // Checked after the store, since the node may have been fenced concurrently.
@@ -155,6 +156,7 @@ impl Shared {
             if let Some(primary) = state.primary().filter(|_| self.config.wait_for_in_sync) {
                 primary.keep_unconfirmed();
             }
+            state.credits = self.credits.of(assignment, self.me());
             state.count_data();
             if state.store.transactions().next().is_some() {
                 self.note_transactions(handle.id);

@@ -27,7 +27,7 @@ use crate::base::ArgvIter;
 pub(crate) use crate::base::argv::Argv;
 use crate::wire::message::code::KEYS;
 use crate::wire::timing;
-use crate::wire::{Received, Request, RequestRef, Scope, changes, memory_budget, replica_reads};
+use crate::wire::{Received, Request, RequestRef, Scope, changes, credit, replica_reads};
 use protocol::Version;
 use smallvec::SmallVec;
 use stdx::{Epoch, PartitionId};
@@ -196,7 +196,7 @@ pub(crate) enum Frame<'a> {
     /// About keys that have changed.
     Changes(changes::Message<'a>),
     /// About a replica's memory budget.
-    MemoryBudget(memory_budget::Message),
+    Credit(credit::Message),
     /// About reads at replicas.
     ReplicaReads(replica_reads::Message<'a>),
     /// About latency.

@@ -7,7 +7,8 @@ use stdx::{Epoch, Mono, PartitionId, Wall};
 pub(crate) const SETTINGS: u8 = 20;
 const ASK: u8 = 21;
 const GRANT: u8 = 22;
-pub(crate) const READS: u8 = 23;
+const READS: u8 = 23;
+pub(crate) const ACCESSES: u8 = 24;
 
 /// Longest key that a [`Read`] can name.
 pub(crate) const KEY_BYTES_MAX: usize = u16::MAX as usize;
@@ -56,6 +57,8 @@ pub(crate) enum Message<'a> {
     Grant(Grant),
     /// Encoded [`Read`]s.
     Reads(&'a [u8]),
+    /// From a primary: effects that say when keys were used ([`effect::USES_ID`]).
+    Accesses(PartitionId, &'a [u8]),
 }
 
 impl<'a> Read<'a> {
@@ -97,6 +100,7 @@ impl<'a> Message<'a> {
                 put(GRANT, &numbers, &ask.partition.0.to_le_bytes());
             }
             Message::Reads(reads) => put(READS, &[], reads),
+            Message::Accesses(partition, effects) => put(ACCESSES, &[partition.0.into()], effects),
         }
     }
 
@@ -120,6 +124,9 @@ impl<'a> Message<'a> {
                 committed: number(committed),
                 horizon: Wall(number(horizon)),
             })),
+            (ACCESSES, (&[[p0, p1, ..], ..], _)) => {
+                Ok(Message::Accesses(PartitionId(u16::from_le_bytes([p0, p1])), &body[8..]))
+            }
             (READS, _) => Ok(Message::Reads(body)),
             _ => Err(Malformed),
         }

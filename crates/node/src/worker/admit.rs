@@ -66,8 +66,9 @@ pub(crate) fn admit_command(
     command: &Command,
     args: Args<'_>,
 ) -> Result<(), NotAdmitted> {
-    let mut verdict =
-        admit::check(env.view(), source, command, args, || eviction.is_out_of_memory(env, queues));
+    let mut verdict = admit::check(env.view(), source, command, args, || {
+        eviction.is_out_of_memory(env, queues, || source.partitions(&env.routing, command, args))
+    });
     // A command is counted on its client's node.
     if let Err(NotAdmitted::Rejected { denial, .. }) = &mut verdict
         && !matches!(source.entrance, Entrance::Peer)

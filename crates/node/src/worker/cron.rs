@@ -1,5 +1,6 @@
 //! Background work between turns: expiry and defragmentation.
 
+mod accesses;
 mod defrag;
 mod expiry;
 
@@ -13,6 +14,7 @@ use stdx::Mono;
 #[derive(Default)]
 pub(crate) struct Cron {
     expiry: Expiry,
+    accesses: accesses::Pass,
     /// When this worker next releases its free pages, and the passes that had ended at the last time.
     release_at: Mono,
     released_passes: u64,

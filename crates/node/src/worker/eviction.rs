@@ -21,6 +21,10 @@ pub(crate) struct Eviction {
     /// Members that went down and are still down, with the time this was noticed.
     down_members: Vec<(NodeId, Mono)>,
     warn_at: Mono,
+    /// Until then it takes all replicas that fit, for a node that wants to stop.
+    takes_copies_until: Mono,
+    /// The primaries of its replicas are to ask for credit again.
+    pub(crate) has_grown: bool,
 }
 
 impl Eviction {
@@ -47,7 +51,8 @@ impl Eviction {
     }
 
     /// Takes new replicas from now on without waiting for the members that are down.
-    pub(crate) fn forget_down(&mut self) {
+    pub(crate) fn forget_down(&mut self, env: &Env) {
+        self.takes_copies_until = env.now + env.limits.copy_delay;
         self.down_members.clear();
     }
 }

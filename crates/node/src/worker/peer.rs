@@ -3,11 +3,11 @@
 pub(crate) mod batching;
 mod calls;
 mod cancel;
+mod credit;
 pub(crate) mod forwarder;
 pub(crate) mod forwards;
 pub(crate) mod inbox;
 pub(crate) mod links;
-mod memory_budget;
 pub(crate) mod messages_at_risk;
 pub(crate) mod missed_messages;
 mod read_leases;

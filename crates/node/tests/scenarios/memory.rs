@@ -68,22 +68,27 @@ fn keys_that_may_not_be_evicted_are_no_reserve() {
 }
 
 #[test]
-fn a_crowded_partition_leaves_its_replica_alone() {
+fn a_crowded_partition_leaves_the_used_keys_of_its_replica_alone() {
     let mut cluster = unequal(2, 90, "allkeys-lru");
     let (crowded, quiet) = (cluster.key_on(0, "crowded"), cluster.key_on(1, "quiet"));
     write(&mut cluster, &format!("{{{quiet}}}"), 50, "");
-    write(&mut cluster, &format!("{{{crowded}}}"), 2_000, "");
+    let client = cluster.connect(1);
+    let touch: String = (0..50).map(|number| format!(" {{{quiet}}}{number}")).collect();
+    for turn in 0..20 {
+        cluster.check(client, &format!("TOUCH{touch}"), "(50)");
+        write(&mut cluster, &format!("{{{crowded}}}{turn}:"), 100, "");
+    }
     assert_eq!(cluster.nodes[1].shared.keys_as_primary(0).0, 50);
     assert!(cluster.nodes[1].shared.data_bytes() <= LIMIT * 90 / 100);
 }
 
 #[test]
-fn a_replica_without_room_does_not_empty_its_primary_nor_limit_it_when_it_is_gone() {
-    let mut cluster = unequal(2, 1, "allkeys-lru");
+fn a_small_replica_limits_its_primary_until_it_is_gone() {
+    let mut cluster = unequal(2, 10, "allkeys-lru");
     let prefix = format!("{{{}}}", cluster.key_on(0, "tag"));
     write(&mut cluster, &prefix, 1_000, "");
     let used = |cluster: &Cluster| cluster.nodes[0].shared.data_bytes() * 100 / LIMIT;
-    assert!((35..40).contains(&used(&cluster)), "{}", used(&cluster));
+    assert!((9..=10).contains(&used(&cluster)), "{}", used(&cluster));
     cluster.nodes[1].paused = true;
     cluster.fail_over(1);
     write(&mut cluster, &prefix, 1_000, "");
@@ -223,4 +228,20 @@ fn every_worker_of_the_node_purges_its_memory() {
     let client = cluster.connect(0);
     cluster.check(client, "MEMORY PURGE", "OK");
     cluster.until("all have purged", |cluster| cluster.nodes[0].purges.load(Ordering::Relaxed) == 3);
+}
+
+#[test]
+fn a_flood_of_prefix_deletions_evicts_nothing() {
+    for nodes in [1, 3] {
+        let mut cluster = unequal(nodes, 100, "allkeys-lru");
+        write(&mut cluster, "key", 450, "");
+        let client = cluster.connect(0);
+        (0..2_000).for_each(|number| cluster.send(client, &format!("DELPREFIX other{number}")));
+        for _ in 0..2_000 {
+            assert_eq!(crate::harness::client::text(&cluster.wait(client)), "OK");
+            let bytes = cluster.nodes[0].shared.data_bytes();
+            assert!(nodes > 1 || bytes < LIMIT, "{bytes}");
+        }
+        cluster.check(client, "DBSIZE", "(450)");
+    }
 }

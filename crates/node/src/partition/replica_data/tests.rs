@@ -81,7 +81,7 @@ fn check_sync(source: &Partition, mut store: Partition, is_by_difference: bool) 
     let kept = Kept::new(&(Arc::clone(&written) as Arc<dyn Journal>), &Arc::default(), PartitionId(0), 1);
     while follower.stage() != FollowerStage::Usable {
         let mut sent: Vec<Message<'static>> = Vec::new();
-        primary.send_to_peers(&mut Chunks { store: source }, true, &mut |_, message| {
+        primary.send_to_peers(&mut Chunks::of(source, &DataMeter::unused()), true, &mut |_, message| {
             sent.push(message.into_owned());
             true
         });

@@ -4,8 +4,8 @@ use super::{KEYS, PIECE, REPLICATION, REQUEST, RESPONSE, SINGLE_KEY_HEADER_BYTES
 use crate::base::ArgvIter;
 use crate::wire::timing;
 use crate::wire::{
-    FRAME_BYTES_MAX, Frame, Malformed, RequestRef, Route, Scope, SingleKeyRequest, Status, changes,
-    memory_budget, message, replica_reads,
+    FRAME_BYTES_MAX, Frame, Malformed, RequestRef, Route, Scope, SingleKeyRequest, Status, changes, credit,
+    message, replica_reads,
 };
 use protocol::Version;
 use smallvec::SmallVec;
@@ -82,10 +82,10 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, Malform
             Frame::Replication { partition, message }
         }
         PIECE => Frame::Piece { left: reader.u32()?, bytes: reader.bytes },
-        kind @ memory_budget::USES..=memory_budget::WANTS_TO_STOP => {
-            Frame::MemoryBudget(memory_budget::Message::decode(kind, reader.bytes)?)
+        kind @ (credit::USES..=credit::WANTS_TO_STOP | credit::HAS_GROWN) => {
+            Frame::Credit(credit::Message::decode(kind, reader.bytes)?)
         }
-        kind @ replica_reads::SETTINGS..=replica_reads::READS => {
+        kind @ replica_reads::SETTINGS..=replica_reads::ACCESSES => {
             Frame::ReplicaReads(replica_reads::Message::decode(kind, reader.bytes)?)
         }
         kind @ timing::PING..=timing::SPENT => Frame::Timing(timing::Message::decode(kind, reader.bytes)?),

@@ -266,9 +266,10 @@ fn handle_frame<'a>(
                 worker.peers.refuse(link_id, peer);
             }
         }
-        Frame::MemoryBudget(message) => {
+        Frame::Credit(message) => {
             handle_run(worker, link_id, peer, run, released);
-            worker.peers.take_memory_budget(&worker.env, link_id, message);
+            worker.peers.take_credit(&worker.env, link_id, message);
+            worker.eviction.make_room(&worker.env, &mut worker.queues, std::time::Duration::ZERO);
         }
         Frame::ReplicaReads(message) => {
             handle_run(worker, link_id, peer, run, released);

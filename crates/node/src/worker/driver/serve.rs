@@ -178,15 +178,11 @@ fn run_steps(
     let mut next = steps.start;
     expect_waits(&worker.env, connection, batch.several(steps.clone()));
     while let Some(step) = batch.step(next).filter(|_| next < steps.end && !connection.closing) {
+        let upcoming = || Upcoming { batch, input, steps: batch.several(next..steps.end), first: next };
         if next > steps.start
             && must_wait(&worker.peers, &mut worker.env, &worker.transactions, conn_id, connection)
             || connection.grouping != Grouping::Off
-                && !choose_grouping(
-                    worker,
-                    conn_id,
-                    connection,
-                    &Upcoming { batch, input, steps: batch.several(next..steps.end), first: next },
-                )
+                && !choose_grouping(worker, conn_id, connection, &upcoming())
         {
             connection.stalled = true;
             return false;

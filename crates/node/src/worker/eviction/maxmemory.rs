@@ -7,10 +7,13 @@ use crate::worker::env::Env;
 use crate::worker::eviction::Eviction;
 use crate::worker::eviction::reclaim::reclaim;
 use crate::worker::queues::Queues;
+use cluster::map::Role;
 use commands::table::Stores;
 use commands::{Args, Command, Flags};
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use stdx::PartitionId;
 
 /// How long a command waits for eviction while data far exceeds the limit.
 pub(super) const EVICTING_MAX: Duration = Duration::from_millis(5);
@@ -18,8 +21,21 @@ pub(super) const EVICTING_MAX: Duration = Duration::from_millis(5);
 const EVICTING_BYTES: u64 = 1024 * 1024;
 
 impl Eviction {
-    /// Whether memory is full and eviction cannot free any.
-    pub(crate) fn is_out_of_memory(&mut self, env: &Env, queues: &mut Queues) -> bool {
+    /// Whether a write to these partitions is refused, as far as this node knows: it holds one and is full, or a
+    /// replica of its own is. Without any partition, this node alone counts.
+    #[inline]
+    pub(crate) fn is_out_of_memory<P: IntoIterator<Item = PartitionId>>(
+        &mut self,
+        env: &Env,
+        queues: &mut Queues,
+        partitions: impl FnOnce() -> P,
+    ) -> bool {
+        let is_full = self.is_full(env, queues);
+        (is_full || env.shared.lacks_credit()) && lacks_room_for(env, is_full, &mut partitions().into_iter())
+    }
+
+    /// Whether this node's memory is full and eviction cannot free any.
+    fn is_full(&mut self, env: &Env, queues: &mut Queues) -> bool {
         match self.make_room(env, queues, EVICTING_MAX) {
             Room::Enough => false,
             Room::Soon => {
@@ -42,7 +58,9 @@ impl Eviction {
     #[inline]
     pub(crate) fn has_room(&mut self, env: &mut Env, queues: &mut Queues) -> bool {
         !env.limits.has_budget()
-            || (self.make_room(env, queues, EVICTING_MAX) == Room::Enough && !env.refresh_pressure_if_due())
+            || (self.make_room(env, queues, EVICTING_MAX) == Room::Enough
+                && !env.shared.lacks_credit()
+                && !env.refresh_pressure_if_due())
     }
 
     /// Evicts for about `patience` if memory is over the limit. Any remaining excess is evicted in the next
@@ -98,17 +116,43 @@ impl Eviction {
         if limit == 0 {
             return Room::Enough;
         }
-        let aim = limit.saturating_sub(bytes).min(env.shared.eviction.allowed_bytes.load(Ordering::Relaxed));
-        let used = env.shared.memory_kept();
-        if used <= aim {
-            return env.shared.room_at_hand(limit);
+        if env.shared.lacks_credit() {
+            self.make_room_at_replicas(env, queues, patience);
         }
-        // A replica's memory budget causes eviction, but never delays or refuses a command.
-        let patience = if used + bytes > limit { patience } else { Duration::ZERO };
+        let credits = &env.shared.credits;
+        let limit = credits.limit_under(limit);
+        let used = env.shared.memory_kept();
+        self.has_grown |= credits.has_grown(used, limit);
+        // The limit may have been lowered since the leeways were set.
+        let with = |leeway: &AtomicU64| limit + leeway.load(Ordering::Relaxed).min(limit);
+        let most = with(&credits.eviction_leeway);
+        let aim = most.saturating_sub(bytes);
+        if used <= aim {
+            return env.shared.room_at_hand(most);
+        }
         let (room, count) = evict(env, queues, (Pool::Node, aim), patience);
-        self.is_evicting = count > 0 && env.shared.memory_kept() > aim;
-        if room == Room::Enough { room } else { env.shared.room_at_hand(limit) }
+        self.is_evicting |= count > 0 && env.shared.memory_kept() > aim;
+        if room == Room::Enough { room } else { env.shared.room_at_hand(with(&credits.refusal_leeway)) }
     }
+
+    #[inline(never)]
+    fn make_room_at_replicas(&mut self, env: &Env, queues: &mut Queues, patience: Duration) {
+        let (_, count) = evict(env, queues, (Pool::Replicated, env.shared.memory.limit()), patience);
+        env.shared.review_credits();
+        self.is_evicting = count > 0 && env.shared.lacks_credit();
+    }
+}
+
+#[cold]
+fn lacks_room_for(env: &Env, is_full: bool, partitions: &mut dyn Iterator<Item = PartitionId>) -> bool {
+    let assignments = partitions.filter_map(|id| env.routing.map.assignment(id));
+    let verdicts = assignments.map(|held| match held.role_of(env.routing.me) {
+        Role::Primary => is_full || env.shared.is_refused_by(held.replicas()),
+        Role::InSync => is_full,
+        // In a full cluster it is refused as by one Redis, which for a MULTI is at once.
+        Role::Learner | Role::None => is_full && env.shared.is_refused_by(held.in_sync.iter().copied()),
+    });
+    verdicts.max().unwrap_or(is_full)
 }
 
 /// How long a command waits for eviction for a value of this size.

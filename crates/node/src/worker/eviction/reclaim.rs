@@ -43,7 +43,7 @@ fn reclaim_in(env: &Env, queues: &mut Queues, handle: PartitionHandle<'_>, pool:
     let swept = state.sweep(STEP_KEYS, true, env.wall);
     let len = |store: &store::Partition| match pool {
         Pool::Store(db) => store.len(db),
-        Pool::Node => store.len_all(),
+        Pool::Node | Pool::Replicated => store.len_all(),
     };
     let before = len(&state.store);
     let mut events = Vec::new();

@@ -2,9 +2,11 @@
 
 use crate::partition::State;
 use crate::shared::Room;
+use crate::shared::routing::Routing;
 use crate::worker::env::Env;
 use crate::worker::eviction::Eviction;
 use crate::worker::queues::Queues;
+use cluster::balance::SPARE_SHARE;
 use cluster::{Assignment, ClusterMap};
 use replication::Message;
 use std::time::Duration;
@@ -12,8 +14,7 @@ use stdx::Wall;
 
 /// Replicas may exceed the limit by the limit divided by this, so that a just-full primary's data fits.
 const LEEWAY_SHARE: u64 = 64;
-/// While a member may return or a slow replica recover, a new replica needs the limit divided by this free.
-const SPARE_SHARE: u64 = 8;
+
 /// How often to warn that there is no memory for replicas.
 const WARNING_PERIOD: Duration = Duration::from_secs(60);
 
@@ -24,9 +25,18 @@ pub(crate) struct CopyRoom {
     /// The policy allows eviction for replicas, and there are keys to evict.
     evicts: bool,
     awaits_member: bool,
+    /// No node waits to stop, so room for writes comes before the copies of a lost node.
+    prefers_writes: bool,
+    /// That applies to the present partition.
+    keeps_room: bool,
 }
 
 impl CopyRoom {
+    /// The same for one partition.
+    pub(crate) fn for_partition(self, routing: &Routing, partition: stdx::PartitionId) -> CopyRoom {
+        CopyRoom { keeps_room: self.prefers_writes && !self.evicts && routing.stands_in(partition), ..self }
+    }
+
     /// Whether keys are evicted for this replica: not while it may turn out to be unnecessary.
     fn makes_room(self, assignment: &Assignment) -> bool {
         self.evicts && !self.is_provisional(assignment)
@@ -38,7 +48,7 @@ impl CopyRoom {
 
     /// Whether a sync may start while the node uses `kept` bytes.
     fn begins(self, assignment: &Assignment, state: &State, kept: u64) -> bool {
-        let most = match self.is_provisional(assignment) {
+        let most = match self.is_provisional(assignment) || self.keeps_room {
             true => self.limit - self.limit / SPARE_SHARE,
             false => self.limit.saturating_add(self.limit / LEEWAY_SHARE),
         };
@@ -56,8 +66,11 @@ impl CopyRoom {
         kept: u64,
         wall: Wall,
     ) -> Option<Message<'static>> {
-        let is_overfull =
-            !self.makes_room(assignment) && kept > self.limit.saturating_add(self.limit / LEEWAY_SHARE);
+        let most = match self.keeps_room {
+            true => self.limit - self.limit / SPARE_SHARE / 2,
+            false => self.limit.saturating_add(self.limit / LEEWAY_SHARE),
+        };
+        let is_overfull = !self.makes_room(assignment) && kept > most;
         match *answer? {
             Message::Position { primary_epoch, stream, .. }
                 if state.store.is_empty() && !self.begins(assignment, state, kept) =>
@@ -84,8 +97,19 @@ impl Eviction {
     pub(crate) fn copy_room(&mut self, env: &Env, queues: &mut Queues) -> Option<CopyRoom> {
         let limit = Some(env.limits.memory_bytes_max).filter(|limit| *limit > 0)?;
         let has_room = self.make_room(env, queues, Duration::ZERO) != Room::None;
-        let evicts = has_room && env.shared.eviction.evicts();
-        Some(CopyRoom { limit, evicts, awaits_member: self.awaits_member(env) })
+        let unevictable = env
+            .shared
+            .memory_kept()
+            .saturating_sub(env.shared.credits.evictable_bytes.load(std::sync::atomic::Ordering::Relaxed));
+        let evicts = has_room && env.shared.eviction.evicts() && unevictable <= limit - limit / SPARE_SHARE;
+        let prefers_writes = env.now >= self.takes_copies_until && !stdx::planted("fill-up-with-copies");
+        Some(CopyRoom {
+            limit,
+            evicts,
+            awaits_member: self.awaits_member(env),
+            prefers_writes,
+            keeps_room: false,
+        })
     }
 
     /// Whether a member has gone down within `maxmemory-copy-delay`, and is not back.

@@ -55,7 +55,7 @@ impl LocalRunner<'_> {
         // The client's node has checked only its own memory.
         if matches!(reply_to.owner, Owner::Link(_))
             && plan.needs_room()
-            && self.eviction.is_out_of_memory(self.env, self.queues)
+            && self.eviction.is_out_of_memory(self.env, self.queues, || routes.iter().map(|it| it.partition))
         {
             Reply::new(out, meta.version).error(&format!("{EXEC_REFUSED}{OUT_OF_MEMORY}"));
             return Ok(Executed::default());
@@ -68,7 +68,8 @@ impl LocalRunner<'_> {
         let caller = plan.commands.iter().find_map(|command| command.caller.as_ref());
         let caller = caller.map(|caller| self.scripts.read_caller(self.env, caller));
         let has_scripts = plan.has_scripts();
-        let is_full = has_scripts && self.eviction.is_out_of_memory(self.env, self.queues);
+        let is_full = has_scripts
+            && self.eviction.is_out_of_memory(self.env, self.queues, || routes.iter().map(|it| it.partition));
         let is_atomic = routes.len() == 1 || !plan.writes() || !self.env.shared.needs_prepare();
         // A message may have to wait for the replicas, which takes a transaction.
         let is_undoable = has_scripts || plan.has_messages();

@@ -35,7 +35,9 @@ impl LocalRunner<'_> {
             argv: args.as_slice(),
             locations: meta.locations,
             caller: caller.as_ref(),
-            is_full: self.eviction.is_out_of_memory(self.env, self.queues),
+            is_full: self
+                .eviction
+                .is_out_of_memory(self.env, self.queues, || routes.iter().map(|it| it.partition)),
         };
         // Without keys it was sent to any partition, which it may not need.
         let has_keys = !meta.locations.is_empty() || command.key_positions(args).next().is_some();

@@ -281,7 +281,7 @@ impl FastPath<'_> {
             }
             if let (Some(room), Some(assignment)) = (room, self.env.routing.map.assignment(partition))
                 && assignment.role_of(self.env.routing.me) != Role::InSync
-                && let Some(refusal) = room.declines(
+                && let Some(refusal) = room.for_partition(&self.env.routing, partition).declines(
                     assignment,
                     state,
                     answer.as_ref(),

@@ -71,8 +71,7 @@ pub(crate) struct Link {
     pub(crate) refused: HashMap<PartitionId, u64>,
     /// Clients whose requests were refused, with the refusal's number.
     pub(crate) refused_clients: HashMap<u32, u64>,
-    /// The memory budget that the peer last reported for this node.
-    pub(crate) allowed_bytes: u64,
+
     /// Whether the node that opened it has MONITOR clients, as last said on it.
     pub(crate) is_monitored: bool,
     /// Whether this worker's subscriptions have been sent on it, so that their changes must follow.
@@ -104,7 +103,7 @@ impl Link {
             refused: HashMap::new(),
             refused_clients: HashMap::new(),
             waiting: WaitingClients::default(),
-            allowed_bytes: u64::MAX,
+
             is_monitored: false,
             has_subscriptions: false,
             reported_until: HashMap::new(),

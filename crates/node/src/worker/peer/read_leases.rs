@@ -93,6 +93,7 @@ impl PeerLinks {
             }
             Message::Reads(_) if planted("ignore-reads-at-replicas") => {}
             Message::Reads(reads) => count_reads(env, reads)?,
+            Message::Accesses(partition, effects) => take_accesses(env, partition, effects)?,
         }
         Ok(())
     }
@@ -134,6 +135,22 @@ fn count_reads(env: &Env, mut encoded: &[u8]) -> Result<(), Malformed> {
             }
         }
         env.stat(Counter::ReplicaReadsReported, reads.len() as u64);
+    }
+    Ok(())
+}
+
+fn take_accesses(env: &Env, partition: stdx::PartitionId, effects: &[u8]) -> Result<(), Malformed> {
+    // A node without a map has no partitions yet.
+    let Some(handle) = env.partition_locks.get(partition) else { return Ok(()) };
+    let mut state = handle.state.lock();
+    for effect in effect::decode(effects) {
+        let Ok(uses @ effect::Effect::Transaction { id: effect::USES_ID, .. }) = effect else {
+            return Err(Malformed);
+        };
+        // A primary's ticks are those of its own evictor.
+        if state.primary().is_none() {
+            state.store.apply(&uses, 0, env.wall);
+        }
     }
     Ok(())
 }

@@ -145,6 +145,14 @@ impl Member {
         self.statements.iter().any(|it| Mode::of(it.command) == Mode::Exclusive)
     }
 
+    /// Those of the keys that it names.
+    pub(crate) fn partitions(&self, env: &Env) -> Vec<stdx::PartitionId> {
+        self.statements
+            .iter()
+            .flat_map(|it| env.routing.partitions_named(it.db, it.command, Args::new(&it.arguments())))
+            .collect()
+    }
+
     pub(crate) fn uses_database(&self, db: u8) -> bool {
         self.statements.iter().any(|it| it.db == db)
     }

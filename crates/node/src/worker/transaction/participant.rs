@@ -108,6 +108,10 @@ impl TransactionRunner<'_> {
         Some((done, gates))
     }
 
+    fn is_out_of_memory(&mut self, routes: &Routes) -> bool {
+        self.eviction.is_out_of_memory(self.env, self.queues, || routes.iter().map(|it| it.partition))
+    }
+
     /// `None` for a step that waits.
     fn take_transaction_message(
         &mut self,
@@ -126,7 +130,7 @@ impl TransactionRunner<'_> {
             self.eviction.keep_store_limits(self.env, self.queues);
         }
         match header.kind {
-            Kind::Step(_) if header.needs_room && self.eviction.is_out_of_memory(self.env, self.queues) => {
+            Kind::Step(_) if header.needs_room && self.is_out_of_memory(&routes) => {
                 return Some((Response::refusal(Refused::Full), 0));
             }
             Kind::Step(_) => {

@@ -62,7 +62,8 @@ impl TransactionRunner<'_> {
         member.orders_events = hints.is_pipelined && self.env.wanted_events().tells_commands();
         member.has_pauses = !hints.pauses.is_empty();
         hints.pauses.into_iter().for_each(|at| member.statements[at].follows_pause = true);
-        member.is_full = member.has_scripts() && self.eviction.is_out_of_memory(self.env, self.queues);
+        member.is_full = member.has_scripts()
+            && self.eviction.is_out_of_memory(self.env, self.queues, || member.partitions(self.env));
         self.env.stat(Counter::Transactions, 1);
         // A woken client would lose its reservation by a read without locks, which fails after a recent write.
         let needs_locks = hints.refusal.is_some() || member.goes_first();

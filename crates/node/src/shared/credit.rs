@@ -1,0 +1,234 @@
+//! A write needs room at every copy (`docs/design/0020-memory-in-a-cluster.md`).
+//!
+//! A node counts its replicas against `maxmemory`, but only their primaries can evict from them or refuse writes.
+//! So it tells each primary how much those partitions may grow. One whose victims are colder than the node's own
+//! gets a little less than is free, and any other a little more. So the coldest keys go, whoever is their primary.
+
+mod survey;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use cluster::map::Assignment;
+use parking_lot::{Mutex, RwLock};
+use stdx::{Mono, NodeId, planted};
+
+use crate::partition::credit::Credit;
+use crate::shared::Shared;
+use crate::wire::credit::{Message, Victims};
+
+/// That little, as a share of the limit.
+const MARGIN_SHARE: u64 = 128;
+/// How far a node goes above its limit while primaries evict for it, before it evicts much warmer keys, and before
+/// it refuses writes.
+const EVICTION_LEEWAY_SHARE: u64 = 40;
+const REFUSAL_LEEWAY_SHARE: u64 = 25;
+/// Credits are renewed early once the node has grown by this share of what was free, or at least of its limit.
+const STEP_SHARE_OF_FREE: u64 = 4;
+const STEP_SHARE_MIN: u64 = 256;
+/// A primary that has not asked for so long is not counted on.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// Idle times count as equal within this difference: they are measured at different moments.
+const IDLE_TOLERANCE_MS: u64 = 150;
+/// Victims are much warmer than others with so many times their idle time or their keys.
+const MUCH: u64 = 4;
+
+/// A lowered limit comes into force in steps of this share of the excess. If every node evicted all its excess,
+/// while the others shrink its replicas too, much more than that would go.
+const DESCENT_SHARE: u64 = 8;
+
+/// Both sides of the exchange.
+#[derive(Default)]
+pub(crate) struct Credits {
+    /// As a primary. No partition is locked while this is.
+    of_replicas: RwLock<BTreeMap<NodeId, Account>>,
+    /// As a replica.
+    holdings: Mutex<Holdings>,
+    /// The usage above which credits are renewed early; 0 if no primary asks.
+    renew_above: AtomicU64,
+    /// What stands in for a limit that was lowered, or 0.
+    interim_limit: AtomicU64,
+    /// The leeways in force, in bytes.
+    pub(crate) eviction_leeway: AtomicU64,
+    pub(crate) refusal_leeway: AtomicU64,
+    /// The bytes of this node's copies that their primaries may evict.
+    pub(crate) evictable_bytes: AtomicU64,
+}
+
+#[derive(Default)]
+struct Account {
+    credit: Arc<Credit>,
+    victims: Victims,
+}
+
+/// What could make room on this node.
+#[derive(Default)]
+struct Holdings {
+    own: Victims,
+    of_primaries: BTreeMap<NodeId, (Victims, Mono)>,
+    /// Data from before a restart that it does not replicate yet, and that no eviction shrinks.
+    stale_bytes: u64,
+    surveys: usize,
+}
+
+/// Whether these should go before the `others`. Times of use are whole seconds, so they often tie in a small cache.
+fn are_colder(victims: Victims, others: Victims) -> bool {
+    if victims.bytes == 0 || others.bytes == 0 {
+        victims.bytes > 0
+    } else if victims.idle_ms.abs_diff(others.idle_ms) <= IDLE_TOLERANCE_MS {
+        victims.keys_per_partition > others.keys_per_partition
+    } else {
+        victims.idle_ms > others.idle_ms
+    }
+}
+
+fn are_much_colder(victims: Victims, others: Victims) -> bool {
+    are_colder(victims, others)
+        && (others.bytes == 0
+            || victims.idle_ms / MUCH > others.idle_ms
+            || victims.keys_per_partition / MUCH > others.keys_per_partition)
+}
+
+impl Credits {
+    /// Those that a partition with this assignment draws on.
+    pub(super) fn of(&self, assignment: &Assignment, me: NodeId) -> Box<[Arc<Credit>]> {
+        let replicas = assignment.replicas().filter(|_| assignment.primary == Some(me));
+        replicas.map(|node| Arc::clone(&self.of_replicas.write().entry(node).or_default().credit)).collect()
+    }
+
+    /// The limit in force under this `maxmemory`.
+    #[inline]
+    pub(crate) fn limit_under(&self, maxmemory: u64) -> u64 {
+        maxmemory.max(self.interim_limit.load(Relaxed))
+    }
+
+    /// Begins such steps at this usage, or ends them with 0.
+    pub(super) fn descend_from(&self, used: u64) {
+        self.interim_limit.store(used, Relaxed);
+    }
+
+    /// Takes the next step once the last is done.
+    fn descend(&self, used: u64, maxmemory: u64) {
+        let interim = self.interim_limit.load(Relaxed);
+        if interim > 0 && used <= interim + interim / REFUSAL_LEEWAY_SHARE {
+            let excess = interim.min(used).saturating_sub(maxmemory);
+            self.descend_from(if excess > maxmemory / MARGIN_SHARE {
+                maxmemory + excess - excess.div_ceil(DESCENT_SHARE)
+            } else {
+                0
+            });
+        }
+    }
+
+    /// What to tell a replica.
+    pub(crate) fn usage_at(&self, replica: NodeId) -> Option<(u64, Victims)> {
+        self.of_replicas.read().get(&replica).map(|account| (account.credit.used(), account.victims))
+    }
+
+    /// The greatest [`Credit::excess`].
+    pub(crate) fn excess(&self) -> Option<i64> {
+        self.of_replicas.read().values().filter_map(|account| account.credit.excess()).max()
+    }
+
+    pub(crate) fn is_asked_by(&self, primary: NodeId) -> bool {
+        self.holdings.lock().of_primaries.contains_key(&primary)
+    }
+
+    /// Whether this node has grown so much that its primaries should ask again; true once for each step.
+    #[inline]
+    pub(crate) fn has_grown(&self, used: u64, limit: u64) -> bool {
+        let has_grown = (1..used).contains(&self.renew_above.load(Relaxed));
+        if has_grown {
+            self.expect_growth(used, limit);
+        }
+        has_grown
+    }
+
+    fn expect_growth(&self, used: u64, limit: u64) {
+        self.renew_above.store(
+            used + (limit.saturating_sub(used) / STEP_SHARE_OF_FREE).max(limit / STEP_SHARE_MIN),
+            Relaxed,
+        );
+    }
+
+    fn set_leeways(&self, holdings: &Holdings, limit: u64) {
+        let is_much_warmer =
+            holdings.of_primaries.values().any(|(victims, _)| are_much_colder(*victims, holdings.own));
+        self.eviction_leeway.store(if is_much_warmer { limit / EVICTION_LEEWAY_SHARE } else { 0 }, Relaxed);
+        let gets_room = holdings.of_primaries.values().any(|(victims, _)| victims.bytes > 0);
+        self.refusal_leeway.store(if gets_room { limit / REFUSAL_LEEWAY_SHARE } else { 0 }, Relaxed);
+    }
+}
+
+impl Shared {
+    /// As a replica: the answer to a primary that `uses` this much.
+    pub(crate) fn grant_credit(
+        &self,
+        primary: NodeId,
+        uses: u64,
+        victims: Option<Victims>,
+        limit: u64,
+        now: Mono,
+    ) -> Message {
+        if limit == 0 || planted("give-unlimited-credit") {
+            return Message::MayUse { evict_above: u64::MAX, refuse_above: None };
+        }
+        let limit = self.credits.limit_under(limit);
+        let holdings = &mut *self.credits.holdings.lock();
+        holdings.of_primaries.extend(victims.map(|victims| (primary, (victims, now))));
+        self.credits.set_leeways(holdings, limit);
+        let used = self.memory_kept().saturating_sub(holdings.stale_bytes);
+        let evicting = holdings.of_primaries.values().filter(|(victims, _)| victims.bytes > 0).count() as u64;
+        let goes_first = match victims {
+            // Release 0.1.0 says nothing of them.
+            None => holdings.own.bytes < limit / MUCH,
+            // Most of what a primary would evict has no copy here then.
+            Some(victims) if self.routing().is_under_replicated => are_much_colder(victims, holdings.own),
+            Some(victims) => are_colder(victims, holdings.own),
+        };
+        let aim = if goes_first { limit - limit / MARGIN_SHARE } else { limit + limit / MARGIN_SHARE };
+        let most =
+            if evicting > 0 || holdings.own.bytes > 0 { limit + limit / REFUSAL_LEEWAY_SHARE } else { limit };
+        // Each may use all that is free, since growth renews the credits. They share an excess.
+        let bound = |aim: u64| {
+            uses.saturating_add(aim.saturating_sub(used))
+                .saturating_sub(used.saturating_sub(aim).div_ceil(evicting + 1))
+        };
+        Message::MayUse { evict_above: bound(aim), refuse_above: victims.map(|_| bound(most)) }
+    }
+
+    /// As a primary: takes that answer.
+    pub(crate) fn take_credit(&self, replica: NodeId, evict_above: u64, refuse_above: u64) {
+        if let Some(account) = self.credits.of_replicas.read().get(&replica) {
+            account.credit.grant(evict_above, refuse_above);
+        }
+        self.review_credits();
+    }
+
+    /// Whether some replica may need evictions, or refuse writes.
+    #[inline]
+    pub(crate) fn lacks_credit(&self) -> bool {
+        self.memory.data.lacks_credit.load(Relaxed)
+    }
+
+    /// Brings that up to date.
+    pub(crate) fn review_credits(&self) {
+        let lacks = self
+            .credits
+            .of_replicas
+            .read()
+            .values()
+            .any(|it| it.credit.needs_eviction() || it.credit.refuses());
+        if lacks != self.lacks_credit() {
+            self.memory.data.lacks_credit.store(lacks, Relaxed);
+        }
+    }
+
+    /// Whether one of these replicas has no room for writes.
+    pub(crate) fn is_refused_by(&self, mut replicas: impl Iterator<Item = NodeId>) -> bool {
+        let accounts = self.credits.of_replicas.read();
+        replicas.any(|node| accounts.get(&node).is_some_and(|account| account.credit.refuses()))
+    }
+}

@@ -1,0 +1,173 @@
+//! Measures what a node holds, and how cold the keys are that it could evict.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use cluster::balance::{MemoryReport, Size};
+use cluster::map::Role;
+use stdx::{Mono, NodeId, PartitionId, Random};
+use store::eviction::{Policy, Scope};
+
+use super::SILENCE_MAX;
+use crate::base::Limits;
+use crate::shared::Shared;
+use crate::shared::routing::Routing;
+use crate::wire::credit::Victims;
+
+/// Longest wait for a partition: a script may hold it, and the next survey comes soon.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(1);
+/// The idle time of victims is the mean of the oldest few in a sample of keys.
+const SAMPLES: u64 = 64;
+const OLDEST: usize = 4;
+/// Replicas whose partitions are sampled in one survey, in turn.
+const SAMPLED_REPLICAS_MAX: usize = 4;
+/// Less than this share of a node's evictable bytes would take too long to find in its one order of victims.
+const NEGLIGIBLE_SHARE: u64 = 512;
+
+/// What may be evicted from a partition.
+#[derive(Clone, Copy)]
+struct Evictable {
+    id: PartitionId,
+    bytes: u64,
+    keys: u64,
+}
+
+impl Shared {
+    /// What placement needs to know of this node; `None` without a limit.
+    pub fn memory_report(&self) -> Option<MemoryReport> {
+        let limits = Some(self.limits()).filter(|limits| limits.memory_bytes_max > 0)?;
+        let locks = self.partition_locks();
+        let size = |id: &PartitionId| {
+            let state = locks.get(*id)?.state.lock();
+            Some((
+                *id,
+                Size { bytes: state.store.memory_bytes(), evictable: state.evictable_bytes(limits.eviction) },
+            ))
+        };
+        Some(MemoryReport {
+            limit: limits.memory_bytes_max,
+            overhead: self.memory_kept().saturating_sub(self.memory.data.bytes.load(Relaxed)),
+            partitions: self.routing().held.iter().filter_map(size).collect(),
+        })
+    }
+
+    /// Renews the figures that credits rest on. Runs twenty times a second.
+    pub(crate) fn survey_victims(&self, routing: &Routing, limits: &Limits, now: Mono) {
+        let limit = limits.memory_bytes_max;
+        self.credits.of_replicas.write().retain(|_, account| {
+            if limit == 0 {
+                account.credit.grant(u64::MAX, u64::MAX);
+            }
+            Arc::strong_count(&account.credit) > 1
+        });
+        if limit > 0 && routing.has_partners() {
+            self.measure_holdings(routing, limits.eviction, now);
+        }
+        self.review_credits();
+        self.credits.descend(self.memory_kept(), limit);
+
+        let holdings = &mut *self.credits.holdings.lock();
+        holdings.of_primaries.retain(|_, (_, asked_at)| now.since(*asked_at) < SILENCE_MAX);
+        self.credits.set_leeways(holdings, limit);
+        if holdings.of_primaries.is_empty() {
+            self.credits.renew_above.store(0, Relaxed);
+        } else {
+            self.credits.expect_growth(self.memory_kept(), limit);
+        }
+    }
+
+    /// `None`, and the last figures stand, if a partition is locked.
+    fn measure_holdings(&self, routing: &Routing, policy: Policy, now: Mono) -> Option<()> {
+        let locks = self.partition_locks();
+        let stale = routing
+            .awaited()
+            .iter()
+            .map(|id| Some(locks.get(*id)?.state.try_lock_for(LOCK_TIMEOUT)?.store.memory_bytes()));
+        let stale_bytes = stale.sum::<Option<u64>>()?;
+        let held = routing.held.iter().filter(|_| self.eviction.evicts());
+        let mut own: Vec<Evictable> = held.map(|id| self.evictable_in(*id, policy)).collect::<Option<_>>()?;
+        self.credits.evictable_bytes.store(own.iter().map(|it| it.bytes).sum(), Relaxed);
+        own.retain(|it| routing.primary(it.id) == Some(routing.me));
+        let mut random = Random::seeded(now.0);
+        let of_all = Victims { idle_ms: self.idle_ms(&own, policy, &mut random)?, ..sum(&own) };
+        let surveys = {
+            let holdings = &mut *self.credits.holdings.lock();
+            (holdings.own, holdings.stale_bytes) = (of_all, stale_bytes);
+            holdings.surveys += 1;
+            holdings.surveys
+        };
+
+        let replicas: Vec<NodeId> = self.credits.of_replicas.read().keys().copied().collect();
+        let turns = replicas.len().div_ceil(SAMPLED_REPLICAS_MAX);
+        for (number, replica) in replicas.into_iter().enumerate() {
+            let theirs: Vec<Evictable> = own
+                .iter()
+                .copied()
+                .filter(|it| routing.map.role_of(replica, it.id) == Role::InSync)
+                .collect();
+            let idle_ms = if number % turns == surveys % turns {
+                self.idle_ms(&theirs, policy, &mut random)
+            } else {
+                None
+            };
+            let victims = Some(sum(&theirs))
+                .filter(|it| it.bytes > of_all.bytes / NEGLIGIBLE_SHARE)
+                .unwrap_or_default();
+            if let Some(account) = self.credits.of_replicas.write().get_mut(&replica) {
+                account.victims = Victims { idle_ms: idle_ms.unwrap_or(account.victims.idle_ms), ..victims };
+                account.credit.can_evict.store(victims.bytes > 0, Relaxed);
+            }
+        }
+        Some(())
+    }
+
+    fn evictable_in(&self, id: PartitionId, policy: Policy) -> Option<Evictable> {
+        let locks = self.partition_locks();
+        let state = locks.get(id)?.state.try_lock_for(LOCK_TIMEOUT)?;
+        let keys = state.store.lens().map(|(db, all, expiring)| match state.policy_of(db, policy) {
+            Policy::NoEviction => 0,
+            Policy::Evict(Scope::Volatile, _) => expiring,
+            Policy::Evict(Scope::All, _) => all,
+        });
+        Some(Evictable { id, bytes: state.evictable_bytes(policy), keys: keys.sum() })
+    }
+
+    /// The same measure under every policy, since their own ranks cannot be compared between nodes or stores.
+    fn idle_ms(&self, partitions: &[Evictable], policy: Policy, random: &mut Random) -> Option<u64> {
+        let (locks, wall) = (self.partition_locks(), self.clock.wall());
+        let stride = (partitions.iter().map(|it| it.keys).sum::<u64>() / SAMPLES).max(1);
+        let mut passed = random.below(stride);
+        let mut idle = Vec::new();
+        for Evictable { id, keys, .. } in partitions {
+            passed += keys;
+            while passed >= stride {
+                passed -= stride;
+                let state = locks.get(*id)?.state.try_lock_for(LOCK_TIMEOUT)?;
+                let databases = state
+                    .store
+                    .used_databases()
+                    .filter(|db| state.policy_of(*db, policy) != Policy::NoEviction)
+                    .collect();
+                state.store.sample(*id, databases, 1, random, wall, |token, facts| {
+                    if facts.expires
+                        || matches!(state.policy_of(token.db(), policy), Policy::Evict(Scope::All, _))
+                    {
+                        idle.push(u64::from(facts.idle_seconds) * 1_000 + wall.0 % 1_000);
+                    }
+                });
+            }
+        }
+        idle.sort_unstable();
+        Some(idle.iter().rev().take(OLDEST).sum::<u64>() / idle.len().clamp(1, OLDEST) as u64)
+    }
+}
+
+fn sum(partitions: &[Evictable]) -> Victims {
+    let keys: u64 = partitions.iter().map(|it| it.keys).sum();
+    Victims {
+        bytes: partitions.iter().filter(|it| it.keys > 0).map(|it| it.bytes).sum(),
+        idle_ms: 0,
+        keys_per_partition: keys.div_ceil(partitions.len().max(1) as u64),
+    }
+}
