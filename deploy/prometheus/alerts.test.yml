@@ -171,3 +171,13 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: hypercache, node: node-1}
             exp_annotations: {summary: "A backup has failed at node-1."}
+  - interval: 1m
+    input_series:
+      - {series: 'hypercache_cluster_fits_after_node_loss{job="hypercache",node="node-1"}', values: 1+0x9 0+0x60}
+    alert_rule_test:
+      - {alertname: HyperCacheTooFullToLoseANode, eval_time: 24m}
+      - alertname: HyperCacheTooFullToLoseANode
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: hypercache}
+            exp_annotations: {summary: "After the loss of a node, the others would have no room for its copies."}

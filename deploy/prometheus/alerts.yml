@@ -41,6 +41,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Partitions lack a replica. Check for full nodes and broken links."
+      - alert: HyperCacheTooFullToLoseANode
+        expr: min by (namespace, job) (hypercache_cluster_fits_after_node_loss) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "After the loss of a node, the others would have no room for its copies."
       - alert: HyperCachePartitionsLost
         expr: max by (namespace, job) (hypercache_partitions_lost) > 0
         labels: {severity: critical}

@@ -72,8 +72,10 @@ impl<'a> Measured<'a> {
     /// evictions make its sizes vary.
     pub fn is_full_cache(&self) -> bool {
         let Capacity { used_bytes, free_bytes, .. } = self.capacity();
-        free_bytes < used_bytes / SPARE_SHARE
-            && self.sizes.iter().map(|size| size.evictable).sum::<u64>() > used_bytes / 2
+        let kept = |report: &MemoryReport| {
+            report.partitions.iter().map(|(_, size)| size.bytes.saturating_sub(size.evictable)).sum::<u64>()
+        };
+        free_bytes < used_bytes / 3 && self.holders.iter().all(|(_, report)| kept(report) < report.limit / 3)
     }
 
     /// The command that evens out the nodes, if that is worth it.

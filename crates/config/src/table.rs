@@ -412,7 +412,7 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Cluster, "zone", Kind::Name, "",
         "Failure domain of this node. Copies of a partition are kept in different zones where there are several."),
     Directive::new(Cluster, "weight", Kind::Number { min: 1, max: 1_000 }, "100",
-        "Share of the partitions this node takes relative to the weights of the others."),
+        "This node's share relative to the others. While all weights are equal, shares follow `maxmemory`."),
     Directive::new(Cluster, "forward-timeout-ms", Kind::Number { min: 10, max: MIN_MS * 10 }, "5000",
         "How long a request forwarded to its primary may take before it is reported as in doubt.").unit("milliseconds"),
 

@@ -105,6 +105,8 @@ pub(super) struct Core {
     pub(super) gossip_commands: mpsc::Sender<gossip::Command>,
     pub(super) events: Arc<EventBus>,
     pub(super) board: Board,
+    /// What the leader has last said of the cluster's memory, and when.
+    pub(super) capacity: Mutex<Option<(cluster::balance::Capacity, Mono)>>,
     /// This process has once had its copy of every partition that it is to have.
     pub(super) was_complete: AtomicBool,
     /// When this process first saw itself as a member.
@@ -155,6 +157,7 @@ impl Core {
             gossip_commands,
             events,
             board: Board::default(),
+            capacity: Mutex::default(),
             was_complete: false.into(),
             member_since: std::sync::OnceLock::new(),
             round_trip: Mutex::default(),

@@ -36,6 +36,7 @@ pub(super) async fn leave(core: &Arc<Core>) -> Result<(), MembershipError> {
     if !core.is_registered(&map) {
         return refused("this node is not a member at present");
     }
+    needs_room(core, &map, core.me.node).await?;
     change_members(core, MapCommand::Leave { node: core.me.node }).await?;
     if !core.leaving.swap(true, Ordering::AcqRel) {
         core.tasks.spawn(finish_leave(Arc::clone(core)));
@@ -53,7 +54,21 @@ pub(super) async fn drain(core: &Arc<Core>, node: &str, undo: bool) -> Result<()
     if !undo && !map.holders().iter().any(can_take) {
         return refused(format!("no other member could take the data of {}", core.name_of(&map, id)));
     }
+    if !undo {
+        needs_room(core, &map, id).await?;
+    }
     change_members(core, MapCommand::Drain { node: id, undo }).await
+}
+
+/// Refuses to empty a node whose data would fill the others.
+async fn needs_room(core: &Core, map: &ClusterMap, node: NodeId) -> Result<(), MembershipError> {
+    match crate::balance::excess_without(core, map, node).await {
+        None | Some(0) => Ok(()),
+        Some(bytes) => refused(format!(
+            "without {}, {bytes} bytes that cannot be evicted would not fit: add a node, raise maxmemory or delete keys",
+            core.name_of(map, node)
+        )),
+    }
 }
 
 /// Without a quorum nothing about the members can change, and what this node knows of them may be out of

@@ -17,6 +17,7 @@
 //!
 //! Must not know values or HTTP routes.
 
+mod balance;
 mod bootstrap;
 mod cloned_dir;
 mod coordinate;
@@ -244,6 +245,11 @@ impl Control {
         self.core.feature_level()
     }
 
+    /// The memory of the cluster, if every data node has a limit.
+    pub fn capacity(&self) -> Option<cluster::balance::Capacity> {
+        balance::capacity(&self.core)
+    }
+
     /// The directives on which live data nodes differ.
     pub fn differing_settings(&self) -> DifferingSettings {
         settings::differing(&self.core.raft.map())
@@ -426,6 +432,7 @@ fn spawn_tasks(core: &Arc<Core>, knows_others: bool, link_requests: UnboundedRec
     });
     core.tasks.spawn(placement::run(Arc::clone(core)));
     core.tasks.spawn(leader::run(Arc::clone(core)));
+    core.tasks.spawn(balance::run(Arc::clone(core)));
     core.tasks.spawn(coordinate::run(Arc::clone(core)));
     core.tasks.spawn(last_copy::run(Arc::clone(core)));
     core.tasks.spawn(stats::run(Arc::clone(core)));

@@ -2,6 +2,7 @@
 //!
 //! A trait, so that a cluster of control planes can be tested in one process without keys and workers.
 
+use cluster::balance::MemoryReport;
 use cluster::{Applied, ClusterMap, ClusterSettings, LastCopyPolicy, PartitionChange};
 use commands::latency::RequestsInfo;
 use net::io::{self, Connection};
@@ -83,6 +84,14 @@ pub trait Plane: Send + Sync + 'static {
     /// The number of keys in each complete copy, with or without a role.
     fn key_counts(&self) -> Vec<(PartitionId, u64)> {
         Vec::new()
+    }
+    /// Whether this node has a `maxmemory`. Never waits.
+    fn has_memory_limit(&self) -> bool {
+        false
+    }
+    /// What it has in its memory, if so.
+    fn memory_report(&self) -> Option<MemoryReport> {
+        None
     }
     /// How many copies were dropped so far because their partitions began empty.
     fn older_copies_discarded(&self) -> u64 {
@@ -224,6 +233,14 @@ impl Plane for NodePlane {
 
     fn key_counts(&self) -> Vec<(PartitionId, u64)> {
         self.shared.keys_by_copy()
+    }
+
+    fn has_memory_limit(&self) -> bool {
+        self.shared.limits().memory_bytes_max > 0
+    }
+
+    fn memory_report(&self) -> Option<MemoryReport> {
+        self.shared.memory_report()
     }
 
     fn pending_settings(&self, map: &ClusterMap) -> ClusterSettings {

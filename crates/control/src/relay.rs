@@ -61,6 +61,7 @@ pub(super) async fn serve(core: &Arc<Core>, asker: Asker, request: Request) -> A
         Request::Stopping => leader::note_stopping(core, asker),
         Request::Goodbye => leader::take_goodbye(core, asker).await,
         Request::KeyCounts => Answer::KeyCounts(core.off_thread(|plane| plane.key_counts()).await),
+        Request::Memory(capacity) => Answer::Memory(crate::balance::report(core, capacity).await),
         Request::Bootstrap => bootstrap::vote_on_bootstrap(core, asker.node).await,
         Request::OlderCopies(version) => last_copy::older_copies(core, version).await,
         Request::FeatureLevel => Answer::FeatureLevel(FeatureLevel::LATEST),

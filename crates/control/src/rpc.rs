@@ -16,6 +16,7 @@ mod tests;
 #[cfg(feature = "test-support")]
 pub(super) mod wire;
 
+use cluster::balance::{Capacity, MemoryReport};
 use cluster::lease::{Grant, LeaseRefusal};
 use cluster::{Applied, FeatureLevel, MapCommand, Member};
 use serde::{Deserialize, Serialize};
@@ -78,6 +79,8 @@ pub(super) enum Request {
     AwaitMap(MapVersion),
     /// The text of the cluster's `requirepass`, which has this digest.
     Password { digest: String },
+    /// What the node has in its memory. The leader adds what it has made of the last answers.
+    Memory(Option<Capacity>),
 }
 
 /// The reply to a [`Request`].
@@ -115,6 +118,8 @@ pub(super) enum Answer {
     OlderCopies { incarnation: u64, copies: Vec<OlderCopy> },
     /// The password, if the node has it.
     Password(Option<super::password::Password>),
+    /// `None` if the node has no limit.
+    Memory(Option<MemoryReport>),
 }
 
 /// A whole copy of a partition that is not in sync.
@@ -218,6 +223,7 @@ impl Request {
             | Request::Stopping
             | Request::Goodbye
             | Request::KeyCounts
+            | Request::Memory(_)
             | Request::Password { .. } => Version::V0_2,
             Request::Raft(_)
             | Request::FeatureLevel

@@ -169,7 +169,10 @@ pub(super) fn is_ready(core: &Core) -> bool {
 /// tell: that of a new cluster is complete without the nodes that have not registered yet, and a node that
 /// joins replays such maps.
 fn has_settled_members(core: &Core, map: &ClusterMap) -> bool {
-    core.is_registered(map) && !unknown_nodes::expects_members(core, map) && core.raft.has_settled_voters(map)
+    core.is_registered(map)
+        && !map.awaits_placement()
+        && !unknown_nodes::expects_members(core, map)
+        && core.raft.has_settled_voters(map)
 }
 
 /// Whether the cluster has recovered from this node's start, so that the next node may be stopped: this

@@ -21,6 +21,8 @@ struct StatusAnswer {
     /// The highest level that this node supports.
     feature_level_supported: FeatureLevel,
     differing_settings: DifferingSettings,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    memory: Option<cluster::balance::Capacity>,
 }
 
 fn json(value: &impl Serialize) -> String {
@@ -34,6 +36,7 @@ impl Admin for Control {
             feature_level: self.feature_level(),
             feature_level_supported: FeatureLevel::LATEST,
             differing_settings: self.differing_settings(),
+            memory: self.capacity(),
         })
     }
 

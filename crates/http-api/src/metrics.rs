@@ -347,6 +347,23 @@ fn write_placement(text: &mut Text, server: &Server) {
             text.one(name, Kind::Gauge, help, count);
         }
     }
+    if let Some(bytes) = status["memory"]["free_bytes"].as_u64() {
+        text.one(
+            "hypercache_cluster_free_bytes",
+            Kind::Gauge,
+            "How much more data fits into the cluster, one copy counted.",
+            bytes,
+        );
+    }
+    // A single node has nothing to fall back on.
+    if let Some(fits) = status["memory"]["fits_after_node_loss"].as_bool().filter(|_| status["copies"] != 1) {
+        text.one(
+            "hypercache_cluster_fits_after_node_loss",
+            Kind::Gauge,
+            "Whether the data that cannot be evicted would fit without the largest node.",
+            u64::from(fits),
+        );
+    }
 }
 
 fn write_losses(text: &mut Text, figures: &Figures) {

@@ -22,10 +22,22 @@ impl Measured<'_> {
         let used_bytes = self.sizes.iter().map(|size| size.bytes).sum();
         let largest =
             self.holders.iter().max_by_key(|(_, report)| report.limit).map(|(member, _)| member.node);
-        let rooms = self.holders.iter().map(|(_, report)| report.limit.saturating_sub(report.overhead));
+        // The largest partition cannot be spread, and may leave its nodes no room for second copies.
+        let (held, whole) = self
+            .map
+            .assignments
+            .iter()
+            .zip(&self.sizes)
+            .max_by_key(|(_, size)| size.bytes)
+            .expect("a cluster has partitions");
+        let rooms = self.holders.iter().map(|(member, report)| {
+            report.limit.saturating_sub(
+                report.overhead + if held.in_sync.contains(&member.node) { whole.bytes } else { 0 },
+            )
+        });
         Capacity {
             used_bytes,
-            free_bytes: self.data_max(rooms.collect()).saturating_sub(used_bytes),
+            free_bytes: self.data_max(rooms.collect()).saturating_sub(used_bytes - whole.bytes),
             fits_after_node_loss: largest.is_some_and(|node| self.excess_without(node) == 0),
         }
     }

@@ -98,7 +98,7 @@ impl<'a> Loads<'a> {
         if self.nodes.iter().any(|node| (node.fill(Class::Small) - mean).abs() > tolerance) {
             has_moved |= self.spread(Class::Small);
         }
-        if has_moved {
+        if has_moved || self.measured.map.awaits_placement() {
             self.spread_primaries();
         }
         self.owners.iter().map(|owners| owners.iter().map(|node| self.nodes[*node].id).collect()).collect()

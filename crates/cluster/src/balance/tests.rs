@@ -125,10 +125,19 @@ fn capacity_counts_one_copy_on_each_node_at_most() {
     {
         let mut it = Fixture::new(&limits, |_| {});
         it.sizes.fill(used * MB / 256);
+        it.settle();
         let reports = it.reports();
         assert_eq!(
             Measured::new(&it.map, &reports).unwrap().capacity(),
             Capacity { used_bytes: used * MB, free_bytes: free * MB, fits_after_node_loss: fits }
         );
     }
+}
+
+#[test]
+fn nothing_fits_beside_a_partition_that_fills_two_of_three_nodes() {
+    let mut it = Fixture::new(&[100; 3], |_| {});
+    it.sizes[0] = 100 * MB;
+    let reports = it.reports();
+    assert_eq!(Measured::new(&it.map, &reports).unwrap().capacity().free_bytes, 0);
 }

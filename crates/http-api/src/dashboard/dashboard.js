@@ -202,6 +202,8 @@
     const text = [members().length + ' members', 'leader ' + words(it.leader), 'map epoch ' + words(it.epoch),
       words(it.partitions) + ' partitions \u00d7 ' + words(it.replication_factor)];
     if (it.under_replicated) text.push(it.under_replicated + ' under-replicated');
+    if (it.memory) text.push(Math.floor(it.memory.free_bytes / 2 ** 20) + ' MB more fits');
+    if (it.memory && it.copies > 1 && !it.memory.fits_after_node_loss) text.push('too full to lose a node');
     text.push(it.settled ? 'settled' : it.misplaced ? 'moving ' + it.misplaced + ' partitions' : 'settling');
     $('summary').textContent = text.join(' \u00b7 ');
     document.title = 'HyperCache \u00b7 ' + words(it.node);

@@ -84,7 +84,19 @@ fn render(status: &Value) -> String {
         out += cells.join("  ").trim_end();
         out.push('\n');
     }
-    out + &differing_settings(status)
+    out + &memory(&status["memory"]) + &differing_settings(status)
+}
+
+/// A line on the cluster's capacity, if all nodes have a limit.
+fn memory(memory: &Value) -> String {
+    let megabytes = |field: &str| Some(memory[field].as_f64()? / f64::from(1 << 20));
+    let Some((used, free)) = megabytes("used_bytes").zip(megabytes("free_bytes")) else {
+        return String::new();
+    };
+    let verdict = if memory["fits_after_node_loss"] == true { "would fit" } else { "would NOT fit" };
+    format!(
+        "\n{used:.1} MB of data, and {free:.1} MB more fits. After losing a node, what cannot be evicted {verdict}.\n"
+    )
 }
 
 /// A line for each directive on which the nodes differ.
