@@ -64,7 +64,7 @@ usage: cargo xtask COMMAND
                              the acceptance runs that are benches
   bench peers [PART..] [--all] [--short] [--binary PATH] [--print-only] [--help]
                              memory, CPU time and stalls beside Valkey and Redis; writes docs/performance.md
-  bench hitratio [--short] [--trace NAME..] [--share SHARE..] [--policy NAME..]
+  bench hitratio [--short] [--cluster] [--trace NAME..] [--share SHARE..] [--policy NAME..]
                              hit ratios of recorded traces, beside Redis and simulators
   bench durability [set] [recovery] [snapshot] [--short] [--rounds N]
                              what persistence costs and how fast data come back, beside Redis

@@ -32,6 +32,8 @@ pub(super) struct Connection {
     line: Vec<u8>,
     out: Vec<u8>,
     value: Vec<u8>,
+    /// A third of the keys have one hash tag.
+    pub(super) is_skewed: bool,
 }
 
 impl Connection {
@@ -42,12 +44,12 @@ impl Connection {
         stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
         stream.set_write_timeout(Some(REPLY_TIMEOUT))?;
         let receiving = BufReader::with_capacity(RECEIVE_BYTES, stream);
-        Ok(Connection { receiving, line: Vec::new(), out: Vec::new(), value: Vec::new() })
+        Ok(Connection { receiving, line: Vec::new(), out: Vec::new(), value: Vec::new(), is_skewed: false })
     }
 
     /// Adds a command on the key of a trace.
     pub(super) fn push(&mut self, command: &str, id: u64) {
-        encode(&[command.as_bytes(), &key(id)], &mut self.out);
+        encode(&[command.as_bytes(), &key(id, self.is_skewed)], &mut self.out);
     }
 
     /// Adds a SET of a value of `bytes` bytes.
@@ -55,7 +57,7 @@ impl Connection {
         if self.value.len() < bytes {
             self.value.resize(bytes, b'v');
         }
-        encode(&[b"SET", &key(id)[..], &self.value[..bytes]], &mut self.out);
+        encode(&[b"SET", &key(id, self.is_skewed)[..], &self.value[..bytes]], &mut self.out);
     }
 
     /// Sends what was added.
@@ -114,8 +116,9 @@ impl Connection {
 }
 
 /// The key for a number in a trace. The numbers are dense and ordered, so they are mixed to hide that order.
-fn key(id: u64) -> Vec<u8> {
-    format!("k:{:016x}", mix64(id)).into_bytes()
+fn key(id: u64, is_skewed: bool) -> Vec<u8> {
+    let prefix = if is_skewed && mix64(id).is_multiple_of(3) { "{k}" } else { "k:" };
+    format!("{prefix}{:016x}", mix64(id)).into_bytes()
 }
 
 /// A field of `INFO memory`.

@@ -43,7 +43,7 @@ impl<'a> Contender<'a> {
         }
     }
 
-    fn by_objects(&self, size: u64, requests: &[Request]) -> Result<Found> {
+    pub(super) fn by_objects(&self, size: u64, requests: &[Request]) -> Result<Found> {
         let value_bytes = value_bytes(size, requests.len());
         let mut limit = {
             let (server, mut connection) = self.start()?;

@@ -9,6 +9,7 @@
 //! Hit ratios do not depend on the machine's speed or load, except slightly for Redis, whose LRU and LFU use
 //! the clock. TTLs are ignored, as they were by the simulators.
 
+mod cluster;
 mod connection;
 mod contender;
 mod figures;
@@ -27,10 +28,11 @@ use std::time::Instant;
 use table::Measured;
 
 const USAGE: &str = "\
-usage: compare hitratio [--short] [--trace NAME...] [--share SHARE...] [--policy NAME...] [--binary PATH]
+usage: compare hitratio [--short] [--cluster] [--trace NAME...] [--share SHARE...] [--policy NAME...] [--binary PATH]
 
 A share is of a trace's keys, such as 0.01. A policy is a value of maxmemory-policy, with redis: before it for that of Redis. Without --policy all rows are measured with
-those that are checked, and some with the others.";
+those that are checked, and some with the others.
+--cluster compares three unequal nodes with one that holds as many keys.";
 
 /// Policies measured on short traces besides those that are checked.
 const OTHERS: [&str; 4] = ["allkeys-lru", "allkeys-s3fifo", "redis:allkeys-lru", "redis:allkeys-lfu"];
@@ -44,6 +46,7 @@ struct Settings {
     binary: PathBuf,
     traces_dir: PathBuf,
     short: bool,
+    is_clustered: bool,
     traces: Vec<String>,
     shares: Vec<String>,
     policies: Vec<String>,
@@ -56,6 +59,7 @@ impl Settings {
             binary: root.join("target/dist/hypercache"),
             traces_dir: trace::directory(),
             short: false,
+            is_clustered: false,
             traces: Vec::new(),
             shares: Vec::new(),
             policies: Vec::new(),
@@ -65,6 +69,7 @@ impl Settings {
         while let Some(argument) = rest.next() {
             match argument.as_str() {
                 "--short" => settings.short = true,
+                "--cluster" => settings.is_clustered = true,
                 "--binary" => settings.binary = rest.next().ok_or("--binary needs a value")?.into(),
                 "--trace" => list = Some(&mut settings.traces),
                 "--share" => list = Some(&mut settings.shares),
@@ -126,6 +131,9 @@ fn measure_all(settings: &Settings) -> Result<bool> {
     let rows = figures::rows(&figures);
     let started = Instant::now();
     let ours = Target::hypercache(&settings.binary)?;
+    if settings.is_clustered {
+        return cluster::compare(settings, &ours, &rows);
+    }
     let redis = Target::redis();
     println!("{}: {}", ours.name, ours.version);
     match &redis {
