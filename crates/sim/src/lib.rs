@@ -27,7 +27,8 @@
 //!
 //! # Left out
 //!
-//! Concurrent threads: workers take turns. Snapshots of data on disk. Memory limits.
+//! Concurrent threads: workers take turns. Snapshots of data on disk. Memory limits have
+//! runs of their own (`memory`), since the checkers of histories know no eviction.
 
 #![cfg(feature = "simulator")]
 
@@ -35,6 +36,7 @@ mod bugs;
 mod conditions;
 mod counters;
 mod machine;
+mod memory;
 mod platform;
 mod raft_disk;
 mod run;

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use stdx::{Clock, Mono, NodeId, Random, Wall, planted};
+use store::eviction::Policy;
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -70,13 +71,18 @@ pub(crate) struct Machine {
     standstill: Option<(Standstill, Mono)>,
     /// When a fault last concerned it.
     pub(crate) troubled_at: Option<Mono>,
+    /// Its `maxmemory`, which only data counts against, and its policy.
+    pub(crate) memory: (u64, Policy),
 }
+
+/// `maxmemory-copy-delay`, short enough to be waited out.
+pub(crate) const COPY_DELAY: Duration = Duration::from_secs(3);
 
 /// A running process.
 pub(crate) struct Process {
     pub(crate) incarnation: u64,
     pub(crate) shared: Arc<Shared>,
-    platform: Arc<SimPlatform>,
+    pub(crate) platform: Arc<SimPlatform>,
     pub(crate) workers: Vec<Worker>,
     /// Workers that have been woken for their mailbox.
     called: Vec<Arc<AtomicBool>>,
@@ -130,6 +136,7 @@ impl Machine {
             process: None,
             standstill: None,
             troubled_at: None,
+            memory: (0, Policy::NoEviction),
         }
     }
 
@@ -237,7 +244,7 @@ impl Machine {
             forward_timeout: setup.forward_timeout,
             resp_port: addresses(self.index).resp.port(),
         };
-        let platform = Arc::new(platform(setup));
+        let platform = Arc::new(platform(setup, self));
         let shared = Shared::new(config, self.clock.clone(), Arc::clone(&platform) as _, HASH_KEY);
         self.disk_before = self.disk.copy();
         let (log, recovered) = if setup.is_persistent {
@@ -344,12 +351,19 @@ fn acquaintances(setup: &Setup, index: usize) -> Vec<(NodeId, SocketAddr)> {
     known.into_iter().map(|other| (id(other, 0), addresses(other).http)).collect()
 }
 
-fn platform(setup: &Setup) -> SimPlatform {
-    let mut limits = Limits { has_strict_pipelines: setup.has_strict_pipelines, ..Limits::default() };
+fn platform(setup: &Setup, machine: &Machine) -> SimPlatform {
+    let (memory_bytes_max, eviction) = machine.memory;
+    let mut limits = Limits {
+        has_strict_pipelines: setup.has_strict_pipelines,
+        memory_bytes_max,
+        eviction,
+        copy_delay: COPY_DELAY,
+        ..Limits::default()
+    };
     if setup.sends_pieces {
         limits.piece_bytes = PIECE_BYTES;
     }
-    SimPlatform { limits, ..SimPlatform::default() }
+    SimPlatform { limits: limits.into(), ..SimPlatform::default() }
 }
 
 fn adjust(raft: &mut RaftConfig, setup: &Setup) {

@@ -18,7 +18,7 @@ use workload::{Anomaly, Figures};
 static ALLOCATOR: Mimalloc = Mimalloc;
 
 const USAGE: &str = "usage: simulate [--seeds N] [--seed S | --trace S] [--nodes N] [--bug NAME|all]  \
-     [--variation N] [--one-slot PERCENT] [--only outage] | --scale N [--seed S]";
+     [--variation N] [--one-slot PERCENT] [--only outage|memory] | --scale N [--seed S]";
 /// Violations that are printed in full.
 const SHOWN_MAX: usize = 3;
 /// One in this many seeds runs twice, to check the determinism that debugging a violation depends on.
@@ -39,6 +39,7 @@ struct Arguments {
     traces: bool,
     /// Every run has logs, and its total outage is its only fault.
     is_outage_only: bool,
+    fills_memory: bool,
 }
 
 impl Arguments {
@@ -50,6 +51,7 @@ impl Arguments {
         Setup {
             one_slot_share: self.one_slot_share.unwrap_or(usual.one_slot_share),
             traces: self.traces,
+            fills_memory: self.fills_memory,
             variation: self.variation,
             ..usual
         }
@@ -88,6 +90,7 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             "--trace" => (arguments.seed, arguments.seeds, arguments.traces) = (number()?, 1, true),
             "--one-slot" => arguments.one_slot_share = Some(number()?.min(100) as f64 / 100.0),
             "--only" if value == "outage" => arguments.is_outage_only = true,
+            "--only" if value == "memory" => arguments.fills_memory = true,
             "--nodes" => arguments.nodes = number()?.clamp(3, 63) as usize,
             "--scale" => arguments.scale = Some(number()?.clamp(3, 1_000) as usize),
             "--bug" if value == "all" => arguments.bugs = BUGS.to_vec(),

@@ -11,7 +11,7 @@ use stdx::NodeId;
 pub(crate) struct SimPlatform {
     /// Changes of users and libraries that clients have asked for, until the control plane runs.
     pub(crate) proposals: Mutex<Vec<(MapCommand, ProposalAnswer)>>,
-    pub(crate) limits: Limits,
+    pub(crate) limits: Mutex<Limits>,
 }
 
 impl Platform for SimPlatform {
@@ -33,7 +33,7 @@ impl Platform for SimPlatform {
     }
 
     fn limits(&self) -> Limits {
-        self.limits
+        *self.limits.lock()
     }
 
     fn complete_info(&self, _info: &mut InfoData) {}

@@ -46,6 +46,9 @@ pub fn run_with(setup: Setup, bug: Option<&Bug>) -> Report {
 }
 
 fn simulate(setup: Setup) -> Report {
+    if setup.fills_memory {
+        return crate::memory::simulate(setup);
+    }
     let mut world = World::new(setup);
     let started = world.now;
     if let Err(failure) = phases(&mut world) {

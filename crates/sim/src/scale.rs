@@ -53,7 +53,7 @@ pub fn scale(nodes: usize, seed: u64) -> Result<Scale, String> {
     let mut world = World::new(setup);
     let began = world.now;
     (0..nodes).for_each(|node| world.start(node));
-    if !world.until(FORMS_WITHIN, is_formed) {
+    if !world.until(FORMS_WITHIN, |world| is_formed(world, nodes)) {
         return Err(format!("{} of {nodes} are members", world.invariants.newest.members.len()));
     }
     let formed = world.now.since(began);
@@ -106,11 +106,11 @@ pub fn scale(nodes: usize, seed: u64) -> Result<Scale, String> {
     })
 }
 
-/// Whether all nodes are members and know the newest map, in which every replica is in place.
-fn is_formed(world: &mut World) -> bool {
+/// Whether so many nodes are members and know the newest map, in which every replica is in place.
+pub(crate) fn is_formed(world: &World, nodes: usize) -> bool {
     let map = Arc::clone(&world.invariants.newest);
     let mut running = world.machines.iter().filter_map(|machine| machine.process.as_ref());
-    map.members.len() == world.setup.nodes
+    map.members.values().filter(|member| member.is_alive()).count() == nodes
         && planner::is_settled(&map)
         && running.all(|process| process.shared.map().version == map.version)
 }

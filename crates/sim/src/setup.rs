@@ -47,6 +47,8 @@ pub struct Setup {
     pub has_strict_pipelines: bool,
     /// Share of their key groups, from 0 to 1, whose keys have one hash tag and so one primary.
     pub one_slot_share: f64,
+    /// Unequal nodes are filled with skewed data, in place of the usual clients and faults.
+    pub fills_memory: bool,
     /// The event log lists every operation of every client too.
     pub traces: bool,
 }
@@ -78,6 +80,7 @@ impl Setup {
             skews_clocks: stdx::hash::mix64(more).is_multiple_of(3),
             has_strict_pipelines: (stdx::hash::mix64(more) >> 32).is_multiple_of(5),
             one_slot_share: 0.1,
+            fills_memory: false,
             traces: false,
         }
     }

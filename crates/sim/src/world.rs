@@ -5,7 +5,7 @@
 
 mod busy;
 pub(crate) mod clients;
-mod connection;
+pub(crate) mod connection;
 mod faults;
 mod invariants;
 mod links;
@@ -95,6 +95,8 @@ pub(crate) struct World {
     pub(crate) clients: Clients,
     pub(crate) multi_key: MultiKeyClients,
     pub(crate) invariants: Invariants,
+    /// The client of a run with memory limits, and the replies that it has yet to take.
+    pub(crate) loader: Option<(connection::Connection, Vec<protocol::Value>)>,
     pub(crate) faults: usize,
     pub(crate) crashes: usize,
     pub(crate) makes_faults: bool,
@@ -125,6 +127,7 @@ impl World {
             clients: Clients::new(setup.clients + setup.readers, setup.keys),
             multi_key: MultiKeyClients::new(&setup),
             invariants: Invariants::default(),
+            loader: None,
             faults: 0,
             crashes: 0,
             makes_faults: false,
@@ -241,6 +244,11 @@ impl World {
             self.send_bytes(place, key, bytes, closes);
         }
         for (key, bytes, closes) in replied {
+            if let Some((connection, replies)) =
+                self.loader.as_mut().filter(|(it, _)| (it.place, it.key) == (place, key))
+            {
+                replies.extend(connection.receive(&bytes));
+            }
             self.answered(place, key, &bytes, closes);
             self.multi_key_answered(place, key, &bytes, closes);
         }

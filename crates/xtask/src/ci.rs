@@ -198,6 +198,10 @@ fn run_tests(root: &Path, options: Options, profile: &[&str], summary: &mut Summ
         let seeds = if options.full { SIMULATED_IN_FULL } else { SIMULATED };
         let simulate = || run(root, build.program("simulate")?, &["--seeds", seeds]);
         summary.step(&format!("{seeds} simulated clusters"), simulate);
+        if options.full {
+            let fill = || run(root, build.program("simulate")?, &["--seeds", SIMULATED, "--only", "memory"]);
+            summary.step(&format!("{SIMULATED} clusters with memory limits"), fill);
+        }
         if let Some(server) = summary.step("server for the adapters", || build.program("hypercache")) {
             integrations::test_steps(root, server, options.full, summary);
         }

@@ -66,6 +66,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "workload",
             "protocol",
             "effect",
+            "store",
             "persistence",
             "cluster",
             "commands",
