@@ -22,15 +22,25 @@ impl Clone for Argv {
 impl Argv {
     /// Copies `argv`.
     pub fn copy_of(argv: &[&[u8]]) -> Argv {
-        let bytes = SmallVec::with_capacity(argv.iter().map(|arg| arg.len() + 4).sum());
-        let mut copy = Argv { count: 0, bytes };
-        for arg in argv {
-            copy.push(arg);
+        let len = argv.iter().map(|arg| arg.len() + 4).sum();
+        if len > INLINE_BYTES {
+            let mut copy = Argv { count: 0, bytes: SmallVec::with_capacity(len) };
+            argv.iter().for_each(|arg| copy.push(arg));
+            return copy;
         }
-        copy
+        // Each extension of a `SmallVec` costs more than copying a short argument.
+        let mut inline = [0; INLINE_BYTES];
+        let mut at = 0;
+        for arg in argv {
+            inline[at..at + 4].copy_from_slice(&(arg.len() as u32).to_le_bytes());
+            inline[at + 4..][..arg.len()].copy_from_slice(arg);
+            at += 4 + arg.len();
+        }
+        Argv { count: argv.len() as u32, bytes: SmallVec::from_buf_and_len(inline, len) }
     }
 
     /// Appends one argument.
+    #[inline]
     pub fn push(&mut self, arg: &[u8]) {
         let len = u32::try_from(arg.len()).expect("an argument is shorter than 4 GiB");
         self.bytes.extend_from_slice(&len.to_le_bytes());

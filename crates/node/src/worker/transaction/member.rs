@@ -225,7 +225,8 @@ impl Member {
         if self.scope != Scope::Multi {
             return answers.pop().map(|answer| answer.resolve(rounds, self.version)).unwrap_or_default();
         }
-        let mut bytes = Vec::new();
+        // Most replies are a status or a number.
+        let mut bytes = Vec::with_capacity(16 * (answers.len() + 1));
         let mut reply = Reply::new(&mut bytes, self.version);
         reply.array(answers.len());
         for ((statement, answer), timer) in self.statements.iter().zip(answers).zip(first_timer..) {
