@@ -50,6 +50,8 @@ pub(crate) struct Credits {
     renew_above: AtomicU64,
     /// What stands in for a limit that was lowered, or 0.
     interim_limit: AtomicU64,
+    /// When the limit was last changed.
+    pub(super) limit_set_at: AtomicU64,
     /// The leeways in force, in bytes.
     pub(crate) eviction_leeway: AtomicU64,
     pub(crate) refusal_leeway: AtomicU64,
@@ -120,6 +122,11 @@ impl Credits {
                 0
             });
         }
+    }
+
+    /// Forgets what the replicas have granted: a new limit is likely to be theirs too.
+    pub(super) fn revoke(&self) {
+        self.of_replicas.read().values().for_each(|account| account.credit.grant(u64::MAX, u64::MAX));
     }
 
     /// What to tell a replica.
@@ -224,6 +231,12 @@ impl Shared {
         if lacks != self.lacks_credit() {
             self.memory.data.lacks_credit.store(lacks, Relaxed);
         }
+    }
+
+    /// Whether a full node takes one of these for full too. After a CONFIG SET, their credits do not tell yet.
+    pub(crate) fn may_be_full(&self, nodes: &[NodeId], now: Mono) -> bool {
+        now.since(Mono(self.credits.limit_set_at.load(Relaxed))) < SILENCE_MAX
+            || self.is_refused_by(nodes.iter().copied())
     }
 
     /// Whether one of these replicas has no room for writes.

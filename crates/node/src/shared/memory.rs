@@ -125,7 +125,9 @@ impl Shared {
             self.partition_locks().iter().for_each(|handle| handle.state.lock().recount_data());
         }
         if is_new {
+            self.credits.limit_set_at.store(self.clock.mono().0, Relaxed);
             let used = self.memory_kept();
+            self.credits.revoke();
             let keeps_some =
                 (self.memory.overhead_bytes.load(Relaxed) + 1..used).contains(&limits.memory_bytes_max);
             let evicts =

@@ -31,7 +31,8 @@ impl Eviction {
         partitions: impl FnOnce() -> P,
     ) -> bool {
         let is_full = self.is_full(env, queues);
-        (is_full || env.shared.lacks_credit()) && lacks_room_for(env, is_full, &mut partitions().into_iter())
+        (is_full || env.shared.lacks_credit() && env.limits.memory_bytes_max > 0)
+            && lacks_room_for(env, is_full, &mut partitions().into_iter())
     }
 
     /// Whether this node's memory is full and eviction cannot free any.
@@ -150,7 +151,7 @@ fn lacks_room_for(env: &Env, is_full: bool, partitions: &mut dyn Iterator<Item =
         Role::Primary => is_full || env.shared.is_refused_by(held.replicas()),
         Role::InSync => is_full,
         // In a full cluster it is refused as by one Redis, which for a MULTI is at once.
-        Role::Learner | Role::None => is_full && env.shared.is_refused_by(held.in_sync.iter().copied()),
+        Role::Learner | Role::None => is_full && env.shared.may_be_full(&held.in_sync, env.now),
     });
     verdicts.max().unwrap_or(is_full)
 }
