@@ -20,6 +20,9 @@ use crate::map::{ClusterMap, MapCommand, Member};
 
 /// A node that cannot evict restores lost copies only while this share of its limit stays free for writes.
 pub const SPARE_SHARE: u64 = 8;
+/// A full cache has room for less than this share of its data, and less than this share of any node cannot be evicted.
+const CACHE_FREE_SHARE: u64 = 3;
+const CACHE_KEPT_SHARE: u64 = 3;
 
 /// The bytes of one copy of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -75,7 +78,8 @@ impl<'a> Measured<'a> {
         let kept = |report: &MemoryReport| {
             report.partitions.iter().map(|(_, size)| size.bytes.saturating_sub(size.evictable)).sum::<u64>()
         };
-        free_bytes < used_bytes / 3 && self.holders.iter().all(|(_, report)| kept(report) < report.limit / 3)
+        free_bytes < used_bytes / CACHE_FREE_SHARE
+            && self.holders.iter().all(|(_, report)| kept(report) < report.limit / CACHE_KEPT_SHARE)
     }
 
     /// The command that evens out the nodes, if that is worth it.
