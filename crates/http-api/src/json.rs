@@ -21,9 +21,16 @@ const ESCAPED: [bool; 256] = {
 
 /// Appends `text` as a JSON string, quotes included.
 pub(crate) fn string(out: &mut Vec<u8>, text: &str) {
-    let bytes = text.as_bytes();
-    out.reserve(bytes.len() + 2);
+    out.reserve(text.len() + 2);
     out.push(b'"');
+    string_part(out, text);
+    out.push(b'"');
+}
+
+/// Appends `text` within a JSON string.
+#[inline]
+pub(crate) fn string_part(out: &mut Vec<u8>, text: &str) {
+    let bytes = text.as_bytes();
     let mut written = 0;
     for (at, &byte) in bytes.iter().enumerate() {
         if ESCAPED[usize::from(byte)] {
@@ -33,7 +40,6 @@ pub(crate) fn string(out: &mut Vec<u8>, text: &str) {
         }
     }
     out.extend_from_slice(&bytes[written..]);
-    out.push(b'"');
 }
 
 #[cold]
@@ -117,6 +123,18 @@ impl Object {
             }
             out.push(b']');
         })
+    }
+
+    /// The text in parts: these fields, a list of `items`, and the fields that `rest` adds.
+    pub(crate) fn with_lazy_list<I: Iterator<Item = Object>>(
+        self,
+        name: &str,
+        items: I,
+        rest: &dyn Fn(Object) -> Object,
+    ) -> impl Iterator<Item = Vec<u8>> + use<I> {
+        let head = self.with(name, |out| out.push(b'[')).0;
+        let items = items.flat_map(|item| [vec![b','], item.finish()]).skip(1);
+        [head].into_iter().chain(items).chain([rest(Object(vec![b']'])).finish()])
     }
 
     pub(crate) fn finish(mut self) -> Vec<u8> {

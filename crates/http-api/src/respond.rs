@@ -23,10 +23,12 @@ const PIECE_BYTES: usize = 64 * 1024;
 pub(crate) enum Body {
     /// Known as a whole.
     Whole(Full<Bytes>),
-    /// Known as a whole, and so long that a client may take minutes to read it.
+    /// So long that a client may take minutes to read it.
     Long {
         /// What has not been sent yet.
         rest: Bytes,
+        /// What follows, if that is written only as the client reads.
+        more: Option<Box<dyn Iterator<Item = Vec<u8>> + Send>>,
         /// Notified of every piece, so that the connection is not taken for idle.
         activity: Option<Arc<Activity>>,
         /// Its reservation in the `maxmemory-clients` budget.
@@ -42,11 +44,21 @@ pub(crate) enum Body {
 }
 
 impl Body {
-    fn of(bytes: Bytes) -> Body {
+    pub(crate) fn of(bytes: Bytes) -> Body {
         match bytes.len() {
             ..=PIECE_BYTES => Body::Whole(Full::new(bytes)),
-            _ => Body::Long { rest: bytes, activity: None, room: None },
+            _ => Body::Long { rest: bytes, more: None, activity: None, room: None },
         }
+    }
+
+    /// A body that is never in memory as a whole, unless it is short.
+    pub(crate) fn of_parts(mut parts: impl Iterator<Item = Vec<u8>> + Send + 'static) -> Body {
+        let mut first = parts.next().unwrap_or_default();
+        while first.len() <= node::LARGE_BYTES {
+            let Some(part) = parts.next() else { return Body::of(first.into()) };
+            first.extend(part);
+        }
+        Body::Long { rest: first.into(), more: Some(Box::new(parts)), activity: None, room: None }
     }
 
     /// Attaches the body to the connection that sends it.
@@ -77,8 +89,11 @@ impl HttpBody for Body {
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         match self.get_mut() {
             Body::Whole(whole) => Pin::new(whole).poll_frame(cx),
-            Body::Long { rest, .. } if rest.is_empty() => Poll::Ready(None),
-            Body::Long { rest, activity, room } => {
+            Body::Long { rest, more, activity, room } => {
+                while rest.is_empty() {
+                    let Some(part) = more.as_mut().and_then(Iterator::next) else { return Poll::Ready(None) };
+                    *rest = part.into();
+                }
                 room.iter().for_each(|room| room.progressed());
                 activity.iter().for_each(|activity| activity.progressed());
                 Poll::Ready(Some(Ok(Frame::data(rest.split_to(rest.len().min(PIECE_BYTES))))))
@@ -92,7 +107,7 @@ impl HttpBody for Body {
     fn is_end_stream(&self) -> bool {
         match self {
             Body::Whole(whole) => whole.is_end_stream(),
-            Body::Long { rest, .. } => rest.is_empty(),
+            Body::Long { rest, more, .. } => rest.is_empty() && more.is_none(),
             Body::Stream { .. } => false,
         }
     }
@@ -100,8 +115,8 @@ impl HttpBody for Body {
     fn size_hint(&self) -> SizeHint {
         match self {
             Body::Whole(whole) => whole.size_hint(),
-            Body::Long { rest, .. } => SizeHint::with_exact(rest.len() as u64),
-            Body::Stream { .. } => SizeHint::default(),
+            Body::Long { rest, more: None, .. } => SizeHint::with_exact(rest.len() as u64),
+            Body::Long { .. } | Body::Stream { .. } => SizeHint::default(),
         }
     }
 }

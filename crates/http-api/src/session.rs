@@ -37,6 +37,19 @@ pub(crate) struct Session {
     waiting: Option<Waiting>,
 }
 
+/// The replies of a transaction's commands, each decoded when it is asked for.
+pub(crate) struct Results(Bytes);
+
+impl Iterator for Results {
+    type Item = Value;
+
+    fn next(&mut self) -> Option<Value> {
+        let (value, length) = protocol::decode(&self.0).ok()??;
+        self.0 = self.0.slice(length..);
+        Some(value)
+    }
+}
+
 impl Session {
     /// Connects, and selects the store with this name or number.
     pub(crate) async fn open(
@@ -115,16 +128,18 @@ impl Session {
     pub(crate) async fn transaction<A: AsRef<[u8]>, C: AsRef<[A]>>(
         &mut self,
         commands: &[C],
-    ) -> Result<Vec<Value>, Failure> {
+    ) -> Result<Results, Failure> {
         self.queue_own(&["MULTI"])?;
         commands.iter().try_for_each(|words| self.queue_own(words.as_ref()))?;
-        match checked(parse(&self.exec(commands.len()).await?)?)? {
-            Value::Array(replies) => Ok(replies),
-            _ => Err(Failure {
-                error: CONFLICT.into(),
-                ..Failure::new(StatusCode::CONFLICT, "another client has changed the key meanwhile")
-            }),
+        let reply = self.exec(commands.len()).await?;
+        if let Ok(Some((protocol::Item::Aggregate { .. }, length))) = protocol::item(&reply) {
+            return Ok(Results(reply.slice(length..)));
         }
+        checked(parse(&reply)?)?;
+        Err(Failure {
+            error: CONFLICT.into(),
+            ..Failure::new(StatusCode::CONFLICT, "another client has changed the key meanwhile")
+        })
     }
 
     /// Ends a transaction of `count` queued commands: the reply of EXEC, or the error that made it abort.

@@ -103,7 +103,9 @@ impl<'a> Exchange<'a> {
 
     /// Runs commands in one transaction.
     async fn atomically(&mut self, commands: &[Words<'_>]) -> Result<Replies, Failure> {
-        Ok(Replies(self.session.transaction(commands).await.map_err(classified)?.into_iter()))
+        Ok(Replies(
+            self.session.transaction(commands).await.map_err(classified)?.collect::<Vec<_>>().into_iter(),
+        ))
     }
 
     /// A write, and a look at the TTL that it leaves, if the user may see that.
@@ -114,11 +116,26 @@ impl<'a> Exchange<'a> {
 
     /// The answer, with the fields that all have around those that `fields` adds.
     fn answer(self, status: StatusCode, fields: impl FnOnce(Object) -> Object) -> Response<Body> {
-        let object = fields(Object::new().field("success", status.is_success()))
-            .optional("warning", self.input.warning)
-            .field("store", self.store)
-            .field("node", &self.server.node_name);
-        let mut response = respond::fresh("application/json", object.finish());
+        let object = self.add_common(fields(Object::new().field("success", status.is_success())));
+        self.send(status, Body::of(object.finish().into()))
+    }
+
+    /// An answer with one list, whose items are written as the client reads them.
+    fn list(self, name: &str, items: impl Iterator<Item = Object> + Send + 'static) -> Response<Body> {
+        let parts =
+            Object::new().field("success", true).with_lazy_list(name, items, &|rest| self.add_common(rest));
+        self.send(StatusCode::OK, Body::of_parts(parts))
+    }
+
+    fn add_common(&self, object: Object) -> Object {
+        object
+            .optional("warning", self.input.warning.as_ref())
+            .field("store", &self.store)
+            .field("node", &self.server.node_name)
+    }
+
+    fn send(self, status: StatusCode, body: Body) -> Response<Body> {
+        let mut response = respond::fresh("application/json", Vec::new()).map(|_| body);
         *response.status_mut() = status;
         response.body_mut().hold(self.session.into_room());
         response

@@ -9,13 +9,14 @@ mod request;
 
 use self::conditions::Conditions;
 use self::feed::Feed;
-use self::render::Format;
+use self::render::{Format, Rendering};
 use self::request::{Kind, Target};
 use super::connection::Activity;
 use super::failure::Failure;
 use super::respond::{self, Body};
 use super::session::{self, ATTEMPTS_MAX, Session};
 use super::{Server, body};
+use bytes::Bytes;
 use commands::acl::User;
 use commands::{Command, ConnectionOp, Flags, Properties, Run};
 use hyper::body::Incoming;
@@ -123,7 +124,7 @@ async fn run(
         tokio::spawn(feed.events(Arc::clone(server), Arc::clone(user), request.headers().clone(), reply));
         return Ok(response);
     }
-    answer(session, format, target.kind, &reply)
+    Ok(answer(session, format, target.kind, reply))
 }
 
 /// Runs a transaction at a moment at which the conditions hold.
@@ -142,23 +143,22 @@ async fn transaction_if(
         let reply = session.exec(commands.len()).await?;
         // A null array says that a watched key has changed. The conditions may still hold.
         if !reply.starts_with(b"*-1") {
-            return answer(session, format, Kind::Transaction, &reply);
+            return Ok(answer(session, format, Kind::Transaction, reply));
         }
     }
     Err(session::overtaken())
 }
 
 /// The response with the reply of a command or a transaction.
-fn answer(session: Session, format: Format, kind: Kind, reply: &[u8]) -> Result<Response<Body>, Failure> {
-    let mut out = Vec::new();
-    match kind {
-        Kind::Transaction => format.transaction(&mut out, reply)?,
-        _ => format.reply(&mut out, reply)?,
-    }
+fn answer(session: Session, format: Format, kind: Kind, reply: Bytes) -> Response<Body> {
     let status = if reply.starts_with(b"-") { StatusCode::BAD_REQUEST } else { StatusCode::OK };
-    let mut response = response(status, format, out);
-    response.body_mut().hold(session.into_room());
-    Ok(response)
+    let mut body = Body::of_parts(if kind == Kind::Transaction {
+        format.transaction(reply)
+    } else {
+        format.reply(reply)
+    });
+    body.hold(session.into_room());
+    response(status, format, Vec::new()).map(|_| body)
 }
 
 /// The response to a command that was not queued.
@@ -209,7 +209,7 @@ async fn pipeline(
     format: Format,
     queued: Vec<Result<(), String>>,
 ) -> Result<Response<Body>, Failure> {
-    let mut rest = Replies { format, queued: queued.into_iter(), has_begun: false };
+    let mut rest = Replies { format, queued: queued.into_iter(), has_begun: false, current: None };
     let mut out = rest.next_part(&mut session).await?;
     if rest.is_done() {
         let mut response = response(StatusCode::OK, format, out);
@@ -236,23 +236,28 @@ struct Replies {
     format: Format,
     queued: std::vec::IntoIter<Result<(), String>>,
     has_begun: bool,
+    current: Option<Rendering>,
 }
 
 impl Replies {
     fn is_done(&self) -> bool {
-        self.queued.as_slice().is_empty()
+        self.queued.as_slice().is_empty() && self.current.is_none()
     }
 
     async fn next_part(&mut self, session: &mut Session) -> Result<Vec<u8>, Failure> {
         let mut out = Vec::new();
-        while out.len() <= LARGE_BYTES
-            && let Some(queued) = self.queued.next()
-        {
+        while out.len() <= LARGE_BYTES {
+            if let Some(part) = self.current.as_mut().and_then(Iterator::next) {
+                out.extend(part);
+                continue;
+            }
+            self.current = None;
+            let Some(queued) = self.queued.next() else { break };
             self.format.punctuate(&mut out, if self.has_begun { b',' } else { b'[' });
             match queued {
                 Err(error) => self.format.error(&mut out, &error),
                 Ok(()) => match session.reply().await {
-                    Ok(reply) => self.format.reply(&mut out, &reply)?,
+                    Ok(reply) => self.current = Some(self.format.reply(reply)),
                     Err(failure) if self.has_begun => self.format.error(&mut out, &error_of(&failure)),
                     Err(failure) => return Err(failure),
                 },

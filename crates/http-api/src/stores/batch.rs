@@ -2,7 +2,7 @@
 
 use super::counters::{self, Increment};
 use super::entry::{CONTENT_TYPE, ENCODING, Entry, STALE, TAGS, TTL, VALUE, Write};
-use super::{Exchange, Replies, Words, failed, key_not_found};
+use super::{Exchange, Replies, Words, classified, failed, key_not_found};
 use crate::failure::Failure;
 use crate::field::{Field, Kind};
 use crate::input::Input;
@@ -87,12 +87,11 @@ pub(crate) async fn run(call: Call<'_>) -> Answer {
     }
     let commands: Vec<_> = steps.iter().map(|step| step.commands(&exchange)).collect();
     let counts: Vec<_> = commands.iter().map(Vec::len).collect();
-    let mut replies = exchange.atomically(&commands.concat()).await?;
-    Ok(exchange.ok(|object| {
-        object.list("results", steps.into_iter().zip(counts), |out, (step, count)| {
-            let own: Vec<_> = replies.0.by_ref().take(count).collect();
-            let result = step.result(Replies(own.into_iter()));
-            out.extend(result.unwrap_or_else(|failure| failed(outcome(failure.status), &failure)).finish());
-        })
-    }))
+    let mut replies = exchange.session.transaction(&commands.concat()).await.map_err(classified)?;
+    let results = steps.into_iter().zip(counts).map(move |(step, count)| {
+        let own: Vec<_> = replies.by_ref().take(count).collect();
+        step.result(Replies(own.into_iter()))
+            .unwrap_or_else(|failure| failed(outcome(failure.status), &failure))
+    });
+    Ok(exchange.list("results", results))
 }

@@ -4,8 +4,12 @@ use crate::failure::Failure;
 use crate::json;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bytes::{Buf, Bytes};
 use hyper::HeaderMap;
 use protocol::{Item, Reply, Version};
+
+/// Bytes of a reply that are written at a time. Whole groups of three need no padding in base64.
+const PART_BYTES: usize = 3 * 16 * 1024;
 
 /// How a client wants its replies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,78 +65,124 @@ impl Format {
         out.push(b'}');
     }
 
-    pub(super) fn reply(self, out: &mut Vec<u8>, mut reply: &[u8]) -> Result<(), Failure> {
-        if self == Format::Resp2 {
-            out.extend_from_slice(reply);
-            return Ok(());
-        }
-        self.object(out, &mut reply)
+    /// The parts of `{"result": ...}` or `{"error": ...}` for a whole reply.
+    pub(super) fn reply(self, reply: Bytes) -> Rendering {
+        Rendering { format: self, rest: reply, open: vec![Level::of(1, Holds::Replies, b"")], string: None }
     }
 
-    /// Writes the reply of EXEC as a list of replies, or as one error.
-    pub(super) fn transaction(self, out: &mut Vec<u8>, reply: &[u8]) -> Result<(), Failure> {
-        let mut rest = reply;
-        let (Item::Aggregate { values, .. }, Format::Text | Format::Base64) = (next(&mut rest)?, self) else {
-            return self.reply(out, reply);
+    /// For the reply of EXEC: a list of replies, or one error.
+    pub(super) fn transaction(self, reply: Bytes) -> Rendering {
+        let holds = if matches!(next(&mut &reply[..]), Ok(Item::Aggregate { .. })) {
+            Holds::Transaction
+        } else {
+            Holds::Replies
         };
-        out.push(b'[');
-        for index in 0..values {
-            out.extend((index > 0).then_some(b','));
-            self.object(out, &mut rest)?;
-        }
-        out.push(b']');
-        Ok(())
+        Rendering { open: vec![Level::of(1, holds, b"")], ..self.reply(reply) }
     }
+}
 
-    /// Takes one reply from `rest`, and writes `{"result": ...}` or `{"error": ...}`.
-    fn object(self, out: &mut Vec<u8>, rest: &mut &[u8]) -> Result<(), Failure> {
-        match next(rest)? {
-            Item::Line { kind: b'-', text } => self.error(out, &String::from_utf8_lossy(text)),
-            Item::Line { kind: b'+', text: b"OK" } => out.extend_from_slice(b"{\"result\":\"OK\"}"),
-            first => {
-                out.extend_from_slice(b"{\"result\":");
-                self.value(out, first, rest)?;
-                out.push(b'}');
-            }
-        }
-        Ok(())
+/// A reply that is written in parts, so that it is in memory only once.
+pub(super) struct Rendering {
+    format: Format,
+    rest: Bytes,
+    open: Vec<Level>,
+    /// What is left of the string that is being written.
+    string: Option<Bytes>,
+}
+
+/// An array or object that is being written.
+struct Level {
+    len: usize,
+    begun: usize,
+    holds: Holds,
+    end: &'static [u8],
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Holds {
+    Transaction,
+    Replies,
+    Values,
+}
+
+impl Level {
+    fn of(len: usize, holds: Holds, end: &'static [u8]) -> Level {
+        Level { len, begun: 0, holds, end }
     }
+}
 
-    fn value<'a>(self, out: &mut Vec<u8>, mut item: Item<'a>, rest: &mut &'a [u8]) -> Result<(), Failure> {
-        // For each open array, the elements that have not begun.
-        let mut open = Vec::new();
-        loop {
-            match item {
-                Item::Aggregate { values, .. } => {
-                    out.push(b'[');
-                    open.push(values);
+impl Iterator for Rendering {
+    type Item = Vec<u8>;
+
+    fn next(&mut self) -> Option<Vec<u8>> {
+        let mut out = Vec::new();
+        if self.format == Format::Resp2 {
+            out.extend_from_slice(&self.rest.split_to(self.rest.len().min(PART_BYTES)));
+        } else {
+            while out.len() < PART_BYTES
+                && let Some(level) = self.open.last_mut()
+            {
+                if let Some(string) = self.string.take() {
+                    self.continue_string(string, &mut out);
+                } else if level.begun == level.len {
+                    out.extend_from_slice(level.end);
+                    self.open.pop();
+                } else {
+                    out.extend((level.begun > 0).then_some(b','));
+                    level.begun += 1;
+                    let holds = level.holds;
+                    self.begin_item(holds, &mut out);
                 }
-                Item::Line { kind: b':', text } => out.extend_from_slice(text),
-                Item::Line { text: bytes, .. } | Item::Bulk { bytes, .. } => self.string(out, bytes),
-                Item::Null | Item::NullArray => out.extend_from_slice(b"null"),
             }
-            while open.pop_if(|left| *left == 0).is_some() {
-                out.push(b']');
-            }
-            let Some(left) = open.last_mut() else { return Ok(()) };
-            *left -= 1;
-            if out.last() != Some(&b'[') {
-                out.push(b',');
-            }
-            item = next(rest)?;
         }
+        Some(out).filter(|out| !out.is_empty())
+    }
+}
+
+impl Rendering {
+    fn begin_item(&mut self, holds: Holds, out: &mut Vec<u8>) {
+        let (item, length) =
+            protocol::item(&self.rest).ok().flatten().expect("a session gives whole replies");
+        match (holds, item) {
+            (Holds::Replies, Item::Line { kind: b'-', text }) => {
+                self.format.error(out, &String::from_utf8_lossy(text))
+            }
+            (Holds::Replies, Item::Line { kind: b'+', text: b"OK" }) => {
+                out.extend_from_slice(b"{\"result\":\"OK\"}")
+            }
+            (Holds::Replies, _) => {
+                out.extend_from_slice(b"{\"result\":");
+                return self.open.push(Level::of(1, Holds::Values, b"}"));
+            }
+            (_, Item::Aggregate { values, .. }) => {
+                out.push(b'[');
+                let inner = if holds == Holds::Transaction { Holds::Replies } else { Holds::Values };
+                self.open.push(Level::of(values, inner, b"]"));
+            }
+            (_, Item::Line { kind: b':', text }) => out.extend_from_slice(text),
+            (_, Item::Line { text: bytes, .. } | Item::Bulk { bytes, .. }) => {
+                out.push(b'"');
+                self.string = Some(self.rest.slice_ref(bytes));
+            }
+            (_, Item::Null | Item::NullArray) => out.extend_from_slice(b"null"),
+        }
+        self.rest.advance(length);
     }
 
-    fn string(self, out: &mut Vec<u8>, bytes: &[u8]) {
-        // With some to spare: a buffer that is a byte short doubles.
-        out.reserve(bytes.len() + bytes.len() / if self == Format::Base64 { 2 } else { 64 });
-        if self != Format::Base64 {
-            return json::string(out, &String::from_utf8_lossy(bytes));
+    fn continue_string(&mut self, mut string: Bytes, out: &mut Vec<u8>) {
+        let len = string.len().min(PART_BYTES);
+        if self.format == Format::Base64 {
+            out.extend_from_slice(STANDARD.encode(string.split_to(len)).as_bytes());
+        } else {
+            let rest_of_character =
+                string[len..].iter().take(3).take_while(|byte| **byte & 0xc0 == 0x80).count();
+            json::string_part(out, &String::from_utf8_lossy(&string.split_to(len + rest_of_character)));
         }
-        out.push(b'"');
-        // Whole groups of three bytes need no padding.
-        bytes.chunks(3 * 4096).for_each(|piece| out.extend_from_slice(STANDARD.encode(piece).as_bytes()));
-        out.push(b'"');
+        if string.is_empty() {
+            out.push(b'"');
+        } else {
+            self.string = Some(string);
+        }
     }
 }
 
@@ -164,4 +214,24 @@ fn next<'a>(rest: &mut &'a [u8]) -> Result<Item<'a>, Failure> {
     let (item, length) = protocol::item(rest).ok().flatten().ok_or_else(|| Failure::from_reply(None))?;
     *rest = &rest[length..];
     Ok(item)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_strings_come_in_short_parts_that_split_no_character() {
+        for shift in 0..4 {
+            let text = "\"".repeat(shift) + &"\u{1f600}".repeat(PART_BYTES);
+            let reply = Bytes::from(format!("*2\r\n*2\r\n${}\r\n{text}\r\n*0\r\n-ERR no\r\n", text.len()));
+            for (format, string) in [(Format::Text, text.clone()), (Format::Base64, STANDARD.encode(&text))] {
+                let parts: Vec<_> = format.transaction(reply.clone()).collect();
+                assert!(parts.iter().all(|part| part.len() < 2 * PART_BYTES));
+                let json: serde_json::Value = serde_json::from_slice(&parts.concat()).expect("it is JSON");
+                assert_eq!(json, serde_json::json!([{"result": [string, []]}, {"error": "ERR no"}]));
+            }
+            assert!(Format::Resp2.transaction(reply.clone()).flatten().eq(reply));
+        }
+    }
 }
