@@ -9,7 +9,7 @@ use libmimalloc_sys as ffi;
 use std::alloc::{GlobalAlloc, Layout};
 use std::any::Any;
 use std::ffi::{CStr, c_char, c_long, c_void};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use stdx::allocator::{CLASSED_BYTES_MAX, class_bytes};
 
@@ -21,8 +21,8 @@ const PURGE_DELAY: ffi::mi_option_t = 15;
 /// From this size on a block is large: a request or a value of its own.
 const LARGE_BYTES: usize = 4 * 1024 * 1024;
 
-/// Whether the pages of a large block go back to the system as it is freed.
-static RELEASES_LARGE: AtomicBool = AtomicBool::new(false);
+/// The pages of a large block of at least this size go back to the system as it is freed.
+static RELEASED_BYTES_MIN: AtomicUsize = AtomicUsize::new(usize::MAX);
 
 /// The allocator.
 #[derive(Clone, Copy, Debug)]
@@ -53,6 +53,10 @@ unsafe impl GlobalAlloc for Mimalloc {
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        if cfg!(target_os = "linux") && is_released(layout) {
+            // SAFETY: the caller's promises are passed on.
+            return unsafe { zeroed_large(layout) };
+        }
         // SAFETY: as in `alloc`.
         unsafe {
             if is_plain(layout) {
@@ -65,7 +69,7 @@ unsafe impl GlobalAlloc for Mimalloc {
 
     #[inline]
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        if layout.size() >= LARGE_BYTES {
+        if is_released(layout) {
             // SAFETY: the caller owns the block, and gives up what is in it.
             unsafe { release(pointer, layout.size()) };
         }
@@ -87,6 +91,13 @@ unsafe impl GlobalAlloc for Mimalloc {
                 return smaller;
             }
         }
+        // SAFETY: the caller owns this block of this allocator.
+        if is_released(layout)
+            && !(layout.size() / 2..=unsafe { ffi::mi_usable_size(pointer.cast()) }).contains(&new_size)
+        {
+            // SAFETY: the same, and the caller promises a valid size.
+            return unsafe { move_large(pointer, layout, new_size) };
+        }
         // SAFETY: the caller owns this block of this allocator; a smaller one may need the alignment too.
         unsafe {
             if layout.align() <= size_of::<usize>() {
@@ -98,30 +109,69 @@ unsafe impl GlobalAlloc for Mimalloc {
     }
 }
 
-/// Gives the whole pages of a block back to the system, if that is wanted now.
+#[inline]
+fn is_released(layout: Layout) -> bool {
+    layout.size() >= LARGE_BYTES && layout.size() >= RELEASED_BYTES_MIN.load(Ordering::Relaxed)
+}
+
+/// Releases each piece of the old block once it is copied, so that a buffer that grows is never resident twice.
+///
+/// # Safety
+/// As for [`GlobalAlloc::realloc`].
+#[cold]
+unsafe fn move_large(block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
+    let kept = layout.size().min(new_size);
+    // SAFETY: the blocks are distinct, and both have `kept` bytes. No piece is read after its release.
+    unsafe {
+        let moved = Mimalloc.alloc(Layout::from_size_align_unchecked(new_size, layout.align()));
+        if !moved.is_null() {
+            for start in (0..kept).step_by(LARGE_BYTES) {
+                let len = LARGE_BYTES.min(kept - start);
+                block.add(start).copy_to_nonoverlapping(moved.add(start), len);
+                release(block.add(start), len);
+            }
+            Mimalloc.dealloc(block, layout);
+        }
+        moved
+    }
+}
+
+/// Linux gives zeros for released pages, so the block becomes resident only as it is written.
+///
+/// # Safety
+/// As for [`GlobalAlloc::alloc_zeroed`].
+#[cold]
+unsafe fn zeroed_large(layout: Layout) -> *mut u8 {
+    // SAFETY: the block is new, and the released range lies within it.
+    unsafe {
+        let block = Mimalloc.alloc(layout);
+        if !block.is_null() {
+            let released = release(block, layout.size());
+            block.write_bytes(0, released.start);
+            block.add(released.end).write_bytes(0, layout.size() - released.end);
+        }
+        block
+    }
+}
+
+/// Gives the whole pages of a block back to the system, and returns their place in it.
 ///
 /// # Safety
 /// The caller owns the block, and does not need its contents.
 #[cold]
-unsafe fn release(block: *mut u8, size: usize) {
+unsafe fn release(block: *mut u8, size: usize) -> std::ops::Range<usize> {
     // The largest page of any platform that this runs on.
     const PAGE_BYTES: usize = 64 * 1024;
-    if RELEASES_LARGE.load(Ordering::Relaxed) {
-        let skipped = block.align_offset(PAGE_BYTES);
-        // SAFETY: the range lies within the block and stays mapped. On failure mimalloc purges it later.
-        unsafe {
-            libc::madvise(
-                block.add(skipped).cast(),
-                (size - skipped) / PAGE_BYTES * PAGE_BYTES,
-                libc::MADV_DONTNEED,
-            )
-        };
-    }
+    let start = block.align_offset(PAGE_BYTES).min(size);
+    let len = (size - start) / PAGE_BYTES * PAGE_BYTES;
+    // SAFETY: the range lies within the block and stays mapped. On failure mimalloc purges it later.
+    let is_released = unsafe { libc::madvise(block.add(start).cast(), len, libc::MADV_DONTNEED) } == 0;
+    if is_released { start..start + len } else { 0..0 }
 }
 
-/// Sets whether large blocks are released when freed: under memory pressure, they add up between purges.
-pub(crate) fn release_large_blocks(at_once: bool) {
-    RELEASES_LARGE.store(at_once, Ordering::Relaxed);
+/// Sets from which size on large blocks are released when freed: under a limit, they add up between purges.
+pub(crate) fn release_large_blocks(bytes_min: u64) {
+    RELEASED_BYTES_MIN.store(usize::try_from(bytes_min).unwrap_or(usize::MAX), Ordering::Relaxed);
 }
 
 /// Gives back to the system what the calling thread holds free, and the pages that no thread holds.
@@ -202,6 +252,25 @@ pub fn report() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_large_block_keeps_its_content_although_its_pages_are_released() {
+        release_large_blocks(0);
+        let len = 2 * LARGE_BYTES + 100;
+        let layout = |len| Layout::array::<u8>(len).unwrap();
+        for _ in 0..3 {
+            // SAFETY: each block is used within its layout, and freed once.
+            unsafe {
+                let block = Mimalloc.alloc_zeroed(layout(len));
+                assert!(std::slice::from_raw_parts(block, len).iter().all(|byte| *byte == 0));
+                block.write_bytes(7, len);
+                let block = Mimalloc.realloc(block, layout(len), 3 * len);
+                assert!(std::slice::from_raw_parts(block, len).iter().all(|byte| *byte == 7));
+                Mimalloc.dealloc(block, layout(3 * len));
+            }
+        }
+    }
+
     use stdx::allocator::block_bytes;
 
     /// Fails if the mimalloc that is linked is not the one of `build.rs`.

@@ -23,6 +23,8 @@ const PERIODS_PER_PURGE: u64 = 10;
 const LOOKS_PER_PERIOD: u32 = 10;
 /// Purge at once when the limit is exceeded by this share, and again after each further quarter of that.
 const EXCESS_SHARE: u64 = 10;
+/// Likewise near the limit, if this share of it is resident but not in use.
+const IDLE_SHARE: u64 = 4;
 /// How long the allocator leaves purging to this thread.
 const PURGE_DELAY: Duration = Duration::from_secs(60);
 
@@ -80,16 +82,18 @@ fn wait_a_period(
 ) -> bool {
     let sleeps = |time| ended.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
     if limit == 0 {
-        release_large_blocks(false);
+        release_large_blocks(u64::MAX);
         return sleeps(PERIOD);
     }
     (0..LOOKS_PER_PERIOD).all(|_| {
         let resident = resident_bytes();
         let excess = limit / EXCESS_SHARE;
-        release_large_blocks(resident > limit - excess);
+        release_large_blocks(if resident > limit - excess { 0 } else { excess });
         *least_resident = resident.min(*least_resident);
         let is_wanted = IS_PURGE_WANTED.swap(false, Ordering::Relaxed);
-        if resident > limit + excess && (is_wanted || resident > *least_resident + excess / 4) {
+        let is_high = resident > limit + excess
+            || resident > limit - excess && resident > allocator.used_bytes() + limit / IDLE_SHARE;
+        if is_high && (is_wanted || resident > *least_resident + excess / 4) {
             allocator.purge();
             *least_resident = resident_bytes();
         }
