@@ -7,6 +7,7 @@ use crate::table::{KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, ReadCtx, Run};
 use protocol::Reply;
 use stdx::limits;
+use store::{EntryRef, StringBytes};
 
 pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "lcs",
@@ -52,8 +53,11 @@ impl Options {
 }
 
 fn compare(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<()> {
-    let a = read(ctx, args.at(1))?;
-    let b = read(ctx, args.at(2))?;
+    for key in &args.tail(1)[..2] {
+        bytes_of(ctx.get(key).as_ref())?;
+    }
+    let entries = [1, 2].map(|at| ctx.peek(args.at(at)));
+    let (a, b) = (bytes_of(entries[0].as_ref())?, bytes_of(entries[1].as_ref())?);
     let options = Options::parse(args)?;
     let cells = (a.len() as u64 + 1) * (b.len() as u64 + 1);
     if cells.saturating_mul(size_of::<u32>() as u64) > limits::BULK_BYTES_MAX as u64 {
@@ -63,10 +67,10 @@ fn compare(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outc
     }
     let table = Table::build(&a, &b);
     if options.length_only {
-        reply.integer(i64::from(table.at(a.len(), b.len())));
+        reply.integer(i64::from(table.length));
     } else if options.ranges {
         let matches = table.trace(&a, &b).1;
-        let length = table.at(a.len(), b.len());
+        let length = table.length;
         reply_ranges(&matches, length, &options, reply);
     } else {
         reply.bulk(&table.trace(&a, &b).0);
@@ -74,11 +78,11 @@ fn compare(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outc
     Ok(())
 }
 
-fn read(ctx: &mut ReadCtx<'_>, key: &[u8]) -> Outcome<Vec<u8>> {
-    let Some(entry) = ctx.get(key) else { return Ok(Vec::new()) };
-    let string = string_of(&entry)
-        .map_err(|_| CommandError::Other("The specified keys must contain string values"))?;
-    Ok(string.bytes().to_vec())
+fn bytes_of<'e>(entry: Option<&'e EntryRef<'_>>) -> Outcome<StringBytes<'e>> {
+    let Some(entry) = entry else { return Ok(StringBytes::default()) };
+    let string =
+        string_of(entry).map_err(|_| CommandError::Other("The specified keys must contain string values"))?;
+    Ok(string.bytes())
 }
 
 fn reply_ranges(matches: &[Match], length: u32, options: &Options, reply: &mut Reply<'_>) {
@@ -109,36 +113,42 @@ struct Match {
     length: u32,
 }
 
-/// Lengths of the longest common subsequence of every pair of prefixes.
+/// For every pair of prefixes one bit: whether the last byte of the second lengthens their common subsequence.
 struct Table {
     width: usize,
-    cells: Vec<u32>,
+    bits: Vec<u64>,
+    /// That of the whole strings.
+    length: u32,
 }
 
 impl Table {
     fn build(a: &[u8], b: &[u8]) -> Table {
-        let width = b.len() + 1;
-        let mut cells = vec![0u32; (a.len() + 1) * width];
-        for i in 1..=a.len() {
-            for j in 1..width {
-                cells[i * width + j] = if a[i - 1] == b[j - 1] {
-                    cells[(i - 1) * width + j - 1] + 1
-                } else {
-                    cells[(i - 1) * width + j].max(cells[i * width + j - 1])
-                };
+        let mut table = Table { width: b.len(), bits: vec![0; (a.len() * b.len()).div_ceil(64)], length: 0 };
+        for (i, ours) in a.iter().enumerate() {
+            let (mut above, mut left) = (0, 0);
+            for (j, theirs) in b.iter().enumerate() {
+                let diagonal = above + u32::from(ours == theirs);
+                above += u32::from(i > 0 && table.lengthens(i - 1, j));
+                let grows = diagonal.max(above) > left;
+                let cell = i * table.width + j;
+                table.bits[cell / 64] |= u64::from(grows) << (cell % 64);
+                left += u32::from(grows);
             }
+            table.length = left;
         }
-        Table { width, cells }
+        table
     }
 
-    fn at(&self, i: usize, j: usize) -> u32 {
-        self.cells[i * self.width + j]
+    /// By the indices of the last bytes.
+    fn lengthens(&self, i: usize, j: usize) -> bool {
+        let cell = i * self.width + j;
+        self.bits[cell / 64] >> (cell % 64) & 1 == 1
     }
 
     /// Walks back from the ends of both strings: the subsequence, and its runs from last to first.
     fn trace(&self, a: &[u8], b: &[u8]) -> (Vec<u8>, Vec<Match>) {
         let (mut i, mut j) = (a.len(), b.len());
-        let mut common = Vec::with_capacity(self.at(i, j) as usize);
+        let mut common = Vec::with_capacity(self.length as usize);
         let mut matches: Vec<Match> = Vec::new();
         while i > 0 && j > 0 {
             if a[i - 1] == b[j - 1] {
@@ -150,7 +160,7 @@ impl Table {
                     }
                     _ => matches.push(Match { a: i as u32, b: j as u32, length: 1 }),
                 }
-            } else if self.at(i - 1, j) > self.at(i, j - 1) {
+            } else if self.lengthens(i - 1, j - 1) {
                 i -= 1;
             } else {
                 j -= 1;
@@ -171,7 +181,7 @@ mod tests {
         let table = Table::build(a, b);
         let (common, matches) = table.trace(a, b);
         assert_eq!(common, b"mytext");
-        assert_eq!(table.at(a.len(), b.len()), 6);
+        assert_eq!(table.length, 6);
         assert_eq!(matches, [Match { a: 4, b: 5, length: 4 }, Match { a: 2, b: 0, length: 2 }]);
     }
 }
