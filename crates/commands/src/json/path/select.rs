@@ -9,6 +9,10 @@ use store::json::{DEPTH_MAX, Entries, Json};
 
 /// Most levels that a path and the paths in its filters descend together. It bounds the stack.
 const LEVELS_MAX: usize = 2 * DEPTH_MAX;
+/// A filter that takes so many steps for each of its first entries is refused at once, if at that rate half of the
+/// others would exceed the budget.
+const SAMPLED_ENTRIES: usize = 8;
+const SAMPLED_STEPS_MIN: usize = 1_000;
 
 pub(super) type Values<'a> = SmallVec<[Json<'a>; 1]>;
 type Visit<'a, 'v> = dyn FnMut(Json<'a>, Option<&Place<'a, '_>>, &mut Work) -> Outcome<()> + 'v;
@@ -112,10 +116,22 @@ impl<'a, 'w> Selection<'a, 'w> {
         };
         self.work.spend(positions.start.min(parent.scanned_bytes()) / 2)?;
         let entries = parent.iter_from(positions.start);
+        let mut fewest_steps = usize::MAX;
         for (position, entry) in positions.zip(entries).step_by(step) {
-            match selector {
-                Selector::Filter(test) if !self.holds(test, entry.1)? => {}
-                _ => enter(self, position, entry)?,
+            let is_chosen = match selector {
+                Selector::Filter(test) => {
+                    let before = self.work.left();
+                    let holds = self.holds(test, entry.1)?;
+                    fewest_steps = fewest_steps.min(before - self.work.left());
+                    if position == SAMPLED_ENTRIES && fewest_steps > SAMPLED_STEPS_MIN {
+                        self.work.expect(fewest_steps.saturating_mul(parent.len() - position - 1) / 2)?;
+                    }
+                    holds
+                }
+                _ => true,
+            };
+            if is_chosen {
+                enter(self, position, entry)?;
             }
         }
         Ok(())

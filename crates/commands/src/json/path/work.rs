@@ -36,6 +36,16 @@ impl Work {
         Ok(())
     }
 
+    /// The steps that are left.
+    pub fn left(&self) -> usize {
+        self.steps
+    }
+
+    /// Fails if so many steps are not left.
+    pub(super) fn expect(&mut self, steps: usize) -> Outcome<()> {
+        self.spend(steps).map(|()| self.steps += steps)
+    }
+
     pub(crate) fn spend_on_bytes(&mut self, bytes: usize) -> Outcome<()> {
         self.spend(1 + bytes / STEP_BYTES)
     }

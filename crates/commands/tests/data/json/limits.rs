@@ -88,6 +88,21 @@ fn work() {
 }
 
 #[test]
+fn a_quadratic_filter_is_refused_long_before_its_budget_ends() {
+    let document = text::parse(format!("{:?}", (0..100_000).collect::<Vec<_>>()).as_bytes()).unwrap();
+    for path in ["$[?$..x]", "$[?@ == $[*].x]", "$[?$[?@ < 0]]"] {
+        let work = &mut Work::default();
+        let error = Path::parse(path.as_bytes())
+            .unwrap()
+            .select(Json::of(&document), work)
+            .map(drop)
+            .expect_err(path);
+        assert!(error.to_string().starts_with("ERR work limit exceeded"));
+        assert!(work.left() > Work::default().left() / 10 * 9, "{path}");
+    }
+}
+
+#[test]
 fn a_short_path_cannot_multiply_a_document_without_end() {
     let cluster = &mut Cluster::new(1);
     assert_eq!(ask(cluster, &["JSON.SET", "k", "$", &format!("[\"{}\"]", "x".repeat(1 << 20))]), "OK");
