@@ -357,11 +357,12 @@ impl Database {
 
 impl Relocate for Database {
     fn relocate(&mut self, mover: &mut Mover) {
-        mover.each(2, |mover, part| match part {
+        mover.each(3, |mover, part| match part {
             0 => self
                 .table
                 .relocate(mover, &mut |mover, record| mover.key(|mover| drop(record.relocate(mover)))),
-            _ => self.deadlines.relocate(mover),
+            1 => self.deadlines.relocate(mover),
+            _ => self.labels.iter_mut().for_each(|labels| labels.relocate(mover)),
         });
     }
 }

@@ -4,16 +4,17 @@
 //! a value, and resume after any change; what has shifted meanwhile may be skipped or visited twice. Copies
 //! keep their capacity, so neither readers nor memory accounting notice a move.
 
+use effect::StreamId;
 use std::any::Any;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use stdx::allocator::CLASSED_BYTES_MAX;
 use stdx::heap::{Array, Buffer, rebox};
 
 /// The cost of looking at something, and of allocating and freeing, in bytes copied.
 const VISIT_COST_BYTES: usize = 128;
 const MOVE_COST_BYTES: usize = 1_024;
-/// A B-tree can only be moved as a whole, so only one with at most this many entries is.
-const SMALL_MAP_LEN_MAX: usize = 256;
+/// The nodes of a B-tree move when their entries are taken out and put back: so many at a time.
+const RUN_LEN: usize = 256;
 
 /// Progress through a partition: a position for each level of the walk, the innermost first.
 #[derive(Clone, Default, Debug)]
@@ -44,6 +45,53 @@ pub struct Relocated {
 pub(crate) trait Relocate {
     /// Offers its blocks to the mover. It may start at most one [walk](Mover::walk), as the last thing.
     fn relocate(&mut self, mover: &mut Mover);
+}
+
+/// A key of a B-tree that is also a position of a walk.
+pub(crate) trait Position: Ord + Copy + Any {
+    fn to_number(self) -> u128;
+    fn from_number(number: u128) -> Self;
+}
+
+impl Position for u32 {
+    fn to_number(self) -> u128 {
+        self.into()
+    }
+
+    fn from_number(number: u128) -> u32 {
+        number as u32
+    }
+}
+
+impl Position for (u32, u32) {
+    fn to_number(self) -> u128 {
+        u128::from(self.0) << u32::BITS | u128::from(self.1)
+    }
+
+    fn from_number(number: u128) -> Self {
+        ((number >> u32::BITS) as u32, number as u32)
+    }
+}
+
+impl Position for (u64, u64) {
+    fn to_number(self) -> u128 {
+        u128::from(self.0) << u64::BITS | u128::from(self.1)
+    }
+
+    fn from_number(number: u128) -> Self {
+        ((number >> u64::BITS) as u64, number as u64)
+    }
+}
+
+impl Position for StreamId {
+    fn to_number(self) -> u128 {
+        (self.ms, self.seq).to_number()
+    }
+
+    fn from_number(number: u128) -> StreamId {
+        let (ms, seq) = Position::from_number(number);
+        StreamId { ms, seq }
+    }
 }
 
 /// One step of defragmentation.
@@ -137,7 +185,7 @@ impl Mover {
 
     /// Moves the nodes of a B-tree with few entries.
     pub(crate) fn small_map<K: Ord, V: Any>(&mut self, map: &mut BTreeMap<K, V>) {
-        if map.len() <= SMALL_MAP_LEN_MAX
+        if map.len() <= RUN_LEN
             && self.takes(self.is_sparse(map.values().next()), map.len() * size_of::<(K, V)>())
         {
             let mut new = BTreeMap::new();
@@ -145,6 +193,63 @@ impl Mover {
             new.extend(std::mem::take(map));
             *map = new;
         }
+    }
+
+    /// A walk that moves the nodes of a B-tree.
+    pub(crate) fn map<K: Position, V: Any>(&mut self, map: &mut BTreeMap<K, V>) {
+        if map.len() <= RUN_LEN {
+            return self.small_map(map);
+        }
+        self.walk(|mover, position| {
+            let from = K::from_number(*position);
+            if mover.takes_run(map.range(from..).map(|(key, _)| key), size_of::<(K, V)>()) {
+                let run: Vec<_> = map.extract_if(from.., |_, _| true).take(RUN_LEN).collect();
+                map.extend(run);
+            }
+            Some(map.range(from..).nth(RUN_LEN)?.0.to_number())
+        });
+    }
+
+    /// The same for a set.
+    pub(crate) fn set<K: Position>(&mut self, set: &mut BTreeSet<K>) {
+        self.walk(|mover, position| {
+            let from = K::from_number(*position);
+            if mover.takes_run(set.range(from..), size_of::<K>()) {
+                let run: Vec<_> = set.extract_if(from.., |_| true).take(RUN_LEN).collect();
+                if set.is_empty() {
+                    *set = run.into_iter().collect();
+                } else {
+                    set.extend(run);
+                }
+            }
+            Some(set.range(from..).nth(RUN_LEN)?.to_number())
+        });
+    }
+
+    /// A walk over what the values of a B-tree own.
+    pub(crate) fn values<K: Position, V: Relocate>(&mut self, map: &mut BTreeMap<K, V>) {
+        self.walk(|mover, position| {
+            let mut rest = map.range_mut(K::from_number(*position)..);
+            rest.next()?.1.relocate(mover);
+            Some(rest.next()?.0.to_number())
+        });
+    }
+
+    /// The same by their indices, for the first few.
+    pub(crate) fn first_values<K, V: Relocate>(&mut self, map: &mut BTreeMap<K, V>) {
+        self.each(map.len().min(RUN_LEN), |mover, index| {
+            map.values_mut().nth(index).into_iter().for_each(|it| it.relocate(mover))
+        });
+    }
+
+    fn takes_run<'k, K: Any>(&mut self, keys: impl Iterator<Item = &'k K>, entry_bytes: usize) -> bool {
+        let (mut len, mut is_sparse) = (0, false);
+        for key in keys.take(RUN_LEN) {
+            len += 1;
+            is_sparse = is_sparse || self.is_sparse(Some(key));
+        }
+        self.done.cost += len * VISIT_COST_BYTES;
+        len > 0 && self.takes(is_sparse, len * entry_bytes)
     }
 
     pub(crate) fn is_sparse<T: Any>(&self, content: Option<&T>) -> bool {
@@ -188,5 +293,56 @@ impl<T: Relocate + Any> Relocate for VecDeque<T> {
             *self = new;
         }
         mover.each(self.len(), |mover, index| self[index].relocate(mover));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Partition;
+    use effect::{Attributes, Delivery, Effect, Elements, Items, StreamChange};
+    use stdx::Wall;
+
+    #[test]
+    #[cfg_attr(miri, ignore)]
+    fn tags_and_pending_entries_move_in_short_steps() {
+        const STEP_BYTES: usize = 64 * 1024;
+        let (mut tagged, mut pending) = (Partition::new(1), Partition::new(1));
+        let apply = |to: &mut Partition, effect: Effect<'_>| {
+            assert!(to.apply(&effect, to.hash(effect.key().unwrap()), Wall(1)))
+        };
+        let (db, key, group, last) = (0, &b"stream"[..], &b"group"[..], StreamId::MAX);
+        let deliveries: Vec<_> =
+            (1..20_000).map(|ms| Delivery { id: StreamId { ms, seq: 0 }, at: Wall(ms), count: 1 }).collect();
+        for change in [
+            StreamChange::Append { id: last, fields: Elements::words(&[b"field", b"value"]) },
+            StreamChange::PutGroup { group, last, read: None },
+            StreamChange::PutPending { group, consumer: b"consumer", deliveries: Items::new(&deliveries) },
+        ] {
+            apply(&mut pending, Effect::ChangeStream { db, key, change });
+        }
+        for number in 0..20_000 {
+            let (key, tag) = (&u32::to_le_bytes(number), format!("{number:100}"));
+            let tags = [tag.as_bytes(), b"all"];
+            let attributes = Attributes {
+                tags: Elements::words(&tags),
+                content_type: b"",
+                stale_ms: 0,
+                has_default_ttl: false,
+            };
+            apply(&mut tagged, Effect::SetString { db, key, value: b"", expire_at: None });
+            apply(&mut tagged, Effect::SetAttributes { db, key, attributes });
+        }
+        for mut partition in [tagged, pending] {
+            let before = (partition.digest(), partition.memory_bytes());
+            let (mut next, mut moved) = (Some(DefragCursor::default()), 0);
+            while let Some(at) = next {
+                let (step, behind) = partition.defragment(at, STEP_BYTES, Selection::All);
+                assert!(step.cost < 2 * STEP_BYTES, "{step:?}");
+                (next, moved) = (behind, moved + step.bytes);
+            }
+            assert_eq!((partition.digest(), partition.memory_bytes()), before);
+            assert!(moved > before.1 / 3, "{moved} of {}", before.1);
+        }
     }
 }

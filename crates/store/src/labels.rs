@@ -8,6 +8,7 @@ mod by_name;
 mod marks;
 
 pub(crate) use self::marks::Marks;
+use crate::defrag::{Mover, Relocate};
 use crate::memory::allocation_bytes;
 use std::collections::BTreeMap;
 use stdx::Wall;
@@ -159,5 +160,24 @@ impl Labels {
     fn hash(&self, name: Name<'_>) -> u32 {
         let (_, text) = name;
         hash64(mix64(self.hash_seed), text) as u32
+    }
+}
+
+impl Relocate for Labels {
+    fn relocate(&mut self, mover: &mut Mover) {
+        mover.each(3, |mover, part| match part {
+            0 => mover.map(&mut self.by_id),
+            1 => mover.values(&mut self.by_id),
+            _ => self.by_name.relocate(mover),
+        });
+    }
+}
+
+impl Relocate for Label {
+    fn relocate(&mut self, mover: &mut Mover) {
+        mover.slice(&mut self.name);
+        if let Marks::Leaves(leaves) = &mut self.marks {
+            leaves.relocate(mover);
+        }
     }
 }

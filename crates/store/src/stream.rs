@@ -457,13 +457,11 @@ const fn share_of<K, V>() -> usize {
 
 impl Relocate for Stream {
     fn relocate(&mut self, mover: &mut Mover) {
-        mover.small_map(&mut self.blocks);
         mover.small_map(&mut self.groups);
-        mover.walk(|mover, position| {
-            let from = StreamId { ms: (*position >> u64::BITS) as u64, seq: *position as u64 };
-            let (id, block) = self.blocks.range_mut(from..).next()?;
-            block.relocate(mover);
-            (u128::from(id.ms) << u64::BITS | u128::from(id.seq)).checked_add(1)
+        mover.each(3, |mover, part| match part {
+            0 => mover.map(&mut self.blocks),
+            1 => mover.values(&mut self.blocks),
+            _ => mover.first_values(&mut self.groups),
         });
     }
 }

@@ -3,6 +3,7 @@
 //! An invalidation asks every partition for a tag that mostly none has. A Bloom filter answers that from one
 //! word, where the tree takes a cache miss for each level.
 
+use crate::defrag::{Mover, Relocate};
 use std::collections::BTreeSet;
 
 /// So few fit one node of the tree, and get no filter.
@@ -62,6 +63,13 @@ impl ByName {
     fn place(&self, hash: u32) -> (usize, u64) {
         let word = (u64::from(hash) * self.filter.len() as u64) >> u32::BITS;
         (word as usize, (1 << (hash % 64)) | (1 << (hash / 64 % 64)))
+    }
+}
+
+impl Relocate for ByName {
+    fn relocate(&mut self, mover: &mut Mover) {
+        mover.slice(&mut self.filter);
+        mover.set(&mut self.ids);
     }
 }
 

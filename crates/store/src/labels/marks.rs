@@ -1,5 +1,6 @@
 //! The keys of one label, as a sorted multiset of their marks: four bytes lead to a key's record.
 
+use crate::defrag::{Mover, Relocate};
 use crate::memory::{allocation_bytes, filling_len, slice_bytes};
 
 /// Marks that need no allocation.
@@ -130,6 +131,13 @@ impl Leaves {
 
 fn bytes_of(leaf: &Vec<u32>) -> usize {
     slice_bytes::<u32>(leaf.capacity())
+}
+
+impl Relocate for Leaves {
+    fn relocate(&mut self, mover: &mut Mover) {
+        mover.vec(&mut self.leaves);
+        mover.each(self.leaves.len(), |mover, index| mover.vec(&mut self.leaves[index]));
+    }
 }
 
 #[cfg(test)]

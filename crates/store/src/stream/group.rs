@@ -4,6 +4,7 @@
 //! that was released has no consumer, and is indexed by its rank instead. Deliveries of one millisecond keep
 //! their order by a sequence number. As in Redis, a dump does not have that.
 
+use crate::defrag::{Mover, Relocate};
 use effect::{Delivery, Release, StreamId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -245,5 +246,22 @@ impl Consumer {
     pub fn pending_range(&self, range: RangeInclusive<StreamId>) -> impl Iterator<Item = StreamId> {
         let range = if range.is_empty() { None } else { Some(self.pending.range(range)) };
         range.into_iter().flatten().copied()
+    }
+}
+
+impl Relocate for Group {
+    fn relocate(&mut self, mover: &mut Mover) {
+        mover.small_map(&mut self.consumers);
+        mover.each(3, |mover, part| match part {
+            0 => mover.map(&mut self.pending),
+            1 => mover.map(&mut self.delivered),
+            _ => mover.first_values(&mut self.consumers),
+        });
+    }
+}
+
+impl Relocate for Consumer {
+    fn relocate(&mut self, mover: &mut Mover) {
+        mover.set(&mut self.pending);
     }
 }
