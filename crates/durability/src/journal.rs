@@ -5,7 +5,7 @@ use node::{Journal, Shared};
 use parking_lot::Mutex;
 use persistence::{AppendError, Appender, BackgroundSync, Flusher, Position, SyncPolicy};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{OnceLock, mpsc};
+use std::sync::{OnceLock, Weak, mpsc};
 use std::thread::Thread;
 use std::time::Duration;
 use stdx::{Epoch, PartitionId, Seq};
@@ -21,6 +21,9 @@ const UNWRITTEN_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Or this share of `maxmemory-clients`, but at least the minimum: buffers take up to four times as much.
 const UNWRITTEN_SHARE: u64 = 4;
 const UNWRITTEN_BYTES_MIN: u64 = 256 * 1024;
+
+/// A longer record is written by the thread that has it, which saves a copy.
+const COPIED_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Why the log's writer thread has stopped.
 #[derive(Debug, thiserror::Error)]
@@ -39,6 +42,7 @@ pub(crate) enum WriterError {
 /// Hands the node's effects to the log.
 pub(crate) struct LogJournal {
     appender: Appender,
+    flusher: Weak<Mutex<Flusher>>,
     policy: SyncPolicy,
     /// The cluster and its number of partitions.
     cluster: Mutex<(u64, u16)>,
@@ -55,9 +59,10 @@ pub(crate) struct LogJournal {
 }
 
 impl LogJournal {
-    pub(crate) fn new(appender: Appender, policy: SyncPolicy) -> LogJournal {
+    pub(crate) fn new(appender: Appender, flusher: Weak<Mutex<Flusher>>, policy: SyncPolicy) -> LogJournal {
         LogJournal {
             appender,
+            flusher,
             policy,
             cluster: Mutex::new((0, 0)),
             records: AtomicU64::new(0),
@@ -246,6 +251,12 @@ impl Journal for LogJournal {
 
     fn record(&self, partition: PartitionId, seq: Seq, effects: &[u8]) -> u64 {
         self.records.fetch_add(1, Ordering::Relaxed);
+        if effects.len() > COPIED_BYTES_MAX
+            && let Some(flusher) = self.flusher.upgrade()
+        {
+            let written = flusher.lock().write_record(partition, seq, effects);
+            return self.noted(partition, written);
+        }
         self.noted(partition, self.appender.append(partition, seq, effects))
     }
 

@@ -354,8 +354,8 @@ impl Persistence {
     /// Starts the threads that write and save.
     fn run(self: &Arc<Self>, log: persistence::Log, read: Read) -> Result<(), AnyError> {
         let persistence::Log { appender, flusher, snapshots } = log;
-        let journal = Arc::new(LogJournal::new(appender, self.policy));
         let flusher = Arc::new(Mutex::new(flusher));
+        let journal = Arc::new(LogJournal::new(appender, Arc::downgrade(&flusher), self.policy));
         let saver = Saver::new(
             Arc::clone(&self.shared),
             BesideLog {

@@ -38,7 +38,11 @@ impl SimulatedLog {
             new_log_id,
         };
         let log = plan.begin(&loaded.lost, options).map_err(|error| error.to_string())?;
-        shared.set_journal(Arc::new(LogJournal::new(log.appender, SyncPolicy::Always)));
+        shared.set_journal(Arc::new(LogJournal::new(
+            log.appender,
+            std::sync::Weak::new(),
+            SyncPolicy::Always,
+        )));
         Ok((SimulatedLog { shared: Arc::clone(shared), flusher: log.flusher, reported: 0 }, loaded.whole))
     }
 

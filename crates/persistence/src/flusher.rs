@@ -14,12 +14,13 @@ use crate::last_segment;
 use crate::log::Shared;
 use crate::segment::{self, Ending};
 use crate::{
-    AppendFile, Disk, FRAME_HEADER_BYTES, Failure, IoError, Kind, Options, Position, SyncFile, names,
+    AppendError, AppendFile, Disk, FRAME_HEADER_BYTES, Failure, IoError, Kind, Options, Position, SyncFile,
+    names,
 };
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use stdx::Mono;
+use stdx::{Mono, PartitionId, Seq};
 
 /// When the log is synced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,7 +39,7 @@ const ROOM_WRITES_MIN: usize = 8;
 /// How long [`SyncPolicy::EverySecond`] leaves written bytes unsynced.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The files of the log. Owned by one thread.
+/// The files of the log. One thread uses it at a time.
 pub struct Flusher {
     disk: Arc<dyn Disk>,
     shared: Arc<Shared>,
@@ -164,13 +165,39 @@ impl Flusher {
         }
         let mut bytes = std::mem::take(&mut self.spare);
         let end = self.shared.take(&mut bytes)?;
+        self.write_taken(bytes, &[], end)
+    }
+
+    /// Like [`crate::Appender::append`] and then [`Flusher::write`], for a record that is too large to be copied.
+    pub fn write_record(
+        &mut self,
+        partition: PartitionId,
+        seq: Seq,
+        effects: &[u8],
+    ) -> Result<Position, AppendError> {
+        let header = Header::new(self.shared.seed, Kind::Effects, partition, seq, effects)
+            .ok_or(AppendError::TooLong)?;
+        let mut bytes = std::mem::take(&mut self.spare);
+        let end = self.shared.take_with(&header, &mut bytes)?;
+        Ok(self.write_taken(bytes, effects, end)?)
+    }
+
+    fn write_taken(
+        &mut self,
+        mut bytes: Vec<u8>,
+        last_payload: &[u8],
+        end: Position,
+    ) -> Result<Position, Failure> {
         if end > self.written {
             let mark = Header::bare(self.shared.seed, Kind::Durable, self.synced).encode(self.shared.seed);
             if let Some(room) = bytes.first_chunk_mut::<FRAME_HEADER_BYTES>() {
                 *room = mark;
             }
             self.append(&bytes)?;
-            self.make_room(bytes.len())?;
+            if !last_payload.is_empty() {
+                self.append(last_payload)?;
+            }
+            self.make_room(bytes.len() + last_payload.len())?;
             self.marked = self.synced;
             self.written = end;
             self.shared.set_written(end);

@@ -98,12 +98,14 @@ impl Shared {
     /// Swaps the buffer with the emptied `spare` and returns the end position. `spare` then holds the frames,
     /// after space for one frame header.
     pub(crate) fn take(&self, spare: &mut Vec<u8>) -> Result<Position, Failure> {
+        Ok(self.lock()?.swap(spare))
+    }
+
+    /// Like [`Shared::take`], with one more frame at the end. The caller writes its payload.
+    pub(crate) fn take_with(&self, header: &Header, spare: &mut Vec<u8>) -> Result<Position, AppendError> {
         let mut buffer = self.lock()?;
-        spare.clear();
-        spare.shrink_to(RETAINED_BYTES_MAX);
-        spare.resize(FRAME_HEADER_BYTES, 0);
-        std::mem::swap(&mut buffer.bytes, spare);
-        Ok(buffer.end)
+        buffer.push(header, &header.encode(self.seed), &[])?;
+        Ok(buffer.swap(spare))
     }
 
     pub(crate) fn set_written(&self, position: Position) {
@@ -139,6 +141,14 @@ fn empty_bytes() -> Vec<u8> {
 
 impl Buffer {
     pub(crate) fn end(&self) -> Position {
+        self.end
+    }
+
+    fn swap(&mut self, spare: &mut Vec<u8>) -> Position {
+        spare.clear();
+        spare.shrink_to(RETAINED_BYTES_MAX);
+        spare.resize(FRAME_HEADER_BYTES, 0);
+        std::mem::swap(&mut self.bytes, spare);
         self.end
     }
 
