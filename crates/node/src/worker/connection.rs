@@ -385,9 +385,14 @@ impl Connection {
 
     /// Opens a slot for a reply that is known but has to wait.
     pub(crate) fn gate(&mut self, reply: &[u8], gates: u32) {
-        self.slots.push_back(Slot::Gated { reply: PendingReply::from_slice(reply), gates });
-        self.gated += 1;
+        self.gate_owned(PendingReply::from_slice(reply), gates);
+    }
+
+    #[inline]
+    pub(crate) fn gate_owned(&mut self, reply: PendingReply, gates: u32) {
         self.slot_bytes += reply.len();
+        self.slots.push_back(Slot::Gated { reply, gates });
+        self.gated += 1;
     }
 
     /// Opens a slot for a reply that is not known yet.

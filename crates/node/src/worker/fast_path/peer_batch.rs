@@ -229,10 +229,13 @@ impl FastPath<'_> {
                 let reply = out.get(start..*end).unwrap_or_default();
                 link.outbox.end_announcement(frame::split_era(request.era).1);
                 if result.waits {
-                    link.gated.insert(
-                        request.id,
-                        GatedReply { reply: PendingReply::from_slice(reply), gates: 1, since: self.env.now },
-                    );
+                    let is_alone = reply.len() > whole_bytes_max && replies.len() == 1;
+                    let reply = if is_alone {
+                        PendingReply::from_vec(std::mem::take(&mut out))
+                    } else {
+                        PendingReply::from_slice(reply)
+                    };
+                    link.gated.insert(request.id, GatedReply { reply, gates: 1, since: self.env.now });
                     if orders_by_commit(self.env) {
                         link.note_unconfirmed(request.id, frame::split_era(request.era).1);
                     }

@@ -25,6 +25,15 @@ pub(crate) fn room_for_reply(connection: &mut Connection) -> ReplyBuffer {
     ReplyBuffer { out, mark, direct }
 }
 
+/// The reply that begins at `mark`. A large one takes the buffer, if it is alone in it.
+pub(super) fn pending_reply(out: &mut Vec<u8>, mark: usize) -> PendingReply {
+    if mark == 0 && out.len() > crate::shared::LARGE_BYTES {
+        PendingReply::from_vec(std::mem::take(out))
+    } else {
+        PendingReply::from_slice(&out[mark..])
+    }
+}
+
 /// Queues a reply, or opens a slot for it; returns whether it is an error.
 pub(crate) fn take_outcome(
     worker: &mut Worker,
@@ -52,7 +61,8 @@ pub(crate) fn take_outcome(
                 connection.reply(&out);
             }
         }
-        Outcome::Gated(gates) => connection.gate(if discard { &[] } else { &out[mark..] }, gates),
+        Outcome::Gated(gates) if discard => connection.gate(&[], gates),
+        Outcome::Gated(gates) => connection.gate_owned(pending_reply(&mut out, mark), gates),
         Outcome::Elsewhere | Outcome::Deferred => {
             if connection.in_flight == 0 {
                 connection.in_flight_version = worker.peers.hop_version(&worker.env);

@@ -6,11 +6,11 @@ use crate::partition::Refusal;
 use crate::wire::{Received, RequestRef, Scope, Status};
 use crate::worker::admit::admit_command;
 use crate::worker::admit::stores::agrees_with_routes;
-use crate::worker::connection::PendingReply;
 use crate::worker::deferred::Deferred;
 use crate::worker::peer::links::outbox::whole_bytes_max;
 use crate::worker::peer::requests::DeferredRoutes;
 use crate::worker::request::{Invocation, Meta, Outcome, only_reads, orders_by_commit};
+use crate::worker::route::outcome::pending_reply;
 use crate::worker::route::peer_messages::{serve_at_once, try_message};
 use crate::worker::route::run_here_for;
 use crate::worker::{Worker, observe};
@@ -197,7 +197,7 @@ pub(super) fn answer_link(
         Ok(Outcome::Ready) => peers.respond(env, queues, key, id, Status::Done, out),
 
         Ok(Outcome::Gated(gates)) => {
-            peers.gate_reply(env, key, id, PendingReply::from_slice(out), gates);
+            peers.gate_reply(env, key, id, pending_reply(out, 0), gates);
             if let Some(link) = peers.link_mut(key).filter(|_| orders_by_commit(env)) {
                 link.note_unconfirmed(id, routes.client);
             }
