@@ -9,7 +9,10 @@
 mod attributes;
 mod cache_leases;
 mod default_ttl;
+mod new_value;
 
+pub(crate) use self::new_value::NewValue;
+pub use self::new_value::Parts;
 use crate::error::{Outcome, copies};
 use crate::events::Event;
 use crate::filter::FilterChange;
@@ -133,6 +136,8 @@ pub struct WriteCtx<'a> {
     pub touch: bool,
     /// The limits that a new stream gets.
     pub idempotence: IdempotenceLimits,
+    /// If the caller has put this here, a large result is left in it instead of being stored.
+    pub parts: Option<Box<Parts>>,
     set: AccessSet<'a>,
 }
 
@@ -210,7 +215,7 @@ impl<'a> AccessSet<'a> {
 const ROUTED: &str = "the dispatcher locks the partition of every key that the command's row names";
 
 macro_rules! reads {
-    ($context:ident $(, $field:ident: $value:expr)?) => {
+    ($context:ident $(, $field:ident: $value:expr)*) => {
         impl<'a> $context<'a> {
             /// A context over the locked partitions of the command's keys.
             ///
@@ -219,7 +224,7 @@ macro_rules! reads {
             pub fn new(db: u8, now: Wall, partitions: u16, accesses: &'a mut [Access<'a>]) -> $context<'a> {
                 assert!(!accesses.is_empty(), "a command runs on at least one partition");
                 let set = AccessSet { partitions, accesses, placed: &[], at: 0, lookups: Lookups::default() };
-                $context { db, now, touch: true, $($field: $value,)? set }
+                $context { db, now, touch: true, $($field: $value,)* set }
             }
 
             /// Supplies keys that are already located, to save look-ups. Any subset will do, but each must be
@@ -299,7 +304,7 @@ macro_rules! reads {
 }
 
 reads!(ReadCtx, policy: Policy::NoEviction);
-reads!(WriteCtx, idempotence: IdempotenceLimits::INITIAL);
+reads!(WriteCtx, idempotence: IdempotenceLimits::INITIAL, parts: None);
 
 impl ReadCtx<'_> {
     /// The entry of `key`, if there is one that has not expired; counts as an access, and as a hit or miss.
@@ -461,20 +466,6 @@ impl WriteCtx<'_> {
     /// Sets or clears the expiry time of these fields of the hash at `key`.
     pub(crate) fn expire_fields(&mut self, key: &[u8], fields: &[&[u8]], at: Option<Wall>) {
         self.emit(Effect::ExpireFields { db: self.db, key, at, fields: Elements::words(fields) });
-    }
-
-    /// Sets the key to this collection, without a TTL; an empty collection leaves no key.
-    pub(crate) fn store_collection(&mut self, key: &[u8], kind: Kind, elements: Elements<'_>) -> Outcome<()> {
-        copies(elements.encoded_bytes())?;
-        if !elements.is_empty() {
-            self.emit(Effect::SetCollection { db: self.db, key, kind, elements, expire_at: None });
-            return Ok(());
-        }
-        self.bury_expired(key);
-        if self.peek(key).is_some() {
-            self.remove(key);
-        }
-        Ok(())
     }
 
     /// Removes the key, which the caller has seen to exist.

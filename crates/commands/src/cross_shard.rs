@@ -4,7 +4,7 @@
 //! applied to the keys ([`apply`]). One that moves a single element needs no copies ([`transfer`]).
 
 use crate::error::CommandError;
-use crate::table::{KeyFlags, lookup};
+use crate::table::{KeyFlags, ValueFrom, lookup};
 use crate::{Args, Command, ReadCtx, WriteCtx};
 use effect::{Effect, RecordBuilder};
 use protocol::Reply;
@@ -102,7 +102,23 @@ pub fn operands<'a>(command: &Command, args: Args<'a>, db: u8) -> Vec<Operand<'a
         operand.is_source |=
             flags.has(KeyFlags::RO) || (flags.has(KeyFlags::ACCESS) && flags.has(KeyFlags::INSERT));
     }
+    // With one key, it is MOVE.
+    if let (ValueFrom::FirstKey, [_, key, other], 1) =
+        (command.value_from, args.as_slice(), command.keys.0.len())
+        && let Ok(db) = crate::generic::rename::database(other)
+    {
+        all.entry((db, key)).or_insert(Operand { db, key, is_overwritten: true, is_source: false });
+    }
     all.into_values().collect()
+}
+
+/// Whether this call may give a key a value that comes from the keys which it names.
+pub fn stores_from_keys(command: &Command, args: Args<'_>) -> bool {
+    match command.value_from {
+        ValueFrom::Arguments => false,
+        ValueFrom::FirstKey => true,
+        ValueFrom::Keys => command.key_positions(args).nth(1).is_some() && !command.derives_keys_from(args),
+    }
 }
 
 /// The keys and values of a [`CrossShard::CopiesKeepingTtl`] command whose keys are wanted, and its options.
@@ -237,6 +253,7 @@ pub fn replace_deadline(mut effect: Effect<'_>, from: Wall, to: Option<Wall>) ->
     if let Effect::SetString { expire_at, .. }
     | Effect::SetCollection { expire_at, .. }
     | Effect::SetFilter { expire_at, .. }
+    | Effect::Install { expire_at, .. }
     | Effect::ExpireAt { at: expire_at, .. } = &mut effect
         && *expire_at == Some(from)
     {

@@ -78,6 +78,9 @@ impl fmt::Display for CommandError {
 
 impl std::error::Error for CommandError {}
 
+/// The reply when the result of a command, or what it takes to compute it, does not fit.
+pub const NO_ROOM: &str = "OOM command not allowed when the memory that it needs would exceed 'maxmemory'.";
+
 /// The reply when one step would change more than [`limits::COPIED_BYTES_MAX`].
 pub const TOO_MUCH: &str = "ERR one command, script or transaction cannot change more than 1 GB of values";
 

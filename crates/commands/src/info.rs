@@ -117,6 +117,8 @@ pub struct TransactionsInfo {
     pub prepared: u64,
     /// Prepare and outcome records in the partitions of this node, whatever its role.
     pub records: u64,
+    /// The memory of large values of which parts have yet to arrive.
+    pub staged_bytes: u64,
 }
 
 /// The process.

@@ -70,6 +70,8 @@ pub struct Command {
     pub is_secret: fn(Args<'_>, usize) -> bool,
     /// How certain it is that it stores its arguments.
     pub stores: fn(Args<'_>) -> Stores,
+    /// Where a value that it stores comes from.
+    pub value_from: ValueFrom,
     /// Its keyspace events.
     pub event: EventRule,
     /// How it runs when its keys have several primaries.
@@ -295,6 +297,17 @@ pub enum Stores {
     Always,
 }
 
+/// Where a value that a command stores comes from. One that comes from keys may be far larger than the request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ValueFrom {
+    /// Its arguments, if it stores any.
+    Arguments,
+    /// Its first key, whose value it passes on without looking at it.
+    FirstKey,
+    /// It computes the value from its keys.
+    Keys,
+}
+
 /// How long a command may wait for data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Wait {
@@ -349,6 +362,7 @@ impl Command {
         permission: Permission::Keys,
         is_secret: |_, _| false,
         stores: |_| Stores::Perhaps,
+        value_from: ValueFrom::Arguments,
         event: EventRule::OWN,
         cross_shard: CrossShard::Copies,
         is_new: |_| false,

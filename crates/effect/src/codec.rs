@@ -39,7 +39,11 @@ const INVALIDATE_TAG_STALE: u8 = 0x1c;
 const REMOVE_PREFIX: u8 = 0x1d;
 const REMOVE_INVALIDATED: u8 = 0x1e;
 const SET_ATTRIBUTES_DEFAULT_TTL: u8 = 0x1f;
-const LAST: u8 = SET_ATTRIBUTES_DEFAULT_TTL;
+const STAGE: u8 = 0x20;
+const LOAD: u8 = 0x21;
+const INSTALL: u8 = 0x22;
+const INSTALL_EXPIRING: u8 = 0x23;
+const LAST: u8 = INSTALL_EXPIRING;
 
 /// Appends `effect` to `out`.
 pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
@@ -109,13 +113,13 @@ pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
         }
         Effect::Transaction { ref id, record } => encode_transaction(out, id, record),
         Effect::SpliceJson { db, key, ref splice } => encode_json(out, db, key, splice),
-        _ => encode_of_tags(out, effect),
+        _ => encode_rare(out, effect),
     }
 }
 
-/// Attributes and invalidations, or else an effect on a filter.
+/// Attributes, invalidations and values in parts, or else an effect on a filter.
 #[inline(never)]
-fn encode_of_tags(out: &mut Vec<u8>, effect: &Effect<'_>) {
+fn encode_rare(out: &mut Vec<u8>, effect: &Effect<'_>) {
     match *effect {
         Effect::SetAttributes { db, key, ref attributes } => {
             let tag = if attributes.has_default_ttl { SET_ATTRIBUTES_DEFAULT_TTL } else { SET_ATTRIBUTES };
@@ -130,6 +134,19 @@ fn encode_of_tags(out: &mut Vec<u8>, effect: &Effect<'_>) {
         Effect::RemovePrefix { db, prefix } => {
             out.extend_from_slice(&[REMOVE_PREFIX, db]);
             write_bytes(out, prefix);
+        }
+        Effect::Stage { db, effects } => {
+            out.extend_from_slice(&[STAGE, db]);
+            write_bytes(out, effects);
+        }
+        Effect::Load { db, effects } => {
+            out.extend_from_slice(&[LOAD, db]);
+            write_bytes(out, effects);
+        }
+        Effect::Install { db, key, name, expire_at } => {
+            write_deadline(out, [INSTALL_EXPIRING, INSTALL], db, expire_at);
+            write_bytes(out, key);
+            write_bytes(out, name);
         }
         _ => encode_of_filter(out, effect),
     }
@@ -252,7 +269,20 @@ fn decode_one<'a>(reader: &mut Reader<'a>) -> Result<Effect<'a>, Corrupt> {
         TRANSACTION => Effect::Transaction { id: reader.array()?, record: reader.bytes()? },
         SET_ATTRIBUTES..=SET_ATTRIBUTES_DEFAULT_TTL => decode_of_tags(reader, tag, db)?,
         SET_FILTER..=LOAD_FILTER => decode_of_filter(reader, tag, db)?,
+        STAGE..=INSTALL_EXPIRING => decode_of_parts(reader, tag, db)?,
         _ => decode_of_collection(reader, tag, db)?,
+    })
+}
+
+#[cold]
+fn decode_of_parts<'a>(reader: &mut Reader<'a>, tag: u8, db: u8) -> Result<Effect<'a>, Corrupt> {
+    Ok(match tag {
+        STAGE => Effect::Stage { db, effects: reader.bytes()? },
+        LOAD => Effect::Load { db, effects: reader.bytes()? },
+        _ => {
+            let expire_at = if tag == INSTALL_EXPIRING { Some(Wall(reader.varint()?)) } else { None };
+            Effect::Install { db, key: reader.bytes()?, name: reader.bytes()?, expire_at }
+        }
     })
 }
 
@@ -439,6 +469,15 @@ mod tests {
         let id = *b"sixteen bytes id";
         check(Effect::Transaction { id, record: b"hi" }, b"\x18\0sixteen bytes id\x02hi");
         check(Effect::Transaction { id, record: b"" }, b"\x18\0sixteen bytes id\0");
+    }
+
+    #[test]
+    fn bytes_of_parts_are_as_documented() {
+        let (db, key, name, effects) = (1, &b"k"[..], &b"n"[..], &b"\x04\x01\x01n"[..]);
+        check(Effect::Stage { db, effects }, b"\x20\x01\x04\x04\x01\x01n");
+        check(Effect::Load { db, effects: b"" }, b"\x21\x01\0");
+        check(Effect::Install { db, key, name, expire_at: None }, b"\x22\x01\x01k\x01n");
+        check(Effect::Install { db, key, name, expire_at: Some(Wall(300)) }, b"\x23\x01\xac\x02\x01k\x01n");
     }
 
     #[track_caller]

@@ -225,6 +225,31 @@ pub enum Effect<'a> {
         /// An encoded [`crate::TransactionRecord`]; empty if the partition has none any more.
         record: &'a [u8],
     },
+    /// Changes staged values: large ones that are built in parts, and that no command sees. No key changes.
+    Stage {
+        /// The database that they are meant for.
+        db: u8,
+        /// Encoded effects in that database, whose keys are the names of the values.
+        effects: &'a [u8],
+    },
+    /// A part of a filter or JSON document in a snapshot. No key changes.
+    Load {
+        /// Database.
+        db: u8,
+        /// Encoded effects that build the value as it was at its first part; none to give it up.
+        effects: &'a [u8],
+    },
+    /// Moves a staged value to the key, replacing its value and TTL. Without such a value it removes the key.
+    Install {
+        /// Database.
+        db: u8,
+        /// The key.
+        key: &'a [u8],
+        /// The name of the value; empty for that of [`Effect::Load`], with the key's changes since its first part.
+        name: &'a [u8],
+        /// When the key expires, if ever.
+        expire_at: Option<Wall>,
+    },
 }
 
 /// Hashes of items, each eight bytes, little-endian.
@@ -290,6 +315,9 @@ impl<'a> Effect<'a> {
             | Effect::SetAttributes { db, .. }
             | Effect::InvalidateTag { db, .. }
             | Effect::RemovePrefix { db, .. }
+            | Effect::Stage { db, .. }
+            | Effect::Load { db, .. }
+            | Effect::Install { db, .. }
             | Effect::Flush { db } => db,
             Effect::Transaction { .. } => 0,
         }
@@ -312,9 +340,21 @@ impl<'a> Effect<'a> {
         matches!(self, Effect::InvalidateTag { .. } | Effect::RemovePrefix { .. })
     }
 
-    /// Whether it changes any key: all do but [`Effect::Transaction`].
+    /// Whether it changes any key.
     pub fn changes_keys(&self) -> bool {
-        !matches!(self, Effect::Transaction { .. })
+        !matches!(self, Effect::Transaction { .. } | Effect::Stage { .. } | Effect::Load { .. })
+    }
+
+    /// Whether it changes a filter or a JSON document in place, and so needs all of the value.
+    #[inline]
+    pub fn needs_whole_value(&self) -> bool {
+        matches!(
+            self,
+            Effect::AddToFilter { .. }
+                | Effect::DeleteFromFilter { .. }
+                | Effect::LoadFilter { .. }
+                | Effect::SpliceJson { .. }
+        )
     }
 
     /// The key it changes; `None` if it may change any in the database, or [none](Effect::changes_keys).
@@ -336,10 +376,13 @@ impl<'a> Effect<'a> {
             | Effect::ChangeStream { key, .. }
             | Effect::Remove { key, .. }
             | Effect::SetAttributes { key, .. }
+            | Effect::Install { key, .. }
             | Effect::ExpireAt { key, .. } => Some(key),
             Effect::Flush { .. }
             | Effect::InvalidateTag { .. }
             | Effect::RemovePrefix { .. }
+            | Effect::Stage { .. }
+            | Effect::Load { .. }
             | Effect::Transaction { .. } => None,
         }
     }
@@ -360,6 +403,8 @@ impl<'a> Effect<'a> {
     pub fn ends_watches(&self) -> bool {
         match self {
             Effect::Remove { cause: Cause::Expired | Cause::Invalidated, .. }
+            | Effect::Stage { .. }
+            | Effect::Load { .. }
             | Effect::Transaction { .. } => false,
             Effect::ChangeStream { change, .. } => matches!(
                 change,

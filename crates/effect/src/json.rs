@@ -19,6 +19,9 @@ pub struct JsonSplice<'a> {
 }
 
 impl<'a> JsonSplice<'a> {
+    /// Flipped in the revision of a splice that brings a part of a copy, and so does not count as one.
+    pub const PART: u64 = 1 << 63;
+
     /// Whether it inserts nothing: a packed value without content is one byte.
     pub(crate) fn only_removes(&self) -> bool {
         self.part.len() == 1

@@ -33,6 +33,17 @@ impl RecordBuilder {
         self.count += usize::from(!effects.is_empty());
     }
 
+    /// Appends the effects of another record. The buffer of the longer one stays.
+    pub fn absorb(&mut self, mut other: RecordBuilder) {
+        if other.bytes.len() > self.bytes.len() {
+            other.bytes.splice(..0, self.bytes.drain(..));
+            self.bytes = other.bytes;
+        } else {
+            self.bytes.append(&mut other.bytes);
+        }
+        self.count += other.count;
+    }
+
     /// Whether nothing was pushed since the last [`clear`](Self::clear) or [`take`](Self::take).
     pub fn is_empty(&self) -> bool {
         self.count == 0

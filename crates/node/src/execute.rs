@@ -94,6 +94,8 @@ pub(crate) struct Executor<'a> {
     pub(crate) encodes: bool,
     /// The command that produced the effects being applied.
     pub(crate) origin: Option<&'static Command>,
+    /// Takes the result of the next write, if that is large.
+    pub(crate) parts: Option<Box<commands::context::Parts>>,
     /// Workers that wait for locks which were released, each with the partition.
     pub(crate) unlocked: &'a mut Vec<(u16, PartitionId)>,
     /// The script interpreter, created on first use.
@@ -397,6 +399,7 @@ impl<'a> Executor<'a> {
             Run::Write(write) => {
                 let mut context = WriteCtx::new(self.db, self.wall, self.layout.width(self.db), accesses);
                 context.idempotence = self.idempotence;
+                std::mem::swap(&mut context.parts, &mut self.parts);
                 context.touch = self.touch;
                 context.place(placed);
                 let mark = self.mark(reply);
@@ -406,6 +409,7 @@ impl<'a> Executor<'a> {
                     write(&mut context, args, reply);
                     self.note_lookups(context.lookups());
                 }
+                std::mem::swap(&mut context.parts, &mut self.parts);
                 self.track(command, args, mark, reply);
             }
             Run::Fanout { local, .. } => self.run(command, local, accesses, placed, args, reply),

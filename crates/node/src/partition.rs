@@ -28,6 +28,7 @@ pub(crate) mod serving;
 pub(crate) mod stop;
 pub(crate) mod unpersisted;
 mod watched_keys;
+pub(crate) mod workspace;
 
 pub(crate) use self::branch::{Vote, Votes};
 pub(crate) use self::journal::{Copying, HeldAnswer, Journal, Kept};
@@ -134,12 +135,17 @@ pub(crate) struct State {
     pub(crate) invalidations: Option<Box<PendingInvalidations>>,
     /// The snapshot in progress.
     pub(crate) copying: Option<Copying>,
+    /// Snapshots in a row that were given up for the writes during them.
+    pub(crate) outrun_snapshots: u8,
+    /// The epoch of the last [`State::log_latest_uses`].
+    uses_logged_in: Epoch,
     /// The last record of complete data that is held without a role: restored at startup, or kept when the
     /// role ended because it is likely to be needed again.
     unowned: Option<Seq>,
     /// Where the bytes of the store are counted, and how many are.
     pub(crate) meter: Arc<DataMeter>,
     pub(crate) counted_bytes: u64,
+    uncounted_bytes: u64,
     /// At a primary, those of its in-sync replicas.
     pub(crate) credits: Box<[Arc<credit::Credit>]>,
     /// `Some` while any store has an eviction policy of its own.
@@ -202,11 +208,14 @@ impl State {
             running_invalidations: Box::default(),
             invalidations: None,
             copying: None,
+            outrun_snapshots: 0,
+            uses_logged_in: Epoch(0),
             unowned: None,
             meter: Arc::new(DataMeter::unused()),
             pooled: None,
             unpersisted: Box::default(),
             counted_bytes: 0,
+            uncounted_bytes: 0,
             credits: Box::default(),
             is_new_copy: false,
             given_up_bytes: 0,
@@ -340,7 +349,7 @@ impl State {
             unreachable!("only a primary runs commands");
         };
         debug_assert_eq!(primary.primary_epoch(), self.primary_epoch, "a primary ends with its epoch");
-        let counter = primary.append(for_replicas.unwrap_or(record.bytes()), now);
+
         if let Some(kept) = &self.kept {
             let Kept { journal, partition, .. } = kept;
             let confirms = journal.confirms();
@@ -349,7 +358,8 @@ impl State {
                 kept.awaits();
             }
             let effects = self.unpersisted.for_journal(&self.store, record.bytes());
-            let position = journal.record(*partition, primary.last(), &effects);
+            let seq @ Seq { counter, .. } = primary.next_seq();
+            let position = journal.record(*partition, seq, &effects);
             if confirms {
                 debug_assert!(
                     self.awaited.back().is_none_or(|newest| *newest < (position, counter)),
@@ -359,11 +369,17 @@ impl State {
             }
         }
         if let Some(copying) = &mut self.copying {
-            copying.note(primary.last(), record.bytes());
+            copying.note(primary.next_seq(), record.bytes());
         }
         if let Some(invalidations) = &mut self.invalidations {
             invalidations.note(record.bytes(), &self.store);
         }
+        let counter = match for_replicas {
+            None if record.bytes().len() > replication::RECORDS_BYTES_MAX => {
+                primary.append_owned(record.take(), now)
+            }
+            _ => primary.append(for_replicas.unwrap_or(record.bytes()), now),
+        };
         record.clear();
         // A failover could still lose this write, so reads of its keys have to wait for its commit.
         if primary.committed() < counter {
@@ -436,7 +452,7 @@ impl State {
         })
     }
 
-    /// Bytes of records that are kept until replicas have them, or until their outcome is known.
+    /// Bytes of records that are kept until replicas or a snapshot have them, or until their outcome is known.
     pub(crate) fn record_bytes(&self) -> usize {
         let logged = match &self.role {
             Role::None => 0,
@@ -444,7 +460,9 @@ impl State {
             Role::Follower { follower, .. } => follower.kept_bytes(),
             Role::Stopped(stopped) => stopped.log.bytes(),
         };
-        logged + self.store.transaction_bytes()
+        logged
+            + self.store.transaction_bytes()
+            + self.copying.as_ref().map_or(0, |copying| copying.written.len())
     }
 
     /// Applies effects from the journal; false if they are corrupt.
@@ -452,18 +470,38 @@ impl State {
         apply_all(&mut self.store, effects, now)
     }
 
-    /// A chunk of the partition's data from `cursor` on, and the next cursor.
-    pub(crate) fn piece(&mut self, cursor: Cursor) -> (Vec<u8>, Option<Cursor>) {
+    /// A chunk of the partition's data from `cursor` on, and the next cursor. Staged values come first, by their own.
+    pub(crate) fn piece(&mut self, staged: &mut Option<Cursor>, cursor: Cursor) -> (Vec<u8>, Option<Cursor>) {
         self.hide_branches();
-        Chunks::of(&self.store, &self.meter).piece(cursor)
+        let mut chunks = Chunks::of(&self.store, &self.meter);
+        while let Some(from) = *staged {
+            let (effects, next) = chunks.leading_chunk(from);
+            *staged = next;
+            if !effects.is_empty() {
+                return (effects, Some(cursor));
+            }
+        }
+        chunks.piece(cursor)
+    }
+
+    fn syncs_a_peer(&mut self) -> bool {
+        let syncs = |peer: &replication::Peer| matches!(peer.stage, replication::Stage::Syncing { .. });
+        self.primary().is_some_and(|primary| primary.peers().iter().any(syncs))
+    }
+
+    /// Frees what the store keeps for saves and syncs, once none is in progress.
+    pub(crate) fn end_abandoned_snapshots(&mut self) {
+        if self.copying.is_none() && !self.syncs_a_peer() {
+            self.store.end_snapshots();
+        }
     }
 
     /// Sends what the peers can take.
     pub(crate) fn send_to_peers(&mut self, attach: bool, send: &mut dyn FnMut(NodeId, Message<'_>) -> bool) {
-        let copies = |peer: &replication::Peer| matches!(peer.stage, replication::Stage::Syncing { .. });
-        if self.access_state == AccessState::Guarded
-            && self.primary().is_some_and(|primary| primary.peers().iter().any(copies))
-        {
+        if attach {
+            self.end_abandoned_snapshots();
+        }
+        if self.access_state == AccessState::Guarded && self.syncs_a_peer() {
             self.hide_branches();
         }
         if let Role::Primary(primary) = &mut self.role {

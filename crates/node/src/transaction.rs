@@ -40,6 +40,7 @@
 pub(crate) mod message;
 pub(crate) mod multi;
 pub(crate) mod operands;
+pub(crate) mod parts;
 pub(crate) mod plan;
 pub(crate) mod round;
 pub(crate) mod time;

@@ -92,9 +92,8 @@ unsafe impl GlobalAlloc for Mimalloc {
             }
         }
         // SAFETY: the caller owns this block of this allocator.
-        if is_released(layout)
-            && !(layout.size() / 2..=unsafe { ffi::mi_usable_size(pointer.cast()) }).contains(&new_size)
-        {
+        let usable_size = || unsafe { ffi::mi_usable_size(pointer.cast()) };
+        if is_released(layout) && !(layout.size() / 2..=usable_size()).contains(&new_size) {
             // SAFETY: the same, and the caller promises a valid size.
             return unsafe { move_large(pointer, layout, new_size) };
         }

@@ -158,6 +158,19 @@ impl<'a> Reply<'a> {
         if bytes.len() <= SHORT_BYTES_MAX { short_bulk(self.out, bytes) } else { self.long_bulk(bytes) }
     }
 
+    /// Like [`Reply::bulk`]. A long string becomes the buffer, so that it is not in memory twice.
+    pub fn bulk_owned(&mut self, mut bytes: Vec<u8>) {
+        const COPIED_BYTES_MAX: usize = 1024 * 1024;
+        if bytes.len() <= COPIED_BYTES_MAX.max(self.out.len()) {
+            return self.bulk(&bytes);
+        }
+        self.out.extend_from_slice(format!("${}\r\n", bytes.len()).as_bytes());
+        bytes.reserve_exact(self.out.len() + 2);
+        bytes.splice(..0, self.out.drain(..));
+        bytes.extend_from_slice(b"\r\n");
+        *self.out = bytes;
+    }
+
     fn long_bulk(&mut self, bytes: &[u8]) {
         self.out.reserve(bytes.len() + BULK_OVERHEAD_BYTES_MAX);
         self.header(b'$', bytes.len());

@@ -67,10 +67,19 @@ impl Log {
         self.entries.push_back(Entry { epoch: seq.epoch, end: self.gone + self.bytes.len() as u64 });
     }
 
-    /// Appends an already encoded record. An empty log takes it without copying.
-    pub(crate) fn push_encoded(&mut self, seq: Seq, record: Vec<u8>) {
+    /// Like [`Log::push`]. The buffer becomes the log's, if that copies less.
+    pub(crate) fn push_owned(&mut self, seq: Seq, mut effects: Vec<u8>) {
+        let header = crate::records::header(seq, effects.len());
+        prepend(&mut effects, &header);
+        self.push_encoded(seq, effects);
+    }
+
+    /// The same for an already encoded record.
+    pub(crate) fn push_encoded(&mut self, seq: Seq, mut record: Vec<u8>) {
         debug_assert_eq!(seq.counter, self.last().counter + 1, "a log has no gaps");
-        if self.bytes.is_empty() {
+        if self.bytes() < record.len() {
+            prepend(&mut record, &self.bytes[self.head..]);
+            self.gone += std::mem::take(&mut self.head) as u64;
             self.bytes = record;
         } else {
             self.make_room(record.len());
@@ -193,6 +202,11 @@ impl Log {
     }
 }
 
+fn prepend(bytes: &mut Vec<u8>, first: &[u8]) {
+    bytes.reserve_exact(first.len());
+    bytes.splice(..0, first.iter().copied());
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -257,7 +271,11 @@ mod tests {
                 let epoch = last.epoch.0 + u64::from(random.chance(0.05));
                 last = seq(epoch, last.counter + 1);
                 let effects = vec![last.counter as u8; random.below(300) as usize];
-                log.push(last, &effects);
+                if random.chance(0.1) {
+                    log.push_owned(last, effects.clone());
+                } else {
+                    log.push(last, &effects);
+                }
                 model.push((last, effects));
             } else {
                 let counter = last.counter.saturating_sub(random.below(60));

@@ -12,6 +12,10 @@ pub trait ChunkSource {
     /// Encodes a chunk from `cursor` on and returns it with the next cursor, or `None` if it reached `to`.
     /// The chunk may include keys beyond `to`.
     fn chunk(&mut self, cursor: Cursor, to: u64) -> (Vec<u8>, Option<Cursor>);
+    /// Like [`ChunkSource::chunk`], for data that precedes all keys and is never compared.
+    fn leading_chunk(&mut self, _cursor: Cursor) -> (Vec<u8>, Option<Cursor>) {
+        (Vec::new(), None)
+    }
     /// Appends data that has no position in the key order. It is never compared: the last chunk of every sync
     /// carries all of it.
     fn append_unordered(&mut self, _effects: &mut Vec<u8>) {}
@@ -106,6 +110,8 @@ pub struct Peer {
     order: u64,
     /// While it syncs by comparing.
     difference: Option<Box<Difference>>,
+    /// While it syncs: where the next leading chunk begins, if any does.
+    leading: Option<Cursor>,
     /// While it syncs: chunk bytes due in proportion to the live records sent meanwhile.
     owed_bytes: usize,
     /// Upper bound on the record bytes it keeps because it does not know that they are committed.
@@ -292,6 +298,7 @@ impl Primary {
                     awaits_retry: false,
                     order: 0,
                     difference: None,
+                    leading: None,
                     owed_bytes: 0,
                     kept_bytes: 0,
                     part_sent: 0,
@@ -352,6 +359,23 @@ impl Primary {
 
     /// Appends a record and returns its counter. `effects` is ignored without peers and backlog.
     pub fn append(&mut self, effects: &[u8], now: Mono) -> u64 {
+        self.append_with(now, |log, seq| log.push(seq, effects))
+    }
+
+    /// Like [`Primary::append`], without a copy.
+    #[cold]
+    pub fn append_owned(&mut self, effects: Vec<u8>, now: Mono) -> u64 {
+        self.append_with(now, |log, seq| log.push_owned(seq, effects))
+    }
+
+    /// The sequence of the next record.
+    #[inline]
+    pub fn next_seq(&self) -> Seq {
+        Seq { epoch: self.primary_epoch, counter: self.log.last().counter + 1 }
+    }
+
+    #[inline]
+    fn append_with(&mut self, now: Mono, push: impl FnOnce(&mut Log, Seq)) -> u64 {
         let last = self.log.last();
         debug_assert!(last.epoch <= self.primary_epoch, "epochs never fall along a log");
         let seq = Seq { epoch: self.primary_epoch, counter: last.counter + 1 };
@@ -371,7 +395,7 @@ impl Primary {
             }
             awaited |= peer.required;
         }
-        self.log.push(seq, effects);
+        push(&mut self.log, seq);
         self.log.limit(if self.keeps_unconfirmed { self.committed } else { u64::MAX });
         // If a peer or the disk has to confirm it, a new record commits nothing.
         if !awaited {

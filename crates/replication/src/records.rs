@@ -65,22 +65,28 @@ impl<'a> Records<'a> {
     }
 }
 
-/// Appends one record to `out`.
-pub(crate) fn put_record(out: &mut Vec<u8>, seq: Seq, effects: &[u8]) {
-    let len = u32::try_from(effects.len()).expect("a record holds far less than 4 GiB");
+/// What precedes so many bytes of effects.
+#[inline]
+pub(crate) fn header(seq: Seq, len: usize) -> [u8; RECORD_HEADER_BYTES] {
+    let len = u32::try_from(len).expect("a record holds far less than 4 GiB");
     let mut header = [0; RECORD_HEADER_BYTES];
     let (epoch, rest) = header.split_at_mut(8);
     let (counter, length) = rest.split_at_mut(8);
     epoch.copy_from_slice(&seq.epoch.0.to_le_bytes());
     counter.copy_from_slice(&seq.counter.to_le_bytes());
     length.copy_from_slice(&len.to_le_bytes());
+    header
+}
+
+/// Appends one record to `out`.
+pub(crate) fn put_record(out: &mut Vec<u8>, seq: Seq, effects: &[u8]) {
     if out.capacity() - out.len() < RECORD_HEADER_BYTES + effects.len() {
         // Grow by an eighth: a small record after a huge one must not double the buffer.
         out.reserve_exact(
             (RECORD_HEADER_BYTES + effects.len()).max(out.len() / 8).max(out.len().min(DOUBLED_BYTES_MAX)),
         );
     }
-    out.extend_from_slice(&header);
+    out.extend_from_slice(&header(seq, effects.len()));
     out.extend_from_slice(effects);
 }
 

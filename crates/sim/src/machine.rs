@@ -246,6 +246,10 @@ impl Machine {
         };
         let platform = Arc::new(platform(setup, self));
         let shared = Shared::new(config, self.clock.clone(), Arc::clone(&platform) as _, HASH_KEY);
+        if setup.seed % 4 == 3 {
+            // Every value counts as large.
+            shared.set_part_bytes(2);
+        }
         self.disk_before = self.disk.copy();
         let (log, recovered) = if setup.is_persistent {
             let started = SimulatedLog::start(Arc::new(self.disk.clone()), &shared, self.id.0);

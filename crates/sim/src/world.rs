@@ -230,7 +230,8 @@ impl World {
             worker.tick();
             wanted = worker.wanted_links();
         }
-        let next = worker.next_tick();
+        worker.run_background_script();
+        let next = if worker.has_background_scripts() { local } else { worker.next_tick() };
         let (sent, replied) = take_output(worker);
         let next = machine.when(next, self.now);
         let process = machine.process.as_mut().expect("it has just had a turn");

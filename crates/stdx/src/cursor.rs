@@ -20,6 +20,8 @@ pub struct Part {
     pub hash: u64,
     /// Where the next part begins, in terms of its type; zeros at first.
     pub from: (u64, u64),
+    /// Instead, the id under which the store keeps that.
+    pub sent: Option<u64>,
 }
 
 impl Cursor {

@@ -181,6 +181,11 @@ impl BloomFilter {
         content + allocation_bytes(self.sub_filters.capacity() * size_of::<SubFilter>())
     }
 
+    /// Its memory with the next sub-filter, if so many new items would need one.
+    pub fn grown_bytes(&self, items: u64) -> Option<usize> {
+        (self.items + items > self.capacity).then(|| Some(self.memory_bytes() + self.next_shape()?.bytes))?
+    }
+
     fn contains_hash(&self, hash: u64) -> bool {
         self.sub_filters.iter().rev().any(|sub_filter| sub_filter.contains(hash))
     }

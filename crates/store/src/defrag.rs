@@ -238,7 +238,7 @@ impl Mover {
     /// The same by their indices, for the first few.
     pub(crate) fn first_values<K, V: Relocate>(&mut self, map: &mut BTreeMap<K, V>) {
         self.each(map.len().min(RUN_LEN), |mover, index| {
-            map.values_mut().nth(index).into_iter().for_each(|it| it.relocate(mover))
+            map.values_mut().nth(index).into_iter().for_each(|it| it.relocate(mover));
         });
     }
 
@@ -309,7 +309,7 @@ mod tests {
         const STEP_BYTES: usize = 64 * 1024;
         let (mut tagged, mut pending) = (Partition::new(1), Partition::new(1));
         let apply = |to: &mut Partition, effect: Effect<'_>| {
-            assert!(to.apply(&effect, to.hash(effect.key().unwrap()), Wall(1)))
+            assert!(to.apply(&effect, to.hash(effect.key().unwrap()), Wall(1)));
         };
         let (db, key, group, last) = (0, &b"stream"[..], &b"group"[..], StreamId::MAX);
         let deliveries: Vec<_> =

@@ -64,6 +64,19 @@ impl<'a> EntryRef<'a> {
         with_effect(db, self.record, self.expire_at(), visit);
     }
 
+    /// Pushes about `bytes_max` bytes of effects that give a new `key` this value, which must not change between
+    /// the parts. `position` is empty before the first part and after the last.
+    pub fn read_part(
+        &self,
+        db: u8,
+        key: &[u8],
+        position: &mut Vec<u64>,
+        bytes_max: usize,
+        out: &mut effect::RecordBuilder,
+    ) {
+        crate::parts::read_part(db, key, self.record, position, bytes_max, out);
+    }
+
     /// Whole seconds since the key was last read or written.
     pub fn idle_seconds(&self, now: Wall) -> u64 {
         u64::from(self.record.access().idle_seconds(seconds_of(now)))

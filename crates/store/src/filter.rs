@@ -7,14 +7,15 @@
 //!
 //! The first byte tells the kinds apart: below `40` cuckoo filters, from there on Bloom filters.
 
+mod loading;
 mod undo;
 
 use crate::bloom::{self, BloomFilter};
 use crate::cuckoo::{self, CuckooFilter};
 use crate::defrag::{Mover, Relocate};
-use crate::memory::allocation_bytes;
 use crate::remains::Remains;
 use effect::Hashes;
+pub use loading::Loading;
 use std::fmt;
 pub(crate) use undo::FilterUndo;
 use undo::Step;
@@ -28,15 +29,6 @@ pub enum Filter {
     Bloom(BloomFilter),
     /// A filter that is not whole yet (LOADCHUNK).
     Loading(Loading),
-}
-
-/// A prefix of an encoded filter, with at least its header.
-#[derive(Debug)]
-pub struct Loading {
-    bytes: Vec<u8>,
-    header_len: usize,
-    /// Bytes of the whole filter, as its header says.
-    whole_len: usize,
 }
 
 /// A mutable filter, with the list that collects its garbage.
@@ -110,12 +102,8 @@ impl FilterKind {
 impl Filter {
     /// Decodes a filter. A prefix with a complete header gives a [`Filter::Loading`].
     pub fn decode(bytes: &[u8]) -> Result<Filter, NoFilter> {
-        let kind = FilterKind::of_encoded(bytes).ok_or(NoFilter)?;
-        let (header_len, whole_len) = encoded_lens(kind, bytes)?;
-        if bytes.len() < whole_len {
-            return Ok(Filter::Loading(Loading { bytes: bytes.to_vec(), header_len, whole_len }));
-        }
-        Filter::decode_whole(kind, bytes)
+        let mut loading = Loading::of_prefix(bytes)?;
+        Ok(loading.complete()?.unwrap_or(Filter::Loading(loading)))
     }
 
     /// The empty filter with this header.
@@ -125,13 +113,6 @@ impl Filter {
                 CuckooFilter::decode_empty(header).map(Filter::Cuckoo).map_err(|_| NoFilter)
             }
             FilterKind::Bloom => BloomFilter::decode_empty(header).map(Filter::Bloom).map_err(|_| NoFilter),
-        }
-    }
-
-    fn decode_whole(kind: FilterKind, bytes: &[u8]) -> Result<Filter, NoFilter> {
-        match kind {
-            FilterKind::Cuckoo => CuckooFilter::decode(bytes).map(Filter::Cuckoo).map_err(|_| NoFilter),
-            FilterKind::Bloom => BloomFilter::decode(bytes).map(Filter::Bloom).map_err(|_| NoFilter),
         }
     }
 
@@ -149,7 +130,7 @@ impl Filter {
         match self {
             Filter::Cuckoo(filter) => filter.header(),
             Filter::Bloom(filter) => filter.header(),
-            Filter::Loading(loading) => loading.bytes[..loading.header_len].to_vec(),
+            Filter::Loading(loading) => loading.header().to_vec(),
         }
     }
 
@@ -158,7 +139,7 @@ impl Filter {
         match self {
             Filter::Cuckoo(filter) => filter.encoded_len(),
             Filter::Bloom(filter) => filter.encoded_len(),
-            Filter::Loading(loading) => loading.bytes.len(),
+            Filter::Loading(loading) => loading.loaded_len(),
         }
     }
 
@@ -172,10 +153,7 @@ impl Filter {
         match self {
             Filter::Cuckoo(filter) => filter.encode_range(offset, len, out),
             Filter::Bloom(filter) => filter.encode_range(offset, len, out),
-            Filter::Loading(Loading { bytes, .. }) => {
-                let end = offset.saturating_add(len).min(bytes.len());
-                out.extend_from_slice(bytes.get(offset..end).unwrap_or_default());
-            }
+            Filter::Loading(loading) => loading.encode_range(offset, len, out),
         }
     }
 
@@ -193,7 +171,7 @@ impl Filter {
         match self {
             Filter::Cuckoo(filter) => filter.memory_bytes(),
             Filter::Bloom(filter) => filter.memory_bytes(),
-            Filter::Loading(loading) => allocation_bytes(loading.bytes.capacity()),
+            Filter::Loading(loading) => loading.memory_bytes(),
         }
     }
 }
@@ -237,28 +215,16 @@ impl FilterMut<'_> {
     /// long, or the completed bytes are not a valid filter.
     pub fn load(&mut self, offset: u64, piece: &[u8]) -> Result<(), NoFilter> {
         let Filter::Loading(loading) = self.filter else { return Err(NoFilter) };
-        let former_len = loading.bytes.len();
-        if offset != former_len as u64 || piece.len() > loading.whole_len - former_len {
+        let len = loading.loaded_len();
+        if offset != len as u64 {
             return Err(NoFilter);
         }
-        let loaded = Step::Loaded { len: former_len, capacity: loading.bytes.capacity() };
-        FilterUndo::note(&mut self.undo, loaded, self.remains);
-        loading.bytes.extend_from_slice(piece);
-        if loading.bytes.len() < loading.whole_len {
-            return Ok(());
+        loading.append(piece)?;
+        if let Some(whole) = loading.complete().inspect_err(|_| loading.truncate(len))? {
+            *self.filter = whole;
         }
-        match Filter::decode_whole(loading.kind(), &loading.bytes) {
-            Ok(whole) => {
-                let pieces = Box::new(Loading { bytes: std::mem::take(&mut loading.bytes), ..*loading });
-                FilterUndo::note(&mut self.undo, Step::Completed(pieces), self.remains);
-                *self.filter = whole;
-                Ok(())
-            }
-            Err(error) => {
-                loading.bytes.truncate(former_len);
-                Err(error)
-            }
-        }
+        FilterUndo::note(&mut self.undo, Step::Loaded { len }, self.remains);
+        Ok(())
     }
 
     /// The adds of an effect: those after `revision` that have not been made yet.
@@ -283,42 +249,12 @@ impl FilterMut<'_> {
     }
 }
 
-impl Loading {
-    /// Which commands the filter will belong to.
-    pub fn kind(&self) -> FilterKind {
-        FilterKind::of_encoded(&self.bytes).expect("a header was read from these bytes")
-    }
-
-    /// Bytes that are there.
-    pub fn loaded_len(&self) -> usize {
-        self.bytes.len()
-    }
-
-    /// Bytes of the header.
-    pub fn header_len(&self) -> usize {
-        self.header_len
-    }
-
-    /// Bytes that the whole filter has.
-    pub fn whole_len(&self) -> usize {
-        self.whole_len
-    }
-}
-
-/// Lengths of the header and of the whole encoded filter.
-fn encoded_lens(kind: FilterKind, bytes: &[u8]) -> Result<(usize, usize), NoFilter> {
-    match kind {
-        FilterKind::Cuckoo => CuckooFilter::encoded_lens(bytes).map_err(|_| NoFilter),
-        FilterKind::Bloom => BloomFilter::encoded_lens(bytes).map_err(|_| NoFilter),
-    }
-}
-
 impl Relocate for Filter {
     fn relocate(&mut self, mover: &mut Mover) {
         match self {
             Filter::Cuckoo(filter) => filter.relocate(mover),
             Filter::Bloom(filter) => filter.relocate(mover),
-            Filter::Loading(loading) => mover.vec(&mut loading.bytes),
+            Filter::Loading(loading) => loading.relocate(mover),
         }
     }
 }

@@ -55,6 +55,11 @@ impl Garbage {
         removed.chain(self.remains.iter().map(|part| part.memory_bytes())).sum::<usize>() as u64
     }
 
+    pub(crate) fn append(&mut self, mut other: Garbage) {
+        self.removed.append(&mut other.removed);
+        self.remains.append(&mut other.remains);
+    }
+
     pub(crate) fn discard_database(&mut self, database: Option<Box<Database>>) {
         self.removed.extend(database.map(Removed::Database));
     }

@@ -12,6 +12,7 @@ mod container;
 mod names;
 mod node;
 mod packed;
+pub(crate) mod parts;
 #[cfg(test)]
 pub(crate) mod tests;
 mod value;
@@ -110,8 +111,8 @@ pub(crate) fn put_whole_packed(stored: &mut Vec<u8>, elements: Elements<'_>) -> 
 /// Changes a small document; false, with nothing changed, if it would not stay small.
 pub(crate) fn splice_packed(stored: &mut Vec<u8>, splice: JsonSplice<'_>) -> bool {
     let (revision, value) = split_stored(stored);
-    let changed = Edit::of(splice, revision).and_then(|edit| packed::spliced(value, splice.path, &edit));
-    changed.is_none_or(|value| store(stored, revision.wrapping_add(1), &value))
+    let Some(edit) = Edit::of(splice, revision) else { return true };
+    packed::spliced(value, splice.path, &edit).is_none_or(|value| store(stored, edit.revision, &value))
 }
 
 /// A large document, or a draft outside the store.
@@ -163,7 +164,7 @@ impl Document {
         if let Some(edit) = Edit::of(splice, self.revision)
             && self.root.splice(splice.path, &edit, remains).is_some()
         {
-            self.revision = self.revision.wrapping_add(1);
+            self.revision = edit.revision;
         }
     }
 

@@ -13,6 +13,7 @@ use crate::remains::Remains;
 use crate::{Filter, ValueRef};
 use effect::{Effect, Elements, Kind};
 use stdx::Wall;
+use stdx::heap::Buffer;
 
 /// Room for a usual element in the working copy of a packed collection.
 const SPARE_BYTES: usize = 128;
@@ -79,6 +80,32 @@ fn of_collection(key: &[u8], collection: Collection, expire_at: Option<Wall>, ac
     let encoding = Encoding::collection(collection.kind());
     let value = LargeValue::Object(Object::Collection(Box::new(collection)));
     KeyRecord::large(key, encoding, value, expire_at, access)
+}
+
+/// A record of another key with the same value, which is not copied if it is large.
+pub(crate) fn renamed(
+    mut record: KeyRecord,
+    key: &[u8],
+    expire_at: Option<Wall>,
+    access: Access,
+) -> KeyRecord {
+    if let Some(Collection::List(list)) = collection_mut(&mut record) {
+        list.forget_copies();
+    }
+    let encoding = record.encoding();
+    if let Some(large) = record.as_large_mut() {
+        let value = std::mem::replace(&mut large.value, LargeValue::Bytes(Buffer::default()));
+        return KeyRecord::large(key, encoding, value, expire_at, access);
+    }
+    match record.collection_kind() {
+        Some(kind) => KeyRecord::of_packed(key, kind, record.stored(), expire_at, access),
+        None => KeyRecord::new(
+            key,
+            record.string().expect("any other packed value is a string"),
+            expire_at,
+            access,
+        ),
+    }
 }
 
 /// What a reader sees of a record's value.
@@ -184,7 +211,18 @@ pub(crate) fn with_effect(
     expire_at: Option<Wall>,
     visit: &mut dyn FnMut(Effect<'_>),
 ) {
-    let key = record.key();
+    with_effect_on(db, record.key(), record, expire_at, visit);
+}
+
+/// Like [`with_effect`], for another key.
+#[inline]
+pub(crate) fn with_effect_on(
+    db: u8,
+    key: &[u8],
+    record: &KeyRecord,
+    expire_at: Option<Wall>,
+    visit: &mut dyn FnMut(Effect<'_>),
+) {
     match value_of(record) {
         ValueRef::String(value) => {
             visit(Effect::SetString { db, key, value: &value.bytes(), expire_at });

@@ -33,6 +33,7 @@
 //! ([`Partition::prefetch_place`], [`Partition::prefetch_entry`]).
 
 mod access;
+mod blocks;
 pub mod bloom;
 mod cache_leases;
 mod collection;
@@ -64,6 +65,7 @@ mod parts;
 mod prefetch;
 mod record;
 mod remains;
+mod room;
 mod segment;
 mod set;
 mod sorted_set;
@@ -90,9 +92,10 @@ pub use list::{Iter as ListIter, IterBack as ListIterBack, ListRef};
 pub use locator::Locator;
 pub use partition::uses::CopiedUses;
 pub use partition::{
-    Encoding, HashRange, Hidden, Moved, PLACE_END, Partition, Probed, Reached, Reader, Reading, Swept,
-    Wanted, get_many,
+    Encoding, HashRange, Hidden, Moved, PLACE_END, Partition, Probed, Reached, Reader, Reading, Receiver,
+    Swept, Wanted, get_many,
 };
+pub use room::Room;
 pub use set::SetRef;
 pub use sorted_set::{SortedSetEntries, SortedSetRef};
 pub use stream::{

@@ -14,6 +14,7 @@ mod due;
 mod eviction_hooks;
 mod hash_range;
 mod invalidation;
+mod loading;
 mod lookup;
 mod moved;
 mod prefetch;
@@ -23,6 +24,7 @@ mod random_effects;
 mod recording;
 mod replica_reads;
 mod snapshot;
+mod staging;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -39,6 +41,7 @@ pub use self::invalidation::Swept;
 pub use self::lookup::Reader;
 pub use self::moved::Moved;
 pub use self::probes::{Probed, Reading};
+pub use self::snapshot::Receiver;
 use crate::access::{Access, Moment, seconds_of};
 use crate::cache_leases::CacheLeases;
 use crate::collection::Change;
@@ -60,6 +63,9 @@ use transactions::Transactions;
 /// Home slots that one SCAN step looks at per key asked for, as Redis's limit of empty buckets.
 const SCAN_HOMES_PER_KEY: usize = 10;
 
+/// Before a string of this size is stored, the one that it replaces is freed.
+const HUGE_BYTES: usize = 4 * 1024 * 1024;
+
 const _: () = assert!(size_of::<Partition>() <= 1024, "a node has hundreds of empty partitions");
 
 /// The data of one partition.
@@ -73,10 +79,12 @@ pub struct Partition {
     /// Changes append their inverses to `undo`.
     is_recording: bool,
     /// It is recording, or has invalidations or [observers](changes): one test for every write.
-    has_slow_writes: bool,
+    has_slow_writes: Cell<bool>,
     /// Some database may have invalidations that are not settled: one test for every read.
     has_invalidations: bool,
     has_default_ttls: bool,
+    /// Uses of keys, modulo its range.
+    look_ups: Cell<u32>,
     databases: Databases,
     /// Databases with a default TTL, and its seconds.
     default_ttls: Box<[(u8, u64)]>,
@@ -89,8 +97,14 @@ pub struct Partition {
     pub cache_leases: CacheLeases,
     /// Shared with the other partitions of the node.
     pub tag_writes: Arc<TagWrites>,
+    /// Likewise, if it belongs to a node.
+    pub room: Option<Arc<dyn crate::Room>>,
     undo: Undo,
     transactions: Transactions,
+    /// Staged values by their names, if there are any.
+    staged: Option<Box<Partition>>,
+    incoming: Option<Box<loading::Incoming>>,
+    outgoing: loading::Outgoing,
     checkpoints: Vec<Checkpoint>,
     /// Numbers invalidations, labels and the versions of probes.
     serial: u64,
@@ -104,16 +118,21 @@ impl Partition {
             hash_seed,
             noise: Cell::new(mix64(hash_seed)),
             expiry_turn: 0,
+            look_ups: Cell::new(0),
             databases: Databases::default(),
             garbage: Garbage::default(),
             cache_leases: CacheLeases::default(),
             tag_writes: Arc::default(),
+            room: None,
             hooks: Hooks::default(),
             has_default_ttls: false,
             marks_default_ttls: false,
             default_ttls: Box::default(),
             is_recording: false,
-            has_slow_writes: false,
+            has_slow_writes: Cell::new(false),
+            staged: None,
+            incoming: None,
+            outgoing: loading::Outgoing::default(),
             has_invalidations: false,
             serial: 0,
             probes: None,
@@ -158,7 +177,7 @@ impl Partition {
             effect.key().is_none_or(|key| at.hash() == self.hash(key)),
             "the hash is that of the key"
         );
-        if self.has_slow_writes {
+        if self.has_slow_writes.get() {
             self.apply_slowly(effect, at, now)
         } else {
             self.apply_unrecorded(effect, at, Moment::plain(seconds_of(now)))
@@ -177,6 +196,9 @@ impl Partition {
         if let Notice::Key { db, key, .. } = notice {
             self.settle_for_write(db, key, at, now);
         }
+        if let Some(incoming) = &mut self.incoming {
+            incoming.note(effect);
+        }
         let moment = self.moment(effect.db(), now);
         self.notifying(notice, |partition| match partition.is_recording {
             true => partition.apply_recorded(effect, at, moment),
@@ -189,6 +211,9 @@ impl Partition {
     fn apply_unrecorded(&mut self, effect: &Effect<'_>, at: Locator, moment: Moment) -> bool {
         match *effect {
             Effect::SetString { db, key, value, expire_at } => {
+                if value.len() > HUGE_BYTES && !self.is_recording {
+                    self.free_string(db, key, at, moment);
+                }
                 let former = self.database_mut(db).set(at, key, value, expire_at, moment);
                 self.garbage.discard_record(former);
             }
@@ -227,6 +252,9 @@ impl Partition {
                     key_record::of_elements(key, kind, elements, expire_at, access, hash_seed)
                 });
             }
+            Effect::Stage { db, effects } => return self.stage(db, effects),
+            Effect::Load { db, effects } => return self.load(db, effects),
+            Effect::Install { .. } => self.install(effect, at, moment),
             Effect::Transaction { id: effect::USES_ID, record } => self.take_uses(record),
             Effect::Transaction { id, record } => {
                 self.transactions.set(id, record);
@@ -242,6 +270,14 @@ impl Partition {
         }
 
         true
+    }
+
+    /// That takes less time than storing the next one, so it is done under the lock.
+    #[cold]
+    fn free_string(&mut self, db: u8, key: &[u8], at: Locator, moment: Moment) {
+        if self.record(db, key).is_some_and(|record| record.string().is_some()) {
+            drop(self.database_mut(db).set(at, key, b"", None, moment));
+        }
     }
 
     /// The effects on filters.
@@ -287,7 +323,7 @@ impl Partition {
     ) -> Option<T> {
         let moment = self.moment(db, now);
         let at = locator.into();
-        self.notifying(Notice::Key { db, key, at, change: KeyChange::Value }, |partition| {
+        self.notifying(Notice::Key { db, key, at, change: KeyChange::Edit }, |partition| {
             partition.change_filter_recorded(db, key, at, moment, change)
         })
     }
@@ -372,7 +408,9 @@ impl Partition {
     /// Memory that keys, values and tables take, as an allocator would count it; garbage, undo logs and
     /// transaction records are not in it.
     pub fn memory_bytes(&self) -> u64 {
-        self.databases.iter().map(Database::bytes).sum::<usize>() as u64
+        let unfinished =
+            if self.staged.is_some() || self.incoming.is_some() { self.unfinished_bytes() } else { 0 };
+        self.databases.iter().map(Database::bytes).sum::<usize>() as u64 + unfinished
     }
 
     /// Filter metrics over all databases.

@@ -70,6 +70,11 @@ impl<'a> SetRef<'a> {
         }
     }
 
+    /// The members, unless it is small.
+    pub fn iter_large(&self) -> Option<impl Iterator<Item = &'a [u8]> + use<'a>> {
+        Some(self.members()?.iter().map(|(member, _)| member))
+    }
+
     /// Visits all members, integers from the least, until `visit` says that it has enough.
     pub fn try_for_each(&self, visit: &mut dyn FnMut(&[u8]) -> bool) -> bool {
         match self.0 {

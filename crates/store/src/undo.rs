@@ -60,6 +60,8 @@ pub(crate) enum Inverse {
     Database(Option<Box<Database>>),
     /// The whole value with its expiry time but without attributes, or no key.
     Key(Option<KeyRecord>),
+    /// The key's value was staged under this name.
+    Installed(Box<[u8]>),
     Deadline(Option<Wall>),
     Splice(SpliceUndo),
     Collection(CollectionUndo),
@@ -97,6 +99,12 @@ impl Undo {
         self.push(db, &[], 0, inverse);
     }
 
+    /// A rollback stages that value again, so it needs the inverses of the key's later changes.
+    pub(crate) fn push_installed(&mut self, db: u8, key: &[u8], hash: u64, name: &[u8]) {
+        self.whole.remove(&(db, hash));
+        self.push(db, key, hash, Inverse::Installed(name.into()));
+    }
+
     /// Whether an entry restores this key whatever happens to it from now on.
     pub(crate) fn covers(&self, db: u8, key: &[u8], hash: u64) -> bool {
         self.whole.get(&(db, hash)).is_some_and(|&index| self.keys[self.entries[index].key.clone()] == *key)
@@ -112,6 +120,7 @@ impl Undo {
                 | Inverse::Attributes(_)
                 | Inverse::Retired(..)
                 | Inverse::Tombstone
+                | Inverse::Installed(_)
                 | Inverse::Written(_)
                 | Inverse::Splice(_) => {}
                 Inverse::Collection(undo) => undo.discard(&mut garbage.remains),

@@ -103,7 +103,7 @@ fn is_success(reply: &Value) -> bool {
 
 /// The lines of `INFO transactions` that show a lock or a transaction record. An absent field counts as 0.
 pub fn held_by_transactions(info: &[u8]) -> Vec<String> {
-    let is_held = |line: &&str| matches!(line.split_once(':'), Some(("transaction_locks" | "transactions_prepared" | "transaction_records", count)) if count != "0");
+    let is_held = |line: &&str| matches!(line.split_once(':'), Some(("transaction_locks" | "transactions_prepared" | "transaction_records" | "transaction_staged_bytes", count)) if count != "0");
     String::from_utf8_lossy(info).lines().filter(is_held).map(str::to_owned).collect()
 }
 

@@ -54,6 +54,9 @@ fn set_bit(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
             None
         }
     };
+    if former.is_none() {
+        ctx.check_room(key, at as u64)?;
+    }
     let byte = former.unwrap_or(0);
     let was = byte & mask != 0;
     // A bit beyond the end makes the string longer even if it is zero.

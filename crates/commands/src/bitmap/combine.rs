@@ -3,9 +3,9 @@
 use super::ROW;
 use crate::error::{CommandError, Outcome, answer_integer};
 use crate::string::string_of;
-use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys, ValueFrom};
 use crate::{Args, Command, Flags, Run, WriteCtx};
-use store::StringBytes;
+use std::ops::Range;
 
 pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "bitop",
@@ -19,6 +19,7 @@ pub(crate) const COMMANDS: &[Command] = &[Command {
     complexity: "O(N)",
     summary: "Performs bitwise operations on multiple strings, and stores the result.",
     event: EventRule::OWN.named("set"),
+    value_from: ValueFrom::Keys,
     run: Run::Write(|ctx, args, reply| answer_integer(store_combined(ctx, args), reply)),
     ..ROW
 }];
@@ -93,15 +94,32 @@ fn store_combined(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
             "BITOP {name} must be called with at least two source keys."
         )));
     }
+    let mut len = 0;
+    for key in sources {
+        if let Some(entry) = ctx.read(key) {
+            len = len.max(string_of(&entry)?.bytes().len());
+        }
+    }
+    let destination = args.at(2);
+    if len > 0 {
+        ctx.store_string(destination, len, |ctx, range| combined(ctx, operation, sources, range));
+    } else if ctx.peek(destination).is_some() {
+        ctx.remove(destination);
+    } else {
+        ctx.remove_stale(destination);
+    }
+    Ok(len as i64)
+}
+
+/// A range of the result. The caller has checked the types of the sources.
+fn combined(ctx: &WriteCtx<'_>, operation: Operation, sources: &[&[u8]], range: Range<usize>) -> Vec<u8> {
     // The mask is applied last: the union of the later sources or, for ONE, the bits seen more than once.
     let mut result = Vec::new();
     let mut mask = Vec::new();
     for (index, key) in sources.iter().enumerate() {
-        let entry = ctx.read(key);
-        let bytes = &*match &entry {
-            Some(entry) => string_of(entry)?.bytes(),
-            None => StringBytes::default(),
-        };
+        let entry = ctx.peek(key);
+        let whole = entry.as_ref().and_then(|entry| Some(string_of(entry).ok()?.bytes())).unwrap_or_default();
+        let bytes = whole.get(range.start..range.end.min(whole.len())).unwrap_or_default();
         match operation {
             _ if index == 0 && operation != Operation::Not => result.extend_from_slice(bytes),
             Operation::Diff1 | Operation::AndOr => Operation::Or.combine(&mut mask, bytes),
@@ -120,15 +138,7 @@ fn store_combined(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
         Operation::One => Operation::Diff.combine(&mut result, &mask),
         _ => {}
     }
-    let destination = args.at(2);
-    if !result.is_empty() {
-        ctx.set_string(destination, &result, None);
-    } else if ctx.peek(destination).is_some() {
-        ctx.remove(destination);
-    } else {
-        ctx.remove_stale(destination);
-    }
-    Ok(result.len() as i64)
+    result
 }
 
 #[cfg(test)]

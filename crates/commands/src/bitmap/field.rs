@@ -181,6 +181,7 @@ fn run_all(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Out
     let needed = writes.map(|operation| operation.end()).max().unwrap_or(0);
     // Redis checks only where a field begins, so its end may exceed the maximum string length.
     check_length(needed, 0)?;
+    ctx.check_room(key, needed)?;
     if !exists && needed > 0 {
         ctx.bury_expired(key);
     }

@@ -46,7 +46,7 @@ impl Access<'_> {
     }
 
     /// Marks the TTL of a key whose value was just replaced, and which therefore has no other attribute.
-    fn mark_default_ttl(&mut self, db: u8, key: &[u8], at: Locator, now: Wall) {
+    pub(super) fn mark_default_ttl(&mut self, db: u8, key: &[u8], at: Locator, now: Wall) {
         if self.store.marks_default_ttls() {
             let attributes = OwnedAttributes { has_default_ttl: true, ..OwnedAttributes::default() };
             self.emit_exactly(&Effect::SetAttributes { db, key, attributes: attributes.borrowed() }, at, now);

@@ -113,8 +113,7 @@ fn reserve_filter(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
         making.expansion = expansion.ok_or(CommandError::Other("bad expansion"))?;
     }
     check_free(ctx, args.at(1), FilterKind::Bloom)?;
-    create(ctx, args.at(1), &making.header()?);
-    Ok(())
+    create(ctx, args.at(1), &making.header()?)
 }
 
 fn is_rate(rate: f64) -> bool {
@@ -204,7 +203,13 @@ fn add_items(
 ) -> Outcome<Vec<Added>> {
     if !is_there(ctx, key, FilterKind::Bloom)? {
         let header = making.ok_or(NOT_FOUND)?.header()?;
-        create(ctx, key, &header);
+        create(ctx, key, &header)?;
+    }
+    if let Some(store::ValueRef::Filter(store::Filter::Bloom(filter))) =
+        ctx.peek(key).map(|entry| entry.value())
+        && let Some(bytes) = filter.grown_bytes(items.len() as u64)
+    {
+        ctx.check_room(key, bytes as u64)?;
     }
     Ok(add(ctx, key, items, Adding { kind: FilterKind::Bloom, only_absent: true, stop_when_full: true }))
 }

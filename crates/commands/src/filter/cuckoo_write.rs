@@ -131,8 +131,7 @@ fn reserve_filter(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
     let header = header(capacity, bucket_size, expansion.unwrap_or(EXPANSION_DEFAULT));
     check_free(ctx, args.at(1), FilterKind::Cuckoo)?;
     let header = header.ok_or(CommandError::Bare("Couldn't create Cuckoo Filter"))?;
-    create(ctx, args.at(1), &header);
-    Ok(())
+    create(ctx, args.at(1), &header)
 }
 
 /// The number after the option `name`, if present; other arguments are ignored, as in RedisBloom.
@@ -201,7 +200,7 @@ fn add_items(
     if !is_there(ctx, key, FilterKind::Cuckoo)? {
         let header = header(capacity.ok_or(NOT_FOUND)?, BUCKET_SIZE_DEFAULT, EXPANSION_DEFAULT)
             .ok_or(CommandError::Bare("Could not create filter"))?;
-        create(ctx, key, &header);
+        create(ctx, key, &header)?;
     }
     let how = Adding { kind: FilterKind::Cuckoo, only_absent, stop_when_full: false };
     Ok(add(ctx, key, items, how))

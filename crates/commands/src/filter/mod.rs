@@ -87,8 +87,12 @@ pub(crate) fn check_free(ctx: &mut WriteCtx<'_>, key: &[u8], kind: FilterKind) -
 }
 
 /// Makes an empty filter.
-pub(crate) fn create(ctx: &mut WriteCtx<'_>, key: &[u8], header: &[u8]) {
+pub(crate) fn create(ctx: &mut WriteCtx<'_>, key: &[u8], header: &[u8]) -> Outcome<()> {
+    if let Ok(Filter::Loading(empty)) = Filter::decode(header) {
+        ctx.check_room(key, empty.whole_len() as u64)?;
+    }
     ctx.emit(Effect::CreateFilter { db: ctx.db, key, header });
+    Ok(())
 }
 
 /// How items are added.

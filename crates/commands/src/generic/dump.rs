@@ -95,7 +95,7 @@ fn dump(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 fn dump_value(ctx: &mut ReadCtx<'_>, key: &[u8], reply: &mut Reply<'_>) -> Outcome<()> {
     match ctx.get(key) {
         None => reply.null(),
-        Some(entry) => reply.bulk(&dumped(entry.value())?),
+        Some(entry) => reply.bulk_owned(dumped(entry.value())?),
     }
     Ok(())
 }
@@ -108,6 +108,7 @@ pub(crate) fn dumped(value: ValueRef<'_>) -> Outcome<Vec<u8>> {
         ValueRef::Filter(whole) => payload::dump_filter(whole),
         ValueRef::String(string) => payload::dump_string(&string.bytes()),
         ValueRef::Stream(stream) => payload::dump_stream(stream),
+        ValueRef::Json(document) => payload::dump_json(document.root()).ok_or(CommandError::WrongType)?,
         collection => {
             let (kind, elements) = collection.elements().ok_or(CommandError::WrongType)?;
             payload::dump_collection(kind, elements.elements()).ok_or(CommandError::WrongType)?
@@ -190,13 +191,9 @@ fn restore_value(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
         }
         return Ok(());
     }
-    let effect = value.effect(ctx.db, key, expire_at);
+
     // Backups and imports say exactly when a key expires, so the store's TTL does not apply.
-    if options.absolute {
-        ctx.emit_exactly(key, effect);
-    } else {
-        ctx.emit(effect);
-    }
+    ctx.store_owned(key, value, expire_at, options.absolute);
     options.attributes.apply(ctx, key);
     if let Some(used) = options.used {
         ctx.set_use(key, used);

@@ -5,8 +5,8 @@ use super::ROW;
 use super::payload::Restored;
 use crate::acl::Permission;
 use crate::error::{CommandError, Outcome, answer, answer_integer, copies, integer};
-use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys};
-use crate::{Args, Command, Flags, Properties, Run, Shortcut, WriteCtx};
+use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys, ValueFrom};
+use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
 use effect::{Cause, Effect, Kind};
 use protocol::Reply;
 use stdx::Wall;
@@ -25,6 +25,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1)",
         summary: "Renames a key and overwrites the destination.",
         event: EventRule::key_move("rename_from", "rename_to"),
+        value_from: ValueFrom::FirstKey,
         run: Run::Write(rename),
         ..ROW
     },
@@ -40,6 +41,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: "O(1)",
         summary: "Renames a key only when the target key name doesn't exist.",
         event: EventRule::key_move("rename_from", "rename_to"),
+        value_from: ValueFrom::FirstKey,
         run: Run::Write(renamenx),
         ..ROW
     },
@@ -58,13 +60,14 @@ pub(crate) const COMMANDS: &[Command] = &[
         event: EventRule::OWN.named("copy_to"),
         cross_shard: CrossShard::CopiesToDb(destination_of_copy),
         permission: Permission::DatabasesFrom(3),
+        value_from: ValueFrom::FirstKey,
         run: Run::Write(|ctx, args, reply| answer_integer(copy_key(ctx, args).map(i64::from), reply)),
         ..ROW
     },
     Command {
         name: "move",
         arity: 3,
-        shortcut: Shortcut::Batch,
+
         flags: Flags::WRITE.with(Flags::FAST),
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE))]),
         since: "1.0.0",
@@ -73,6 +76,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         event: EventRule::key_move("move_from", "move_to"),
         properties: Properties::WAKES_CLIENTS,
         permission: Permission::DatabasesFrom(2),
+        value_from: ValueFrom::FirstKey,
         run: Run::Write(|ctx, args, reply| answer_integer(move_to(ctx, args).map(i64::from), reply)),
         ..ROW
     },
@@ -196,7 +200,7 @@ fn move_to(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
 }
 
 /// The number of a database, with the errors of Redis's `getIntFromObjectOrReply` and `selectDb`.
-fn database(arg: &[u8]) -> Outcome<u8> {
+pub(crate) fn database(arg: &[u8]) -> Outcome<u8> {
     let number = i32::try_from(integer(arg)?).map_err(|_| {
         CommandError::Other("value is out of range, value must between -2147483648 and 2147483647")
     })?;

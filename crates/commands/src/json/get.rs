@@ -122,7 +122,7 @@ fn get(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<
             writer.object(distinct.map(|path| (path.text(), path)), write)?;
         }
     }
-    reply.bulk(&writer.out);
+    reply.bulk_owned(writer.out);
     Ok(())
 }
 

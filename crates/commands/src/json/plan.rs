@@ -7,7 +7,8 @@
 use super::path::{Match, Positions, Work};
 use crate::WriteCtx;
 use crate::error::Outcome;
-use effect::{Effect, Elements, JsonSplice, Kind};
+use crate::generic::payload::Restored;
+use effect::{Effect, Elements, ElementsBuilder, JsonSplice, Kind};
 use smallvec::SmallVec;
 use std::ops::Range;
 use store::ValueRef;
@@ -17,6 +18,8 @@ use store::json::{CHUNK_BYTES, DEPTH_MAX, DOCUMENT_BYTES_MAX, Document, Json, Li
 const HEAD_GROWTH_MAX: usize = 4;
 /// What a splice costs besides its bytes.
 const SPLICE_STEPS: usize = 16;
+/// For a larger document, memory matters more than copying.
+const LARGE_BYTES: usize = 1024 * 1024;
 
 pub(super) struct Plan<'a, 'w> {
     pub(super) work: &'w mut Work,
@@ -167,22 +170,34 @@ impl Changes {
     }
 
     /// Makes the changes. The key keeps its TTL and attributes, even with a new root.
-    pub(super) fn emit(&self, ctx: &mut WriteCtx<'_>, key: &[u8]) {
+    pub(super) fn emit(self, ctx: &mut WriteCtx<'_>, key: &[u8]) {
         let db = ctx.db;
         let entry = ctx.peek(key);
         let revision = match (&self.whole, entry.map(|entry| entry.value())) {
             (None, Some(ValueRef::Json(document))) => document.revision(),
             _ => 0,
         };
-        if let Some(packed) = &self.whole {
-            let words = new_whole(packed);
+        if let Some(packed) = self.whole {
             let expire_at = entry.and_then(|entry| entry.expire_at());
-            let elements = Elements::words(&words);
             let attributes = entry.and_then(|entry| ctx.attributes_of(key, entry));
-            ctx.emit_keeping_ttl(
-                key,
-                Effect::SetCollection { db, key, kind: Kind::Json, elements, expire_at },
-            );
+            if packed.len() > LARGE_BYTES {
+                let mut elements = ElementsBuilder::new();
+                new_whole(&packed).iter().for_each(|word| elements.push(word));
+                drop(packed);
+                ctx.store_owned(key, Restored::Collection(Kind::Json, elements), expire_at, entry.is_some());
+            } else {
+                let words = new_whole(&packed);
+                ctx.emit_keeping_ttl(
+                    key,
+                    Effect::SetCollection {
+                        db,
+                        key,
+                        kind: Kind::Json,
+                        elements: Elements::words(&words),
+                        expire_at,
+                    },
+                );
+            }
             ctx.carry_attributes(db, key, attributes);
         }
         for (splice, revision) in self.splices.iter().zip(revision..) {

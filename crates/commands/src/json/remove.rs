@@ -45,8 +45,9 @@ fn delete(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let mut plan = Plan::new(key, Some(root), work);
     path.locate(root, plan.work)?.iter().try_for_each(|found| plan.remove(found))?;
     let changes = plan.finish()?;
+    let count = changes.replaced() as i64;
     changes.emit(ctx, key);
-    Ok(changes.replaced() as i64)
+    Ok(count)
 }
 
 fn clear(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
@@ -63,6 +64,7 @@ fn clear(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
         }
     }
     let changes = plan.finish()?;
+    let count = changes.replaced() as i64;
     changes.emit(ctx, key);
-    Ok(changes.replaced() as i64)
+    Ok(count)
 }

@@ -75,6 +75,7 @@ fn set(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<bool> {
     let value = text::parse(args.at(3))?;
     let mut plan = Plan::new(key, root, work);
     let is_set = plan_set(&mut plan, &path, Json::of(&value), condition)?;
+    drop(value);
     plan.finish()?.emit(ctx, key);
     Ok(is_set)
 }
@@ -150,7 +151,7 @@ fn set_many(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
         planned.push((index, key, changes));
     }
     planned.sort_by_key(|(index, ..)| *index);
-    planned.iter().for_each(|(_, key, changes)| changes.emit(ctx, key));
+    planned.into_iter().for_each(|(_, key, changes)| changes.emit(ctx, key));
     Ok(())
 }
 

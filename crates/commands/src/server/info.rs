@@ -469,6 +469,7 @@ fn transactions(out: &mut Text, data: &InfoData) {
     out.field("transaction_locks", transactions.locks);
     out.field("transactions_prepared", transactions.prepared);
     out.field("transaction_records", transactions.records);
+    out.field("transaction_staged_bytes", transactions.staged_bytes);
 }
 
 fn hypercache(out: &mut Text, data: &InfoData) {

@@ -4,9 +4,9 @@
 
 use super::{ROW, set_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer};
-use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::table::{KeyFlags, KeySpec, Keys, ValueFrom};
 use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
-use effect::{ElementsBuilder, Kind};
+use effect::Kind;
 use protocol::Reply;
 use stdx::hash::BytesSet;
 use store::{EntryRef, SetRef};
@@ -70,6 +70,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(N*M) worst case where N is the cardinality of the smallest set and M is the number of sets.",
         summary: "Stores the intersect of multiple sets in a key.",
+        value_from: ValueFrom::Keys,
         run: Run::Write(|ctx, args, reply| answer_integer(store(ctx, args, Operation::Intersection), reply)),
         ..ROW
     },
@@ -84,6 +85,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(N) where N is the total number of elements in all given sets.",
         summary: "Stores the union of multiple sets in a key.",
+        value_from: ValueFrom::Keys,
         run: Run::Write(|ctx, args, reply| answer_integer(store(ctx, args, Operation::Union), reply)),
         ..ROW
     },
@@ -98,6 +100,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "1.0.0",
         complexity: "O(N) where N is the total number of elements in all given sets.",
         summary: "Stores the difference of multiple sets in a key.",
+        value_from: ValueFrom::Keys,
         run: Run::Write(|ctx, args, reply| answer_integer(store(ctx, args, Operation::Difference), reply)),
         ..ROW
     },
@@ -132,15 +135,12 @@ fn store(ctx: &mut WriteCtx<'_>, args: Args<'_>, operation: Operation) -> Outcom
     for key in keys {
         set_of(ctx.read(key))?;
     }
-    let mut elements = ElementsBuilder::new();
-    let mut count = 0;
+    let mut value = ctx.new_value(Kind::Set);
     combine(keys, |key| ctx.peek(key), operation, &mut |member| {
-        elements.push(member);
-        count += 1;
+        value.push(member);
         true
     });
-    ctx.store_collection(args.at(1), Kind::Set, elements.elements())?;
-    Ok(count)
+    ctx.store_value(args.at(1), value)
 }
 
 fn count_intersection(ctx: &mut ReadCtx<'_>, args: Args<'_>) -> Outcome<i64> {
@@ -177,6 +177,16 @@ pub(crate) fn is_less_by_theirs(first: usize, others: impl ExactSizeIterator<Ite
     first + others.sum::<usize>() < one_by_one
 }
 
+/// For a union, given the sets' lengths: the few large ones in which members are looked up, so that theirs need not
+/// be copied.
+pub(crate) fn searched_sets(lens: impl Iterator<Item = usize>) -> Vec<usize> {
+    const LEN_MIN: usize = 1_024;
+    const SETS_MAX: usize = 8;
+    let mut large: Vec<_> = lens.zip(0..).filter(|(len, _)| *len >= LEN_MIN).collect();
+    large.sort_unstable();
+    large.into_iter().rev().take(SETS_MAX).map(|(_, at)| at).collect()
+}
+
 /// Visits each member of the result once, until `visit` stops it. The caller has checked the types of the
 /// keys.
 fn combine<'c>(
@@ -194,9 +204,20 @@ fn combine<'c>(
     match operation {
         Operation::Union => {
             let mut seen: BytesSet<Vec<u8>> = BytesSet::default();
-            for set in sets.into_iter().flatten() {
+            let sets: Vec<_> = sets.into_iter().flatten().collect();
+            let searched = searched_sets(sets.iter().map(SetRef::len));
+            for (at, set) in sets.iter().enumerate() {
+                let is_remembered = !searched.contains(&at) && at + 1 < sets.len();
                 let more = set.try_for_each(&mut |member| {
-                    seen.contains(member) || (seen.insert(member.to_vec()) && visit(member))
+                    if seen.contains(member)
+                        || searched.iter().any(|other| *other < at && sets[*other].contains(member))
+                    {
+                        return true;
+                    }
+                    if is_remembered {
+                        seen.insert(member.to_vec());
+                    }
+                    visit(member)
                 });
                 if !more {
                     return;

@@ -3,9 +3,9 @@
 use super::bounds::{Selection, limited};
 use super::{ROW, reply_scored, sorted_set_of};
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
-use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::table::{KeyFlags, KeySpec, Keys, ValueFrom};
 use crate::{Args, Command, Flags, ReadCtx, Run, WriteCtx};
-use effect::{ElementsBuilder, Kind};
+use effect::Kind;
 use protocol::Reply;
 use store::{SortedSetEntries, SortedSetRef};
 
@@ -65,6 +65,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "6.2.0",
         complexity: "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements stored into the destination key.",
         summary: "Stores a range of members from sorted set in a key.",
+        value_from: ValueFrom::Keys,
         run: Run::Write(|ctx, args, reply| answer_integer(store(ctx, args), reply)),
         ..ROW
     },
@@ -208,15 +209,9 @@ fn show(ctx: &mut ReadCtx<'_>, args: Args<'_>, fixed: Fixed, reply: &mut Reply<'
 
 fn store(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
     let request = Request::parse(args.tail(3), Fixed { store: true, ..Fixed::default() })?;
-    let mut elements = ElementsBuilder::new();
-    let mut count = 0;
+    let mut value = ctx.new_value(Kind::SortedSet);
     if let Some(set) = sorted_set_of(ctx.read(args.at(2)))? {
-        for (score, member) in request.entries(set) {
-            elements.push(&score.to_le_bytes());
-            elements.push(member);
-            count += 1;
-        }
+        request.entries(set).for_each(|(score, member)| value.push_scored(score, member));
     }
-    ctx.store_collection(args.at(1), Kind::SortedSet, elements.elements())?;
-    Ok(count)
+    ctx.store_value(args.at(1), value)
 }

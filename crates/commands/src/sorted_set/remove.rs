@@ -4,10 +4,10 @@ use super::bounds::Selection;
 use super::{ROW, reply_element, sorted_set_of};
 use crate::blocking::PopFirst;
 use crate::distinct::distinct;
-use crate::error::{CommandError, Outcome, answer, answer_integer, at_least};
+use crate::error::{CommandError, Outcome, answer, answer_integer, at_least, copies};
 use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Run, Shortcut, WriteCtx};
-use effect::{Effect, Kind};
+use effect::{Effect, ElementsBuilder, Kind};
 use protocol::{Reply, Version};
 use std::ops::Range;
 use store::SortedSetRef;
@@ -123,6 +123,9 @@ fn zremrangebylex(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>)
     answer_integer(outcome.and_then(|selection| remove_range(ctx, args.at(1), selection)), reply);
 }
 
+/// Members of one effect, which are copied for it.
+const REMOVED_AT_ONCE: usize = 4_096;
+
 fn remove_range(ctx: &mut WriteCtx<'_>, key: &[u8], selection: Selection<'_>) -> Outcome<i64> {
     let Some(set) = sorted_set_of(ctx.get(key))? else { return Ok(0) };
     let ranks = selection.resolve(set, false);
@@ -132,10 +135,21 @@ fn remove_range(ctx: &mut WriteCtx<'_>, key: &[u8], selection: Selection<'_>) ->
         ctx.remove(key);
         return Ok(len as i64);
     }
-    let members: Vec<Vec<u8>> = set.range(ranks).map(|(_, member)| member.to_vec()).collect();
-    let argv: Vec<&[u8]> = members.iter().map(Vec::as_slice).collect();
-    ctx.take_members(key, Kind::SortedSet, &argv, len)?;
-    Ok(members.len() as i64)
+    copies(set.range(ranks.clone()).map(|(_, member)| member.len()).sum())?;
+    // From the end, so that the ranks stay.
+    for start in ranks.clone().step_by(REMOVED_AT_ONCE).rev() {
+        let mut members = ElementsBuilder::new();
+        let entries =
+            sorted_set_of(ctx.peek(key))?.map(|set| set.range(start..ranks.end.min(start + REMOVED_AT_ONCE)));
+        entries.into_iter().flatten().for_each(|(_, member)| members.push(member));
+        ctx.emit(Effect::DropElements {
+            db: ctx.db,
+            key,
+            kind: Kind::SortedSet,
+            elements: members.elements(),
+        });
+    }
+    Ok(ranks.len() as i64)
 }
 
 /// Which end elements are taken from.

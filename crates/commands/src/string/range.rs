@@ -119,6 +119,7 @@ fn overwrite(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<i64> {
         return Ok(length.unwrap_or(0) as i64);
     }
     check_length(offset, bytes.len())?;
+    ctx.check_room(key, offset)?;
     if length.is_none() {
         ctx.bury_expired(key);
     }

@@ -145,10 +145,10 @@ impl Rendering {
             protocol::item(&self.rest).ok().flatten().expect("a session gives whole replies");
         match (holds, item) {
             (Holds::Replies, Item::Line { kind: b'-', text }) => {
-                self.format.error(out, &String::from_utf8_lossy(text))
+                self.format.error(out, &String::from_utf8_lossy(text));
             }
             (Holds::Replies, Item::Line { kind: b'+', text: b"OK" }) => {
-                out.extend_from_slice(b"{\"result\":\"OK\"}")
+                out.extend_from_slice(b"{\"result\":\"OK\"}");
             }
             (Holds::Replies, _) => {
                 out.extend_from_slice(b"{\"result\":");

@@ -7,7 +7,9 @@ mod copies;
 mod ending;
 mod locking;
 mod observation;
+mod parts;
 mod reservations;
+mod room;
 mod time;
 
 use self::copies::CallWithCopies;
@@ -21,14 +23,16 @@ use crate::shared::store_limits::Verdict;
 use crate::transaction::message::LIMITED_RESULTS_BYTES_MAX;
 use crate::transaction::message::{Action, End, Header, Kind, Refused, Response};
 use crate::transaction::multi::token_from;
+use crate::transaction::parts::Part;
 use crate::transaction::{Conflict, Operation};
 use crate::wire::backup::Begun;
 use crate::wire::{Route, Scope};
 use commands::generic::sort;
-use commands::table::{Blocking, lookup};
+use commands::table::{Blocking, ValueFrom, lookup};
 use commands::{Args, Command, Gather, Properties, Run, WriteCtx, cross_shard};
 use protocol::Reply;
 use smallvec::SmallVec;
+use std::collections::BTreeMap;
 use stdx::Mono;
 use stdx::hash::hash64;
 use stdx::{PartitionId, Random, planted};
@@ -89,6 +93,9 @@ pub(crate) struct Step {
     rename_id: Option<u64>,
     /// The nanoseconds of each operation that has run.
     times: SmallVec<[[u8; 8]; 4]>,
+    /// The partition in which it has staged a part.
+    staged_in: Option<Route>,
+    pub(crate) shortage: room::Shortage,
     /// Its reply so far.
     pub(crate) out: Vec<u8>,
 }
@@ -121,6 +128,8 @@ impl Step {
             is_in_burst: false,
             awaited: None,
             rename_id: None,
+            staged_in: None,
+            shortage: room::Shortage::default(),
             times: SmallVec::new(),
             out: Response::begin(),
         }
@@ -236,6 +245,8 @@ impl Executor<'_> {
                 let lock = Wanted { lock: (partition, key), key: None };
                 return self.with_locks(step, &[lock], operation.mode, |_, _, _| {});
             }
+            Action::Part => return self.part(step, operation, Part::decode(arguments).ok_or(UNAVAILABLE)?.0),
+            Action::RunInParts => return self.run_in_parts(step, operation, arguments),
             Action::Clock => return self.read_clock(step),
             Action::Undo => return self.undo_branches(step),
             Action::Watch => return self.compare_watched(step, operation.mode, first, rest),
@@ -247,23 +258,59 @@ impl Executor<'_> {
             _ => (find(arguments)?, arguments, None),
         };
         let args = Args::new(argv);
+        self.begin_command(step, command, args, copies.is_some())?;
+        if command.run.is_everywhere() {
+            return self.run_everywhere(step, operation, command, args);
+        }
+        self.run_on_keys(step, operation, command, args, copies)
+    }
+
+    /// Notes what the locks and the statistics need to know of a command, and waits while its store is full.
+    #[inline(always)]
+    fn begin_command(
+        &mut self,
+        step: &mut Step,
+        command: &Command,
+        args: Args<'_>,
+        has_copies: bool,
+    ) -> Result<(), Stop> {
         step.is_write = command.flags.has(commands::Flags::WRITE);
         step.properties = command.properties;
         step.locked_db = self.routing.database_to_lock(command, self.db);
         step.only_overwrites = command.shortcut_for(args.len()) == commands::Shortcut::Set;
         // A write counts only its sources. Copied keys were counted when they were fetched.
         self.counts_lookups =
-            (self.counts_lookups || step.is_write) && copies.is_none() && !step.header.is_counted;
+            (self.counts_lookups || step.is_write) && !has_copies && !step.header.is_counted;
         if step.is_write
             && self.shared.store_limits.exist()
             && self.shared.store_verdict(self.db) == Verdict::Wait
         {
             return Err(Stop::Wait(None));
         }
-        if command.run.is_everywhere() {
-            return self.run_everywhere(step, operation, command, args);
+        Ok(())
+    }
+
+    /// Adds the locks of a command's keys in the partitions of the step, and returns the partitions of the others.
+    #[inline(always)]
+    fn find_locks<'k>(
+        &self,
+        step: &Step,
+        command: &Command,
+        args: Args<'k>,
+        locks: &mut SmallVec<[Wanted<'k>; 4]>,
+    ) -> Vec<PartitionId> {
+        let mut foreign = Vec::new();
+        for key in command.key_positions(args).filter_map(|at| args.get(at)) {
+            let lock = self.lock_of(key);
+            if step.route(lock.0).is_some() {
+                locks.push(Wanted { lock, key: Some(key) });
+            } else {
+                foreign.push(lock.0);
+            }
         }
-        self.run_on_keys(step, operation, command, args, copies)
+        foreign.sort_unstable();
+        foreign.dedup();
+        foreign
     }
 
     /// Runs a command under the locks of its keys. `copies` has those of its keys that other nodes hold.
@@ -277,32 +324,26 @@ impl Executor<'_> {
     ) -> Result<(), Stop> {
         let run = run_of(operation, command).ok_or(UNAVAILABLE)?;
         let mut locks = SmallVec::<[Wanted<'_>; 4]>::new();
-        let mut foreign = Vec::new();
-        for key in command.key_positions(args).filter_map(|at| args.get(at)) {
-            let lock = self.lock_of(key);
-            if step.route(lock.0).is_some() {
-                locks.push(Wanted { lock, key: Some(key) });
-            } else {
-                foreign.push(lock.0);
-            }
-        }
-        foreign.sort_unstable();
-        foreign.dedup();
+        let foreign = self.find_locks(step, command, args, &mut locks);
         if locks.is_empty() || (copies.is_none() && !foreign.is_empty()) {
             return Err(UNAVAILABLE);
         }
         self.origin =
             (operation.action == Action::Apply).then(|| cross_shard::Change::decode(args).origin).flatten();
         step.rename_id = self.notes_events.then(|| step.id_of_rename(args)).flatten();
-        let mut is_sound = true;
-        let mut invalidated = None;
+        let mut refused = None;
         // A long script is not restarted; a further pass of the invalidation sees what it writes.
         let may_restart = !step.header.is_long();
         let id = step.header.id;
         self.with_locks(step, &locks, operation.mode, |executor, states, out| {
-            invalidated =
-                may_restart.then(|| executor.key_being_invalidated(states, command, args)).flatten();
-            if invalidated.is_some() {
+            refused = may_restart
+                .then(|| executor.key_being_invalidated(states, command, args))
+                .flatten()
+                .map(Refused::Conflict);
+            if copies.is_none() && executor.needs_parts(states, command, args) {
+                refused = Some(Refused::NeedsParts);
+            }
+            if refused.is_some() {
                 return;
             }
             if command.has(Properties::DRAWS_AT_RANDOM) {
@@ -317,7 +358,8 @@ impl Executor<'_> {
                     copies,
                     foreign: &foreign,
                 };
-                is_sound = executor.run_with_copies(call, states, out).is_some();
+                let ran = executor.run_with_copies(call, states, &mut BTreeMap::new(), out);
+                refused = ran.map_or(Some(Refused::Unavailable), |()| executor.count_copied(id, states));
                 return;
             }
             let reply = &mut Reply::new(out, operation.version);
@@ -330,11 +372,11 @@ impl Executor<'_> {
                 Run::Blocking(it) if executor.finds_nothing(it, args, states) => {}
                 _ => executor.run_on(command, &run, states, &[], args, reply),
             }
+            if executor.origin.unwrap_or(command).value_from != ValueFrom::Arguments {
+                refused = executor.count_copied(id, states);
+            }
         })?;
-        if let Some(conflict) = invalidated {
-            return Err(Stop::Refused(Refused::Conflict(conflict)));
-        }
-        if is_sound { Ok(()) } else { Err(UNAVAILABLE) }
+        refused.map_or(Ok(()), |refused| Err(Stop::Refused(refused)))
     }
 
     /// Whether an operation needs the database whose store is being dropped or placed.

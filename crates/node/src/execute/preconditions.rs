@@ -5,8 +5,8 @@ use crate::execute::Executor;
 use crate::partition::LockName;
 use crate::partition::{ALL_KEYS, AccessState, Blocker, LockedState, Refusal, State, serving};
 use crate::wire::Route;
-use commands::table::KeyFlags;
-use commands::{Args, Command, Flags};
+use commands::table::{KeyFlags, ValueFrom};
+use commands::{Args, Command, Flags, cross_shard};
 use stdx::planted;
 
 impl Executor<'_> {
@@ -35,6 +35,7 @@ impl Executor<'_> {
         mode: Mode,
     ) -> Result<(), Refusal> {
         if self.refuses_write(states, command)
+            || self.needs_parts(states, command, args)
             || states.len() > 1
                 && self.shared.read_leases.has_readers(self.now)
                 && self.outruns_readers(states, command, args)
@@ -87,6 +88,34 @@ impl Executor<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Whether a command would copy more than one step may.
+    #[inline]
+    pub(super) fn needs_parts(&self, states: &[LockedState<'_>], command: &Command, args: Args<'_>) -> bool {
+        command.value_from != ValueFrom::Arguments
+            && self.copied_bytes(states, command, args) > self.shared.whole_bytes_max()
+    }
+
+    /// The memory of the keys from which a command would make a value.
+    #[inline(never)]
+    fn copied_bytes(&self, states: &[LockedState<'_>], command: &Command, args: Args<'_>) -> u64 {
+        // A value can change its key in place, unless that has to be logged or undone.
+        let is_in_place =
+            |(_, state): &LockedState<'_>| !self.encodes && !state.is_logged() && !state.store.is_recording();
+        if !cross_shard::stores_from_keys(command, args)
+            || !command.flags.has(Flags::DENYOOM) && states.iter().all(is_in_place)
+        {
+            return 0;
+        }
+        let sources = command.keys_with_flags(args).filter(|(_, flags)| !flags.has(KeyFlags::OW));
+        let bytes_of = |key: &[u8]| {
+            let at =
+                states.binary_search_by_key(&self.layout.partition_of(self.db, key), |(id, _)| *id).ok()?;
+            let store = &states[at].1.store;
+            Some(store.peek(self.db, key, store.hash(key), self.wall)?.memory_bytes())
+        };
+        sources.filter_map(|(at, _)| bytes_of(args.get(at)?)).sum()
     }
 
     /// Whether `min-replicas-to-write` forbids the command in one of these partitions.

@@ -10,6 +10,7 @@ use super::history::History;
 use super::key_locks::{LockTable, Requester};
 use super::replica_data::apply_all;
 use super::stop::{PartitionStopped, Violation};
+use super::workspace::Workspace;
 use crate::base::stats::HeldLookups;
 use crate::base::transaction_id::Mode;
 use crate::base::{ReplyTo, SlabId, TransactionId};
@@ -49,6 +50,9 @@ pub(crate) struct Branch {
     has_invalidated: bool,
     /// How many of its commands have drawn at random.
     draws: u64,
+    /// The effects of those that copy values.
+    pub(crate) copied_bytes: u64,
+    pub(super) workspaces: Vec<Workspace>,
 }
 
 /// No transaction of this coordinator up to this sequence may open a branch any more.
@@ -108,6 +112,8 @@ impl Branch {
             lookups: HeldLookups::default(),
             has_invalidated: false,
             draws: 0,
+            copied_bytes: 0,
+            workspaces: Vec::new(),
         }
     }
 
@@ -308,6 +314,7 @@ impl State {
             invalidations.skip_next_record();
         }
         self.record.extend(&branch.effects);
+        self.drop_unfinished(id, branch.workspaces);
         self.touched.append(&mut branch.touched);
         if let Some(participants) = participants {
             // A participant that missed the commit will ask, and would take a missing record for an abort.
@@ -328,8 +335,11 @@ impl State {
         if let Some(undo) = branch.undo.filter(|_| !planted("abort-without-undo")) {
             self.store.roll_back(undo, branch.wall);
         }
+        self.drop_unfinished(id, branch.workspaces);
         if branch.is_prepared {
             self.set_record(id, &[]);
+        }
+        if !self.record.is_empty() {
             self.log(now);
         }
         self.refresh_access_state();

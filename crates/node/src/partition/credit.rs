@@ -55,6 +55,15 @@ impl Credit {
         self.excess() > Some(0)
     }
 
+    /// By how much so many more bytes would exceed what eviction cannot make room for.
+    pub(crate) fn shortfall(&self, bytes: u64) -> u64 {
+        if self.can_evict.load(Relaxed) {
+            0
+        } else {
+            (self.used() + bytes).saturating_sub(self.refuse_above.load(Relaxed))
+        }
+    }
+
     /// Whether writes get `OOM`.
     pub(crate) fn refuses(&self) -> bool {
         !self.can_evict.load(Relaxed) && self.used() > self.refuse_above.load(Relaxed)

@@ -9,6 +9,10 @@ use stdx::limits::DATABASES_MAX;
 use store::Partition;
 use store::eviction::{Policy, Scope};
 
+/// Shares of `maxmemory`: see [`DataMeter::excess_bytes_max`] and [`DataMeter::uncounted_bytes_max`].
+const EXCESS_SHARE: u64 = 4;
+const UNEVICTED_SHARE: u64 = 16;
+
 /// Keys that one evictor chooses among.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Pool {
@@ -69,6 +73,15 @@ pub(crate) struct DataMeter {
     pub(crate) lacks_credit: AtomicBool,
     /// Whether copies carry access data: a policy evicts, and all nodes can read that.
     pub(crate) copies_uses: AtomicBool,
+    /// Whether all nodes know the effects of values in parts.
+    pub(crate) knows_parts: AtomicBool,
+    /// `maxmemory`, and whether any policy evicts.
+    pub(crate) limit: AtomicU64,
+    pub(crate) evicts: AtomicBool,
+    /// What transactions have reserved for their workspaces.
+    pub(crate) workspace_bytes: AtomicU64,
+    /// Staged bytes that are not among `bytes`.
+    pub(crate) uncounted_bytes: AtomicU64,
     /// A partition reports once its size has changed by this much, so that workers rarely write here.
     pub(crate) step_bytes: AtomicU64,
     pub(crate) bytes: CachePadded<AtomicU64>,
@@ -88,9 +101,28 @@ impl DataMeter {
             is_on: AtomicBool::new(false),
             lacks_credit: AtomicBool::new(false),
             copies_uses: AtomicBool::new(false),
+            knows_parts: AtomicBool::new(false),
+            limit: AtomicU64::new(0),
+            evicts: AtomicBool::new(false),
+            workspace_bytes: AtomicU64::new(0),
+            uncounted_bytes: AtomicU64::new(0),
             step_bytes: AtomicU64::new(0),
             bytes: CachePadded::default(),
             pools: Box::default(),
+        }
+    }
+
+    /// How far what a command frees at its end may exceed `maxmemory`.
+    pub(crate) fn excess_bytes_max(&self) -> u64 {
+        self.limit.load(Relaxed) / EXCESS_SHARE
+    }
+
+    /// For so much of that no key is evicted, and no other write refused.
+    pub(crate) fn uncounted_bytes_max(&self) -> u64 {
+        if self.evicts.load(Relaxed) {
+            self.limit.load(Relaxed) / UNEVICTED_SHARE
+        } else {
+            self.excess_bytes_max()
         }
     }
 
@@ -116,6 +148,14 @@ impl DataMeter {
     }
 }
 
+impl store::Room for DataMeter {
+    fn allows(&self, from: u64, to: u64) -> bool {
+        let others =
+            if self.evicts.load(Relaxed) { 0 } else { self.bytes.load(Relaxed).saturating_sub(from) };
+        !(1..others + to).contains(&self.limit.load(Relaxed))
+    }
+}
+
 impl State {
     /// The store may have changed.
     #[inline]
@@ -134,7 +174,8 @@ impl State {
     fn count_changes(&mut self, step_bytes: u64) {
         // Tombstones are in transit: no key is evicted for them.
         let bytes = self.store.memory_bytes()
-            - if self.store.has_invalidations() { self.store.tombstone_bytes() } else { 0 };
+            - if self.store.has_invalidations() { self.store.tombstone_bytes() } else { 0 }
+            - if self.store.has_staged() || self.uncounted_bytes > 0 { self.recount_staged() } else { 0 };
         if bytes.abs_diff(self.counted_bytes) > step_bytes {
             let before = std::mem::replace(&mut self.counted_bytes, bytes);
             self.meter.bytes.fetch_add(bytes.wrapping_sub(before), Relaxed);
@@ -147,6 +188,16 @@ impl State {
         if self.pooled.is_some() {
             self.recount_pools(step_bytes);
         }
+    }
+
+    /// How much of the staged values is in transit too. Mostly their commands end by freeing as much.
+    #[cold]
+    fn recount_staged(&mut self) -> u64 {
+        let of_others = self.meter.uncounted_bytes.load(Relaxed) - self.uncounted_bytes;
+        let bytes = self.store.staged_bytes().min(self.meter.uncounted_bytes_max().saturating_sub(of_others));
+        let before = std::mem::replace(&mut self.uncounted_bytes, bytes);
+        self.meter.uncounted_bytes.fetch_add(bytes.wrapping_sub(before), Relaxed);
+        bytes
     }
 
     #[inline(never)]

@@ -3,10 +3,29 @@
 use crate::partition::{Role, State};
 use commands::context::Touched;
 use commands::events::Event;
+use std::sync::atomic::Ordering::Relaxed;
 use stdx::{Mono, Wall};
 use store::eviction::{Policy, Scope, Token};
 
 impl State {
+    /// Once before a hand-over: logs the use of keys that the periodic pass may not have sent yet. A small cache
+    /// has much of its order in that. Returns whether there was any.
+    pub(crate) fn log_latest_uses(&mut self, now: Mono, wall: Wall) -> bool {
+        const KEYS_MAX: usize = 1_024;
+        const UNSENT_MS: u64 = 2_000;
+        if self.meter.copies_uses.load(Relaxed)
+            && std::mem::replace(&mut self.uses_logged_in, self.epoch) != self.epoch
+        {
+            let during = Wall(wall.0.saturating_sub(UNSENT_MS))..wall;
+            self.store.copy_uses(0..store::PLACE_END, KEYS_MAX, Some(during), &mut self.record);
+        }
+        let has_any = !self.record.is_empty();
+        if has_any {
+            self.log(now);
+        }
+        has_any
+    }
+
     fn may_evict(&self) -> bool {
         !self.is_handing_over && matches!(self.role, Role::Primary(_))
     }

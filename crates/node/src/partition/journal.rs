@@ -90,6 +90,9 @@ pub(crate) struct Copying {
     pub(crate) omitted: stdx::DatabaseSet,
     /// Effects since the last chunk.
     pub(crate) written: Vec<u8>,
+    /// Rather than keep more of them, it starts again.
+    pub(crate) written_bytes_max: Option<usize>,
+    pub(crate) is_outrun: bool,
     /// Set once the last chunk is taken, if later records belong to the snapshot too.
     pub(crate) tail: Option<Tail>,
 }
@@ -102,6 +105,9 @@ impl Copying {
         let effects = &*super::unpersisted::without(self.omitted, effects);
         match &self.tail {
             Some(tail) => tail(seq, effects),
+            None if self.written_bytes_max.is_some_and(|most| self.written.len() + effects.len() > most) => {
+                self.is_outrun = true;
+            }
             None => self.written.extend_from_slice(effects),
         }
     }

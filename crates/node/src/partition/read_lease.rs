@@ -99,7 +99,7 @@ fn unconfirmed_keys(follower: &Follower, store: &Partition) -> Option<u64> {
         for effect in effect::decode(effects) {
             effects_left = effects_left.checked_sub(1)?;
             match effect.ok()? {
-                Effect::Transaction { .. } => {}
+                Effect::Transaction { .. } | Effect::Stage { .. } => {}
                 effect => buckets |= bucket(store.hash(effect.key()?)),
             }
         }

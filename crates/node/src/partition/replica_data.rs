@@ -12,8 +12,9 @@ use crate::partition::watched_keys::Watches;
 use crate::partition::{Copying, Kept};
 use effect::{Cause, Effect, RecordBuilder};
 use replication::{Applier, ChunkSource, Span, SpanDigest};
+use std::sync::atomic::Ordering::Relaxed;
 use stdx::{Cursor, Epoch, Seq, Wall, planted};
-use store::{PLACE_END, Partition};
+use store::{PLACE_END, Partition, Receiver};
 
 /// Target number of keys in a compared span; it may have a few more.
 const SPAN_KEYS: usize = 16;
@@ -163,10 +164,17 @@ impl<'a> Chunks<'a> {
 impl ChunkSource for Chunks<'_> {
     fn chunk(&mut self, cursor: Cursor, to: u64) -> (Vec<u8>, Option<Cursor>) {
         let mut record = RecordBuilder::new();
-        let next = self.store.copy_piece(cursor, to, replication::CHUNK_BYTES, &mut record);
-        if self.meter.copies_uses.load(std::sync::atomic::Ordering::Relaxed) {
+        let receiver = if self.meter.knows_parts.load(Relaxed) { Receiver::Current } else { Receiver::V0_1 };
+        let next = self.store.copy_piece_for(receiver, cursor, to, replication::CHUNK_BYTES, &mut record);
+        if self.meter.copies_uses.load(Relaxed) {
             self.store.copy_uses_of_piece(cursor, next.map_or(to, |next| next.place), &mut record);
         }
+        (record.take(), next)
+    }
+
+    fn leading_chunk(&mut self, cursor: Cursor) -> (Vec<u8>, Option<Cursor>) {
+        let mut record = RecordBuilder::new();
+        let next = self.store.copy_staged(cursor, replication::CHUNK_BYTES, &mut record);
         (record.take(), next)
     }
 

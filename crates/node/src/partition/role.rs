@@ -72,8 +72,10 @@ impl State {
             if has_promoted {
                 self.log_all_watches(now);
             }
+            change.garbage = change.garbage.or(self.unstage_orphans(now));
             self.settle(&mut change.released);
         }
+        self.end_abandoned_snapshots();
         // A hand-over is proposed for one epoch, so any new epoch has decided it.
         self.set_handing_over(false);
         change

@@ -40,9 +40,10 @@ struct Backfill {
 
 /// `effects` without those on these databases, also within prepare records.
 pub(crate) fn without(databases: DatabaseSet, effects: &[u8]) -> Cow<'_, [u8]> {
-    let is_omitted = |effect: &Effect<'_>| effect.changes_keys() && databases.contains(effect.db());
+    let has_database = |effect: &Effect<'_>| !matches!(effect, Effect::Transaction { .. });
+    let is_omitted = |effect: &Effect<'_>| has_database(effect) && databases.contains(effect.db());
     let all = || effect::decode(effects).flatten();
-    if databases.is_empty() || all().all(|effect| effect.changes_keys() && !is_omitted(&effect)) {
+    if databases.is_empty() || all().all(|effect| has_database(&effect) && !is_omitted(&effect)) {
         return Cow::Borrowed(effects);
     }
     let mut kept = RecordBuilder::new();
@@ -160,6 +161,10 @@ impl State {
             return false;
         }
         self.hide_branches();
+        // The journal lacks the first parts of such a value.
+        if self.store.has_staged() && self.unpersisted.omitted != self.unpersisted.databases {
+            return false;
+        }
         let Unpersisted { databases, omitted, backfills, .. } = &mut *self.unpersisted;
         let begun = std::mem::replace(omitted, *databases).iter().filter(|db| !databases.contains(*db));
         backfills.extend(begun.map(|db| (db, Backfill::default())));

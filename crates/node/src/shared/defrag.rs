@@ -44,6 +44,8 @@ pub(crate) struct Pass {
     pub(crate) cursor: DefragCursor,
     pub(crate) selection: Selection,
     pub(crate) step_at: Mono,
+    /// Large values were on their way meanwhile, so it may have missed some.
+    pub(crate) is_disturbed: bool,
     evacuation: Evacuation,
 }
 
@@ -82,6 +84,7 @@ impl Defrag {
                 cursor: DefragCursor::default(),
                 selection: seen.selection,
                 step_at: now,
+                is_disturbed: false,
                 evacuation: if is_worthwhile { Evacuation::begin() } else { Evacuation::default() },
             });
         }
@@ -89,8 +92,9 @@ impl Defrag {
 
     /// Ends the pass. The next may begin at once.
     pub(crate) fn finish(&mut self, now: Mono) {
-        let gained = self.pass.take().map_or(0, |pass| pass.evacuation.gained_bytes());
-        if gained > self.threshold_bytes / FRUITFUL_SHARE {
+        if self.pass.take().is_some_and(|pass| {
+            pass.is_disturbed || pass.evacuation.gained_bytes() > self.threshold_bytes / FRUITFUL_SHARE
+        }) {
             self.stubborn_heap_bytes = 0;
         }
         (self.passes, self.look_at) = (self.passes + 1, now);

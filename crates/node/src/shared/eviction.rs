@@ -250,6 +250,7 @@ impl Shared {
         self.count_evictors(evictors);
         let is_on = evictors.all().any(|evictor| evictor.policy() != Policy::NoEviction);
         self.eviction.is_on.store(is_on, Ordering::Release);
+        self.memory.data.evicts.store(is_on, Ordering::Relaxed);
         self.choose_what_copies_carry();
         let policies = evictors.policies();
         for handle in self.partition_locks().iter() {
@@ -261,8 +262,9 @@ impl Shared {
 
     /// After a change of a policy, or of the map.
     pub(super) fn choose_what_copies_carry(&self) {
-        let copies_uses = self.eviction.evicts() && self.map().feature_level() >= cluster::FeatureLevel::V0_2;
-        self.memory.data.copies_uses.store(copies_uses, Ordering::Relaxed);
+        let is_current = self.map().feature_level() >= cluster::FeatureLevel::V0_2;
+        self.memory.data.copies_uses.store(is_current && self.eviction.evicts(), Ordering::Relaxed);
+        self.memory.data.knows_parts.store(is_current, Ordering::Relaxed);
     }
 
     /// Updates a partition's eviction hooks after a possible change of role.

@@ -5,6 +5,7 @@
 //! what lasts: the minimum of the rest over a second, less the buffers that workers know of. So no buffer has
 //! to be counted as it changes, and none can be missed. See `docs/design/0020-memory-in-a-cluster.md`.
 
+mod large_values;
 mod reservations;
 mod steps;
 mod workers;
@@ -18,8 +19,8 @@ use crate::shared::{Shared, Waker};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::Duration;
 use stdx::{Mono, planted};
 use store::Garbage;
@@ -54,9 +55,9 @@ pub(crate) struct Memory {
     /// Bytes in each worker's buffers; `u64::MAX` if unknown.
     buffered_bytes: Box<[AtomicU64]>,
     workers: Box<[WorkerMemory]>,
-    /// `maxmemory` and `maxmemory-clients`.
-    limit: AtomicU64,
+    /// `maxmemory-clients`.
     transit_limit: AtomicU64,
+    part_bytes: AtomicUsize,
     /// Separate queues for local clients and forwarded requests. A client keeps its reservation while its
     /// request waits for one at another node: with a single queue, two nodes could deadlock.
     client_reservations: Arc<Reservations>,
@@ -72,8 +73,8 @@ impl Memory {
             samples: Mutex::default(),
             workers: (0..workers).map(|_| WorkerMemory::default()).collect(),
             buffered_bytes: (0..workers).map(|_| AtomicU64::new(0)).collect(),
-            limit: AtomicU64::new(0),
             transit_limit: AtomicU64::new(0),
+            part_bytes: LARGE_BYTES.into(),
             client_reservations: Arc::default(),
             peer_reservations: Arc::default(),
         }
@@ -81,7 +82,7 @@ impl Memory {
 
     /// `maxmemory`.
     pub(crate) fn limit(&self) -> u64 {
-        self.limit.load(Relaxed)
+        self.data.limit.load(Relaxed)
     }
 
     fn reserved_bytes(&self) -> u64 {
@@ -115,7 +116,7 @@ impl Memory {
 impl Shared {
     /// Applies the memory limits.
     pub(crate) fn set_memory_limits(&self, limits: &Limits) {
-        let is_new = self.memory.limit.swap(limits.memory_bytes_max, Relaxed) != limits.memory_bytes_max;
+        let is_new = self.memory.data.limit.swap(limits.memory_bytes_max, Relaxed) != limits.memory_bytes_max;
         if is_new {
             self.count_exactly();
         }
@@ -154,11 +155,11 @@ impl Shared {
         self.memory.data_and_evictor_bytes() + self.memory.overhead_bytes.load(Relaxed)
     }
 
-    /// What is allocated and not about to be freed.
+    /// What is allocated and neither about to be freed nor staged beside the data.
     fn memory_allocated(&self) -> u64 {
         // In this order: what is freed in between must not be missed by both.
         let discarded = self.platform.discarded_bytes();
-        self.platform.memory_used().unwrap_or(0).saturating_sub(discarded)
+        self.platform.memory_used().unwrap_or(0).saturating_sub(discarded + self.uncounted_bytes())
     }
 
     /// Memory in transit now, if there is a budget for it.
@@ -174,7 +175,7 @@ impl Shared {
 
     /// How much may be in transit before clients have to wait; `u64::MAX` without a limit.
     pub fn transit_budget(&self) -> u64 {
-        match (self.memory.transit_limit.load(Relaxed), self.memory.limit.load(Relaxed)) {
+        match (self.memory.transit_limit.load(Relaxed), self.memory.limit()) {
             (0, 0) => u64::MAX,
             (0, limit) => {
                 let free = limit.saturating_sub(self.memory_kept());
@@ -188,7 +189,7 @@ impl Shared {
     /// beyond the budget come on top.
     pub(crate) fn transit_ceiling(&self) -> u64 {
         let more = match self.memory.transit_limit.load(Relaxed) {
-            0 => self.memory.limit.load(Relaxed) / BORROWED_SHARE,
+            0 => self.memory.limit() / BORROWED_SHARE,
             _ => 0,
         };
         self.transit_budget().saturating_add(more)
@@ -204,7 +205,7 @@ impl Shared {
     /// ceiling, and without `maxmemory-clients` as long as data leaves memory free.
     pub(crate) fn has_room_for_input(&self) -> bool {
         let free = match self.memory.transit_limit.load(Relaxed) {
-            0 => self.memory.limit.load(Relaxed).saturating_sub(self.memory_kept()),
+            0 => self.memory.limit().saturating_sub(self.memory_kept()),
             _ => 0,
         };
         self.transit_bytes().saturating_sub(self.memory.reserved_bytes()) <= self.transit_ceiling().max(free)
@@ -259,7 +260,11 @@ impl Shared {
             }
             let is_long =
                 state.branches.open.iter().any(|branch| now.since(branch.opened_at) > LONG_TRANSACTION);
-            buffered = buffered.saturating_add(if is_long { u64::MAX } else { state.record_bytes() as u64 });
+            buffered = buffered.saturating_add(if is_long {
+                u64::MAX
+            } else {
+                (state.record_bytes() + state.store.snapshot_bytes()) as u64
+            });
         }
         if self.longest_turn(now) > LONG_TRANSACTION {
             buffered = u64::MAX;

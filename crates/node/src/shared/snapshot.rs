@@ -15,6 +15,10 @@ use stdx::{Cursor, Epoch, PartitionId, Seq};
 /// Chunk bytes taken per call, in percent of the bytes written meanwhile; above 100, to catch up.
 const CATCH_UP_PERCENT: usize = 150;
 
+/// If the writes between two chunks exceed this share of `maxmemory`, the snapshot starts again, but only so often.
+const WRITTEN_SHARE: u64 = 8;
+const RESTARTS_MAX: u8 = 3;
+
 /// Why a partition cannot be snapshotted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NoCopy {
@@ -32,6 +36,8 @@ pub struct LiveCopy {
     is_partial: bool,
     /// Where the next chunk begins, if there is one.
     cursor: Option<Cursor>,
+    /// The same among the staged values, which come first.
+    staged: Option<Cursor>,
     written_bytes: usize,
 }
 
@@ -44,7 +50,11 @@ impl Shared {
         if !state.is_whole().ok_or(NoCopy::NotHeld)? {
             return Err(NoCopy::NotNow);
         }
-        state.copying = Some(Copying { omitted: state.unpersisted.databases, ..Copying::default() });
+        let written_bytes_max = usize::try_from(self.memory.limit() / WRITTEN_SHARE)
+            .ok()
+            .filter(|bytes| *bytes > 0 && state.outrun_snapshots < RESTARTS_MAX);
+        state.copying =
+            Some(Copying { omitted: state.unpersisted.databases, written_bytes_max, ..Copying::default() });
         let born = state.born();
         let is_partial = state.unpersisted.is_snapshot_partial();
         drop(state);
@@ -54,6 +64,7 @@ impl Shared {
             born,
             is_partial,
             cursor: Some(Cursor::default()),
+            staged: Some(Cursor::default()),
             written_bytes: 0,
         })
     }
@@ -158,10 +169,14 @@ impl LiveCopy {
             let mut state = handle.state.lock();
             let is_same_life = state.born() == self.born;
             let copying = state.copying.as_mut().filter(|_| is_same_life).ok_or(NoCopy::NotNow)?;
+            if copying.is_outrun {
+                state.outrun_snapshots += 1;
+                return Err(NoCopy::NotNow);
+            }
             let written = std::mem::take(&mut copying.written);
             let omitted = copying.omitted;
             let cursor = state.store.skip_databases(cursor, omitted);
-            let (mut piece, next) = state.piece(cursor);
+            let (mut piece, next) = state.piece(&mut self.staged, cursor);
             if let Cow::Owned(rest) = without(omitted, &piece) {
                 piece = rest;
             }
@@ -171,6 +186,7 @@ impl LiveCopy {
             pieces.extend([written, piece].into_iter().filter(|bytes| !bytes.is_empty()));
             self.cursor = next;
             if next.is_none() {
+                state.outrun_snapshots = 0;
                 state.copying = at_end(state.last()).map(|tail| Copying {
                     omitted,
                     tail: Some(tail),
@@ -188,7 +204,10 @@ impl Drop for LiveCopy {
         if !self.is_complete()
             && let Some(handle) = self.partition_locks.get(self.partition)
         {
-            let copying = handle.state.lock().copying.take();
+            let mut state = handle.state.lock();
+            let copying = state.copying.take();
+            state.end_abandoned_snapshots();
+            drop(state);
             // Not under the lock.
             drop(copying);
         }

@@ -107,6 +107,11 @@ impl StoreLimits {
         self.is_on.load(Relaxed)
     }
 
+    /// The limit of a database, or `u64::MAX`.
+    pub(crate) fn bytes_max(&self, db: u8) -> u64 {
+        self.bytes_max[usize::from(db)].load(Relaxed)
+    }
+
     /// Whether one of these alone is above the limit: storing it would evict all keys, and then itself.
     pub(crate) fn exceeds_store(&self, db: u8, values: &[&[u8]]) -> bool {
         let limit = self.bytes_max[usize::from(db)].load(Relaxed);

@@ -250,6 +250,7 @@ impl Shared {
                 (self.listeners.invalidations(), Arc::clone(&self.memory.data));
             state.store.cache_leases.count_in(Arc::clone(&self.cache_leases));
             state.store.tag_writes = Arc::clone(&self.tag_writes);
+            state.store.room = Some(Arc::clone(&self.memory.data) as _);
         }
         if let Some(journal) = &*self.durability.journal.read() {
             journal.cluster(cluster_id, partitions);

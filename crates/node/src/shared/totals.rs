@@ -117,6 +117,7 @@ impl Totals {
         self.transactions.prepared +=
             state.branches.open.iter().filter(|branch| branch.is_prepared).count() as u64;
         self.transactions.records += state.store.transactions().count() as u64;
+        self.transactions.staged_bytes += state.store.unfinished_bytes();
         let (keys, missed) = state.blocked.keys();
         self.blocking_keys = (self.blocking_keys.0 + keys, self.blocking_keys.1 + missed);
         self.offset += match &state.role {

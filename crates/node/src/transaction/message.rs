@@ -244,9 +244,13 @@ pub(crate) enum Action {
     Clock,
     /// Undoes the operations so far, but keeps their locks and their time. Feature level 8.
     Undo,
+    /// A step of moving a large value: see [`super::parts`]. Feature level 8.
+    Part,
+    /// Like `RunWithCopies`, preceded by such a step, whose workspace has large operands and gets a large result.
+    RunInParts,
 }
 
-const ACTIONS: [Action; 16] = [
+const ACTIONS: [Action; 18] = [
     Action::Lock,
     Action::Watch,
     Action::Run,
@@ -263,6 +267,8 @@ const ACTIONS: [Action; 16] = [
     Action::Probe,
     Action::Clock,
     Action::Undo,
+    Action::Part,
+    Action::RunInParts,
 ];
 
 /// An operation without its arguments.
@@ -385,8 +391,12 @@ pub(crate) enum Refused {
     TimedOut(Blocker),
     /// A read without locks has met one, or a change.
     NeedsLocks,
+    /// A command would copy a large value in one step. Feature level 8.
+    NeedsParts,
     /// The node is at `maxmemory`.
     Full,
+    /// It has no memory for all that the transaction copies. Feature level 8.
+    NoRoom,
     /// A partition has fewer good replicas than `min-replicas-to-write`.
     NoReplicas,
     /// The changes of one partition do not fit into a record.
@@ -458,6 +468,8 @@ impl Response<'_> {
             Refused::TimedOut(Blocker::Running) => b"r".to_vec(),
             Refused::TimedOut(Blocker::Ending | Blocker::MovingQueue) => b"e".to_vec(),
             Refused::NeedsLocks => b"n".to_vec(),
+            Refused::NeedsParts => b"p".to_vec(),
+            Refused::NoRoom => b"m".to_vec(),
             Refused::Full => b"f".to_vec(),
             Refused::NoReplicas => b"g".to_vec(),
             Refused::TooLarge => b"l".to_vec(),
@@ -484,6 +496,8 @@ impl Response<'_> {
             b"r" => Some(Refused::TimedOut(Blocker::Running)),
             b"e" => Some(Refused::TimedOut(Blocker::Ending)),
             b"n" => Some(Refused::NeedsLocks),
+            b"p" => Some(Refused::NeedsParts),
+            b"m" => Some(Refused::NoRoom),
             b"f" => Some(Refused::Full),
             b"g" => Some(Refused::NoReplicas),
             b"l" => Some(Refused::TooLarge),
@@ -530,62 +544,4 @@ fn flags_of<const N: usize>(bits: u8) -> [bool; N] {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_message_is_read_as_it_was_written() {
-        let id = TransactionId { coordinator: u64::MAX - 1, sequence: 7 };
-        for (kind, action) in KINDS.into_iter().zip(ACTIONS) {
-            let patience = Duration::from_millis(3_750);
-            let header = Header { age_us: 9, elapsed: patience * 2, patience, ..Header::of(kind, id) };
-            let mode = Mode::Exclusive;
-            let version = Version::Resp3;
-            let operation = Operation {
-                action,
-                db: 15,
-                mode,
-                version,
-                touch: false,
-                is_uncounted: true,
-                is_in_script: true,
-                has_no_script: true,
-                is_in_burst: true,
-                orders_events: true,
-                member: 300,
-            };
-            let mut argv = header.message();
-            operation.encode(&[b"GET", b""], &mut argv);
-            let mut read = ArgvIter { bytes: &argv.bytes };
-            assert_eq!(read.next().and_then(Header::decode), Some(header));
-            assert_eq!(Operation::decode(&mut read), Some((operation, [&b"GET"[..], b""][..].into())));
-            assert_eq!(Operation::decode(&mut read), None);
-        }
-    }
-
-    #[test]
-    fn only_a_time_that_was_read_lengthens_the_header() {
-        let plain = Header::of(Kind::Step(End::Prepare), TransactionId::default());
-        let read_time = Some(ReadTime { first_us: 5, last_us: 7 });
-        for (header, len) in
-            [(plain, 34), (Header { uses_time: true, is_continued: true, read_time, ..plain }, 50)]
-        {
-            let argv = header.message();
-            let bytes = argv.iter().next().expect("it has a header");
-            assert_eq!((bytes.len(), Header::decode(bytes)), (len, Some(header)));
-            assert_eq!(Header::decode(&bytes[..len - 1]), None);
-        }
-    }
-
-    #[test]
-    fn an_error_of_the_link_is_no_refusal() {
-        let conflict = Refused::Conflict(Conflict { partition: PartitionId(3), key: 99, db: Some(2) });
-        for refused in [conflict, Refused::BehindBlocked(300)] {
-            assert_eq!(Response::decode(&Response::refusal(refused)), Response::Refused(refused));
-        }
-        assert_eq!(Response::decode(&Response::votes(Votes(5))), Response::Votes(Votes(5)));
-        for bytes in [&b"-INDOUBT x\r\n"[..], b"", b"D1", b"x1"] {
-            assert_eq!(Response::decode(bytes), Response::Unknown);
-        }
-    }
-}
+mod tests;

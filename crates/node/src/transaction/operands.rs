@@ -18,29 +18,23 @@ use store::Partition;
 
 /// A stand-in for a partition of another node.
 pub(crate) struct Scratch {
-    id: PartitionId,
+    pub(crate) id: PartitionId,
     pub(crate) store: Partition,
     record: RecordBuilder,
     touched: Vec<Touched>,
 }
 
 impl Scratch {
-    /// One for each of the ascending `ids`, filled with the copies that belong to it. `None` if the copies
+    /// One for each of the `stores`, by ascending id, filled with the copies that belong to it. `None` if the copies
     /// are corrupt, or belong to none of them.
     pub(crate) fn filled(
-        ids: impl Iterator<Item = PartitionId>,
+        stores: impl Iterator<Item = (PartitionId, Partition)>,
         copies: &[u8],
         partitions: u16,
-        hash_seed: u64,
         now: Wall,
     ) -> Option<Vec<Scratch>> {
-        let empty = |id| Scratch {
-            id,
-            store: Partition::new(hash_seed),
-            record: RecordBuilder::new(),
-            touched: Vec::new(),
-        };
-        let mut all: Vec<Scratch> = ids.map(empty).collect();
+        let of = |(id, store)| Scratch { id, store, record: RecordBuilder::new(), touched: Vec::new() };
+        let mut all: Vec<Scratch> = stores.map(of).collect();
         for effect in effect::decode(copies) {
             let effect = effect.ok()?;
             let key = effect.key()?;
@@ -53,7 +47,7 @@ impl Scratch {
 
     /// One that has all copies.
     pub(crate) fn single(copies: &[u8], hash_seed: u64, now: Wall) -> Option<Scratch> {
-        Scratch::filled([PartitionId(0)].into_iter(), copies, 1, hash_seed, now)?.pop()
+        Scratch::filled([(PartitionId(0), Partition::new(hash_seed))].into_iter(), copies, 1, now)?.pop()
     }
 
     /// Gives it the TTLs of the stores, as a primary has them.

@@ -18,7 +18,7 @@ use super::message::Action;
 use super::round::Slot;
 use crate::base::transaction_id::Mode;
 use crate::base::{ScanPlan, merge_parts};
-use crate::shared::Routing;
+use crate::shared::{Routing, Shared};
 use crate::transaction::{Operation, Rounds};
 use crate::wire::Scope;
 use commands::cross_shard;
@@ -34,7 +34,7 @@ pub(crate) struct Planner<'a> {
     pub(crate) rounds: &'a mut Rounds,
     pub(crate) routing: &'a Routing,
     pub(crate) wall: Wall,
-    pub(crate) hash_seed: u64,
+    pub(crate) shared: &'a Shared,
     pub(crate) command: &'static Command,
     pub(crate) args: Args<'a>,
     /// Whether a blocking command is an attempt of a client that would block.
@@ -112,6 +112,9 @@ impl Planner<'_> {
         let derives_keys = command.derives_keys_from(args);
         let partitions = partitions_of(self.routing, self.operation.db, command, args);
         match command.run {
+            _ if self.rounds.checks_sizes && cross_shard::stores_from_keys(command, args) => {
+                copies::begin(self, false)
+            }
             _ if self.has_one_primary(&partitions) && !derives_keys => {
                 let participant = self.include(&partitions)[0];
                 let action = self.action_or(Action::Run);

@@ -6,7 +6,7 @@
 use super::message::{Action, End, Header, Kind, encode_partitions};
 use super::plan::EmptyParts;
 use super::timers::{Spent, Timer, Timers};
-use crate::base::{Argv, ArgvIter};
+use crate::base::{Argv, ArgvIter, TransactionId};
 use crate::shared::Routing;
 use crate::transaction::Operation;
 use crate::wire::Route;
@@ -64,10 +64,27 @@ pub(crate) struct Rounds {
     /// The databases of its operations.
     pub(crate) databases: DatabaseSet,
     pub(crate) timers: Timers,
+    /// A participant has found a large value, so commands that copy values first ask for their sizes.
+    pub(crate) checks_sizes: bool,
+    /// The commands that have moved values in parts.
+    pub(crate) commands_in_parts: u32,
+    /// The memory of the values that they have staged.
+    pub(crate) staged_bytes: u64,
+    id: TransactionId,
     queued_bytes: usize,
 }
 
 impl Rounds {
+    pub(crate) fn new(id: TransactionId, checks_sizes: bool) -> Rounds {
+        Rounds { id, checks_sizes, ..Rounds::default() }
+    }
+
+    /// A name for the workspace and the staged value of a command.
+    pub(crate) fn new_name(&mut self) -> Vec<u8> {
+        self.commands_in_parts += 1;
+        [&self.id.to_bytes()[..], &self.commands_in_parts.to_le_bytes()].concat()
+    }
+
     /// The node that the transaction asks about a partition.
     pub(crate) fn primary(&self, routing: &Routing, partition: PartitionId) -> Option<NodeId> {
         let known = self.participants.iter().find(|it| it.place_of(partition).is_ok());

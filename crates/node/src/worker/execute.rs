@@ -68,6 +68,7 @@ impl LocalRunner<'_> {
             notes_events,
             encodes: notes_events,
             origin: None,
+            parts: None,
             unlocked: &mut unlocked,
             events,
             engine: self.scripts.engine(),

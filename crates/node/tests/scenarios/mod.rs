@@ -22,6 +22,7 @@ mod flow;
 mod functions;
 mod groups;
 mod json;
+mod large_values;
 mod latency;
 mod leases;
 mod limits;

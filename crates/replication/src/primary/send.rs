@@ -69,6 +69,7 @@ impl Primary {
                     let cursor = Cursor::default();
                     peer.stage = Stage::Syncing { begun: true, cursor, in_flight: 0, sent_all: false };
                     peer.difference = keep.then(Box::default);
+                    peer.leading = Some(cursor);
                     *(if keep { &mut syncs.by_difference } else { &mut syncs.whole }) += 1;
                     send_copy(peer, primary_epoch, source, syncs, send);
                 }
@@ -162,6 +163,14 @@ fn send_copy(
         |owed_bytes| if owed_bytes >= CHUNK_BYTES { CHUNKS_IN_PURSUIT_MAX } else { CHUNKS_IN_FLIGHT_MAX };
     while !*sent_all && *in_flight < window(peer.owed_bytes) {
         let (replaces, effects, done) = match &mut peer.difference {
+            _ if let Some(leading) = peer.leading => {
+                let (effects, next) = source.leading_chunk(leading);
+                peer.leading = next;
+                if effects.is_empty() {
+                    continue;
+                }
+                (None, effects, false)
+            }
             None => {
                 let (effects, next) = source.piece(*cursor);
                 *cursor = next.unwrap_or_default();

@@ -6,6 +6,7 @@
 use super::config::{BloomConfig, Shape};
 use super::{BloomFilter, ENCODED_BYTES_MAX, SUB_FILTERS_MAX, SubFilter};
 use crate::FilterDecodeError;
+use crate::blocks::{Layout, encode_range};
 
 /// First byte of every encoded Bloom filter.
 pub(crate) const FORMAT: u8 = 0x41;
@@ -27,38 +28,26 @@ impl BloomFilter {
     ///
     /// The pieces make one filter only if it did not change between them.
     pub fn encode_range(&self, offset: usize, len: usize, out: &mut Vec<u8>) {
-        let end = offset.saturating_add(len).min(self.encoded_len());
-        out.reserve(end.saturating_sub(offset));
-        let header = self.header();
-        let parts = std::iter::once(header.as_slice()).chain(self.sub_filters.iter().map(|part| &*part.bits));
-        let mut begin = 0;
-        for part in parts {
-            let from = offset.max(begin);
-            let to = end.min(begin + part.len());
-            if from < to {
-                out.extend_from_slice(&part[from - begin..to - begin]);
-            }
-            begin += part.len();
-        }
+        encode_range(&self.header(), self.sub_filters.iter().map(|part| &*part.bits), offset, len, out);
     }
 
     /// Reads a filter from exactly these bytes.
     /// Fails when the bytes are invalid. Corruption that leaves a valid filter is not detected here.
     pub fn decode(bytes: &[u8]) -> Result<BloomFilter, FilterDecodeError> {
-        let (header, mut rest) = Header::read(bytes)?;
-        let needed = header.data_len();
-        if rest.len() != needed {
-            let short = rest.len() < needed;
-            return Err(if short { FilterDecodeError::Truncated } else { FilterDecodeError::Trailing });
-        }
-        let mut sub_filters = Vec::with_capacity(header.shapes.len());
-        let mut capacity = 0;
-        for shape in header.shapes {
-            let (bits, after) = rest.split_at_checked(shape.bytes).ok_or(FilterDecodeError::Truncated)?;
-            rest = after;
-            capacity += shape.capacity;
-            sub_filters.push(SubFilter { bits: bits.into(), shape });
-        }
+        BloomFilter::from_blocks(bytes, &mut BloomFilter::layout(bytes)?.blocks_of(bytes)?)
+    }
+
+    /// Takes the blocks of the header's layout, unless it fails.
+    pub(crate) fn from_blocks(
+        header: &[u8],
+        blocks: &mut Vec<Vec<u8>>,
+    ) -> Result<BloomFilter, FilterDecodeError> {
+        let (header, _) = Header::read(header)?;
+        let capacity = header.shapes.iter().map(|shape| shape.capacity).sum();
+        let mut sub_filters = Vec::with_capacity(blocks.len());
+        sub_filters.extend(
+            blocks.drain(..).zip(header.shapes).map(|(bits, shape)| SubFilter { bits: bits.into(), shape }),
+        );
         Ok(BloomFilter { config: header.config, sub_filters, items: header.items, capacity })
     }
 
@@ -74,10 +63,14 @@ impl BloomFilter {
         Ok(BloomFilter::new(header.config))
     }
 
-    /// Lengths of the header and of the whole encoded filter.
-    pub(crate) fn encoded_lens(bytes: &[u8]) -> Result<(usize, usize), FilterDecodeError> {
-        let (header, _) = Header::read(bytes)?;
-        Ok((HEADER_BYTES, HEADER_BYTES + header.data_len()))
+    /// That of the filter which begins with these bytes.
+    pub(crate) fn layout(bytes: &[u8]) -> Result<Layout, FilterDecodeError> {
+        let (header, rest) = Header::read(bytes)?;
+        Ok(Layout {
+            header_len: bytes.len() - rest.len(),
+            block_lens: header.shapes.iter().map(|shape| shape.bytes).collect(),
+            padding: 0,
+        })
     }
 
     /// What precedes the arrays of the encoded filter.
@@ -131,11 +124,6 @@ impl Header {
             return Err(FilterDecodeError::Invalid("number of items"));
         }
         Ok((Header { config, items, shapes }, bytes))
-    }
-
-    /// Bytes of all arrays.
-    fn data_len(&self) -> usize {
-        self.shapes.iter().map(|shape| shape.bytes).sum()
     }
 }
 

@@ -15,7 +15,7 @@ pub const SLOTS: usize = 4;
 const NARROW_BITS_MAX: u32 = 16;
 
 /// Bytes after the last bucket, so that the widest load of the last bucket ends inside.
-const PADDING_BYTES: usize = 16;
+pub(super) const PADDING_BYTES: usize = 16;
 
 /// A fixed number of buckets of fingerprints of a fixed width.
 #[derive(Clone, Debug)]
@@ -34,11 +34,9 @@ impl Buckets {
     }
 
     /// Buckets with the content that [`Buckets::data`] gave; `data` has [`Buckets::data_bytes`] bytes.
-    pub(super) fn from_data(data: &[u8], bits: u32) -> Buckets {
-        let mut bytes = Vec::with_capacity(data.len() + PADDING_BYTES);
-        bytes.extend_from_slice(data);
-        bytes.resize(data.len() + PADDING_BYTES, 0);
-        Buckets::over(bytes, bits)
+    pub(super) fn from_data(mut data: Vec<u8>, bits: u32) -> Buckets {
+        data.resize(data.len() + PADDING_BYTES, 0);
+        Buckets::over(data, bits)
     }
 
     fn over(bytes: Vec<u8>, bits: u32) -> Buckets {
@@ -55,11 +53,6 @@ impl Buckets {
     /// The packed content, without padding.
     pub(super) fn data(&self) -> &[u8] {
         &self.bytes[..self.bytes.len() - PADDING_BYTES]
-    }
-
-    /// Width of a fingerprint.
-    pub(super) fn bits(&self) -> u32 {
-        self.bits
     }
 
     /// Bytes on the heap.
@@ -188,7 +181,7 @@ mod tests {
             let lanes =
                 |buckets: &Buckets| (0..count).map(|bucket| buckets.lanes(bucket)).collect::<Vec<_>>();
             assert_eq!(lanes(&buckets), model);
-            assert_eq!(lanes(&Buckets::from_data(buckets.data(), bits)), model);
+            assert_eq!(lanes(&Buckets::from_data(buckets.data().to_vec(), bits)), model);
             assert_eq!(buckets.data().len(), Buckets::data_bytes(count, bits));
         }
     }

@@ -3,11 +3,12 @@
 //! The header determines the total size, so a reader knows it from the first piece, and every length is
 //! checked against the input before allocation. There is no checksum: the enclosing format has one.
 
-use super::buckets::Buckets;
+use super::buckets::{Buckets, PADDING_BYTES};
 use super::config::{BUCKETS_MAX, CuckooConfig, FINGERPRINT_BITS_MAX, FINGERPRINT_BITS_MIN};
 use super::sub_filter::SubFilter;
 use super::{CuckooFilter, ENCODED_BYTES_MAX, SUB_FILTERS_MAX, extra_bits};
 use crate::FilterDecodeError;
+use crate::blocks::{Layout, encode_range};
 
 /// First byte of every encoded cuckoo filter.
 pub(crate) const FORMAT: u8 = 1;
@@ -36,37 +37,32 @@ impl CuckooFilter {
     ///
     /// The pieces make one filter only if it did not change between them.
     pub fn encode_range(&self, offset: usize, len: usize, out: &mut Vec<u8>) {
-        let end = offset.saturating_add(len).min(self.encoded_len());
-        out.reserve(end.saturating_sub(offset));
-        let header = self.header();
-        let parts = std::iter::once(header.as_slice()).chain(self.sub_filters.iter().map(SubFilter::data));
-        let mut begin = 0;
-        for part in parts {
-            let from = offset.max(begin);
-            let to = end.min(begin + part.len());
-            if from < to {
-                out.extend_from_slice(&part[from - begin..to - begin]);
-            }
-            begin += part.len();
-        }
+        encode_range(&self.header(), self.sub_filters.iter().map(SubFilter::data), offset, len, out);
     }
 
     /// Reads a filter from exactly these bytes.
     /// Fails when the bytes are invalid. Corruption that leaves a valid filter is not detected here.
     pub fn decode(bytes: &[u8]) -> Result<CuckooFilter, FilterDecodeError> {
-        let (header, mut rest) = Header::read(bytes)?;
-        let base_bits = header.config.fingerprint_bits;
-        let needed = header.data_len();
-        if rest.len() != needed {
-            let short = rest.len() < needed;
-            return Err(if short { FilterDecodeError::Truncated } else { FilterDecodeError::Trailing });
-        }
-        let mut sub_filters = Vec::with_capacity(header.buckets.len());
-        for (extra_bits, buckets) in header.sub_filters() {
-            let data = take(&mut rest, Buckets::data_bytes(buckets, base_bits + extra_bits))?;
-            let part = SubFilter::from_data(data, buckets, base_bits, extra_bits)
-                .ok_or(FilterDecodeError::Invalid("fingerprint"))?;
+        CuckooFilter::from_blocks(bytes, &mut CuckooFilter::layout(bytes)?.blocks_of(bytes)?)
+    }
+
+    /// Takes the blocks of the header's layout, unless it fails.
+    pub(crate) fn from_blocks(
+        header: &[u8],
+        blocks: &mut Vec<Vec<u8>>,
+    ) -> Result<CuckooFilter, FilterDecodeError> {
+        let (header, _) = Header::read(header)?;
+        let mut sub_filters = Vec::with_capacity(blocks.len());
+        let mut are_valid = true;
+        for (block, (extra_bits, buckets)) in blocks.drain(..).zip(header.sub_filters()) {
+            let (part, is_valid) =
+                SubFilter::from_data(block, buckets, header.config.fingerprint_bits, extra_bits);
             sub_filters.push(part);
+            are_valid &= is_valid;
+        }
+        if !are_valid {
+            blocks.extend(sub_filters.into_iter().map(|part| part.data().to_vec()));
+            return Err(FilterDecodeError::Invalid("fingerprint"));
         }
         Ok(CuckooFilter { config: header.config, sub_filters, deleted: header.deleted })
     }
@@ -83,11 +79,14 @@ impl CuckooFilter {
         Ok(CuckooFilter::new(header.config))
     }
 
-    /// Lengths of the header and of the whole encoded filter.
-    pub(crate) fn encoded_lens(bytes: &[u8]) -> Result<(usize, usize), FilterDecodeError> {
+    /// That of the filter which begins with these bytes.
+    pub(crate) fn layout(bytes: &[u8]) -> Result<Layout, FilterDecodeError> {
         let (header, rest) = Header::read(bytes)?;
-        let header_len = bytes.len() - rest.len();
-        Ok((header_len, header_len + header.data_len()))
+        Ok(Layout {
+            header_len: bytes.len() - rest.len(),
+            block_lens: header.block_lens().collect(),
+            padding: PADDING_BYTES,
+        })
     }
 
     /// What precedes the packed buckets of the encoded filter.
@@ -160,7 +159,7 @@ impl Header {
         let first = buckets.first().copied().ok_or(FilterDecodeError::Truncated)?;
         let config = CuckooConfig { buckets: first, fingerprint_bits: bits, expansion };
         let header = Header { config, deleted, buckets };
-        if whole_len - bytes.len() + header.data_len() > ENCODED_BYTES_MAX {
+        if whole_len - bytes.len() + header.block_lens().sum::<usize>() > ENCODED_BYTES_MAX {
             return Err(FilterDecodeError::Invalid("number of buckets"));
         }
         Ok((header, bytes))
@@ -172,17 +171,11 @@ impl Header {
         self.buckets.iter().enumerate().map(move |(index, &buckets)| (extra_bits(base_bits, index), buckets))
     }
 
-    /// Bytes of all packed buckets.
-    fn data_len(&self) -> usize {
+    /// Bytes of each sub-filter's packed buckets.
+    fn block_lens(&self) -> impl Iterator<Item = usize> {
         let base_bits = self.config.fingerprint_bits;
-        self.sub_filters().map(|(extra, buckets)| Buckets::data_bytes(buckets, base_bits + extra)).sum()
+        self.sub_filters().map(move |(extra, buckets)| Buckets::data_bytes(buckets, base_bits + extra))
     }
-}
-
-fn take<'a>(input: &mut &'a [u8], len: usize) -> Result<&'a [u8], FilterDecodeError> {
-    let (taken, rest) = input.split_at_checked(len).ok_or(FilterDecodeError::Truncated)?;
-    *input = rest;
-    Ok(taken)
 }
 
 fn array<const N: usize>(input: &mut &[u8]) -> Result<[u8; N], FilterDecodeError> {

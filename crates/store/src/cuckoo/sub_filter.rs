@@ -93,24 +93,25 @@ impl SubFilter {
     }
 
     /// A sub-filter with the content that [`SubFilter::data`] gave; `data` has as many bytes as that would
-    /// have. `None` if it holds what no insert can have written.
-    pub(super) fn from_data(data: &[u8], buckets: u32, base_bits: u32, extra_bits: u32) -> Option<SubFilter> {
+    /// have. With false if it holds what no insert can have written.
+    pub(super) fn from_data(
+        data: Vec<u8>,
+        buckets: u32,
+        base_bits: u32,
+        extra_bits: u32,
+    ) -> (SubFilter, bool) {
+        // An odd number of half bytes leaves one at the end.
+        let is_even = (u64::from(buckets) * u64::from(base_bits + extra_bits)).is_multiple_of(2);
+        let mut is_valid = is_even || data.last().is_none_or(|last| last >> 4 == 0);
         let cells = Buckets::from_data(data, base_bits + extra_bits);
         let mut items = 0;
         for bucket in 0..buckets {
             for fingerprint in cells.lanes(bucket).into_iter().filter(|&fingerprint| fingerprint != 0) {
-                if fingerprint >> extra_bits == 0 {
-                    return None;
-                }
+                is_valid &= fingerprint >> extra_bits != 0;
                 items += 1;
             }
         }
-        // An odd number of half bytes leaves one at the end.
-        let odd = !(u64::from(buckets) * u64::from(cells.bits())).is_multiple_of(2);
-        if odd && data.last().is_some_and(|last| last >> 4 != 0) {
-            return None;
-        }
-        Some(SubFilter::over(cells, buckets, extra_bits, items))
+        (SubFilter::over(cells, buckets, extra_bits, items), is_valid)
     }
 
     /// The packed buckets.

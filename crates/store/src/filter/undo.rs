@@ -3,7 +3,7 @@
 //! Deleting the added items would not do: a Bloom filter cannot, and cuckoo fingerprints may have moved.
 
 use super::{Filter, Loading};
-use crate::memory::allocation_bytes;
+
 use crate::remains::{Remains, SlowToFree};
 use crate::{bloom, cuckoo};
 
@@ -16,13 +16,10 @@ pub(crate) struct FilterUndo(Vec<Step>);
 pub(super) enum Step {
     Bloom(bloom::Step),
     Cuckoo(cuckoo::Step),
-    /// A piece was appended to a buffer of this length and capacity.
+    /// A piece was appended to so many bytes.
     Loaded {
         len: usize,
-        capacity: usize,
     },
-    /// These pieces became a filter.
-    Completed(Box<Loading>),
 }
 
 impl FilterUndo {
@@ -47,11 +44,8 @@ impl FilterUndo {
                 (Filter::Cuckoo(filter), Step::Cuckoo(step)) => {
                     remains.extend(filter.roll_back(step).map(|part| Box::new(part) as Remains));
                 }
-                (Filter::Loading(loading), Step::Loaded { len, capacity }) => {
-                    loading.bytes.truncate(len);
-                    loading.bytes.shrink_to(capacity);
-                }
-                (_, Step::Completed(loading)) => *filter = Filter::Loading(*loading),
+                (Filter::Loading(loading), Step::Loaded { len }) => loading.truncate(len),
+                (whole, Step::Loaded { len }) => *whole = Filter::Loading(Loading::of_filter(whole, len)),
                 _ => unreachable!("the key holds what the change left"),
             }
         }
@@ -66,21 +60,9 @@ impl FilterUndo {
 impl Step {
     #[inline]
     fn discard(self, remains: &mut Vec<Remains>) {
-        match self {
-            Step::Cuckoo(cuckoo::Step::Shrunk(sub_filter)) => remains.push(sub_filter),
-            Step::Completed(loading) => remains.push(Box::new(Pieces(loading.bytes))),
-            _ => {}
+        if let Step::Cuckoo(cuckoo::Step::Shrunk(sub_filter)) = self {
+            remains.push(sub_filter);
         }
-    }
-}
-
-/// The pieces that a whole filter was read from.
-#[derive(Debug)]
-struct Pieces(Vec<u8>);
-
-impl SlowToFree for Pieces {
-    fn memory_bytes(&self) -> usize {
-        allocation_bytes(self.0.capacity())
     }
 }
 

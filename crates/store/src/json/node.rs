@@ -23,6 +23,8 @@ pub(super) struct Edit<'a> {
     pub(super) code: u8,
     pub(super) range: Range<usize>,
     pub(super) body: &'a [u8],
+    /// The revision of the document afterwards.
+    pub(super) revision: u64,
 }
 
 impl<'a> Edit<'a> {
@@ -31,8 +33,18 @@ impl<'a> Edit<'a> {
         let levels = DEPTH_MAX.checked_sub(splice.path.len())?;
         let (part, _) = packed::split(splice.part)?;
         let index = splice.index as usize;
-        let edit = Edit { code: part.code, range: index..index + splice.removed as usize, body: part.body };
-        (splice.revision == revision && packed::is_valid(splice.part, levels)).then_some(edit)
+        let revision = match splice.revision ^ revision {
+            0 => revision.wrapping_add(1),
+            JsonSplice::PART => revision,
+            _ => return None,
+        };
+        let edit = Edit {
+            code: part.code,
+            range: index..index + splice.removed as usize,
+            body: part.body,
+            revision,
+        };
+        packed::is_valid(splice.part, levels).then_some(edit)
     }
 }
 

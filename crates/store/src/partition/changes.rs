@@ -3,7 +3,7 @@
 //! Whatever changes a stored key (its value, expiry time or attributes) runs within
 //! [`Partition::notifying`]: an effect, a rollback, a moved value, a filter command, the sweep, a flush.
 //! Observers see the old state before it and the new one after it. Notifications do not nest, and one may
-//! turn out to have changed nothing. The observers are checkpoints, probes and the evictor; the indexes
+//! turn out to have changed nothing. The observers are checkpoints, outgoing values, probes and the evictor; the indexes
 //! within a database (expiry times, labels) are part of what changes.
 //!
 //! Time and pending invalidations only hide a key, so an observer hears of them when the key is settled or
@@ -30,6 +30,8 @@ pub(super) enum Notice<'a> {
 pub(super) enum KeyChange<'a> {
     /// Its value is set or changed.
     Value,
+    /// Its filter or JSON document is changed in place.
+    Edit,
     Expiry,
     Attributes(&'a Attributes<'a>),
     /// It is deleted, expired or evicted.
@@ -49,6 +51,7 @@ impl<'a> Notice<'a> {
             Effect::Remove { .. } => KeyChange::Removal,
             Effect::ExpireAt { .. } => KeyChange::Expiry,
             Effect::SetAttributes { attributes, .. } => KeyChange::Attributes(attributes),
+            _ if effect.needs_whole_value() => KeyChange::Edit,
             _ => KeyChange::Value,
         };
         Some(Notice::Key { db: effect.db(), key: effect.key()?, at, change })
@@ -64,6 +67,9 @@ impl Partition {
         let result = match notice {
             Notice::Key { db, key, at, change: how } => {
                 self.copy_on_write(db, key, at);
+                if !self.outgoing.is_empty() {
+                    self.protect_outgoing(db, key, how);
+                }
                 if self.probes.is_some() {
                     self.raise_probes(db, key, how);
                 }
@@ -76,6 +82,7 @@ impl Partition {
             }
             Notice::Database { db } => {
                 self.copy_on_flush(db);
+                self.outgoing.end_in(db);
                 let result = change(self);
                 self.note_replaced(db);
                 result
@@ -90,6 +97,7 @@ impl Partition {
     /// [`Partition::apply`] skips the notification.
     pub(super) fn refresh_write_path(&mut self) {
         let has_observers = self.has_checkpoints() || self.probes.is_some() || self.hooks.is_attached();
-        self.has_slow_writes = has_observers || self.is_recording || self.has_invalidations;
+        let is_copying = self.incoming.is_some() || !self.outgoing.is_empty();
+        self.has_slow_writes.set(has_observers || is_copying || self.is_recording || self.has_invalidations);
     }
 }

@@ -149,7 +149,7 @@ impl Partition {
         (place_of(db, self.hash(key)), hash64(self.order(), key))
     }
 
-    fn record(&self, db: u8, key: &[u8]) -> Option<&KeyRecord> {
+    pub(super) fn record(&self, db: u8, key: &[u8]) -> Option<&KeyRecord> {
         self.database(db)?.table().find(self.hash(key).into(), key)
     }
 }

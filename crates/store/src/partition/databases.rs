@@ -17,6 +17,14 @@ impl super::Partition {
         selection: Selection,
     ) -> (Relocated, Option<DefragCursor>) {
         let mut mover = Mover::new(at, budget, selection);
+        mover.each(2, |mover, part| match part {
+            0 => self.staged.iter_mut().for_each(|staged| staged.relocate_databases(mover)),
+            _ => self.relocate_databases(mover),
+        });
+        mover.finish()
+    }
+
+    fn relocate_databases(&mut self, mover: &mut Mover) {
         mover.walk(|mover, position| {
             let db = self.used_databases().find(|db| u128::from(*db) >= *position)?;
             *position = db.into();
@@ -25,7 +33,6 @@ impl super::Partition {
             }
             Some(*position + 1)
         });
-        mover.finish()
     }
 
     /// Frees the tables that have no key. No undo log may hold changes.

@@ -336,7 +336,7 @@ impl Partition {
             let record = self.database(db).and_then(|database| database.table().find(at, key));
             let Some(record) = record else { return };
             hooks.inserted(db, at.hash(), record);
-        } else if hooks.is_sampled(at.hash()) && matches!(change, KeyChange::Value) {
+        } else if hooks.is_sampled(at.hash()) && matches!(change, KeyChange::Value | KeyChange::Edit) {
             hooks.access_clock.note(Note::Written(token));
         }
     }

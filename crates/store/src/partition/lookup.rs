@@ -57,6 +57,11 @@ impl Partition {
         answered
     }
 
+    /// How many look-ups have counted as a use. It wraps around.
+    pub fn look_ups(&self) -> u32 {
+        self.look_ups.get()
+    }
+
     /// Whether a key has expired or was invalidated, but has not been removed yet.
     pub fn is_overdue(&self, db: u8, key: &[u8], at: Locator, now: Wall) -> bool {
         let record = self.database(db).and_then(|database| database.table().find(at, key));
@@ -84,6 +89,7 @@ impl Partition {
     /// Records a read of a key; `record` is `None` on a miss.
     #[inline(always)]
     pub(super) fn note_use(&self, db: u8, hash: u64, record: Option<&KeyRecord>, now: Wall) {
+        self.look_ups.set(self.look_ups.get().wrapping_add(1));
         let moment = match self.hooks.of(db) {
             None => Moment::plain(seconds_of(now)),
             Some(hooks) => hooks.read_at(db, hash, record.is_some(), seconds_of(now)),

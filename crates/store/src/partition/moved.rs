@@ -1,13 +1,10 @@
 //! Large values that get another key: the value itself moves, whatever its size.
 
 use super::changes::{KeyChange, Notice};
-use crate::collection::Collection;
-use crate::key_record::{KeyRecord, Object};
-use crate::record::LargeValue;
+use crate::key_record::{KeyRecord, renamed};
 use crate::{Locator, Partition};
 use effect::Effect;
 use stdx::Wall;
-use stdx::heap::Buffer;
 
 /// A large value without a key, with its expiry time but without attributes.
 #[derive(Debug)]
@@ -35,19 +32,11 @@ impl Partition {
     /// Stores a large value, with its expiry time, replacing the key's value. [`Partition::with_key`] gives
     /// the effect to log.
     pub fn put_large(&mut self, db: u8, key: &[u8], at: Locator, moved: Moved, now: Wall) {
-        let Moved(mut record) = moved;
-        let encoding = record.encoding();
+        let Moved(record) = moved;
         let expire_at = record.expire_at();
-        let Some(large) = record.as_large_mut() else { return };
-        let mut value = std::mem::replace(&mut large.value, LargeValue::Bytes(Buffer::default()));
-        if let LargeValue::Object(Object::Collection(collection)) = &mut value
-            && let Collection::List(list) = &mut **collection
-        {
-            list.forget_copies();
-        }
         self.settle_for_write(db, key, at, now);
         let moment = self.moment(db, now);
-        let make = |access| KeyRecord::large(key, encoding, value, expire_at, access);
+        let make = |access| renamed(record, key, expire_at, access);
         self.notifying(Notice::Key { db, key, at, change: KeyChange::Value }, |partition| {
             partition.replacing(db, key, at, |partition| {
                 partition.set_record(db, key, at, moment, make);

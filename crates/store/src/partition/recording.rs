@@ -35,7 +35,8 @@ impl Partition {
     pub fn begin_new_undo(&mut self) {
         assert!(!self.is_recording, "one log records at a time");
         debug_assert!(self.undo.is_empty());
-        (self.is_recording, self.has_slow_writes) = (true, true);
+        self.is_recording = true;
+        self.has_slow_writes.set(true);
         self.cache_leases.begin_undo(None);
     }
 
@@ -122,6 +123,11 @@ impl Partition {
         {
             let former = self.databases.take(db);
             self.undo.push_barrier(db, Inverse::Database(former));
+        }
+        if let Effect::Install { key, name, .. } = *effect {
+            self.replacing(db, key, at, |partition| partition.apply_unrecorded(effect, at, moment));
+            self.undo.push_installed(db, key, at.hash(), name);
+            return true;
         }
         let Some(key) = effect.key().filter(|key| self.needs_inverse(db, key, at)) else {
             return self.apply_unrecorded(effect, at, moment);
@@ -248,6 +254,7 @@ impl Partition {
                 let database = self.databases.get_or_create(db, self.hash_seed);
                 database.restore_attributes(at, key, &saved, &mut self.serial);
             }
+            Inverse::Installed(name) => self.uninstall(db, key, at, &name),
             Inverse::Key(None) => self.remove(db, key, at.mark()),
             Inverse::Key(Some(record)) => self.set_record(db, key, at, self.moment(db, now), |_| record),
             Inverse::Deadline(deadline) => self.database_mut(db).expire_at(at, key, deadline),

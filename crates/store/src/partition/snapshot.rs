@@ -8,7 +8,9 @@
 
 use super::Partition;
 use super::hash_range::{place, place_of};
-use crate::key_record::{KeyRecord, with_effect};
+use super::loading::Sent;
+use crate::ValueRef;
+use crate::key_record::{KeyRecord, value_of, with_effect};
 use crate::parts::copy_part;
 use crate::segment::mark_of;
 use crate::table::POSITIONS;
@@ -23,6 +25,15 @@ const DIGEST_SEED: u64 = 0x6879_7065_7263_6163;
 const FILTER: u64 = 0x0e10_1c11_1711_4c52;
 /// Makes other seeds for collections.
 const COLLECTION: u64 = 0x5e17_0f3a_9c44_d2b6;
+
+/// The effects that the receiver of a snapshot knows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Receiver {
+    /// All.
+    Current,
+    /// Those of release 0.1.0, which gets filters and JSON documents whole.
+    V0_1,
+}
 
 impl Partition {
     /// Visits the effects that set a key and its attributes, with pending invalidations settled.
@@ -52,9 +63,21 @@ impl Partition {
 
     /// Pushes the keys from `cursor` (at first [`Cursor::at`]) up to place `to`, expired ones too, until they
     /// take `bytes_max`; returns where to resume, if anywhere. A piece may have keys beyond `to`, and exceeds
-    /// `bytes_max` by at most one home slot's keys (usually one) or an unsplittable value.
+    /// `bytes_max` by at most one home slot's keys (usually one) or one element.
     pub fn copy_piece(
         &self,
+        cursor: Cursor,
+        to: u64,
+        bytes_max: usize,
+        out: &mut RecordBuilder,
+    ) -> Option<Cursor> {
+        self.copy_piece_for(Receiver::Current, cursor, to, bytes_max, out)
+    }
+
+    /// Like [`Partition::copy_piece`], for any receiver.
+    pub fn copy_piece_for(
+        &self,
+        receiver: Receiver,
         cursor: Cursor,
         to: u64,
         bytes_max: usize,
@@ -67,9 +90,10 @@ impl Partition {
                 return Some(cursor);
             }
             cursor = match cursor.part {
-                Some(part) => {
-                    Cursor { part: self.copy_large(part, cursor.place.min(to), bytes_max, out), ..cursor }
-                }
+                Some(part) => Cursor {
+                    part: self.copy_large(receiver, part, cursor.place.min(to), bytes_max, out),
+                    ..cursor
+                },
                 None => self.copy_homes(cursor.place..to, bytes_max, end, out)?,
             };
         }
@@ -104,22 +128,48 @@ impl Partition {
                     false => ControlFlow::Continue(()),
                 }
             });
-        let part = large.map(|hash| Part { db, hash, from: (0, 0) });
+        let part = large.map(|hash| Part { db, hash, from: (0, 0), sent: None });
         Some(Cursor { place: place(db, next), part })
     }
 
     /// Pushes a part of a large value. Returns the next part of it, or of the next key before `to`, if any.
     /// Keys that are not (or no longer) large are sent again along with the large ones still waiting.
-    fn copy_large(&self, part: Part, to: u64, bytes_max: usize, out: &mut RecordBuilder) -> Option<Part> {
-        let Part { db, hash, from } = part;
+    fn copy_large(
+        &self,
+        receiver: Receiver,
+        part: Part,
+        to: u64,
+        bytes_max: usize,
+        out: &mut RecordBuilder,
+    ) -> Option<Part> {
+        let Part { db, hash, from, sent: id } = part;
+        let sent = id.and_then(|id| self.outgoing.take(id));
+        if id.is_some() && sent.is_none() {
+            out.push(&Effect::Load { db, effects: b"" });
+        }
         let table = self.database(db)?.table();
         let record = table.with_tag_of(mark_of(hash)).find(|record| self.hash(record.key()) == hash);
         if let Some(record) = record {
-            let next = copy_part(db, record, self.settled_expiry(db, record), from, bytes_max, out);
+            let expire_at = self.settled_expiry(db, record);
+            let is_loaded = receiver == Receiver::Current
+                && record.logical_bytes() > bytes_max
+                && matches!(value_of(record), ValueRef::Filter(_) | ValueRef::Json(_));
+            let next = match sent.or_else(|| is_loaded.then(|| Sent::begin(db, record, bytes_max))) {
+                Some(sent) => self.send_part(sent, record, expire_at, out).map(|id| Part {
+                    from: (0, 0),
+                    sent: Some(id),
+                    ..part
+                }),
+                None => copy_part(db, record, expire_at, from, bytes_max, out).map(|from| Part {
+                    from,
+                    sent: None,
+                    ..part
+                }),
+            };
             // After every part, because a list may start again.
             self.with_attributes(db, record, &mut |effect| out.push(&effect));
-            if let Some(from) = next {
-                return Some(Part { from, ..part });
+            if next.is_some() {
+                return next;
             }
         }
         let mut at = place_of(db, hash);
@@ -129,7 +179,7 @@ impl Partition {
                 .map(|record| self.hash(record.key()))
                 .filter(|other| *other > hash && place_of(db, *other) < to);
             if let Some(hash) = behind.min() {
-                return Some(Part { db, hash, from: (0, 0) });
+                return Some(Part { db, hash, from: (0, 0), sent: None });
             }
             at = place(db, next);
         }

@@ -80,9 +80,13 @@ impl Partition {
         self.transactions.bytes
     }
 
-    /// Removes all [records](Partition::records) and leaves the keys.
+    /// Removes all [records](Partition::records) and unfinished values, and leaves the keys.
     pub fn clear_transactions(&mut self) {
         self.transactions = Transactions::default();
+        self.drop_incoming();
+        if let Some(staged) = self.staged.take() {
+            self.discard_partition(*staged);
+        }
     }
 }
 

@@ -146,11 +146,36 @@ pub(super) fn string(bytes: &[u8], out: &mut Vec<u8>) {
 
 /// The collection that follows a type byte; `None` if it is not a collection, damaged or empty.
 pub(super) fn restore(code: u8, reader: &mut Reader<'_>) -> Option<(Kind, ElementsBuilder)> {
-    let (kind, strings) = match code {
-        LIST => (Kind::List, strings(reader, 1)?),
-        SET => (Kind::Set, strings(reader, 1)?),
-        HASH => (Kind::Hash, strings(reader, 2)?),
-        ZSET | ZSET_2 => (Kind::SortedSet, scored(code, reader)?),
+    let mut elements = ElementsBuilder::new();
+    if matches!(code, LIST | LIST_ZIPLIST | LIST_QUICKLIST | LIST_QUICKLIST_2) {
+        elements.push(&0u64.to_le_bytes());
+    }
+    // The forms that may be large go straight into the elements.
+    let kind = match code {
+        LIST => strings(reader, 1, &mut elements).map(|()| Kind::List)?,
+        SET => strings(reader, 1, &mut elements).map(|()| Kind::Set)?,
+        HASH => strings(reader, 2, &mut elements).map(|()| Kind::Hash)?,
+        ZSET | ZSET_2 => scored(code, reader, &mut elements).map(|()| Kind::SortedSet)?,
+        _ => {
+            let (kind, strings) = other_form(code, reader)?;
+            strings.into_iter().for_each(|string| elements.push(&string));
+            kind
+        }
+    };
+    let all = elements.elements();
+    let sound = all.len() > usize::from(kind == Kind::List)
+        && match kind {
+            Kind::Hash => all.len().is_multiple_of(2) && differ(all.iter().step_by(2)),
+            Kind::ExpiringHash => differ(all.iter().skip(1).step_by(3)),
+            Kind::SortedSet => differ(all.iter().skip(1).step_by(2)),
+            Kind::Set => differ(all.iter()),
+            Kind::List | Kind::Stream | Kind::Json => true,
+        };
+    sound.then_some((kind, elements))
+}
+
+fn other_form(code: u8, reader: &mut Reader<'_>) -> Option<(Kind, Vec<Vec<u8>>)> {
+    Some(match code {
         SET_INTSET => (Kind::Set, intset(&reader.string()?)?),
         SET_LISTPACK => (Kind::Set, listpack(&reader.string()?)?),
         HASH_LISTPACK => (Kind::Hash, listpack(&reader.string()?)?),
@@ -162,41 +187,22 @@ pub(super) fn restore(code: u8, reader: &mut Reader<'_>) -> Option<(Kind, Elemen
         LIST_ZIPLIST => (Kind::List, ziplist(&reader.string()?)?),
         LIST_QUICKLIST | LIST_QUICKLIST_2 => (Kind::List, quicklist(code, reader)?),
         _ => return None,
-    };
-    let sound = !strings.is_empty()
-        && match kind {
-            Kind::Hash => strings.len().is_multiple_of(2) && differ(strings.iter().step_by(2)),
-            Kind::ExpiringHash => differ(strings.iter().skip(1).step_by(3)),
-            Kind::SortedSet => differ(strings.iter().skip(1).step_by(2)),
-            Kind::Set => differ(strings.iter()),
-            Kind::List | Kind::Stream | Kind::Json => true,
-        };
-    let mut elements = ElementsBuilder::new();
-    if kind == Kind::List {
-        elements.push(&0u64.to_le_bytes());
-    }
-    strings.iter().for_each(|string| elements.push(string));
-    sound.then_some((kind, elements))
+    })
 }
 
-fn differ<'a>(mut strings: impl Iterator<Item = &'a Vec<u8>>) -> bool {
+fn differ<'a>(mut strings: impl Iterator<Item = &'a [u8]>) -> bool {
     let mut seen = BytesSet::default();
     strings.all(|string| seen.insert(string))
 }
 
-fn strings(reader: &mut Reader<'_>, per_element: usize) -> Option<Vec<Vec<u8>>> {
+fn strings(reader: &mut Reader<'_>, per_element: usize, out: &mut ElementsBuilder) -> Option<()> {
     let count = reader.length()?.checked_mul(per_element)?;
     // The count is untrusted: allocate only for what is actually read.
-    let mut strings = Vec::new();
-    for _ in 0..count {
-        strings.push(reader.string()?);
-    }
-    Some(strings)
+    (0..count).try_for_each(|_| reader.string().map(|string| out.push(&string)))
 }
 
 /// Scores and members of a sorted set in one of its plain forms.
-fn scored(code: u8, reader: &mut Reader<'_>) -> Option<Vec<Vec<u8>>> {
-    let mut strings = Vec::new();
+fn scored(code: u8, reader: &mut Reader<'_>, out: &mut ElementsBuilder) -> Option<()> {
     for _ in 0..reader.length()? {
         let member = reader.string()?;
         let score = if code == ZSET_2 {
@@ -209,9 +215,9 @@ fn scored(code: u8, reader: &mut Reader<'_>) -> Option<Vec<Vec<u8>>> {
                 length => protocol::parse_f64(reader.take(usize::from(length))?)?,
             }
         };
-        push_scored(&mut strings, score, member)?;
+        scored_pair(score, member)?.iter().for_each(|string| out.push(string));
     }
-    Some(strings)
+    Some(())
 }
 
 /// Scores and members, of a run in which the score comes after its member, as text.
@@ -220,18 +226,13 @@ fn swapped(run: Vec<Vec<u8>>) -> Option<Vec<Vec<u8>>> {
     let mut run = run.into_iter();
     while let Some(member) = run.next() {
         let score = protocol::parse_f64(&run.next()?)?;
-        push_scored(&mut strings, score, member)?;
+        strings.extend(scored_pair(score, member)?);
     }
     Some(strings)
 }
 
-fn push_scored(strings: &mut Vec<Vec<u8>>, score: f64, member: Vec<u8>) -> Option<()> {
-    if score.is_nan() {
-        return None;
-    }
-    strings.push(score.to_le_bytes().to_vec());
-    strings.push(member);
-    Some(())
+fn scored_pair(score: f64, member: Vec<u8>) -> Option<[Vec<u8>; 2]> {
+    (!score.is_nan()).then(|| [score.to_le_bytes().to_vec(), member])
 }
 
 fn quicklist(code: u8, reader: &mut Reader<'_>) -> Option<Vec<Vec<u8>>> {

@@ -20,13 +20,13 @@ const ITEM_STRING: u8 = 5;
 const ITEMS_END: u8 = 0;
 
 /// The payload of a document; `None` if it is larger than a stored one can be.
-pub(super) fn dump(root: Json<'_>) -> Option<Vec<u8>> {
-    let text = text::compact(root).ok()?;
-    let mut out = vec![MODULE];
-    encode_length(NAME << VERSION_BITS | VERSION_WRITTEN, &mut out);
-    out.push(ITEM_STRING);
-    encode_length(text.len(), &mut out);
-    out.extend_from_slice(&text);
+pub(crate) fn dump(root: Json<'_>) -> Option<Vec<u8>> {
+    let mut out = text::compact(root).ok()?;
+    let mut head = vec![MODULE];
+    encode_length(NAME << VERSION_BITS | VERSION_WRITTEN, &mut head);
+    head.push(ITEM_STRING);
+    encode_length(out.len(), &mut head);
+    out.splice(..0, head);
     out.push(ITEMS_END);
     Some(finish(out))
 }

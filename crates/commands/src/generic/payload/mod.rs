@@ -27,6 +27,7 @@ mod streams;
 pub use cbor::parse_cbor;
 pub use collections::{dump_collection, with_field_deadlines};
 pub use functions::{dump_libraries, restore_libraries};
+pub(crate) use json::dump as dump_json;
 pub use rdb::{Part, RdbError, RdbReader, Record, lacking_type, payload_of, rdb_value};
 pub use streams::dump_stream;
 

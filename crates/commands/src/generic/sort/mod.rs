@@ -8,13 +8,15 @@ mod pattern;
 mod request;
 mod rows;
 
+use crate::context::NewValue;
 use crate::error::{CommandError, Outcome, answer};
 use crate::{Args, Command, ReadCtx, Run, WriteCtx};
-use effect::{ElementsBuilder, Kind};
+use effect::Kind;
 use pattern::Pattern;
 use protocol::Reply;
 use request::Request;
 pub(crate) use rows::COMMANDS;
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use store::{EntryRef, ValueRef};
@@ -23,27 +25,32 @@ use store::{EntryRef, ValueRef};
 const WEIGHT_BYTES_MAX: usize = 5_000;
 const NOT_NUMBERS: CommandError = CommandError::Other("One or more scores can't be converted into double");
 
+type Element<'e> = Cow<'e, [u8]>;
+
 /// Looks up what a pattern names of an element.
 type Look<'l> = &'l mut dyn FnMut(Pattern<'_>, &[u8]) -> Option<Vec<u8>>;
 
 fn sort<const IS_IN_SCRIPT: bool>(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = Request::parse(args, true, &|pattern| ctx.holds(pattern.slot())).and_then(|mut request| {
         request.is_in_script = IS_IN_SCRIPT;
+        let mut list = ctx.new_value(Kind::List);
+
         let elements = elements_of(ctx.read(args.at(1)), &mut request)?;
-        let look = &mut |pattern: Pattern<'_>, element: &[u8]| {
-            let key = pattern.key(element)?;
-            pattern.value(ctx.read(&key))
-        };
-        let sorted = sorted(elements, &request, look)?;
-        let Some(key) = request.store else {
-            show(&sorted, &request, look, reply);
-            return Ok(());
-        };
-        let mut stored = ElementsBuilder::new();
-        // A list begins with its revision.
-        stored.push(&0u64.to_le_bytes());
-        each_value(&sorted, &request, look, &mut |value| stored.push(value.unwrap_or_default()));
-        reply.integer(store(ctx, key, &stored)?);
+        if request.patterns().any(|pattern| pattern.makes_keys()) {
+            let elements = owned(elements);
+            output(
+                elements,
+                &request,
+                &mut |pattern, element| pattern.value(ctx.read(&pattern.key(element)?)),
+                Some(&mut list),
+                reply,
+            )?;
+        } else {
+            output(elements, &request, &mut |_, _| None, Some(&mut list), reply)?;
+        }
+        if let Some(key) = request.store {
+            reply.integer(ctx.store_value(key, list)?);
+        }
         Ok(())
     });
     answer(outcome, reply);
@@ -54,24 +61,40 @@ fn sort_ro<const IS_IN_SCRIPT: bool>(ctx: &mut ReadCtx<'_>, args: Args<'_>, repl
         Request::parse(args, false, &|pattern| ctx.holds(pattern.slot())).and_then(|mut request| {
             request.is_in_script = IS_IN_SCRIPT;
             let elements = elements_of(ctx.get(args.at(1)), &mut request)?;
-            let look = &mut |pattern: Pattern<'_>, element: &[u8]| {
-                let key = pattern.key(element)?;
-                pattern.value(ctx.get(&key))
-            };
-            let sorted = sorted(elements, &request, look)?;
-            show(&sorted, &request, look, reply);
-            Ok(())
+            if !request.patterns().any(|pattern| pattern.makes_keys()) {
+                return output(elements, &request, &mut |_, _| None, None, reply);
+            }
+            let elements = owned(elements);
+            output(
+                elements,
+                &request,
+                &mut |pattern, element| pattern.value(ctx.get(&pattern.key(element)?)),
+                None,
+                reply,
+            )
         });
     answer(outcome, reply);
 }
 
-/// Stores the list, and gives its length; without elements the key is gone.
-fn store(ctx: &mut WriteCtx<'_>, key: &[u8], stored: &ElementsBuilder) -> Outcome<i64> {
-    let elements = stored.elements();
-    let count = elements.len() - 1;
-    let elements = if count == 0 { effect::Elements::words(&[]) } else { elements };
-    ctx.store_collection(key, Kind::List, elements)?;
-    Ok(count as i64)
+/// Looking up other keys needs the context, from which the elements are borrowed.
+fn owned(elements: Vec<Element<'_>>) -> Vec<Element<'static>> {
+    elements.into_iter().map(|element| element.into_owned().into()).collect()
+}
+
+/// Sorts, and adds the result to the `list` if it is to be stored, or else to the reply.
+fn output(
+    elements: Vec<Element<'_>>,
+    request: &Request<'_>,
+    look: Look<'_>,
+    list: Option<&mut NewValue>,
+    reply: &mut Reply<'_>,
+) -> Outcome<()> {
+    let sorted = sorted(elements, request, look)?;
+    match list.filter(|_| request.store.is_some()) {
+        Some(list) => each_value(&sorted, request, look, &mut |value| list.push(value.unwrap_or_default())),
+        None => show(&sorted, request, look, reply),
+    }
+    Ok(())
 }
 
 /// The handler of a command that a script calls. Only that of SORT differs: there, BY a constant sorts a set.
@@ -130,17 +153,20 @@ pub fn derived_reads<'e>(
 }
 
 /// The elements, in their own order where that is the one that is asked for.
-fn elements_of(entry: Option<EntryRef<'_>>, request: &mut Request<'_>) -> Outcome<Vec<Vec<u8>>> {
-    let mut elements = Vec::new();
+fn elements_of<'e>(entry: Option<EntryRef<'e>>, request: &mut Request<'_>) -> Outcome<Vec<Element<'e>>> {
+    let mut elements = Vec::with_capacity(entry.and_then(|entry| entry.value().elements_len()).unwrap_or(0));
     match entry.map(|entry| entry.value()) {
         None => {}
-        Some(ValueRef::List(list)) => elements.extend(list.iter().map(<[u8]>::to_vec)),
+        Some(ValueRef::List(list)) => elements.extend(list.iter().map(Cow::from)),
         Some(ValueRef::Set(set)) => {
             request.order_set();
-            set.for_each(&mut |member| elements.push(member.to_vec()));
+            match set.iter_large() {
+                Some(members) => elements.extend(members.map(Cow::from)),
+                None => set.for_each(&mut |member| elements.push(member.to_vec().into())),
+            }
             return Ok(elements);
         }
-        Some(ValueRef::SortedSet(set)) => elements.extend(set.iter().map(|(_, member)| member.to_vec())),
+        Some(ValueRef::SortedSet(set)) => elements.extend(set.iter().map(|(_, member)| Cow::from(member))),
         Some(_) => return Err(CommandError::WrongType),
     }
     // Sets have no order to reverse.
@@ -150,46 +176,36 @@ fn elements_of(entry: Option<EntryRef<'_>>, request: &mut Request<'_>) -> Outcom
     Ok(elements)
 }
 
-/// What an element is compared by.
-enum Weight {
-    /// It does not matter, or is the element itself.
-    None,
-    Number(f64),
-    Text(Option<Vec<u8>>),
-}
-
 /// The elements in the requested order, cut to LIMIT.
-fn sorted(mut elements: Vec<Vec<u8>>, request: &Request<'_>, look: Look<'_>) -> Outcome<Vec<Vec<u8>>> {
+fn sorted<'e>(
+    mut elements: Vec<Element<'e>>,
+    request: &Request<'_>,
+    look: Look<'_>,
+) -> Outcome<Vec<Element<'e>>> {
     let range = request.range(elements.len());
-    if request.keeps_order() {
-        elements.truncate(range.end);
-        return Ok(elements.split_off(range.start));
+    let directed = |order: Ordering| if request.descending { order.reverse() } else { order };
+    match request.by {
+        _ if request.keeps_order() => {}
+        None if request.alpha => elements.sort_unstable_by(|a, b| directed(a.cmp(b))),
+        Some(pattern) if request.alpha => {
+            let mut weighted: Vec<_> = elements.into_iter().map(|it| (look(pattern, &it), it)).collect();
+            weighted.sort_by(|a, b| directed(a.0.cmp(&b.0)));
+            elements = weighted.into_iter().map(|(_, element)| element).collect();
+        }
+        by => {
+            let mut weighted = Vec::with_capacity(elements.len());
+            for element in elements {
+                // A missing weight is zero.
+                let weight = by.map(|pattern| look(pattern, &element).unwrap_or_default());
+                weighted.push((number(weight.as_deref().unwrap_or(&element)).ok_or(NOT_NUMBERS)?, element));
+            }
+            weighted.sort_unstable_by(|a, b| directed(a.partial_cmp(b).unwrap_or(Ordering::Equal)));
+            elements = weighted.into_iter().map(|(_, element)| element).collect();
+        }
     }
-    let mut weighted = Vec::with_capacity(elements.len());
-    for element in elements {
-        let weight = weigh(&element, request, look)?;
-        weighted.push((weight, element));
-    }
-    weighted.sort_by(|a, b| {
-        let order = compare(a, b);
-        if request.descending { order.reverse() } else { order }
-    });
-    weighted.truncate(range.end);
-    Ok(weighted.drain(range.start..).map(|(_, element)| element).collect())
-}
-
-fn weigh(element: &[u8], request: &Request<'_>, look: Look<'_>) -> Outcome<Weight> {
-    let value = match request.by {
-        Some(pattern) => look(pattern, element),
-        None if request.alpha => return Ok(Weight::None),
-        None => Some(element.to_vec()),
-    };
-    if request.alpha {
-        return Ok(Weight::Text(value));
-    }
-    // A missing weight is zero.
-    let Some(value) = value else { return Ok(Weight::Number(0.0)) };
-    number(&value).map(Weight::Number).ok_or(NOT_NUMBERS)
+    elements.truncate(range.end);
+    elements.drain(..range.start);
+    Ok(elements)
 }
 
 /// Parses the whole text as strtod(3) does; an empty text is zero.
@@ -207,17 +223,7 @@ fn number(text: &[u8]) -> Option<f64> {
     protocol::parse_f64(text)
 }
 
-fn compare(a: &(Weight, Vec<u8>), b: &(Weight, Vec<u8>)) -> Ordering {
-    match (&a.0, &b.0) {
-        (Weight::Number(one), Weight::Number(other)) => {
-            one.partial_cmp(other).unwrap_or(Ordering::Equal).then_with(|| a.1.cmp(&b.1))
-        }
-        (Weight::Text(one), Weight::Text(other)) => one.cmp(other),
-        _ => a.1.cmp(&b.1),
-    }
-}
-
-fn show(sorted: &[Vec<u8>], request: &Request<'_>, look: Look<'_>, reply: &mut Reply<'_>) {
+fn show(sorted: &[Element<'_>], request: &Request<'_>, look: Look<'_>, reply: &mut Reply<'_>) {
     reply.array(sorted.len() * request.gets.len().max(1));
     each_value(sorted, request, look, &mut |value| match value {
         Some(value) => reply.bulk(value),
@@ -227,7 +233,7 @@ fn show(sorted: &[Vec<u8>], request: &Request<'_>, look: Look<'_>, reply: &mut R
 
 /// Visits the output for each element: the element itself, or what GET names.
 fn each_value(
-    sorted: &[Vec<u8>],
+    sorted: &[Element<'_>],
     request: &Request<'_>,
     look: Look<'_>,
     visit: &mut dyn FnMut(Option<&[u8]>),

@@ -2,7 +2,7 @@
 
 use super::{sort, sort_ro};
 use crate::generic::ROW;
-use crate::table::{Categories, EventRule, Find, KeyFlags, KeySpec, Keys, Permission};
+use crate::table::{Categories, EventRule, Find, KeyFlags, KeySpec, Keys, Permission, ValueFrom};
 use crate::{Command, Flags, Run};
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -17,6 +17,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         summary: "Sorts the elements in a list, a set, or a sorted set, optionally storing the result.",
         event: EventRule::OWN.named("sortstore"),
         permission: Permission::KeyPatterns,
+        value_from: ValueFrom::Keys,
         run: Run::Write(sort::<false>),
         ..ROW
     },

@@ -7,7 +7,7 @@ use super::{Position, cell, reply_distance, reply_position};
 use crate::error::{Outcome, answer};
 use crate::sorted_set::sorted_set_of;
 use crate::{Args, ReadCtx, WriteCtx};
-use effect::{ElementsBuilder, Kind};
+use effect::Kind;
 use protocol::Reply;
 use request::{Form, Request, Sort};
 pub(crate) use rows::COMMANDS;
@@ -22,13 +22,6 @@ struct Point<'e> {
     position: Position,
     /// From the centre, in metres.
     distance: f64,
-}
-
-/// What is to be stored where.
-struct Stored<'a> {
-    key: &'a [u8],
-    elements: ElementsBuilder,
-    count: usize,
 }
 
 fn georadius(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
@@ -56,28 +49,32 @@ fn geosearch(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn read(ctx: &mut ReadCtx<'_>, args: Args<'_>, form: Form, reply: &mut Reply<'_>) {
-    let outcome = search(ctx.get(args.at(form.source())), args, form, reply).map(|_| ());
+    let outcome = search(ctx.get(args.at(form.source())), args, form, reply, &mut |_, _| {}).map(|_| ());
     answer(outcome, reply);
 }
 
 fn write(ctx: &mut WriteCtx<'_>, args: Args<'_>, form: Form, reply: &mut Reply<'_>) {
-    let outcome = search(ctx.read(args.at(form.source())), args, form, reply).and_then(|stored| {
-        if let Some(Stored { key, elements, count }) = stored {
-            ctx.store_collection(key, Kind::SortedSet, elements.elements())?;
-            reply.integer(count as i64);
+    let mut value = ctx.new_value(Kind::SortedSet);
+    let found = search(ctx.read(args.at(form.source())), args, form, reply, &mut |score, member| {
+        value.push_scored(score, member);
+    });
+    let outcome = found.and_then(|key| {
+        if let Some(key) = key {
+            reply.integer(ctx.store_value(key, value)?);
         }
         Ok(())
     });
     answer(outcome, reply);
 }
 
-/// Writes what is found, unless it is to be stored.
+/// Writes what is found, or passes it to `store` and returns the key that is to get it.
 fn search<'a>(
     entry: Option<EntryRef<'_>>,
     args: Args<'a>,
     form: Form,
     reply: &mut Reply<'_>,
-) -> Outcome<Option<Stored<'a>>> {
+    store: &mut dyn FnMut(f64, &[u8]),
+) -> Outcome<Option<&'a [u8]>> {
     let set = sorted_set_of(entry)?;
     let request = Request::parse(args, form, set)?;
     let points = set.map_or(Vec::new(), |set| find(set, &request));
@@ -85,13 +82,12 @@ fn search<'a>(
         show(&points, &request, reply);
         return Ok(None);
     };
-    let mut elements = ElementsBuilder::new();
+
     for point in &points {
         let score = if request.store_distance { point.distance / request.unit } else { point.score };
-        elements.push(&score.to_le_bytes());
-        elements.push(point.member);
+        store(score, point.member);
     }
-    Ok(Some(Stored { key, elements, count: points.len() }))
+    Ok(Some(key))
 }
 
 /// The members that are asked for, in the order that is asked for.

@@ -2,7 +2,7 @@
 
 use super::{georadius, georadius_ro, georadiusbymember, georadiusbymember_ro, geosearch, geosearchstore};
 use crate::geo::ROW;
-use crate::table::{EventRule, KeyFlags, KeySpec, Keys};
+use crate::table::{EventRule, KeyFlags, KeySpec, Keys, ValueFrom};
 use crate::{Command, Flags, Run};
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -19,6 +19,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: RADIUS_COST,
         summary: "Queries a geospatial index for members within a distance from a coordinate, optionally stores the result.",
         event: EventRule::OWN.named("georadiusstore"),
+        value_from: ValueFrom::Keys,
         run: Run::Write(georadius),
         ..ROW
     },
@@ -35,6 +36,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         complexity: RADIUS_COST,
         summary: "Queries a geospatial index for members within a distance from a member, optionally stores the result.",
         event: EventRule::OWN.named("georadiusstore"),
+        value_from: ValueFrom::Keys,
         run: Run::Write(georadiusbymember),
         ..ROW
     },
@@ -79,6 +81,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "6.2.0",
         complexity: SEARCH_COST,
         summary: "Queries a geospatial index for members inside a box, circle or polygon, optionally stores the result.",
+        value_from: ValueFrom::Keys,
         run: Run::Write(geosearchstore),
         ..ROW
     },

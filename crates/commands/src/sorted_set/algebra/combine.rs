@@ -4,8 +4,8 @@
 //! on it. NaN (infinity minus infinity, or times zero) counts as zero.
 
 use crate::error::{CommandError, Outcome};
-use crate::set::algebra::is_less_by_theirs;
-use std::cmp::Ordering;
+use crate::set::algebra::{is_less_by_theirs, searched_sets};
+
 use stdx::hash::{BytesMap, BytesSet};
 use store::{EntryRef, SetRef, SortedSetRef, ValueRef};
 
@@ -120,40 +120,26 @@ impl<'e> Input<'e> {
     }
 }
 
-/// The resulting members with their scores, in order.
+/// Visits the resulting members with their scores, in no particular order.
 pub(super) fn combine(
     mut inputs: Vec<Input<'_>>,
     operation: Operation,
     aggregate: Aggregate,
-) -> Vec<(f64, Vec<u8>)> {
+    visit: &mut dyn FnMut(f64, &[u8]),
+) {
     inputs.iter_mut().for_each(|input| input.ignores_scores = aggregate == Aggregate::Count);
     if operation != Operation::Difference {
         inputs.sort_by_key(Input::len);
     }
-    let mut elements = Vec::new();
+
     match operation {
-        Operation::Union => {
-            let mut scores: BytesMap<Vec<u8>, f64> = BytesMap::default();
-            scores.reserve(inputs.last().map_or(0, Input::len));
-            for input in &inputs {
-                input.visit(&mut |score, member| {
-                    match scores.get_mut(member) {
-                        Some(sum) => *sum = aggregate.of(*sum, score),
-                        None => {
-                            scores.insert(member.to_vec(), score);
-                        }
-                    }
-                    true
-                });
-            }
-            elements.extend(scores.into_iter().map(|(member, score)| (score, member)));
-        }
+        Operation::Union => unite(&inputs, aggregate, visit),
         Operation::Intersection => intersect(&inputs, aggregate, &mut |score, member| {
-            elements.push((score, member.to_vec()));
+            visit(score, member);
             true
         }),
         Operation::Difference => {
-            let Some((first, others)) = inputs.split_first() else { return elements };
+            let Some((first, others)) = inputs.split_first() else { return };
             let mut gone: BytesSet<Vec<u8>> = BytesSet::default();
             let by_theirs = is_less_by_theirs(first.len(), others.iter().map(Input::len));
             if by_theirs {
@@ -172,16 +158,48 @@ pub(super) fn combine(
                     false => others.iter().any(|other| other.score(member).is_some()),
                 };
                 if !is_gone {
-                    elements.push((score, member.to_vec()));
+                    visit(score, member);
                 }
                 true
             });
         }
     }
-    elements.sort_by(|(a, a_member), (b, b_member)| {
-        a.partial_cmp(b).unwrap_or(Ordering::Equal).then_with(|| a_member.cmp(b_member))
-    });
-    elements
+}
+
+/// The inputs are in order of their lengths.
+fn unite(inputs: &[Input<'_>], aggregate: Aggregate, visit: &mut dyn FnMut(f64, &[u8])) {
+    let (small, large) = inputs.split_at(inputs.len() - searched_sets(inputs.iter().map(Input::len)).len());
+    let mut scores: BytesMap<Vec<u8>, f64> = BytesMap::default();
+    scores.reserve(small.last().map_or(0, Input::len));
+    for input in small {
+        input.visit(&mut |score, member| {
+            match scores.get_mut(member) {
+                Some(sum) => *sum = aggregate.of(*sum, score),
+                None => {
+                    scores.insert(member.to_vec(), score);
+                }
+            }
+            true
+        });
+    }
+    let mut finish = |sum, member: &[u8], later: &[Input<'_>]| {
+        let scores = later.iter().filter_map(|input| input.score(member));
+        visit(scores.fold(sum, |sum, score| aggregate.of(sum, number(score))), member);
+    };
+    for (at, input) in large.iter().enumerate() {
+        input.visit(&mut |score, member| {
+            if !scores.contains_key(member)
+                && large[..at].iter().all(|earlier| earlier.score(member).is_none())
+            {
+                finish(score, member, &large[at + 1..]);
+            }
+            true
+        });
+    }
+    let mut sums: Vec<_> = scores.into_iter().collect();
+    // Equal commands have equal effects.
+    sums.sort_unstable_by(|a, b| a.1.total_cmp(&b.1).then_with(|| a.0.cmp(&b.0)));
+    sums.iter().for_each(|(member, sum)| finish(*sum, member, large));
 }
 
 /// How many members all inputs have; at most `limit` unless that is 0.

@@ -9,9 +9,11 @@ use super::reply_scored;
 use crate::error::{CommandError, Outcome, answer, answer_integer, integer};
 use crate::{Args, ReadCtx, WriteCtx};
 use combine::{Aggregate, Input, Operation, combine, count_intersection};
-use effect::{ElementsBuilder, Kind};
+use effect::Kind;
 use protocol::Reply;
 pub(crate) use rows::COMMANDS;
+use std::cmp::Ordering;
+use std::ops::Range;
 use store::EntryRef;
 
 /// Which options an operation has.
@@ -127,8 +129,19 @@ fn show(
         Input::of(ctx.get(key), 1.0)?;
     }
     let options = Options::parse(argv, keys.len(), form)?;
-    let elements = combine(inputs(keys, &options, |key| ctx.peek(key)), form.operation, options.aggregate);
-    let elements = elements.iter().map(|(score, member)| (*score, &member[..]));
+    let (mut members, mut elements) = (Vec::new(), Vec::new());
+    combine(
+        inputs(keys, &options, |key| ctx.peek(key)),
+        form.operation,
+        options.aggregate,
+        &mut |score, member| {
+            elements.push((score, members.len()..members.len() + member.len()));
+            members.extend_from_slice(member);
+        },
+    );
+    let element = |(score, range): &(f64, Range<usize>)| (*score, &members[range.clone()]);
+    elements.sort_unstable_by(|a, b| element(a).partial_cmp(&element(b)).unwrap_or(Ordering::Equal));
+    let elements = elements.iter().map(element);
     reply_scored(reply, elements, options.with_scores);
     Ok(())
 }
@@ -168,12 +181,8 @@ fn store(ctx: &mut WriteCtx<'_>, args: Args<'_>, command: &str, form: Form) -> O
         Input::of(ctx.read(key), 1.0)?;
     }
     let options = Options::parse(argv, keys.len(), form)?;
-    let elements = combine(inputs(keys, &options, |key| ctx.peek(key)), form.operation, options.aggregate);
-    let mut stored = ElementsBuilder::new();
-    for (score, member) in &elements {
-        stored.push(&score.to_le_bytes());
-        stored.push(member);
-    }
-    ctx.store_collection(args.at(1), Kind::SortedSet, stored.elements())?;
-    Ok(elements.len() as i64)
+    let mut value = ctx.new_value(Kind::SortedSet);
+    let inputs = inputs(keys, &options, |key| ctx.peek(key));
+    combine(inputs, form.operation, options.aggregate, &mut |score, member| value.push_scored(score, member));
+    ctx.store_value(args.at(1), value)
 }

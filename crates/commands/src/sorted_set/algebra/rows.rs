@@ -2,7 +2,7 @@
 
 use super::{zdiff, zdiffstore, zinter, zintercard, zinterstore, zunion, zunionstore};
 use crate::sorted_set::ROW;
-use crate::table::{KeyFlags, KeySpec, Keys};
+use crate::table::{KeyFlags, KeySpec, Keys, ValueFrom};
 use crate::{Command, Flags, Run};
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -43,6 +43,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: "O(N)+O(M log(M)) with N being the sum of the sizes of the input sorted sets, and M being the number of elements in the resulting sorted set.",
         summary: "Stores the union of multiple sorted sets in a key.",
+        value_from: ValueFrom::Keys,
         run: Run::Write(zunionstore),
         ..STORED
     },
@@ -51,6 +52,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "2.0.0",
         complexity: INTERSECTION_COST,
         summary: "Stores the intersect of multiple sorted sets in a key.",
+        value_from: ValueFrom::Keys,
         run: Run::Write(zinterstore),
         ..STORED
     },
@@ -59,6 +61,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "6.2.0",
         complexity: DIFFERENCE_COST,
         summary: "Stores the difference of multiple sorted sets in a key.",
+        value_from: ValueFrom::Keys,
         run: Run::Write(zdiffstore),
         ..STORED
     },

@@ -5,7 +5,9 @@ use crate::partition::LockedState;
 use crate::transaction::{Scratch, operands};
 use commands::{Access, Args, Command, Run};
 use protocol::Reply;
+use std::collections::BTreeMap;
 use stdx::PartitionId;
+use store::Partition;
 
 /// A command some of whose keys were fetched from other nodes.
 #[derive(Clone, Copy)]
@@ -22,18 +24,21 @@ pub(super) struct CallWithCopies<'a> {
 
 impl Executor<'_> {
     /// Appends the reply and the effects on the copies to `out`; `None` if the copies are corrupt.
+    /// `imported` has those that came in parts, and gets all in the end.
     pub(super) fn run_with_copies(
         &mut self,
         call: CallWithCopies<'_>,
         states: &mut [LockedState<'_>],
+        imported: &mut BTreeMap<PartitionId, Partition>,
         out: &mut Vec<u8>,
     ) -> Option<()> {
         let CallWithCopies { command, run, args, version, copies, foreign } = call;
         let mut scratches = Scratch::filled(
-            foreign.iter().copied(),
+            foreign.iter().map(|id| {
+                (*id, imported.remove(id).unwrap_or_else(|| Partition::new(self.shared.hash_seed())))
+            }),
             copies,
             self.partition_locks.len(),
-            self.shared.hash_seed(),
             self.wall,
         )?;
         scratches.iter_mut().for_each(|scratch| scratch.set_default_ttls(&self.routing.map));
@@ -49,6 +54,7 @@ impl Executor<'_> {
             scratches.iter_mut().for_each(|scratch| scratch.mark_default_deadlines(now));
         }
         operands::append_effects(&scratches, out);
+        imported.extend(scratches.into_iter().map(|scratch| (scratch.id, scratch.store)));
         Some(())
     }
 }

@@ -17,7 +17,7 @@ impl Executor<'_> {
     pub(super) fn end_step(&mut self, step: &mut Step, participants: &[u8]) -> Result<u32, Stop> {
         let (Kind::Step(end), id) = (step.header.kind, step.header.id) else { return Err(UNAVAILABLE) };
         if end == End::Continue {
-            return Ok(0);
+            return self.await_staged(step);
         }
 
         let mut locked = self.lock(&step.routes).map_err(|_| Stop::Wait(None))?;
@@ -166,6 +166,13 @@ impl Executor<'_> {
         }
         // It may have read anything.
         let mut executed = self.close(states, |_, state| state.last().counter);
+        // A branch that wrote nothing may still have held large values.
+        executed.garbage.extend(
+            states
+                .iter_mut()
+                .filter(|(_, state)| state.store.has_garbage())
+                .map(|(_, state)| state.store.take_garbage()),
+        );
         executed.gates += moves;
         for (_, state) in states.iter_mut().filter(|(_, state)| !state.blocked.is_empty()) {
             state.end_attempts_of(id, self.wall, self.woken);
@@ -309,7 +316,7 @@ impl Executor<'_> {
     }
 
     /// Makes the reply wait for all that a partition has logged; 1 if that is not confirmed yet.
-    fn gate_last(&mut self, state: &mut State) -> u32 {
+    pub(super) fn gate_last(&mut self, state: &mut State) -> u32 {
         u32::from(state.wait_for(state.last().counter, self.reply_to, true))
     }
 

@@ -124,7 +124,7 @@ fn the_last_piece_of_a_snapshot_has_the_records_and_no_other_byte_differs() {
         state.store = store;
         let mut pieces = Vec::new();
         let mut cursor = Some(Cursor::default());
-        while let Some((piece, next)) = cursor.map(|cursor| state.piece(cursor)) {
+        while let Some((piece, next)) = cursor.map(|cursor| state.piece(&mut None, cursor)) {
             pieces.push(piece);
             cursor = next;
         }

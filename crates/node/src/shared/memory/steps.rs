@@ -17,7 +17,7 @@ impl Shared {
         // What is unreported looks like memory in transit, whose budget is a share of `maxmemory` by default.
         let transit = self.memory.transit_limit.load(Relaxed).saturating_mul(super::BUDGET_SHARE);
         let limits = stores.iter().map(|store| store.rules.maxmemory);
-        let limits = limits.chain([self.memory.limit.load(Relaxed), transit]);
+        let limits = limits.chain([self.memory.limit(), transit]);
         let least = limits.filter(|limit| *limit > 0).min().unwrap_or(u64::MAX);
         let step = match stores.iter().any(|store| self.is_store_tight(store.db)) {
             true => 0,

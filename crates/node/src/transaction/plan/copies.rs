@@ -2,7 +2,10 @@
 //!
 //! The first round locks the keys and fetches the small ones. If all are small, the command runs at the
 //! coordinator; otherwise at the primary with the most large data, which gets copies of the rest. Changes to
-//! copies are then applied to the keys.
+//! copies are then applied to the keys. Operands and results above 1 MB go in parts: see [`large`].
+
+mod large;
+mod transfer;
 
 use super::{Answer, Next, Plan};
 use crate::transaction::message::Action;
@@ -19,6 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const SMALL_BYTES_MAX: u64 = 16 * 1024;
 /// Most keys that follow from the content of others (SORT with BY or GET).
 const DERIVED_KEYS_MAX: usize = 4 * 1024 * 1024;
+/// Such a SORT takes about so many times the memory of its source.
+const SORT_COPIES: u64 = 8;
 /// Most keys of one operation that counts reads.
 const COUNTED_KEYS_MAX: usize = 1_024;
 const TOO_MANY_KEYS: &str = "ERR BY and GET of SORT name too many keys of other slots: at most 4194304";
@@ -36,6 +41,7 @@ pub(crate) struct Copies {
     host: Option<usize>,
     /// Its result there.
     ran: Option<Slot>,
+    large: Option<Box<large::Large>>,
 }
 
 struct Operand {
@@ -53,15 +59,27 @@ enum Value {
     Copy(Vec<u8>),
     /// Its bytes of memory.
     Large(u64),
+    /// The same, once it goes to the host in parts.
+    Imported(u64),
 }
 
 pub(super) fn begin(planner: &mut Planner<'_>, derives_keys: bool) -> Next {
     let mut copies = Box::new(Copies { derives_keys, ..Copies::default() });
     for operand in cross_shard::operands(planner.command, planner.args, planner.operation.db) {
-        let bytes_max = if derives_keys && !operand.is_overwritten { u64::MAX } else { SMALL_BYTES_MAX };
+        let bytes_max = if derives_keys && !operand.is_overwritten {
+            sorted_bytes_max(planner)
+        } else {
+            SMALL_BYTES_MAX.min(planner.shared.whole_bytes_max())
+        };
         copies.add(planner, operand, bytes_max);
     }
     if copies.operands.is_empty() { copies.resume(planner) } else { Next::Wait(Plan::Copies(copies)) }
+}
+
+/// The most memory of a value that SORT fetches for BY or GET.
+fn sorted_bytes_max(planner: &Planner<'_>) -> u64 {
+    (planner.shared.room_up_to(planner.shared.excess_bytes_max()) / SORT_COPIES)
+        .max(planner.shared.whole_bytes_max())
 }
 
 impl Copies {
@@ -69,7 +87,7 @@ impl Copies {
         if let Some(slot) = self.ran {
             let result = planner.rounds.take(slot);
             let Some((reply, effects)) = split_result(&result) else { return planner.error(CORRUPT) };
-            return finish(planner, reply.to_vec(), effects);
+            return Next::Done(Answer::Known(finish(planner, reply.to_vec(), effects)));
         }
         for operand in &mut self.operands {
             let Value::Asked(slot) = operand.value else { continue };
@@ -87,7 +105,14 @@ impl Copies {
                 return Next::Wait(Plan::Copies(self));
             }
         }
+        let is_chosen = self.host.is_some();
         self.host = self.host.or_else(|| self.choose_host());
+        if let Some(large) = self.large.take() {
+            return large.resume(self, planner);
+        }
+        if !is_chosen && self.needs_parts(planner) {
+            return large::begin(self, planner);
+        }
         let Some(host) = self.host else { return self.run_here(planner) };
         let is_missing = |it: &Operand| it.participant != host && it.large_bytes().is_some();
         if self.operands.iter().any(is_missing) {
@@ -113,7 +138,11 @@ impl Copies {
     fn add_derived(&mut self, planner: &mut Planner<'_>) -> Result<(), &'static str> {
         let db = planner.operation.db;
         let source = planner.args.at(1);
-        let scratch = Scratch::single(&self.copies(), planner.hash_seed, planner.wall).ok_or(CORRUPT)?;
+        if self.operands.iter().any(|it| it.large_bytes().is_some()) {
+            return Err(commands::error::NO_ROOM);
+        }
+        let scratch =
+            Scratch::single(&self.copies(), planner.shared.hash_seed(), planner.wall).ok_or(CORRUPT)?;
         let now = scratch.time_before_expiry(planner.wall);
         let entry = scratch.store.peek(db, source, scratch.store.hash(source), now);
         let mut derived = sort::derived_keys(planner.args, entry);
@@ -153,6 +182,7 @@ impl Copies {
         {
             match value {
                 Value::Copy(effect) => record.extend(effect),
+                Value::Imported(_) => {}
                 _ => record.push(&Effect::SetString { db: *db, key, value: b"", expire_at: None }),
             }
         }
@@ -160,7 +190,8 @@ impl Copies {
     }
 
     fn run_here(&mut self, planner: &mut Planner<'_>) -> Next {
-        let Some(mut scratch) = Scratch::single(&self.copies(), planner.hash_seed, planner.wall) else {
+        let Some(mut scratch) = Scratch::single(&self.copies(), planner.shared.hash_seed(), planner.wall)
+        else {
             return planner.error(CORRUPT);
         };
         scratch.set_default_ttls(&planner.routing.map);
@@ -184,7 +215,7 @@ impl Copies {
         if planner.routing.orders_time() {
             scratch.mark_default_deadlines(now);
         }
-        finish(planner, reply, scratch.effects())
+        Next::Done(Answer::Known(finish(planner, reply, scratch.effects())))
     }
 }
 
@@ -251,12 +282,16 @@ fn run_shares(planner: &mut Planner<'_>) -> Option<()> {
     Some(())
 }
 
-/// Makes the primaries apply the command's changes to the copies.
-fn finish(planner: &mut Planner<'_>, reply: Vec<u8>, effects: &[u8]) -> Next {
+fn corrupt(planner: &Planner<'_>) -> Vec<u8> {
+    planner.reply(|reply| reply.error(CORRUPT))
+}
+
+/// Makes the primaries apply the command's changes to the copies, and returns its reply.
+fn finish(planner: &mut Planner<'_>, reply: Vec<u8>, effects: &[u8]) -> Vec<u8> {
     let mut changes: Vec<((u8, &[u8]), RecordBuilder)> = Vec::new();
     for effect in effect::decode(effects) {
         let Some((effect, key)) = effect.ok().and_then(|effect| Some((effect, effect.key()?))) else {
-            return planner.error(CORRUPT);
+            return corrupt(planner);
         };
         let place = (effect.db(), key);
         if changes.last().is_none_or(|(last, _)| *last != place) {
@@ -276,5 +311,5 @@ fn finish(planner: &mut Planner<'_>, reply: Vec<u8>, effects: &[u8]) -> Next {
         planner.rounds.push_blind(participant, operation, &change.encode());
         planner.rounds.has_writes = true;
     }
-    Next::Done(Answer::Known(reply))
+    reply
 }

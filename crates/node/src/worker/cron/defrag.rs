@@ -52,6 +52,7 @@ fn step(defrag: &mut Defrag, env: &Env) {
     let (mut budget, pause) = defrag.pace();
     let Some(pass) = defrag.pass.as_mut().filter(|pass| env.now >= pass.step_at) else { return };
     pass.step_at = env.now + pause;
+    pass.is_disturbed |= env.shared.uncounted_bytes() + env.shared.platform.discarded_bytes() > 0;
     while budget > 0 {
         let Some(handle) = env.partition_locks.get(pass.partition) else { return defrag.finish(env.now) };
         let wait = if pause.is_zero() { LOCK_WAIT } else { Duration::ZERO };

@@ -88,6 +88,7 @@ impl Eviction {
         if longest <= LARGE_BYTES {
             return None;
         }
+        await_freeing(env, longest as u64);
         let keys = command.key_positions(args).filter_map(|index| args.get(index));
         let replaced: u64 = keys.map(|key| bytes_of_key(env, db, key)).sum();
         let is_certain = match (command.stores)(args) {
@@ -101,6 +102,13 @@ impl Eviction {
         let bytes = (longest as u64).saturating_sub(replaced);
         self.make_room_for(env, queues, bytes, env.limits.memory_bytes_max, patience_for(bytes));
         None
+    }
+
+    /// Evicts for a moment, towards so many free bytes. Returns whether more is to be evicted.
+    #[cold]
+    pub(crate) fn evict_for(&mut self, env: &Env, queues: &mut Queues, bytes: u64) -> bool {
+        self.make_room_for(env, queues, bytes, env.limits.memory_bytes_max, EVICTING_MAX);
+        self.is_evicting
     }
 
     /// Like [`Eviction::make_room`], counting `bytes` that are about to be stored.
@@ -154,6 +162,20 @@ fn lacks_room_for(env: &Env, is_full: bool, partitions: &mut dyn Iterator<Item =
         Role::Learner | Role::None => is_full && env.shared.may_be_full(&held.in_sync, env.now),
     });
     verdicts.max().unwrap_or(is_full)
+}
+
+/// Lets the lazy-free thread finish, unless a value of this size fits beside what it has yet to free.
+#[cold]
+fn await_freeing(env: &Env, bytes: u64) {
+    /// In the request, the store and the record.
+    const COPIES: u64 = 3;
+    /// The value takes about as long to store as so many yields for each [`EVICTING_BYTES`].
+    const YIELDS: u64 = 50;
+    let platform = &env.shared.platform;
+    if env.shared.memory_kept() + platform.discarded_bytes() + COPIES * bytes > env.limits.memory_bytes_max {
+        let yields = (0..bytes / EVICTING_BYTES * YIELDS).take_while(|_| platform.discarded_bytes() > 0);
+        yields.for_each(|_| platform.yield_to_freeing());
+    }
 }
 
 /// How long a command waits for eviction for a value of this size.

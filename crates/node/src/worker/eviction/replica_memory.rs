@@ -15,6 +15,9 @@ use stdx::Wall;
 /// Replicas may exceed the limit by the limit divided by this, so that a just-full primary's data fits.
 const LEEWAY_SHARE: u64 = 64;
 
+/// How often a batch of records yields to the lazy-free thread: enough for it to free about as much.
+const YIELDS_MAX: usize = 32;
+
 /// How often to warn that there is no memory for replicas.
 const WARNING_PERIOD: Duration = Duration::from_secs(60);
 
@@ -96,7 +99,14 @@ impl Eviction {
     /// `None` if there is no limit.
     pub(crate) fn copy_room(&mut self, env: &Env, queues: &mut Queues) -> Option<CopyRoom> {
         let limit = Some(env.limits.memory_bytes_max).filter(|limit| *limit > 0)?;
-        let has_room = self.make_room(env, queues, Duration::ZERO) != Room::None;
+        let room = self.make_room(env, queues, Duration::ZERO);
+        // Otherwise records could outrun the lazy-free thread.
+        for _ in
+            (0..YIELDS_MAX).take_while(|_| room == Room::Soon && env.shared.room_at_hand(limit) == Room::Soon)
+        {
+            env.shared.platform.yield_to_freeing();
+        }
+        let has_room = room != Room::None;
         let unevictable = env
             .shared
             .memory_kept()

@@ -23,7 +23,7 @@ use crate::worker::transaction::member::Member;
 use crate::worker::transaction::patience;
 use crate::worker::transaction::scripts::note_script_outcome;
 use crate::worker::transaction::{TransactionRunner, Transactions};
-use commands::error::TOO_MUCH;
+use commands::error::{NO_ROOM, TOO_MUCH};
 use protocol::Version;
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -125,6 +125,12 @@ impl TransactionRunner<'_> {
         let mut restarts = 0;
         loop {
             turn = match turn {
+                // Rounds within this node wait for nothing, and a large value takes many.
+                Turn::Plan
+                    if group.attempt.rounds.commands_in_parts > 0 && self.env.shared.clock.mono() > until =>
+                {
+                    Turn::Wait(Phase::Yielded)
+                }
                 Turn::Plan => self.plan(key, &mut group, until),
                 Turn::Responses(end, Ok(responses)) => self.end_round(&mut group, end, responses),
                 Turn::Responses(_, Err(refused)) | Turn::Retry(refused) => {
@@ -169,6 +175,10 @@ impl TransactionRunner<'_> {
                     && (is_slow || !group.attempt.guesses.guesses_repetitions()) =>
             {
                 return Turn::Retry(Refused::Unavailable);
+            }
+            // Requests that only share the transaction must not compete for its memory.
+            Err(_) if rounds.commands_in_parts > 0 && group.members.len() > 1 => {
+                return Turn::Retry(Refused::NeedsParts);
             }
             Err(_) if is_slow && group.client().is_none() => return Turn::Retry(Refused::Unavailable),
             Err(Pause::Failed(_)) if group.client().is_none() => return Turn::Retry(Refused::Unavailable),
@@ -307,6 +317,7 @@ impl TransactionRunner<'_> {
                 (attempt.began_at, attempt.began_us) = (self.env.now, self.env.shared.clock.wall_us());
                 Turn::Plan
             }
+
             End::Continue | End::Unlocked => Turn::Plan,
             End::Validate => self.succeed(group, false),
             End::Prepare | End::Decide => self.succeed(group, !is_committed),
@@ -384,7 +395,7 @@ impl TransactionRunner<'_> {
         let is_long = patience::is_long(self.env, &group.attempt, group.attempt.before_member);
         let has_run_long = self.env.now.since(group.attempt.began_at)
             >= self.env.shared.config.forward_timeout / 2
-            && !group.attempt.script_time.is_zero();
+            && (!group.attempt.script_time.is_zero() || group.attempt.rounds.commands_in_parts > 0);
         self.abort(group, Kind::Abort);
         group.members.iter_mut().for_each(|member| member.calls = None);
         self.env.stat(Counter::TransactionRetries, 1);
@@ -422,7 +433,15 @@ impl TransactionRunner<'_> {
                 }
                 return Turn::Ended;
             }
-            Refused::Full | Refused::NoReplicas | Refused::TooLarge | Refused::TimedOut(_) if has_guessed => {
+            Refused::Full
+            | Refused::NoReplicas
+            | Refused::NoRoom
+            | Refused::TooLarge
+            | Refused::TimedOut(_)
+                if has_guessed => {}
+            Refused::NeedsParts => {
+                group.needs_parts = true;
+                group.cut(1);
             }
             Refused::Full => group.members.iter_mut().for_each(|member| member.is_full = true),
             _ => return self.back_off_or_fail(group, refused, has_run_long),
@@ -441,6 +460,7 @@ impl TransactionRunner<'_> {
                 };
                 self.answer_all(group, format!("-{prefix}{NO_REPLICAS}\r\n").as_bytes())
             }
+            Refused::NoRoom => self.answer_all(group, format!("-{NO_ROOM}\r\n").as_bytes()),
             Refused::TooLarge => self.answer_all(group, format!("-{TOO_MUCH}\r\n").as_bytes()),
             Refused::TimedOut(blocker) => self.answer_all(group, locked_out(blocker)),
             _ if has_run_long && group.extensions < EXTENSIONS_MAX => {
@@ -521,6 +541,7 @@ impl Transactions {
         group.note_sharing();
         group.attempt = Attempt {
             id: self.last_id,
+            rounds: Rounds::new(self.last_id, group.needs_parts),
             began_at: env.now,
             awaits_commit: group.members[0].orders_events && group.writes,
             stores_version: env.routing.map.stores().version(),

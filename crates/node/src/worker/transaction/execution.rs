@@ -255,7 +255,7 @@ pub(super) fn planner<'a>(
         rounds,
         routing: &env.routing,
         wall: context.wall,
-        hash_seed: env.shared.hash_seed(),
+        shared: &env.shared,
         command,
         args,
         scope: context.scope,

@@ -108,6 +108,8 @@ pub(crate) struct Group {
     pub(crate) attempt: Attempt,
     /// Reading without locks has failed, or would.
     pub(crate) needs_locks: bool,
+    /// See [`Refused::NeedsParts`](crate::transaction::message::Refused::NeedsParts).
+    pub(crate) needs_parts: bool,
     /// The nodes that were asked to read without locks, and have not been heard to refuse.
     pub(crate) counted_at: SmallVec<[NodeId; 4]>,
     /// The lock that aborted the last attempt. The next one waits for it before it takes any other.
@@ -153,6 +155,7 @@ impl Group {
             age_us,
             attempt: Attempt::default(),
             needs_locks: false,
+            needs_parts: false,
             counted_at: SmallVec::new(),
             conflict: None,
             repeats_conflict: false,

@@ -187,7 +187,11 @@ impl TransactionRunner<'_> {
     fn run_step(&mut self, step: &mut Step, body: &[u8], reply_to: ReplyTo, until: Mono) -> Option<Taken> {
         let meta = new_meta(self.env, 0, Version::Resp2);
         step.awaited = None;
-        let refused = match self.local().executor(&meta, reply_to, |executor| executor.step(step, body)) {
+        let ran = self.local().executor(&meta, reply_to, |executor| executor.step(step, body));
+        if let Some(bytes) = step.shortage.wanted_bytes.take() {
+            step.shortage.is_exhausted = !self.eviction.evict_for(self.env, self.queues, bytes);
+        }
+        let refused = match ran {
             Ok(gates) => return Some((std::mem::take(&mut step.out), gates)),
             Err(Stop::Refused(refused)) => refused,
             // It has its lock, and waits for a replica.

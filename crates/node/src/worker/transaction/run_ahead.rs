@@ -168,6 +168,8 @@ pub(super) fn choose_way(env: &Env, attempt: &mut Attempt, db: u8, command: &Com
     let has_likely_reply = || guesses.is_repetition(command) || guesses.follows_predictions(member, command);
     let guessed = if has_queued { Way::Queued } else { Way::Guessed };
     let way = match command.run {
+        // Even with one key it then takes several rounds.
+        _ if attempt.rounds.checks_sizes && commands::cross_shard::stores_from_keys(command, args) => None,
         // Each call needs the cursor of the one before.
         Run::Scan => None,
         // A flush on a wrong guess is expensive.

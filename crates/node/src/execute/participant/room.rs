@@ -1,0 +1,148 @@
+//! Whether a large value fits. A step waits while eviction, or the end of other commands, may make room.
+
+use super::{Step, Stop};
+use crate::base::TransactionId;
+use crate::execute::Executor;
+use crate::partition::{LockedState, State};
+use crate::shared::LARGE_BYTES;
+use crate::transaction::message::Refused;
+use crate::transaction::parts::Need;
+use std::time::Duration;
+use stdx::Mono;
+
+/// While a value is staged, a node may be this share above its limit: eviction lags, and sizes are estimates.
+const LAG_SHARE: u64 = 16;
+/// A part waits for a learner or a save that is so many parts behind, but not for long.
+const UNSENT_PARTS_MAX: usize = 16;
+const PACE_MAX: Duration = Duration::from_millis(50);
+
+/// How long it takes until all copies, and their credits, show the room that a deletion has made.
+const DELAY_MAX: Duration = Duration::from_millis(300);
+
+/// The same for the copies alone.
+const COMMIT_DELAY_MAX: Duration = Duration::from_millis(50);
+
+/// Effects are in the branch, its undo log, the prepare record and the logs. The node may replicate as many more.
+const EFFECT_COPIES: u64 = 8;
+
+/// A step's wait for memory.
+#[derive(Default)]
+pub(crate) struct Shortage {
+    since: Option<Mono>,
+    /// The worker is to evict until so much is free.
+    pub(crate) wanted_bytes: Option<u64>,
+    /// It has found nothing to evict.
+    pub(crate) is_exhausted: bool,
+    /// The size of a result that did not fit.
+    pub(super) result_bytes: Option<u64>,
+}
+
+impl Executor<'_> {
+    /// Whether the copies of a partition have room for a value, or for its next part.
+    pub(super) fn fits_in_store(&self, step: &mut Step, state: &State, need: Need) -> Result<bool, Stop> {
+        let backlog_bytes = state.kept.as_ref().map_or(0, |kept| kept.backlog_bytes);
+        if state.record_bytes() > backlog_bytes + UNSENT_PARTS_MAX * LARGE_BYTES {
+            self.wait_up_to(step, PACE_MAX)?;
+        }
+        let limit = self.shared.memory.limit();
+        if limit == 0 {
+            return Ok(true);
+        }
+
+        let lag = limit / LAG_SHARE;
+        let evicts = self.shared.eviction.evicts();
+        let excess_max =
+            need.freed_bytes.min(self.shared.excess_bytes_max()).max(if need.bytes == 0 { lag } else { 0 });
+        let is_refused = |bytes| state.credits.iter().any(|credit| credit.shortfall(bytes) > excess_max);
+        let above = |bytes: u64| bytes.saturating_sub(limit);
+        let kept = self.shared.memory_kept();
+        self.await_freeing(step)?;
+        // The transaction keeps its earlier values until it ends, even those that it has replaced.
+        if need.earlier_bytes > 0
+            && need.bytes > 0
+            && above(kept + need.earlier_bytes + need.bytes) > self.shared.memory.data.uncounted_bytes_max()
+        {
+            return Ok(false);
+        }
+        if !evicts {
+            let fits = above(kept + self.shared.uncounted_bytes() + need.bytes) <= excess_max
+                && !is_refused(need.bytes);
+            if !fits {
+                self.wait_up_to(step, DELAY_MAX)?;
+            }
+            return Ok(fits);
+        }
+        if need.bytes > 0 {
+            return Ok(above(need.locked_bytes + need.bytes) <= excess_max);
+        }
+        step.shortage.wanted_bytes = Some(0);
+        let at_replicas = state.credits.iter().filter_map(|credit| u64::try_from(credit.excess()?).ok());
+        let fits = at_replicas.fold(above(kept), u64::max) <= excess_max && !is_refused(0);
+        if !fits {
+            self.wait_up_to(step, self.room_wait_max())?;
+        }
+        Ok(fits)
+    }
+
+    /// Waits while much that was deleted has yet to be freed.
+    pub(super) fn await_freeing(&self, step: &mut Step) -> Result<(), Stop> {
+        let limit = self.shared.memory.limit();
+        // The pages of a value are free only once all of it is.
+        let tolerated = if step.shortage.since.is_some() { LARGE_BYTES as u64 } else { limit / LAG_SHARE };
+        if limit > 0 && self.shared.platform.discarded_bytes() > tolerated {
+            self.wait_up_to(step, self.room_wait_max())?;
+        }
+        Ok(())
+    }
+
+    /// Counts what a command has copied in one step. A loop of those would fill the memory with effects.
+    #[cold]
+    pub(super) fn count_copied(&self, id: TransactionId, states: &mut [LockedState<'_>]) -> Option<Refused> {
+        let mut copied = 0;
+        for (_, state) in states {
+            let bytes = state.record.bytes().len() as u64;
+            let branch = state.branches.get_mut(id)?;
+            branch.copied_bytes += bytes;
+            copied += branch.copied_bytes;
+        }
+        let is_much = copied / 2 > self.shared.whole_bytes_max().max(LARGE_BYTES as u64);
+        (is_much && copied * EFFECT_COPIES > self.shared.room_up_to(self.shared.excess_bytes_max()))
+            .then_some(Refused::NoRoom)
+    }
+
+    /// What a workspace may take without any eviction.
+    pub(super) fn workspace_room_at_hand(&self) -> u64 {
+        self.shared.room_up_to(self.shared.memory.limit() / LAG_SHARE)
+    }
+
+    /// Whether a workspace that has `held` bytes may grow.
+    pub(super) fn fits_in_workspace(&self, step: &mut Step, held: u64, need: Need) -> Result<bool, Stop> {
+        let excess_max = self.shared.excess_bytes_max();
+        if need.bytes <= self.workspace_room_at_hand() {
+            return Ok(true);
+        }
+        if need.locked_bytes + held + need.bytes > self.shared.memory.limit() + excess_max {
+            return Ok(false);
+        }
+        let wanted_bytes = (held + need.bytes).saturating_sub(self.shared.memory.limit() / LAG_SHARE);
+        // No key is evicted for what could not be stored anyway.
+        let evicts =
+            self.shared.eviction.evicts() && need.locked_bytes + need.bytes <= self.shared.memory.limit();
+        step.shortage.wanted_bytes = evicts.then_some(wanted_bytes);
+        if evicts && !step.shortage.is_exhausted || self.shared.workspace_bytes() > held {
+            self.wait_up_to(step, self.room_wait_max())?;
+        }
+        self.wait_up_to(step, COMMIT_DELAY_MAX)?;
+        Ok(need.bytes <= self.shared.room_up_to(excess_max))
+    }
+
+    /// Less than the patience of a step.
+    fn room_wait_max(&self) -> Duration {
+        self.shared.config.forward_timeout / 2
+    }
+
+    fn wait_up_to(&self, step: &mut Step, longest: Duration) -> Result<(), Stop> {
+        let since = *step.shortage.since.get_or_insert(self.now);
+        if self.now.since(since) < longest { Err(Stop::Wait(None)) } else { Ok(()) }
+    }
+}

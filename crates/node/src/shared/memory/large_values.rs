@@ -1,0 +1,50 @@
+//! Which values move in parts, and how much memory they may take on their way.
+
+use crate::shared::Shared;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// A value of more than so many parts moves in parts.
+const WHOLE_PARTS_MAX: u64 = 4;
+
+impl Shared {
+    /// Makes smaller values move in parts, for simulations.
+    pub fn set_part_bytes(&self, bytes: usize) {
+        self.memory.part_bytes.store(bytes, Relaxed);
+    }
+
+    pub(crate) fn part_bytes(&self) -> usize {
+        self.memory.part_bytes.load(Relaxed)
+    }
+
+    /// The most memory of values that a command copies in one step.
+    pub(crate) fn whole_bytes_max(&self) -> u64 {
+        if self.memory.data.knows_parts.load(Relaxed) {
+            self.part_bytes() as u64 * WHOLE_PARTS_MAX
+        } else {
+            u64::MAX
+        }
+    }
+
+    pub(crate) fn excess_bytes_max(&self) -> u64 {
+        self.memory.data.excess_bytes_max()
+    }
+
+    /// Staged bytes that do not count as data.
+    pub(crate) fn uncounted_bytes(&self) -> u64 {
+        self.memory.data.uncounted_bytes.load(Relaxed)
+    }
+
+    pub(crate) fn workspace_bytes(&self) -> u64 {
+        self.memory.data.workspace_bytes.load(Relaxed)
+    }
+
+    /// What a command may allocate now, until the node is `excess` bytes above its limit.
+    pub(crate) fn room_up_to(&self, excess: u64) -> u64 {
+        match self.memory.limit() {
+            0 => u64::MAX,
+            limit => limit
+                .saturating_add(excess)
+                .saturating_sub(self.memory_kept() + self.uncounted_bytes() + self.workspace_bytes()),
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! What a partition knows of its node's memory, for short commands that allocate much.
+
+use std::fmt;
+
+/// The memory limit of a node.
+pub trait Room: Send + Sync {
+    /// Whether a value may grow from so many bytes to so many.
+    fn allows(&self, from: u64, to: u64) -> bool;
+}
+
+impl fmt::Debug for dyn Room {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("Room")
+    }
+}
