@@ -308,7 +308,8 @@ impl Coordinator {
             let is_ready = state.epoch == expected
                 && state.branches.open.iter().all(|branch| now.since(branch.opened_at) < self.drain_max)
                 && state.primary().is_some_and(|primary| primary.peers().iter().any(takes_it));
-            if is_ready {
+            // No command is to wait for that record, so the hand-over then begins in the next step.
+            if is_ready && !state.log_latest_uses(now, self.shared.clock.wall()) {
                 state.set_handing_over(!planted("serve-during-a-hand-over"));
                 let op = PartitionOp::HandOver { to };
                 let pending =
