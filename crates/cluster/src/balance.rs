@@ -1,10 +1,11 @@
-//! Placement by measured bytes, where every node has a `maxmemory` (`docs/design/0020-memory-in-a-cluster.md`).
+//! Placement by measured bytes and requests, where every node has a `maxmemory` (`docs/design/0020-memory-in-a-cluster.md`).
 //!
 //! The ring counts partitions. While that fills all nodes alike, nothing happens here. Otherwise the leader
 //! proposes other homes, and the planner moves the partitions there as it would for the ring.
 
 mod capacity;
 mod moves;
+mod requests;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +17,7 @@ use stdx::{NodeId, PartitionId};
 
 pub use self::capacity::Capacity;
 use self::moves::Loads;
+pub use self::requests::Requests;
 use crate::map::{ClusterMap, MapCommand, Member};
 
 /// A node that cannot evict restores lost copies only while this share of its limit stays free for writes.
@@ -42,6 +44,8 @@ pub struct MemoryReport {
     pub overhead: u64,
     /// The partitions that it has a role in.
     pub partitions: Vec<(PartitionId, Size)>,
+    /// A count of the reads and writes in each that it is primary of. It wraps around.
+    pub requests: Vec<(PartitionId, u32)>,
 }
 
 /// The reports of all [holders](ClusterMap::holders) of a map, and of any other members.
@@ -84,9 +88,13 @@ impl<'a> Measured<'a> {
 
     /// The command that evens out the nodes, if that is worth it.
     pub fn rebalance(&self) -> Option<MapCommand> {
+        self.place(Loads::new(self, &self.map.desired()).even_out())
+    }
+
+    /// The command for these homes, unless the map has them.
+    fn place(&self, mut homes: Vec<Vec<NodeId>>) -> Option<MapCommand> {
         let map = self.map;
         let before = map.desired();
-        let mut homes = Loads::new(self, &before).even_out();
         if homes == *before && !map.awaits_placement() {
             return None;
         }

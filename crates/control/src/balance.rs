@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::balance::{Capacity, Measured, MemoryReport, back_to_ring};
+use cluster::balance::{Capacity, Measured, MemoryReport, Requests, back_to_ring};
 use cluster::map::{ClusterMap, MapCommand};
 use cluster::{FeatureLevel, planner};
 use stdx::{Mono, NodeId, planted};
@@ -49,6 +49,7 @@ struct Balancer {
     down_since: Option<Mono>,
     uneven_since: Option<Mono>,
     doublings: u32,
+    requests: Requests,
     capacity: Option<Capacity>,
 }
 
@@ -103,9 +104,14 @@ impl Balancer {
                 if must_wait && !map.awaits_placement() || planted("place-by-count") {
                     return;
                 }
+                let by_requests =
+                    self.requests.rebalance(&measured, now).filter(|_| planner::is_known_settled(&map));
                 let may_wait = measured.is_full_cache() && planner::is_known_settled(&map) && !has_newcomer;
                 let command = core.off_thread(move |_| Measured::new(&map, &reports)?.rebalance()).await;
                 self.uneven_since = self.uneven_since.or(Some(now)).filter(|_| command.is_some());
+                if let (None, Some(command)) = (&command, by_requests) {
+                    return self.propose(core, command, "requests").await;
+                }
                 if self
                     .uneven_since
                     .take_if(|since| !may_wait || now.since(*since) >= CACHE_DELAY * (1 << self.doublings))
@@ -118,15 +124,15 @@ impl Balancer {
             }
         };
         if let Some(command) = command {
-            self.propose(core, command).await;
+            self.propose(core, command, "memory").await;
         }
     }
 
-    async fn propose(&mut self, core: &Core, command: MapCommand) {
+    async fn propose(&mut self, core: &Core, command: MapCommand, uneven: &str) {
         match core.raft.propose(command).await {
             Ok(applied) if applied.refused.is_none() => {
                 self.placed_at = Some(core.clock.mono());
-                tracing::info!("partitions move to even out the nodes' memory");
+                tracing::info!("partitions move to even out the nodes' {uneven}");
             }
             outcome => tracing::debug!(?outcome, "placement not committed"),
         }

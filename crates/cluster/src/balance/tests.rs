@@ -52,11 +52,38 @@ impl Fixture {
                     MemoryReport {
                         limit: *limit,
                         overhead: 0,
+                        requests: Vec::new(),
                         partitions: self.map.partitions_of(node).map(size).collect(),
                     },
                 )
             })
             .collect()
+    }
+
+    /// Serves requests for ten minutes, at these rates by second and partition. Returns the number of placements,
+    /// and the rate of the busiest node in the end.
+    fn serve(&mut self, rate: impl Fn(u64, usize) -> u32) -> (usize, u32) {
+        let (mut requests, mut counts, mut placements) = (Requests::default(), [u32::MAX - 99; 256], 0);
+        for second in (0..600).step_by(10) {
+            let mut reports = self.reports();
+            for (at, count) in counts.iter_mut().enumerate() {
+                *count = count.wrapping_add(10 * rate(second, at));
+                reports
+                    .get_mut(&self.map.desired()[at][0])
+                    .unwrap()
+                    .requests
+                    .push((PartitionId(at as u16), *count));
+            }
+            let measured = Measured::new(&self.map, &reports).unwrap();
+            assert_eq!(measured.rebalance(), None, "the bytes stay even");
+            if let Some(command) = requests.rebalance(&measured, stdx::Mono(second * 1_000_000_000)) {
+                assert_eq!(self.map.apply(&command).refused, None);
+                placements += 1;
+            }
+        }
+        let at =
+            |node| (0..256).filter(|at| self.map.desired()[*at][0] == node).map(|at| rate(600, at)).sum();
+        (placements, self.map.members.keys().copied().map(at).max().unwrap())
     }
 
     /// The number of partitions of each node once moves have ended.
@@ -140,4 +167,30 @@ fn nothing_fits_beside_a_partition_that_fills_two_of_three_nodes() {
     it.sizes[0] = 100 * MB;
     let reports = it.reports();
     assert_eq!(Measured::new(&it.map, &reports).unwrap().capacity().free_bytes, 0);
+}
+
+#[test]
+fn primaries_move_once_for_requests_that_stay_uneven() {
+    let fixture = || Fixture::new(&[100; 3], |_| {});
+    let owners = fixture().map.desired();
+    let hot: Vec<usize> = (0..256).filter(|at| owners[*at][0] == NodeId(0)).take(6).collect();
+    let uneven = |at| if hot.contains(&at) { 10_000 } else { 100 };
+    let (placements, most) = fixture().serve(|_, at| uneven(at));
+    assert!(placements == 1 && most < 32_000, "{placements} placements leave {most} of 85,000");
+    assert_eq!(fixture().serve(|_, _| 1_000).0, 0, "even");
+    assert_eq!(fixture().serve(|_, at| uneven(at) / 100).0, 0, "idle");
+    assert_eq!(fixture().serve(|second, at| if second == 100 { uneven(at) } else { 100 }).0, 0, "a burst");
+    assert_eq!(
+        fixture().serve(|_, at| if at == 7 { 500_000 } else { 100 }).0,
+        0,
+        "no move helps one hot key"
+    );
+}
+
+#[test]
+fn a_stored_placement_stays_readable() {
+    let stored = r#"{"Place":{"homes":[[1,2]],"shares":[[1,100]]}}"#;
+    let command =
+        MapCommand::Place { homes: vec![vec![NodeId(1), NodeId(2)]], shares: vec![(NodeId(1), 100)] };
+    assert_eq!(serde_json::from_str::<MapCommand>(stored).unwrap(), command);
 }

@@ -45,7 +45,13 @@ impl Shared {
                 Size { bytes: state.store.memory_bytes(), evictable: state.evictable_bytes(limits.eviction) },
             ))
         };
+        let requests = |id: &PartitionId| {
+            let state = &mut *locks.get(*id)?.state.lock();
+            let writes = state.primary()?.last().counter as u32;
+            Some((*id, writes.wrapping_add(state.store.look_ups())))
+        };
         Some(MemoryReport {
+            requests: self.routing().held.iter().filter_map(requests).collect(),
             limit: limits.memory_bytes_max,
             overhead: self.memory_kept().saturating_sub(self.memory.data.bytes.load(Relaxed)),
             partitions: self.routing().held.iter().filter_map(size).collect(),
