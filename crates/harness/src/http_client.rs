@@ -10,7 +10,7 @@ use ureq::Agent;
 use ureq::http::Request;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-const BODY_MAX: u64 = 64 * 1024 * 1024;
+const BODY_MAX: u64 = 512 * 1024 * 1024;
 
 /// RFC 3986 unreserved characters stay; every other byte of a key is escaped.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');

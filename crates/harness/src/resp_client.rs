@@ -8,7 +8,7 @@ use std::time::Duration;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const READ_CHUNK: usize = 16 * 1024;
-const REPLY_DEPTH_MAX: usize = 8;
+const REPLY_DEPTH_MAX: usize = 32;
 
 /// One reply, RESP2 or the RESP3 forms that mean the same.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -64,7 +64,7 @@ fn play(context: &Context, network: &Network) -> Result<Report> {
 }
 
 /// What nodes log when the cluster has declared a member down, and when the leader has spared one.
-const DOWN: &str = " is down: ";
+pub(super) const DOWN: &str = " is down: ";
 const SUSPECTED: &str = " is back in time: ";
 
 /// The highest count of `text` in any node's log: some nodes may have missed an event.

@@ -2,6 +2,7 @@
 
 mod cache;
 mod clients;
+pub(crate) mod large_values;
 pub(crate) mod mixed;
 pub(crate) mod resident;
 

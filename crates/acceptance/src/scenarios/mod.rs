@@ -168,6 +168,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         run: memory::mixed::run,
     },
     Scenario {
+        name: "large-values",
+        what: "every command on values of 40% of maxmemory",
+        run: memory::large_values::run,
+    },
+    Scenario {
         name: "resident-memory",
         what: "maxmemory bounds resident memory while the sizes of values shift",
         run: memory::resident::run,

@@ -20,7 +20,7 @@ const SAMPLE_PERIOD: Duration = Duration::from_millis(5);
 /// A release build has some 16 MB of files resident, and an unoptimised one over 40.
 const RELEASE_CODE_BYTES: u64 = 18 << 20;
 const USED_PERCENT_MAX: f64 = 103.0;
-const RESIDENT_PERCENT_MAX: f64 = 130.0;
+pub(super) const RESIDENT_PERCENT_MAX: f64 = 130.0;
 
 pub(super) struct Cache {
     pub(super) cluster: Cluster,
@@ -140,7 +140,7 @@ fn sample(node: &Node, stop: &AtomicBool) -> Result<Peaks> {
         while !stop.load(Relaxed) {
             peaks.used = peaks.used.max(client.figure("memory", "used_memory")?.saturating_sub(startup));
             peaks.resident = peaks.resident.max(node.resident_bytes()?);
-            peaks.released_resident = peaks.released_resident.max(released_resident(node)?);
+            peaks.released_resident = peaks.released_resident.max(released_resident(node.pid()?, "VmRSS:")?);
             sleep(SAMPLE_PERIOD);
         }
         peaks.refused = bystander.join().expect("it does not panic")?;
@@ -148,13 +148,14 @@ fn sample(node: &Node, stop: &AtomicBool) -> Result<Peaks> {
     })
 }
 
-fn released_resident(node: &Node) -> Result<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid()?))?;
+/// A field of the process's status, with no more code than a release build has.
+pub(super) fn released_resident(pid: u32, field: &str) -> Result<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let bytes = |name: &str| -> Result<u64> {
         let figure = status.split_whitespace().skip_while(|word| *word != name).nth(1);
         Ok(figure.and_then(|it| it.parse::<u64>().ok()).ok_or("no resident size in /proc")? * 1024)
     };
-    Ok(bytes("VmRSS:")? - bytes("RssFile:")?.saturating_sub(RELEASE_CODE_BYTES))
+    Ok(bytes(field)? - bytes("RssFile:")?.saturating_sub(RELEASE_CODE_BYTES))
 }
 
 /// Small writes, until `stop`; how many were refused with OOM.
