@@ -18,6 +18,9 @@ use commands::{Args, Run};
 use effect::{Effect, RecordBuilder};
 use stdx::NodeId;
 
+/// A node may go above `maxmemory` by this share for what other nodes free: placement evens that out.
+const SHIFTED_SHARE: u64 = 25;
+
 pub(super) struct Large {
     name: Vec<u8>,
     /// The index of a large operand at the host, whose branch has the workspace.
@@ -148,7 +151,7 @@ impl Large {
         let is_changed = |it: &&Operand| {
             effects.iter().any(|effect| (effect.db(), effect.key()) == (it.db, Some(&it.key)))
         };
-        let freed_bytes = copies.operands.iter().filter(is_changed).map(Operand::bytes).sum();
+
         let (mut record, mut to) = (RecordBuilder::new(), None);
         for effect in effects.iter().copied() {
             if let Effect::SetString { db, key, expire_at, .. } = effect {
@@ -164,6 +167,13 @@ impl Large {
         if in_store + bytes > planner.shared.store_limits.bytes_max(to.db) {
             return Err(planner.reply(|reply| reply.error(NO_ROOM)));
         }
+        let changed = || copies.operands.iter().filter(is_changed);
+        let freed_at =
+            |node| changed().filter(|it| holders(planner, &it.key).contains(node)).map(Operand::bytes).sum();
+        let freed_anywhere =
+            changed().map(Operand::bytes).sum::<u64>().min(planner.shared.memory.limit() / SHIFTED_SHARE);
+        let freed_bytes =
+            holders(planner, &to.key).iter().map(freed_at).min().unwrap_or(0).max(freed_anywhere);
         let earlier_bytes = planner.rounds.staged_bytes;
         let locked_bytes =
             holders(planner, &to.key).iter().map(|node| copies.bytes_at(*node, planner)).max().unwrap_or(0);
