@@ -205,6 +205,10 @@ impl Worker {
         self.sender().send_messages();
         settle(self);
         replicate(&mut self.peers, &self.env, &mut self.queues, &mut self.notify, false);
+        // Behind the records, so that the answer comes with their acknowledgement.
+        if self.env.shared.lacks_credit() && self.env.shared.credits.have_run_out() {
+            self.peers.ask_for_credit(&self.env, &mut self.queues);
+        }
         self.notifier().spread_changes();
         if !self.queues.observer.monitor.is_empty() {
             let awaits = |conn_id, slot| self.clients.get(conn_id).is_some_and(|it| it.awaits(slot));

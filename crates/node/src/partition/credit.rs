@@ -10,6 +10,8 @@ pub(crate) struct Credit {
     used: AtomicU64,
     evict_above: AtomicU64,
     refuse_above: AtomicU64,
+    /// Whether the replica's last answer left room, and it has not been asked for more.
+    had_room: AtomicBool,
     /// Whether they have keys to evict.
     pub(crate) can_evict: AtomicBool,
 }
@@ -20,6 +22,7 @@ impl Default for Credit {
             used: ORIGIN.into(),
             evict_above: u64::MAX.into(),
             refuse_above: u64::MAX.into(),
+            had_room: false.into(),
             can_evict: false.into(),
         }
     }
@@ -42,6 +45,7 @@ impl Credit {
     pub(crate) fn grant(&self, evict_above: u64, refuse_above: u64) {
         self.evict_above.store(evict_above.min(refuse_above), Relaxed);
         self.refuse_above.store(refuse_above, Relaxed);
+        self.had_room.store(self.used() <= refuse_above, Relaxed);
     }
 
     /// The bytes that have to be evicted; negative while there is room.
@@ -62,6 +66,11 @@ impl Credit {
         } else {
             (self.used() + bytes).saturating_sub(self.refuse_above.load(Relaxed))
         }
+    }
+
+    /// True once, when writes have used up the last grant. The replica may have freed memory since.
+    pub(crate) fn has_run_out(&self) -> bool {
+        self.refuses() && self.had_room.swap(false, Relaxed)
     }
 
     /// Whether writes get `OOM`.

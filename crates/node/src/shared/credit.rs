@@ -139,6 +139,12 @@ impl Credits {
         self.of_replicas.read().values().filter_map(|account| account.credit.excess()).max()
     }
 
+    /// Whether some [`Credit::has_run_out`].
+    #[cold]
+    pub(crate) fn have_run_out(&self) -> bool {
+        self.of_replicas.read().values().any(|account| account.credit.has_run_out())
+    }
+
     pub(crate) fn is_asked_by(&self, primary: NodeId) -> bool {
         self.holdings.lock().of_primaries.contains_key(&primary)
     }

@@ -245,3 +245,18 @@ fn a_flood_of_prefix_deletions_evicts_nothing() {
         cluster.check(client, "DBSIZE", "(450)");
     }
 }
+
+#[test]
+fn memory_that_another_primary_has_freed_is_used_at_once() {
+    let mut cluster = unequal(2, 100, "noeviction");
+    let (freed, written) = (cluster.key_on(1, "freed"), cluster.key_on(0, "written"));
+    let (client, value) = (cluster.connect(0), "v".repeat(LIMIT as usize * 55 / 100));
+    for _ in 0..5 {
+        cluster.check(client, &format!("SET {freed} {value}"), "OK");
+        cluster.run(Duration::from_millis(210));
+        cluster.check(client, &format!("DEL {freed}"), "(1)");
+        cluster.check(client, &format!("SET {written} {value}"), "OK");
+        cluster.check(client, &format!("SET {written} small"), "OK");
+        cluster.run(Duration::from_millis(200));
+    }
+}
