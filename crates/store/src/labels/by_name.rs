@@ -68,8 +68,10 @@ impl ByName {
 
 impl Relocate for ByName {
     fn relocate(&mut self, mover: &mut Mover) {
-        mover.slice(&mut self.filter);
-        mover.set(&mut self.ids);
+        mover.each(2, |mover, part| match part {
+            0 => mover.slice(&mut self.filter),
+            _ => mover.set(&mut self.ids),
+        });
     }
 }
 
