@@ -377,7 +377,19 @@ fn a_copy_taken_while_commands_run_is_the_partition_at_its_end() {
 #[test]
 fn a_write_too_large_for_a_record_is_refused_without_effect() {
     let mut node = Node::start(&Book::new(false), &BTreeMap::new());
-    // Half of it is one byte after zeros; replicas get the whole value whenever it is renamed.
+    // A value of 512 KB is whole in the record whenever it is renamed.
+    let renames = ["RENAME {k}a {k}b", "RENAME {k}b {k}a"].repeat(1_024);
+    let beyond = ["RENAME {k}a {k}b", "SET {k}c 1", "EXISTS {k}a {k}b {k}c", "EXEC"];
+    let replies = node.run(&[&["SETRANGE {k}a 524287 x", "MULTI"][..], &renames, &beyond].concat());
+    let (_, last) = replies.rsplit_once("QUEUED\r\n").expect("queued");
+    let too_much = format!("-{}\r\n", commands::error::TOO_MUCH);
+    assert_eq!(last, format!("*2051\r\n{}{too_much}{too_much}:1\r\n", "+OK\r\n".repeat(renames.len())));
+    assert_eq!(node.run(&["RENAME {k}a {k}b"]), "+OK\r\n");
+}
+
+#[test]
+fn values_that_move_in_parts_may_exceed_a_record() {
+    let mut node = Node::start(&Book::new(false), &BTreeMap::new());
     let replies = node.run(&[
         "SETRANGE {k}a 536870911 x",
         "MULTI",
@@ -389,9 +401,7 @@ fn a_write_too_large_for_a_record_is_refused_without_effect() {
         "EXEC",
     ]);
     let (_, last) = replies.rsplit_once("QUEUED\r\n").expect("queued");
-    let too_much = format!("-{}\r\n", commands::error::TOO_MUCH);
-    assert_eq!(last, format!("*5\r\n+OK\r\n+OK\r\n{too_much}{too_much}:1\r\n"));
-    assert_eq!(node.run(&["RENAME {k}a {k}b"]), "+OK\r\n");
+    assert_eq!(last, "*5\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n:2\r\n");
 }
 
 #[test]
