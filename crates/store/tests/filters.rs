@@ -267,7 +267,7 @@ fn what_is_large_becomes_garbage() {
     let (begin, rest) = encoded.split_at(100);
     primary.emit(&Effect::SetFilter { db: 0, key: b"k", filter: begin, expire_at: None });
     primary.emit(&Effect::LoadFilter { db: 0, key: b"k", offset: 100, bytes: rest });
-    assert!(primary.store.take_garbage().memory_bytes() > 1 << 20, "pieces");
+    assert!(!primary.store.has_garbage(), "the pieces have become the filter");
     assert_eq!(primary.encoded(b"k"), Some(encoded));
 
     let header = CuckooConfig::with_bits(1, 8).unwrap().with_expansion(u16::MAX).header().expect("small");
