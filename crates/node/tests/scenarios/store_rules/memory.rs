@@ -229,3 +229,16 @@ fn invalidated_keys_go_before_live_ones_are_evicted() {
         assert_eq!(figure(&mut cluster, client, "s", "evicted_keys"), 0, "{invalidation}");
     }
 }
+
+#[test]
+fn a_large_copy_that_does_not_fit_beside_its_source_is_refused() {
+    let (mut cluster, client) = limited(Setup::default(), "POLICY allkeys-lru");
+    define(&mut cluster, "SET s MAXMEMORY 3000000");
+    let (from, to) = (cluster.key_on(0, "from"), cluster.key_on(1, "to"));
+    cluster.check(client, &format!("SETRANGE {from} 1999999 x"), "(2000000)");
+    let reply = text(&cluster.call(client, &format!("COPY {from} {to}")));
+    assert!(reply.contains(commands::error::NO_ROOM), "{reply}");
+    cluster.check(client, &format!("RENAME {from} {to}"), "OK");
+    cluster.run(SETTLE);
+    cluster.check(client, &format!("STRLEN {to}"), "(2000000)");
+}
