@@ -181,6 +181,11 @@ impl Primary {
         self.part_bytes = Some(bytes);
     }
 
+    /// Whether it keeps records for followers that come back.
+    pub fn has_backlog(&self) -> bool {
+        self.backlog_bytes > 0
+    }
+
     /// Bytes of records that it keeps beyond its backlog.
     pub fn kept_bytes(&self) -> usize {
         self.log.bytes().saturating_sub(self.backlog_bytes)

@@ -50,8 +50,7 @@ pub(crate) struct HeldAnswer {
 pub(crate) struct Kept {
     pub(crate) journal: Arc<dyn Journal>,
     pub(crate) partition: PartitionId,
-    /// Bytes of records that its primary keeps for followers that come back after a restart.
-    pub(crate) backlog_bytes: usize,
+    partitions: u16,
     awaiting: Arc<Awaiting>,
 }
 
@@ -61,7 +60,9 @@ pub(crate) struct Awaiting(pub(crate) Mutex<Vec<PartitionId>>);
 
 /// Total backlog of all partitions, like Redis's `repl-backlog-size`. Only a node with a journal and with
 /// peers keeps one: its records are encoded anyway.
-const BACKLOG_BYTES_ALL: usize = 8 * 1024 * 1024;
+const BACKLOG_BYTES_ALL: u64 = 8 * 1024 * 1024;
+/// It is at most this share of `maxmemory`: its buffers take up to four times as much.
+const BACKLOG_SHARE: u64 = 64;
 
 impl Kept {
     /// The handle for one of `partitions` partitions.
@@ -71,10 +72,16 @@ impl Kept {
         partition: PartitionId,
         partitions: u16,
     ) -> Kept {
-        let backlog_bytes = BACKLOG_BYTES_ALL / usize::from(partitions).max(1);
         let journal = Arc::clone(journal);
         let awaiting = Arc::clone(awaiting);
-        Kept { journal, partition, backlog_bytes, awaiting }
+        Kept { journal, partition, partitions, awaiting }
+    }
+
+    /// Bytes of records that its primary keeps for followers that come back after a restart; never 0.
+    pub(crate) fn backlog_bytes(&self, maxmemory: u64) -> usize {
+        let all =
+            if maxmemory == 0 { BACKLOG_BYTES_ALL } else { BACKLOG_BYTES_ALL.min(maxmemory / BACKLOG_SHARE) };
+        (all as usize / usize::from(self.partitions).max(1)).max(1)
     }
 
     /// Registers the partition to be notified; for its first record that waits for the disk.

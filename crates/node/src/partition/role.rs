@@ -6,6 +6,7 @@ use super::stop::Violation;
 use crate::partition::{Kept, Role, RoleChange, State, note_uncommitted};
 use cluster::{Assignment, Role as MapRole};
 use replication::{Follower, FollowerStage, Log, Primary};
+use std::sync::atomic::Ordering::Relaxed;
 use stdx::{Epoch, Mono, NodeId, Wall, planted};
 
 impl State {
@@ -63,7 +64,8 @@ impl State {
         self.adopt_partial_copy(now);
         if let Role::Primary(primary) = &mut self.role {
             let others: Vec<NodeId> = assignment.in_sync.iter().copied().filter(|node| *node != me).collect();
-            let backlog_bytes = self.kept.as_ref().map_or(0, |kept| kept.backlog_bytes);
+            let backlog_bytes =
+                self.kept.as_ref().map_or(0, |kept| kept.backlog_bytes(self.meter.limit.load(Relaxed)));
             primary.keep_backlog(if is_alone { 0 } else { backlog_bytes });
             let was_in_sync = |node: &NodeId| primary.peers().iter().any(|it| it.node == *node && it.in_sync);
             let has_promoted = !new_primary_epoch && !others.iter().all(was_in_sync);
@@ -79,6 +81,15 @@ impl State {
         // A hand-over is proposed for one epoch, so any new epoch has decided it.
         self.set_handing_over(false);
         change
+    }
+
+    /// Fits the backlog, if there is one, to a new `maxmemory`.
+    pub(crate) fn resize_backlog(&mut self, maxmemory: u64) {
+        if let (Role::Primary(primary), Some(kept)) = (&mut self.role, &self.kept)
+            && primary.has_backlog()
+        {
+            primary.keep_backlog(kept.backlog_bytes(maxmemory));
+        }
     }
 
     /// What the map calls the role held; an in-sync replica and a learner are both followers here.

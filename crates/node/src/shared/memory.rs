@@ -255,6 +255,7 @@ impl Shared {
                 break;
             };
             state.recount_data();
+            state.resize_backlog(self.memory.limit());
             if let Some(primary) = state.primary().filter(|_| is_short) {
                 primary.drop_stalled_learners(now - LEARNER_STALL_MAX);
             }

@@ -40,8 +40,7 @@ pub(crate) struct Shortage {
 impl Executor<'_> {
     /// Whether the copies of a partition have room for a value, or for its next part.
     pub(super) fn fits_in_store(&self, step: &mut Step, state: &State, need: Need) -> Result<bool, Stop> {
-        let backlog_bytes = state.kept.as_ref().map_or(0, |kept| kept.backlog_bytes);
-        if state.record_bytes() > backlog_bytes + UNSENT_PARTS_MAX * LARGE_BYTES {
+        if state.record_bytes() > UNSENT_PARTS_MAX * LARGE_BYTES {
             self.wait_up_to(step, PACE_MAX)?;
         }
         let limit = self.shared.memory.limit();
