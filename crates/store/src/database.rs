@@ -40,6 +40,8 @@ pub(crate) struct Database {
     tombstones: Option<Box<Tombstones>>,
     /// Keys with the expiry time [`INVALIDATED`].
     invalidated_len: u64,
+    /// Keys that have been added since the last flush.
+    pub(crate) inserts: u64,
 }
 
 impl Database {
@@ -55,6 +57,7 @@ impl Database {
             labels: None,
             tombstones: None,
             invalidated_len: 0,
+            inserts: 0,
         }
     }
 
@@ -305,6 +308,7 @@ impl Database {
         let hash_seed = self.hash_seed;
         let expire_at = record.expire_at();
         self.record_bytes += record.bytes();
+        self.inserts += 1;
         self.table.insert(mark, record, |key| mark_of(hash64(hash_seed, key)));
         self.move_deadline(mark, None, expire_at);
         self.count_invalidated(None, expire_at);

@@ -2,10 +2,13 @@
 //!
 //! A node counts its replicas against `maxmemory`, but only their primaries can evict from them or refuse writes.
 //! So it tells each primary how much those partitions may grow. One whose victims are colder than the node's own
-//! gets a little less than is free, and any other a little more. So the coldest keys go, whoever is their primary.
+//! gets a little less than is free, and a warmer one a little more. So the coldest keys go, whoever is their primary.
+//! In a tie, each has its share.
 
+mod shares;
 mod survey;
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -15,6 +18,7 @@ use cluster::map::Assignment;
 use parking_lot::{Mutex, RwLock};
 use stdx::{Mono, NodeId, planted};
 
+use self::shares::Shares;
 use crate::partition::credit::Credit;
 use crate::shared::Shared;
 use crate::wire::credit::{Message, Victims};
@@ -32,7 +36,9 @@ const STEP_SHARE_MIN: u64 = 256;
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 /// Idle times count as equal within this difference: they are measured at different moments.
 const IDLE_TOLERANCE_MS: u64 = 150;
-/// Victims are much warmer than others with so many times their idle time or their keys.
+/// Times of use are whole seconds.
+const IDLE_RESOLUTION_MS: u64 = 1_000;
+/// Victims are much warmer than others with so many times their idle time.
 const MUCH: u64 = 4;
 
 /// A lowered limit comes into force in steps of this share of the excess. If every node evicted all its excess,
@@ -63,6 +69,8 @@ pub(crate) struct Credits {
 struct Account {
     credit: Arc<Credit>,
     victims: Victims,
+    /// What was used of the credit when those were measured.
+    used_then: u64,
 }
 
 /// What could make room on this node.
@@ -73,24 +81,47 @@ struct Holdings {
     /// Data from before a restart that it does not replicate yet, and that no eviction shrinks.
     stale_bytes: u64,
     surveys: usize,
+    shares: Shares,
+    /// What no eviction can free.
+    unevictable_bytes: u64,
+    /// Whether the policy evicts the keys that have been idle longest.
+    evicts_oldest: bool,
 }
 
-/// Whether these should go before the `others`. Times of use are whole seconds, so they often tie in a small cache.
-fn are_colder(victims: Victims, others: Victims) -> bool {
-    if victims.bytes == 0 || others.bytes == 0 {
-        victims.bytes > 0
-    } else if victims.idle_ms.abs_diff(others.idle_ms) <= IDLE_TOLERANCE_MS {
-        victims.keys_per_partition > others.keys_per_partition
-    } else {
-        victims.idle_ms > others.idle_ms
+impl Holdings {
+    /// `Greater` if a primary's victims should go before the node's own.
+    ///
+    /// Other policies than LRU keep some old keys on purpose. A node would have to evict most of what it has until
+    /// those are gone, so only a large difference counts.
+    fn compare(&self, victims: Victims) -> Ordering {
+        if victims.bytes == 0 {
+            return Ordering::Less;
+        }
+        if self.own.bytes == 0 {
+            return Ordering::Greater;
+        }
+        let warmer = victims.idle_ms.min(self.own.idle_ms);
+        let ties_up_to =
+            if self.evicts_oldest { warmer } else { (warmer * MUCH).max(warmer + IDLE_RESOLUTION_MS) };
+        if victims.idle_ms.max(self.own.idle_ms) <= ties_up_to + IDLE_TOLERANCE_MS {
+            Ordering::Equal
+        } else {
+            victims.idle_ms.cmp(&self.own.idle_ms)
+        }
     }
-}
 
-fn are_much_colder(victims: Victims, others: Victims) -> bool {
-    are_colder(victims, others)
-        && (others.bytes == 0
-            || victims.idle_ms / MUCH > others.idle_ms
-            || victims.keys_per_partition / MUCH > others.keys_per_partition)
+    /// The evictable bytes that a primary should have here in a tie.
+    fn share_of(&self, primary: NodeId, limit: u64) -> Option<u64> {
+        self.shares.of(primary, limit.saturating_sub(self.unevictable_bytes))
+    }
+
+    fn are_much_colder(&self, victims: Victims, me: NodeId, limit: u64) -> bool {
+        match self.compare(victims) {
+            Ordering::Greater => self.own.bytes == 0 || victims.idle_ms / MUCH > self.own.idle_ms,
+            Ordering::Equal => Some(self.own.bytes * 2) < self.share_of(me, limit),
+            Ordering::Less => false,
+        }
+    }
 }
 
 impl Credits {
@@ -131,7 +162,13 @@ impl Credits {
 
     /// What to tell a replica.
     pub(crate) fn usage_at(&self, replica: NodeId) -> Option<(u64, Victims)> {
-        self.of_replicas.read().get(&replica).map(|account| (account.credit.used(), account.victims))
+        let accounts = self.of_replicas.read();
+        let &Account { ref credit, mut victims, used_then } = accounts.get(&replica)?;
+        let used = credit.used();
+        if victims.bytes > 0 {
+            victims.bytes = (victims.bytes + used).saturating_sub(used_then).max(1);
+        }
+        Some((used, victims))
     }
 
     /// The greatest [`Credit::excess`].
@@ -166,9 +203,9 @@ impl Credits {
         );
     }
 
-    fn set_leeways(&self, holdings: &Holdings, limit: u64) {
+    fn set_leeways(&self, holdings: &Holdings, me: NodeId, limit: u64) {
         let is_much_warmer =
-            holdings.of_primaries.values().any(|(victims, _)| are_much_colder(*victims, holdings.own));
+            holdings.of_primaries.values().any(|(victims, _)| holdings.are_much_colder(*victims, me, limit));
         self.eviction_leeway.store(if is_much_warmer { limit / EVICTION_LEEWAY_SHARE } else { 0 }, Relaxed);
         let gets_room = holdings.of_primaries.values().any(|(victims, _)| victims.bytes > 0);
         self.refusal_leeway.store(if gets_room { limit / REFUSAL_LEEWAY_SHARE } else { 0 }, Relaxed);
@@ -191,17 +228,9 @@ impl Shared {
         let limit = self.credits.limit_under(limit);
         let holdings = &mut *self.credits.holdings.lock();
         holdings.of_primaries.extend(victims.map(|victims| (primary, (victims, now))));
-        self.credits.set_leeways(holdings, limit);
+        self.credits.set_leeways(holdings, self.me(), limit);
         let used = self.memory_kept().saturating_sub(holdings.stale_bytes);
         let evicting = holdings.of_primaries.values().filter(|(victims, _)| victims.bytes > 0).count() as u64;
-        let goes_first = match victims {
-            // Release 0.1.0 says nothing of them.
-            None => holdings.own.bytes < limit / MUCH,
-            // Most of what a primary would evict has no copy here then.
-            Some(victims) if self.routing().is_under_replicated => are_much_colder(victims, holdings.own),
-            Some(victims) => are_colder(victims, holdings.own),
-        };
-        let aim = if goes_first { limit - limit / MARGIN_SHARE } else { limit + limit / MARGIN_SHARE };
         let most =
             if evicting > 0 || holdings.own.bytes > 0 { limit + limit / REFUSAL_LEEWAY_SHARE } else { limit };
         // Each may use all that is free, since growth renews the credits. They share an excess.
@@ -209,7 +238,23 @@ impl Shared {
             uses.saturating_add(aim.saturating_sub(used))
                 .saturating_sub(used.saturating_sub(aim).div_ceil(evicting + 1))
         };
-        Message::MayUse { evict_above: bound(aim), refuse_above: victims.map(|_| bound(most)) }
+        let (first, last) = (bound(limit - limit / MARGIN_SHARE), bound(limit + limit / MARGIN_SHARE));
+        let goes_first = |is_first| if is_first { first } else { last };
+        let evict_above = match victims {
+            // Release 0.1.0 says nothing of them.
+            None => goes_first(holdings.own.bytes < limit / MUCH),
+            // Most of what a primary would evict has no copy here then.
+            Some(victims) if self.routing().is_under_replicated => {
+                goes_first(holdings.are_much_colder(victims, self.me(), limit))
+            }
+            Some(victims) => match (holdings.compare(victims), holdings.share_of(primary, limit)) {
+                (Ordering::Equal, Some(share)) => {
+                    uses.saturating_add(share).saturating_sub(victims.bytes).clamp(first, last)
+                }
+                (order, _) => goes_first(order.is_gt()),
+            },
+        };
+        Message::MayUse { evict_above, refuse_above: victims.map(|_| bound(most)) }
     }
 
     /// As a primary: takes that answer.

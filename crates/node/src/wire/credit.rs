@@ -15,7 +15,6 @@ pub(crate) struct Victims {
     pub(crate) bytes: u64,
     /// For how long the least recently used ones have been idle.
     pub(crate) idle_ms: u64,
-    pub(crate) keys_per_partition: u64,
 }
 
 /// One of these frames. Only differences between their byte counts have a meaning. Below feature level 8, the
@@ -37,9 +36,7 @@ impl Message {
     pub(crate) fn encode(self, out: &mut Vec<u8>) {
         let (kind, numbers): (u8, &[u64]) = match self {
             Message::Uses { bytes, victims: None } => (USES, &[bytes]),
-            Message::Uses { bytes, victims: Some(it) } => {
-                (USES, &[bytes, it.bytes, it.idle_ms, it.keys_per_partition])
-            }
+            Message::Uses { bytes, victims: Some(it) } => (USES, &[bytes, it.bytes, it.idle_ms]),
             Message::MayUse { evict_above, refuse_above: None } => (MAY_USE, &[evict_above]),
             Message::MayUse { evict_above, refuse_above: Some(most) } => (MAY_USE, &[evict_above, most]),
             Message::HasGrown => (HAS_GROWN, &[]),
@@ -56,13 +53,9 @@ impl Message {
         let (numbers, []) = body.as_chunks() else { return Err(Malformed) };
         Ok(match (kind, numbers) {
             (USES, &[bytes]) => Message::Uses { bytes: number(bytes), victims: None },
-            (USES, &[bytes, evictable, idle, keys]) => Message::Uses {
+            (USES, &[bytes, evictable, idle]) => Message::Uses {
                 bytes: number(bytes),
-                victims: Some(Victims {
-                    bytes: number(evictable),
-                    idle_ms: number(idle),
-                    keys_per_partition: number(keys),
-                }),
+                victims: Some(Victims { bytes: number(evictable), idle_ms: number(idle) }),
             },
             (MAY_USE, &[bytes] | &[bytes, _]) => Message::MayUse {
                 evict_above: number(bytes),

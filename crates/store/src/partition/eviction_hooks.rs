@@ -261,6 +261,11 @@ impl Partition {
         self.used_databases().map(|db| self.len(db)).sum()
     }
 
+    /// How many keys have been added to a database since its last flush.
+    pub fn inserts(&self, db: u8) -> u64 {
+        self.database(db).map_or(0, |database| database.inserts)
+    }
+
     /// Keys of these databases.
     pub fn len_within(&self, databases: DatabaseSet) -> u64 {
         self.used_databases().filter(|db| databases.contains(*db)).map(|db| self.len(db)).sum()

@@ -1,15 +1,17 @@
 //! Measures what a node holds, and how cold the keys are that it could evict.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use cluster::balance::{MemoryReport, Size};
+use cluster::balance::{MemoryReport, SPARE_SHARE, Size};
 use cluster::map::Role;
 use stdx::{Mono, NodeId, PartitionId, Random};
-use store::eviction::{Policy, Scope};
+use store::eviction::{Policy, Rule, Scope};
 
 use super::SILENCE_MAX;
+use super::shares::Held;
 use crate::base::Limits;
 use crate::shared::Shared;
 use crate::shared::routing::Routing;
@@ -31,6 +33,7 @@ struct Evictable {
     id: PartitionId,
     bytes: u64,
     keys: u64,
+    inserts: u64,
 }
 
 impl Shared {
@@ -75,7 +78,7 @@ impl Shared {
 
         let holdings = &mut *self.credits.holdings.lock();
         holdings.of_primaries.retain(|_, (_, asked_at)| now.since(*asked_at) < SILENCE_MAX);
-        self.credits.set_leeways(holdings, limit);
+        self.credits.set_leeways(holdings, routing.me, limit);
         if holdings.of_primaries.is_empty() {
             self.credits.renew_above.store(0, Relaxed);
         } else {
@@ -94,12 +97,19 @@ impl Shared {
         let held = routing.held.iter().filter(|_| self.eviction.evicts());
         let mut own: Vec<Evictable> = held.map(|id| self.evictable_in(*id, policy)).collect::<Option<_>>()?;
         self.credits.evictable_bytes.store(own.iter().map(|it| it.bytes).sum(), Relaxed);
+        let by_primary = by_primary(routing, &own);
+        let unevictable_bytes =
+            self.memory_kept().saturating_sub(by_primary.values().map(|it| it.bytes).sum());
         own.retain(|it| routing.primary(it.id) == Some(routing.me));
         let mut random = Random::seeded(now.0);
         let of_all = Victims { idle_ms: self.idle_ms(&own, policy, &mut random)?, ..sum(&own) };
         let surveys = {
             let holdings = &mut *self.credits.holdings.lock();
             (holdings.own, holdings.stale_bytes) = (of_all, stale_bytes);
+            let is_full = self.memory_kept() > self.memory.limit() - self.memory.limit() / SPARE_SHARE;
+            holdings.shares.update(routing.version(), &by_primary, is_full);
+            holdings.unevictable_bytes = unevictable_bytes;
+            holdings.evicts_oldest = matches!(policy, Policy::NoEviction | Policy::Evict(_, Rule::Lru));
             holdings.surveys += 1;
             holdings.surveys
         };
@@ -122,6 +132,7 @@ impl Shared {
                 .unwrap_or_default();
             if let Some(account) = self.credits.of_replicas.write().get_mut(&replica) {
                 account.victims = Victims { idle_ms: idle_ms.unwrap_or(account.victims.idle_ms), ..victims };
+                account.used_then = account.credit.used();
                 account.credit.can_evict.store(victims.bytes > 0, Relaxed);
             }
         }
@@ -136,7 +147,10 @@ impl Shared {
             Policy::Evict(Scope::Volatile, _) => expiring,
             Policy::Evict(Scope::All, _) => all,
         });
-        Some(Evictable { id, bytes: state.evictable_bytes(policy), keys: keys.sum() })
+        let evicting =
+            state.store.used_databases().filter(|db| state.policy_of(*db, policy) != Policy::NoEviction);
+        let inserts = evicting.map(|db| state.store.inserts(db)).sum();
+        Some(Evictable { id, bytes: state.evictable_bytes(policy), keys: keys.sum(), inserts })
     }
 
     /// The same measure under every policy, since their own ranks cannot be compared between nodes or stores.
@@ -170,10 +184,18 @@ impl Shared {
 }
 
 fn sum(partitions: &[Evictable]) -> Victims {
-    let keys: u64 = partitions.iter().map(|it| it.keys).sum();
-    Victims {
-        bytes: partitions.iter().filter(|it| it.keys > 0).map(|it| it.bytes).sum(),
-        idle_ms: 0,
-        keys_per_partition: keys.div_ceil(partitions.len().max(1) as u64),
+    Victims { bytes: partitions.iter().filter(|it| it.keys > 0).map(|it| it.bytes).sum(), idle_ms: 0 }
+}
+
+/// Leaves out copies that are being synced: their keys are not new.
+fn by_primary(routing: &Routing, partitions: &[Evictable]) -> BTreeMap<NodeId, Held> {
+    let mut all: BTreeMap<NodeId, Held> = BTreeMap::new();
+    for it in partitions.iter().filter(|it| routing.map.role_of(routing.me, it.id) != Role::Learner) {
+        let Some(primary) = routing.primary(it.id) else { continue };
+        let held = all.entry(primary).or_default();
+        held.bytes += if it.keys > 0 { it.bytes } else { 0 };
+        held.keys += it.keys;
+        held.inserts += it.inserts;
     }
+    all
 }
