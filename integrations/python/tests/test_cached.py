@@ -135,6 +135,19 @@ print(cached(Cache({NODES[1]!r}, store={STORE!r}), ttl=9, name="counter")(lambda
         self.assertEqual(loader(early=1)(self.fail), "old")
         self.assert_others_get_the_old_value_during_a_refresh(loader(early=100))
 
+    def test_a_failed_refresh_serves_the_old_value_but_not_to_another_load(self) -> None:
+        get = loader(tags=["t"], early=100)
+        loader(tags=["t"], ttl=100)(lambda: "old")
+        for _ in "early", "stale":
+            with self.assertLogs("hypercache") as logs:
+                self.assertEqual(get(lambda: 1 / 0), "old")
+            self.assertIn("ZeroDivisionError", logs.output[0])
+            cache.invalidate("t", stale=600)
+        self.assertRaises(ZeroDivisionError, loader(name="outer"), lambda: get(lambda: 1 / 0))
+        self.assertRaises(SystemExit, get, sys.exit)
+        cache.invalidate("t")
+        self.assertRaises(ZeroDivisionError, get, lambda: 1 / 0)
+
     def test_nothing_fresh_is_made_of_a_stale_value_and_waiting_ends(self):
         inner = counter(Cache(NODES[0], store=STORE, wait=0.02), key="k", tags=["t"])
         inner()
@@ -234,6 +247,13 @@ class Coroutines(unittest.IsolatedAsyncioTestCase):
     async def test_an_exception_releases_the_lease(self):
         with self.assertRaises(ZeroDivisionError):
             await aloader(lambda: 1 / 0)
+        self.assertTrue(lease_is_free("cached:async:k"))
+
+    async def test_a_failed_refresh_serves_the_stale_value_and_releases_the_lease(self) -> None:
+        await aloader(lambda: asyncio.sleep(0, "old"))
+        await cache.ainvalidate("t", stale=600)
+        with self.assertLogs("hypercache"):
+            self.assertEqual(await aloader(lambda: 1 / 0), "old")
         self.assertTrue(lease_is_free("cached:async:k"))
 
     async def test_cancellation_releases_the_lease(self):

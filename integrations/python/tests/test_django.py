@@ -160,6 +160,12 @@ class Backend(SimpleTestCase):
             cache.get_or_set("k", lambda: [elsewhere(cache.get_or_set, "k", self.fail)]), ["old"]
         )
 
+    def test_a_failed_refresh_serves_the_stale_value(self) -> None:
+        cache.get_or_set("k", "old", 0.05, stale=600)
+        until(lambda: cache.get("k") is None)
+        with self.assertLogs("hypercache"):
+            self.assertEqual(cache.get_or_set("k", lambda: 1 / 0), "old")
+
     def test_cache_page(self):
         first = self.client.get("/page").content
         self.assertEqual(self.client.get("/page").content, first)

@@ -68,6 +68,8 @@ class Lookup:
         self._started = time.monotonic()
         self._token: bytes | None = None
         self._value: Any = _MISSING
+        #: The serialized value that this call is to refresh.
+        self._previous: bytes | None = None
         #: Whether the result was loaded, but not stored.
         self.is_unstored = False
 
@@ -78,7 +80,13 @@ class Lookup:
             return self._value
         outer = _loading.set(True)
         try:
-            return self._fill(load())
+            try:
+                value = load()
+            except Exception as error:
+                if not self._fall_back(error):
+                    raise
+                return self._value
+            return self._fill(value)
         except BaseException:
             self._release()
             raise
@@ -94,7 +102,13 @@ class Lookup:
             return self._value
         outer = _loading.set(True)
         try:
-            return await in_thread(self._fill, await load())
+            try:
+                value = await load()
+            except Exception as error:
+                if not await in_thread(self._fall_back, error):
+                    raise
+                return self._value
+            return await in_thread(self._fill, value)
         except BaseException:
             await asyncio.shield(in_thread(self._release))
             raise
@@ -107,9 +121,11 @@ class Lookup:
         if reply is None:
             return 0
         state, data, self._token = reply
+        is_usable = state == b"hit" or (state == b"stale" and not _loading.get())
         if self._token is not None:
+            self._previous = data if is_usable else None
             return 0
-        if state == b"hit" or (state == b"stale" and not _loading.get()):
+        if is_usable:
             try:
                 self._value = self._client.serializer.loads(data)
                 return 0
@@ -118,6 +134,19 @@ class Lookup:
                 self._send("DEL")
         waited = time.monotonic() - self._started
         return 0 if waited >= self._client.wait else min(FIRST_PAUSE + waited / 4, LONGEST_PAUSE)
+
+    def _fall_back(self, error: Exception) -> bool:
+        """After a failed load, makes the previous value the result. Returns whether there is one."""
+        if self._previous is None:
+            return False
+        try:
+            self._value = self._client.serializer.loads(self._previous)
+        except Exception:
+            logger.warning("the previous value of %s cannot be deserialized", self._key, exc_info=True)
+            return False
+        logger.warning("loading %s failed, so its previous value is served", self._key, exc_info=error)
+        self._release()
+        return True
 
     def _fill(self, value: Any) -> Any:
         self.is_unstored = True
