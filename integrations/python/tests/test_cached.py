@@ -8,6 +8,7 @@ import json
 import os
 import subprocess
 import sys
+import time
 import unittest
 from datetime import UTC, date, datetime
 from decimal import Decimal
@@ -192,15 +193,38 @@ print(cached(Cache({NODES[1]!r}, store={STORE!r}), ttl=9, name="counter")(lambda
             self.assertEqual([count(), count()], [expected, expected])
             default_store.execute_command("STORE", "DROP", "again")
 
+    def test_without_its_store_a_function_runs_uncached_until_the_store_is_back(self) -> None:
+        count = counter(Cache(NODES[0], store="late"))
+        for _ in "never created", "dropped":
+            with self.assertLogs("hypercache") as logs:
+                self.assertLess(count(), count())
+            self.assertRegex(logs.output[-1], "not cached.*no such store")
+            default_store.execute_command("STORE", "CREATE", "late")
+            until(lambda: count() == count())
+            default_store.execute_command("STORE", "DROP", "late")
+
+    def test_without_enough_replicas_a_function_runs_uncached_but_an_invalidation_fails(self) -> None:
+        count = counter()
+        self.addCleanup(default_store.config_set, "min-replicas-to-write", 0)
+        default_store.config_set("min-replicas-to-write", len(NODES))
+        started = time.monotonic()
+        with self.assertLogs("hypercache") as logs:
+            self.assertEqual([count(), count()], [1, 2])
+        self.assertRegex(logs.output[0], "not cached.*NOREPLICAS")
+        self.assertLess(time.monotonic() - started, PATIENCE, "it waited for a lease that nobody can fill")
+        self.assertRaisesRegex(redis.ResponseError, "NOREPLICAS", cache.invalidate, "t")
+
     def test_mistakes_are_named(self):
         cycle = []
         cycle.append(cycle)
-        no_store = counter(Cache(NODES[0], store="absent"))
+        no_store = Cache(NODES[0], store="absent")
         for message, mistake in [
-            ("no such store", no_store),
-            ("no such store", no_store),
+            ("no such store", lambda: no_store.invalidate("t")),
+            ("no such store", lambda: no_store.invalidate("t")),
             ("password", counter(Cache(NODES[0], username="nobody", password="wrong"))),
             ("not both", lambda: Cache(f"{NODES[0]}/3", store=STORE)),
+            ("one or more URLs", lambda: Cache([])),
+            ("same database", lambda: Cache([NODES[0], f"{NODES[1]}/3"])),
             ("ttl must be", lambda: counter(ttl=0)),
             ("stale must be", lambda: counter(stale=-1)),
             ("need a time to live", lambda: counter(ttl=None, stale=1)),

@@ -193,6 +193,6 @@ class Backend(SimpleTestCase):
     def test_failures_raise_as_in_djangos_backends(self):
         with dead_node() as url:
             self.assertRaises(redis.ConnectionError, HyperCache(url, {}).get_or_set, "k", 1)
-        self.assertRaises(ImproperlyConfigured, HyperCache, ",".join(NODES), {})
+        self.assertRaises(ImproperlyConfigured, HyperCache, "localhost:6379", {})
         self.assertRaises(redis.ResponseError, cache.set, "k", 1, tags=["t" * 1025])
         self.assertWarns(CacheKeyWarning, cache.get, "with space")

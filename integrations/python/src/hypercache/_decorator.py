@@ -6,7 +6,7 @@ import inspect
 import pickle
 import re
 import string
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, ParamSpec, TypeVar, cast
 
 from ._client import Client, Serializer, tag_list
@@ -22,23 +22,26 @@ Key = str | Callable[..., object] | None
 class Cache:
     """Where `@cached` keeps results. It connects on first use; a failed invalidation raises.
 
-    `url` names any node, `store` an existing store, and `prefix` begins every key. A load may take `lease`
-    seconds, and others wait `wait` seconds for it before they load too. Further options go to redis-py's
-    `BlockingConnectionPool`.
+    `url` names one or more nodes, and with `discover` the other members stand in for them. `store` names an
+    existing store, and `prefix` begins every key. A load may take `lease` seconds, and others wait `wait`
+    seconds for it before they load too. Further options go to redis-py's `BlockingConnectionPool`.
     """
 
     def __init__(
         self,
-        url: str = "redis://localhost:6379",
+        url: str | Sequence[str] = "redis://localhost:6379",
         *,
         store: str | None = None,
         prefix: str = "cached:",
         lease: float = 10,
         wait: float = 10,
         serializer: Serializer = pickle,
+        discover: bool = True,
         **options: Any,
     ) -> None:
-        self._client = Client(url, store=store, lease=lease, wait=wait, serializer=serializer, **options)
+        self._client = Client(
+            url, store=store, lease=lease, wait=wait, serializer=serializer, discover=discover, **options
+        )
         self._prefix = prefix
 
     def invalidate(self, *tags: str, stale: float = 0) -> None:
@@ -69,7 +72,7 @@ class Cache:
 
     def close(self) -> None:
         """Closes the connections. A later call opens new ones."""
-        self._client.redis.close()
+        self._client.nodes.close()
 
 
 class _Naming:

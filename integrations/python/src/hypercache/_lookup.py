@@ -11,27 +11,19 @@ from typing import Any
 
 from redis import exceptions
 
-from ._client import Client, check_seconds, milliseconds, write_options
+from ._client import Client, check_seconds, is_outage, milliseconds, write_options
 
 # Waiters poll. With WAIT each would hold a connection, and a stampede would leave none for the fill.
 FIRST_PAUSE = 0.005
 LONGEST_PAUSE = 0.1
-#: Seconds for which a server that cannot be reached is left alone.
-RETRY_AFTER = 1.0
+#: Seconds between a waiter's checks that the key can be written.
+CHECK_WRITES_EVERY = 1.0
 
-_UNREACHABLE = (exceptions.ConnectionError, exceptions.TimeoutError)
-_REFUSED_FOR_NOW = (exceptions.ClusterDownError, exceptions.TryAgainError, exceptions.OutOfMemoryError)
 _MISSING = object()
 
 logger = logging.getLogger("hypercache")
 # Set during a load. What that makes of a stale value would be stored as fresh, so it gets none.
 _loading = ContextVar("hypercache_loading", default=False)
-
-
-def _is_outage(error: exceptions.RedisError) -> bool:
-    if isinstance(error, exceptions.AuthenticationError):
-        return False
-    return isinstance(error, _UNREACHABLE + _REFUSED_FOR_NOW) or str(error).startswith("INDOUBT")
 
 
 @dataclass(frozen=True)
@@ -65,7 +57,7 @@ class Lookup:
         if lifetime.early:
             self._get_options += ["EARLY", math.ceil(lifetime.early)]
         self._fill_options = write_options(lifetime.ttl, tags, lifetime.stale)
-        self._started = time.monotonic()
+        self._started = self._check_writes_at = time.monotonic()
         self._token: bytes | None = None
         self._value: Any = _MISSING
         #: The serialized value that this call is to refresh.
@@ -133,7 +125,21 @@ class Lookup:
                 logger.warning("deleting %s, which cannot be deserialized", self._key, exc_info=True)
                 self._send("DEL")
         waited = time.monotonic() - self._started
-        return 0 if waited >= self._client.wait else min(FIRST_PAUSE + waited / 4, LONGEST_PAUSE)
+        if waited >= self._client.wait or self._are_writes_refused():
+            return 0
+        return min(FIRST_PAUSE + waited / 4, LONGEST_PAUSE)
+
+    def _are_writes_refused(self) -> bool:
+        """Under NOREPLICAS a holder can neither fill nor release its lease, so waiting for it is useless."""
+        if time.monotonic() < self._check_writes_at:
+            return False
+        self._check_writes_at = time.monotonic() + CHECK_WRITES_EVERY
+        try:
+            # An empty token releases nothing.
+            return self._send("CACHE.RELEASE", "") is None
+        except exceptions.NoPermissionError:
+            # This user may only read, which says nothing about the holder.
+            return False
 
     def _fall_back(self, error: Exception) -> bool:
         """After a failed load, makes the previous value the result. Returns whether there is one."""
@@ -169,14 +175,10 @@ class Lookup:
 
     def _send(self, command: str, *arguments: object) -> Any:
         """Returns the reply, or None in an outage that the caller is to survive."""
-        if self._survives_outage and time.monotonic() < self._client.retry_at:
-            return None
         try:
-            return self._client.send(command, self._key, *arguments)
+            return self._client.send(command, self._key, *arguments, skip_down=self._survives_outage)
         except exceptions.RedisError as error:
-            if not (self._survives_outage and _is_outage(error)):
+            if not (self._survives_outage and is_outage(error)):
                 raise
-            if isinstance(error, _UNREACHABLE):
-                self._client.retry_at = time.monotonic() + RETRY_AFTER
             logger.warning("%s failed, so the call is not cached: %s", command, error)
             return None

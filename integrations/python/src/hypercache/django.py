@@ -2,7 +2,7 @@
 
 import inspect
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from asgiref.sync import sync_to_async
@@ -14,6 +14,7 @@ from redis.exceptions import ResponseError
 
 from ._client import Client, milliseconds, write_options
 from ._lookup import Lifetime, Lookup
+from ._nodes import url_list
 
 __all__ = ["HyperCache"]
 
@@ -23,21 +24,22 @@ if redis.call('EXISTS', KEYS[1]) == 0 then return false end
 redis.call('INCRBY', KEYS[1], ARGV[1])
 return redis.call('GET', KEYS[1])"""
 
-_clients: list[tuple[str, dict[str, Any], Client]] = []
+_clients: list[tuple[list[str], dict[str, Any], Client]] = []
 _clients_lock = threading.Lock()
 
 
-def _shared_client(url: str, options: dict[str, Any]) -> Client:
+def _shared_client(urls: list[str], options: dict[str, Any]) -> Client:
     """Django makes a backend for each thread and ASGI request. Those with equal settings share a pool."""
     with _clients_lock:
-        for known_url, known_options, client in _clients:
-            if (known_url, known_options) == (url, options):
+        for known_urls, known_options, client in _clients:
+            if (known_urls, known_options) == (urls, options):
                 return client
         serializer = options.get("serializer", RedisSerializer)
         if isinstance(serializer, str):
             serializer = import_string(serializer)
-        client = Client(url, **options | {"serializer": serializer() if callable(serializer) else serializer})
-        _clients.append((url, dict(options), client))
+        serializer = serializer() if callable(serializer) else serializer
+        client = Client(urls, **options | {"serializer": serializer})
+        _clients.append((urls, dict(options), client))
         return client
 
 
@@ -49,11 +51,13 @@ async def _in_thread(function: Callable[..., Any], *arguments: object) -> Any:
 class HyperCache(BaseCache):
     """Django's cache API, with `tags` on writes, `invalidate`, and a `get_or_set` that loads once."""
 
-    def __init__(self, server: str, params: dict[str, Any]) -> None:
+    def __init__(self, server: str | Sequence[str], params: dict[str, Any]) -> None:
         super().__init__(params)
-        if not isinstance(server, str) or server.count("://") != 1:
-            raise ImproperlyConfigured("LOCATION must be one URL, such as redis://localhost:6379")
-        self._client = _shared_client(server, params.get("OPTIONS", {}))
+        try:
+            urls = url_list(server)
+        except ValueError as error:
+            raise ImproperlyConfigured(f"LOCATION: {error}") from None
+        self._client = _shared_client(urls, params.get("OPTIONS", {}))
 
     def make_key(self, key: Any, version: int | None = None) -> str:
         """Begins every key with KEY_PREFIX, whatever KEY_FUNCTION does, so that `clear` finds it."""
@@ -89,7 +93,7 @@ class HyperCache(BaseCache):
         if ttl == 0:
             return not self.has_key(key, version)
         name, data = self.make_and_validate_key(key, version), self._client.serializer.dumps(value)
-        return bool(self._client.send("SET", name, data, "NX", *write_options(ttl, tags)))
+        return bool(self._client.send_once("SET", name, data, "NX", *write_options(ttl, tags)))
 
     def set(
         self,
@@ -116,8 +120,8 @@ class HyperCache(BaseCache):
             return []
         options = write_options(ttl, tags)
 
-        def write() -> None:
-            pipeline: Any = self._client.redis.pipeline(transaction=False)
+        def write(client: Any) -> None:
+            pipeline = client.pipeline(transaction=False)
             for key, value in data.items():
                 name = self.make_and_validate_key(key, version)
                 pipeline.execute_command("SET", name, self._client.serializer.dumps(value), *options)
@@ -126,7 +130,7 @@ class HyperCache(BaseCache):
                 if isinstance(reply, Exception):
                     raise reply
 
-        self._client.in_store(write)
+        self._client.run(write)
         return []
 
     def get_or_set(
@@ -156,7 +160,8 @@ class HyperCache(BaseCache):
         return bool(self._client.send("PEXPIRE", name, milliseconds(ttl)))
 
     def incr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
-        value = self._client.send("EVAL", _INCREMENT, 1, self.make_and_validate_key(key, version), delta)
+        name = self.make_and_validate_key(key, version)
+        value = self._client.send_once("EVAL", _INCREMENT, 1, name, delta)
         if value is None:
             raise ValueError(f"Key '{key}' not found")
         return int(value)
@@ -164,8 +169,9 @@ class HyperCache(BaseCache):
     def incr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
         """Moves the entry atomically, with its tags and its timeout."""
         old = self.version if version is None else version
+        names = [self.make_and_validate_key(key, number) for number in (old, old + delta)]
         try:
-            self._client.send("RENAME", *(self.make_and_validate_key(key, v) for v in (old, old + delta)))
+            self._client.send_once("RENAME", *names)
         except ResponseError as error:
             if "no such key" in str(error):
                 raise ValueError(f"Key '{key}' not found") from None
