@@ -3,7 +3,9 @@ import { createHash } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { deserialize, serialize } from "node:v8";
 import { type Claim, Claims, now, RecentMisses } from "./claims.js";
-import { Connection } from "./connection.js";
+import { failure } from "./errors.js";
+import { Invalidations } from "./invalidations.js";
+import { Nodes } from "./nodes.js";
 import type { Settings } from "./options.js";
 import { RevalidatedPaths } from "./paths.js";
 
@@ -44,28 +46,24 @@ const serverTags = (tags: string[]) =>
 
 export const isBuilding = (): boolean => process.env.NEXT_PHASE === "phase-production-build";
 
-function failure(what: string, cause: unknown): Error {
-  const reason = cause instanceof AggregateError ? cause.errors.join("; ") : String(cause);
-  return new Error(`HyperCache: ${what}: ${reason}`, { cause });
-}
-
 export class Cache {
   readonly pageMisses = new RecentMisses();
-  private readonly connection: Connection;
+  private readonly nodes: Nodes;
   private readonly paths: RevalidatedPaths;
   /** Unused leases of this process. After a failed render, the next one takes its lease over. */
   private readonly held: Claims;
-  private readonly invalidations = new Set<Promise<void>>();
+  private readonly invalidations: Invalidations;
 
   constructor(readonly settings: Settings) {
-    this.connection = new Connection(settings);
-    this.paths = new RevalidatedPaths(this.connection, `${settings.prefix}paths`);
+    this.nodes = new Nodes(settings);
+    this.paths = new RevalidatedPaths(this.nodes, `${settings.prefix}paths`);
+    this.invalidations = new Invalidations(settings.onError);
     this.held = new Claims(settings.leaseMs);
   }
 
   async read<T>(key: string, query: Query<T>): Promise<Found<T>> {
     // A route handler responds without waiting for its invalidations.
-    await Promise.allSettled(this.invalidations);
+    await this.invalidations.settled();
     const found = await this.tolerating("a read failed and counts as a miss", () => this.lookUp(key, query));
     return found ?? { claim: { at: now() } };
   }
@@ -104,21 +102,18 @@ export class Cache {
     const names = serverTags(tags);
     if (names.length === 0 || isBuilding()) return;
     const stale = durations ? Math.min(durations.expire ?? Infinity, this.settings.maxAgeSeconds) : 0;
-    const attempt = async () => {
+    await this.invalidations.run(JSON.stringify({ tags: names, stale }), async () => {
       // Data first, or a page could be rendered again from the old data.
       await this.paths.add(tags);
-      await this.connection.send(["TAG.INVALIDATE", ...names, "STALE", Math.floor(stale)]);
-    };
-    // It is idempotent, and the first attempt may meet a dead connection or a failover.
-    const done = attempt().catch(attempt);
-    this.invalidations.add(done);
-    try {
-      await done;
-    } catch (cause) {
-      throw failure("an invalidation failed", cause);
-    } finally {
-      this.invalidations.delete(done);
-    }
+      await this.nodes.send(["TAG.INVALIDATE", ...names, "STALE", Math.floor(stale)]);
+    });
+  }
+
+  /** For `res.revalidate()`, if its page could not be stored. Rejects unless the cluster has confirmed it. */
+  invalidatePage(key: string): Promise<void> {
+    return this.invalidations.run(key, async () => {
+      await this.send("DEL", key);
+    });
   }
 
   report(what: string, cause: unknown): void {
@@ -155,11 +150,11 @@ export class Cache {
   }
 
   private send<Reply>(command: string, key: string, ...rest: (string | number | Buffer)[]): Promise<Reply> {
-    return this.connection.send([command, this.settings.prefix + key, ...rest]);
+    return this.nodes.send([command, this.settings.prefix + key, ...rest]);
   }
 
   private async tolerating<T>(what: string, operation: () => Promise<T>): Promise<T | undefined> {
-    if (isBuilding() || this.connection.isDown) return undefined;
+    if (isBuilding() || this.nodes.isDown) return undefined;
     try {
       return await operation();
     } catch (cause) {

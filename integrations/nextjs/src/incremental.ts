@@ -98,7 +98,8 @@ export class IncrementalHandler<V extends Value = Value> {
     if (value?.pageData) value = { ...value, pageData: JSON.parse(JSON.stringify(value.pageData)) };
     const entry: Entry<V> = { value, lastModified: now(), cacheControl: context.cacheControl };
     if (claim && (await this.cache.fill(key, claim, entry, lifetimeOf(value, context)))) return;
-    if (!claim || this.isOnDemand) await this.cache.remove(key);
+    if (this.isOnDemand) await this.cache.invalidatePage(key);
+    else if (!claim) await this.cache.remove(key);
   }
 
   revalidateTag(tags: string | string[], durations?: Durations): Promise<void> {

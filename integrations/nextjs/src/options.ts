@@ -1,8 +1,13 @@
 // The options of the handlers, with their defaults and checks.
 
 export interface Options {
-  /** Any node, as `redis://` or `rediss://`. Defaults to `HYPERCACHE_URL`, then to localhost. */
-  url?: string;
+  /**
+   * One or more nodes, as `redis://` or `rediss://`, in a list or with commas between them. Defaults to
+   * `HYPERCACHE_URL`, then to localhost.
+   */
+  url?: string | string[];
+  /** Whether members that no URL names are used when a node fails. */
+  discover?: boolean;
   /** The name of an existing store. Defaults to `HYPERCACHE_STORE`, then to the URL's database. */
   store?: string;
   /** Begins every key. Applications that share a store need different ones. */
@@ -15,17 +20,20 @@ export interface Options {
   timeoutMs?: number;
   /** No entry is kept for longer, so that those of old builds go away. */
   maxAgeSeconds?: number;
-  /** Receives the failures of reads and writes, which Next.js sees only as misses. */
+  /** Receives the failures of reads and writes, which Next.js sees only as misses, and of nodes. */
   onError?: (error: Error) => void;
 }
 
-export type Settings = Required<Options>;
+export type Settings = Required<Omit<Options, "url">> & { url: string[] };
 
 const MINIMUMS = [["leaseMs", 1], ["waitMs", 0], ["timeoutMs", 1], ["maxAgeSeconds", 1]] as const;
 
 export function settingsOf(options: Options): Settings {
+  const urls = options.url ?? process.env.HYPERCACHE_URL ?? "redis://localhost:6379";
   const settings: Settings = {
-    url: options.url ?? process.env.HYPERCACHE_URL ?? "redis://localhost:6379",
+    // A password may hold a comma, so one counts only before a scheme.
+    url: typeof urls === "string" ? urls.split(/\s*,\s*(?=\w+:\/\/)/) : urls,
+    discover: options.discover ?? true,
     store: options.store ?? process.env.HYPERCACHE_STORE ?? "",
     prefix: options.prefix ?? "next:",
     leaseMs: options.leaseMs ?? 30_000,
@@ -43,8 +51,11 @@ export function settingsOf(options: Options): Settings {
     }
   }
   // The message leaves the URL out, as it may hold a password.
-  if (!/^rediss?:\/\//.test(settings.url) || !URL.canParse(settings.url)) {
-    throw new TypeError("HyperCache: url must be a redis:// or rediss:// URL");
+  if (!settings.url.length || !settings.url.every((url) => /^rediss?:\/\//.test(url) && URL.canParse(url))) {
+    throw new TypeError("HyperCache: url must be one or more redis:// or rediss:// URLs");
+  }
+  if (new Set(settings.url.map((url) => new URL(url).pathname.slice(1) || "0")).size > 1) {
+    throw new TypeError("HyperCache: all URLs must name the same database");
   }
   return settings;
 }

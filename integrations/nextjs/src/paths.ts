@@ -4,7 +4,7 @@
 // entries cannot express that. So data carries the version at which its load began, and each reader compares
 // that with the versions of its own path. `floor` stands for every path that was trimmed from the set. If
 // the set is evicted, a new one starts above all earlier versions, so that no revalidation is lost.
-import type { Connection } from "./connection.js";
+import type { Nodes } from "./nodes.js";
 
 const IMPLICIT_TAG_PREFIX = "_N_T_";
 const MAX_PATHS = 10_000;
@@ -29,7 +29,7 @@ export interface Versions {
 }
 
 export class RevalidatedPaths {
-  constructor(private readonly connection: Connection, private readonly key: string) {}
+  constructor(private readonly nodes: Nodes, private readonly key: string) {}
 
   /** Records those of the tags that stand for paths. */
   async add(tags: string[]): Promise<void> {
@@ -39,13 +39,13 @@ export class RevalidatedPaths {
 
   async versions(implicitTags: string[]): Promise<Versions> {
     const command = ["ZMSCORE", this.key, "latest", "floor", ...implicitTags];
-    const [latest, ...others] = await this.connection.send<(number | null)[]>(command);
+    const [latest, ...others] = await this.nodes.send<(number | null)[]>(command);
     if (latest) return { latest, required: Math.max(...others.map((version) => version ?? 0)) };
     const first = await this.record([]);
     return { latest: first, required: first };
   }
 
   private async record(paths: string[]): Promise<number> {
-    return Number(await this.connection.send<Buffer>(["EVAL", RECORD, 1, this.key, ...paths]));
+    return Number(await this.nodes.send<Buffer>(["EVAL", RECORD, 1, this.key, ...paths]));
   }
 }

@@ -3,8 +3,9 @@ import assert from "node:assert/strict";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { text } from "node:stream/consumers";
 import { after, afterEach, beforeEach, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { createCacheHandler, createUseCacheHandler } from "hypercache-nextjs";
-import { createStore, NODES, PATIENCE_MS, proxyTo, until } from "./support.mjs";
+import { createStore, NODES, ownCluster, PATIENCE_MS, proxyTo, until } from "./support.mjs";
 
 const store = await createStore("handlers");
 const errors = [];
@@ -215,7 +216,7 @@ test("a broken stream frees its lease, and a read waits for a pending write", as
 for (const state of ["down", "silent"]) {
   test(`a node that is ${state} gives logged misses and failed invalidations, until it is back`, async () => {
     const proxy = await proxyTo(NODES[0]);
-    const app = instance(proxy.url, { timeoutMs: 300 });
+    const app = instance(proxy.url, { timeoutMs: 300, discover: false });
     const isServed = async () => (await READERS.page(app)).value === "one";
     await (await READERS.page(instance(NODES[1]))).save("one");
     await until(isServed);
@@ -223,7 +224,7 @@ for (const state of ["down", "silent"]) {
     const miss = await READERS.page(app);
     assert.equal(miss.value, undefined);
     assert.match(errors.pop(), /a read failed/);
-    await assert.rejects(app.request().revalidateTag("t"), /an invalidation failed/);
+    await assert.rejects(app.request().revalidateTag("another"), /an invalidation failed/);
     proxy.turn("up");
     await until(isServed);
     await miss.save("without a lease");
@@ -232,10 +233,69 @@ for (const state of ["down", "silent"]) {
   });
 }
 
+for (const state of ["down", "silent"]) {
+  test(`a node that is ${state} is tried once, and a discovered member takes over`, async () => {
+    const proxy = await proxyTo(NODES[0]);
+    const app = instance(proxy.url, { timeoutMs: 1000 });
+    await (await READERS.page(app)).save("one");
+    proxy.turn(state);
+    // An idle connection is replaced, so that the next command meets the new state.
+    await sleep(50);
+    assert.equal((await READERS.page(app)).value, "one");
+    await app.request().revalidateTag("t");
+    assert.equal((await READERS.page(instance(NODES[1]))).value, undefined);
+    assert.match(errors.pop(), /moved from/);
+  });
+}
+
+test("a process starts while its first node is down", async () => {
+  const proxy = await proxyTo(NODES[0]);
+  proxy.turn("down");
+  await (await READERS.page(instance(NODES[1]))).save("one");
+  for (const url of [[proxy.url, NODES[1]], `${proxy.url}, ${NODES[1]}`]) {
+    assert.equal((await READERS.page(instance(url))).value, "one");
+    assert.match(errors.pop(), /moved from/);
+  }
+});
+
+test("another server at an advertised address confirms no invalidation", async (t) => {
+  const [node] = await ownCluster(t, `--cluster-announce-port=${new URL(NODES[0]).port}`);
+  const proxy = await proxyTo(`redis://${node.resp}`);
+  const app = instance(proxy.url, { store: "" });
+  await app.request().revalidateTag("t");
+  proxy.turn("down");
+  await assert.rejects(app.request().revalidateTag("t"), /an invalidation failed/);
+});
+
+test("a user who may not discover is served", async () => {
+  await store.sendCommand(["ACL", "SETUSER", "plain", "on", ">a,b", "~*", "+@all", "-sentinel"]);
+  const app = instance(NODES[0].replace("//", "//plain:a,b@"));
+  await (await READERS.page(app)).save("one");
+  assert.equal((await READERS.page(app)).value, "one");
+  assert.match(errors.pop(), /discovery failed/);
+});
+
+test("revalidateTag and res.revalidate() fail in an outage, and are delivered after it", async () => {
+  const proxy = await proxyTo(NODES[0]);
+  const app = instance(proxy.url, { discover: false });
+  await (await READERS.data(app)).save("one");
+  await (await READERS.page(app, { tags: ["another"] })).save("one");
+  proxy.turn("down");
+  await assert.rejects(app.request().revalidateTag("t"), /will be retried.*"t"/);
+  const asked = await READERS.page(app, { headers: { "x-prerender-revalidate": "secret" } });
+  await assert.rejects(asked.save("two"), /will be retried/);
+  const entries = async () => (await store.keys("next:*:*")).length;
+  assert.equal(await entries(), 2);
+  proxy.turn("up");
+  await until(async () => (await entries()) === 0);
+});
+
 test("mistakes are named, without the password", async () => {
   assert.throws(() => createCacheHandler({ stor: "x" }), /unknown option stor/);
   assert.throws(() => createCacheHandler({ leaseMs: 0 }), /leaseMs must be/);
   assert.throws(() => createCacheHandler({ url: "redis://:secret@[" }), /^(?!.*secret).*url must be/);
+  assert.throws(() => createCacheHandler({ url: [] }), /url must be/);
+  assert.throws(() => createCacheHandler({ url: [NODES[0], `${NODES[1]}/3`] }), /same database/);
   await assert.rejects(instance(NODES[0], { store: "absent" }).request().revalidateTag("t"), /no such store/);
   await assert.rejects(instance(NODES[0].replace("//", "//u:p@")).request().revalidateTag("t"), /WRONGPASS/);
   const tags = Array.from({ length: 1025 }, (_, n) => `t${n}`);

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { resolve } from "node:path";
 import { after, test } from "node:test";
-import { createStore, listen, NODES, proxyTo, until } from "./support.mjs";
+import { createStore, listen, NODES, ownCluster, proxyTo, until } from "./support.mjs";
 
 /** The applications' database. A read takes the value at once, and answers after `during` has run. */
 const rows = new Map();
@@ -130,6 +130,33 @@ test("ISR, fetch, unstable_cache and the Pages Router", async (t) => {
     await a.get("/api/refresh?path=/props/asked");
     assert.deepEqual([await b.get("/props/asked"), row("asked").reads], ["new", 2]);
     await until(async () => (await b.get("/props/timed")) === "new");
+  });
+  await t.test("a revalidation survives the death of the node, with TLS and a password", async (t) => {
+    const nodes = await ownCluster(t, "--tls", "--requirepass=pw", `--cluster-secret=${"s".repeat(32)}`);
+    const [c, d] = await Promise.all(nodes.slice(0, 2).map((node) => start(t, "classic", NODES[0], {
+      ...first,
+      DISCOVER: "yes",
+      HYPERCACHE_URL: `rediss://:pw@${node.tls}`,
+      HYPERCACHE_STORE: "",
+      NODE_EXTRA_CA_CERTS: node.certificate,
+    })));
+    await until(async () => (await c.send("/isr/killed")).headers.get("x-nextjs-cache") === "HIT");
+    row("killed").value = "new";
+    assert.equal(await d.get("/isr/killed"), "old");
+    process.kill(nodes[0].pid, "SIGKILL");
+    await c.get("/revalidate", { method: "POST", body: JSON.stringify({ tag: "killed" }) });
+    await until(() => /moved from|an invalidation failed/.test(c.log));
+    assert.doesNotMatch(c.log, /an invalidation failed/);
+    await until(async () => (await d.get("/isr/killed")) === "new");
+  });
+  await t.test("a route handler's revalidation is delivered after an outage", async (t) => {
+    const c = await start(t, "classic", NODES[2], first);
+    const { tag, path } = await share(c, b, "/isr");
+    c.proxy.turn("down");
+    await c.get("/revalidate", { method: "POST", body: JSON.stringify({ tag }) });
+    await until(() => c.log.includes("an invalidation failed"));
+    c.proxy.turn("up");
+    await until(async () => (await b.get(path)) === "new");
   });
   await t.test("another build does not serve these pages", async () => {
     await a.get("/isr/built");

@@ -1,7 +1,9 @@
 // The cluster that with_cluster.py started, and what the tests share.
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
+import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createClient } from "@redis/client";
 
@@ -14,6 +16,16 @@ export async function createStore(name) {
   await client.sendCommand(["STORE", "CREATE", name]);
   await client.sendCommand(["SELECT", name]);
   return client;
+}
+
+/** Starts three nodes that the test may kill, with further flags. */
+export async function ownCluster(t, ...flags) {
+  const [program, ...words] = JSON.parse(process.env.OWN_CLUSTER);
+  const child = spawn(program, [...words, ...flags], { stdio: ["pipe", "pipe", "inherit"] });
+  const closed = once(child, "close");
+  t.after(() => child.stdin.end() && closed);
+  for await (const line of createInterface(child.stdout)) return JSON.parse(line);
+  assert.fail("the cluster did not start");
 }
 
 export async function until(condition) {
