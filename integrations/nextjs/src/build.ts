@@ -12,6 +12,10 @@ export function buildId(serverDir: string): string {
   return `${id}:${process.env.NEXT_DEPLOYMENT_ID ?? ""}`;
 }
 
+/** In milliseconds. Next.js writes this file before it runs any of the application's code. */
+export const buildStartedAt = (serverDir: string): number =>
+  statSync(join(serverDir, "../package.json")).mtimeMs;
+
 /**
  * The fallback shell of a route, if it is empty because the page awaits its params outside `<Suspense>`.
  * Only the build may render such a shell: after a miss, Next.js would answer 500.

@@ -1,5 +1,6 @@
 // Next.js's `cacheHandler`: pages, route handlers, images, `fetch` and `unstable_cache`.
 import { buildId, emptyShell } from "./build.js";
+import { readBuildData, writeBuildData } from "./build-data.js";
 import { type Cache, digest, type Durations, isBuilding, type Lifetime } from "./cache.js";
 import { type Claim, now } from "./claims.js";
 
@@ -54,7 +55,7 @@ export class IncrementalHandler<V extends Value = Value> {
   }
 
   async get(cacheKey: string, context: Context): Promise<Entry<V> | null> {
-    if (isBuilding()) return null;
+    if (isBuilding()) return context.kind === "FETCH" ? readBuildData(this.serverDir, cacheKey) : null;
     const shell = context.kind === "APP_PAGE" && context.isFallback && emptyShell(this.serverDir, cacheKey);
     if (shell) return { value: shell as V, lastModified: now() };
     const key = this.keyOf(cacheKey, context);
@@ -86,7 +87,10 @@ export class IncrementalHandler<V extends Value = Value> {
   }
 
   async set(cacheKey: string, value: V | null, context: Context): Promise<void> {
-    if (isBuilding()) return;
+    if (isBuilding()) {
+      if (context.fetchCache) writeBuildData(this.serverDir, cacheKey, { value, lastModified: now() });
+      return;
+    }
     const key = this.keyOf(cacheKey, context);
     const load = this.loads.get(key);
     if (load && --load.count === 0) this.loads.delete(key);

@@ -113,6 +113,7 @@ async function revalidates(t, a, b, route) {
 test("ISR, fetch, unstable_cache and the Pages Router", async (t) => {
   const first = { NEXT_DEPLOYMENT_ID: "first" };
   await build(t, "classic", first);
+  await t.test("40 pages of a build load their shared data once", () => assert.equal(row("menu").reads, 1));
   const [a, b] = await Promise.all([0, 1].map((n) => start(t, "classic", NODES[n], first)));
   for (const route of ["/isr", "/data"]) await revalidates(t, a, b, route);
   await t.test("middleware runs, and edge routes share and revalidate data", async () => {
@@ -163,7 +164,9 @@ test("ISR, fetch, unstable_cache and the Pages Router", async (t) => {
     assert.equal((await b.send("/isr/built")).headers.get("x-nextjs-cache"), "HIT");
     assert.doesNotMatch(a.log + b.log, /Error/);
     const second = { NEXT_DEPLOYMENT_ID: "second" };
+    const { reads } = row("menu");
     await build(t, "classic", second);
+    assert.equal(row("menu").reads, reads + 1);
     const c = await start(t, "classic", NODES[2], second);
     assert.match(await (await c.send("/isr/built")).text(), /dpl=second/);
   });

@@ -4,5 +4,5 @@ export default {
   cacheHandler: resolve("../cache-handler.mjs"),
   cacheHandlers: { default: resolve("../use-cache-handler.mjs") },
   turbopack: { root: resolve("../..") },
-  experimental: { cpus: 1, turbopackMinify: false, turbopackSourceMaps: false },
+  experimental: { cpus: 2, turbopackMinify: false, turbopackSourceMaps: false },
 };
