@@ -7,6 +7,7 @@ import { failure } from "./errors.js";
 import { Invalidations } from "./invalidations.js";
 import { Nodes } from "./nodes.js";
 import type { Settings } from "./options.js";
+import { OutdatedPages, type Standing } from "./outdated.js";
 import { RevalidatedPaths } from "./paths.js";
 
 /** The server's limit. Longer tags are hashed. */
@@ -48,6 +49,7 @@ export const isBuilding = (): boolean => process.env.NEXT_PHASE === "phase-produ
 
 export class Cache {
   readonly pageMisses = new RecentMisses();
+  readonly outdated: OutdatedPages;
   private readonly nodes: Nodes;
   private readonly paths: RevalidatedPaths;
   /** Unused leases of this process. After a failed render, the next one takes its lease over. */
@@ -57,6 +59,7 @@ export class Cache {
   constructor(readonly settings: Settings) {
     this.nodes = new Nodes(settings);
     this.paths = new RevalidatedPaths(this.nodes, `${settings.prefix}paths`);
+    this.outdated = new OutdatedPages(this.nodes, `${settings.prefix}outdated`);
     this.invalidations = new Invalidations(settings.onError);
     this.held = new Claims(settings.leaseMs);
   }
@@ -105,6 +108,8 @@ export class Cache {
     await this.invalidations.run(JSON.stringify({ tags: names, stale }), async () => {
       // Data first, or a page could be rendered again from the old data.
       await this.paths.add(tags);
+      // A prerendered page with a tag counts as stale anyway, which is all that the longest profile asks.
+      if (stale < this.settings.maxAgeSeconds) await this.outdated.addTags(names);
       await this.nodes.send(["TAG.INVALIDATE", ...names, "STALE", Math.floor(stale)]);
     });
   }
@@ -112,8 +117,21 @@ export class Cache {
   /** For `res.revalidate()`, if its page could not be stored. Rejects unless the cluster has confirmed it. */
   invalidatePage(key: string): Promise<void> {
     return this.invalidations.run(key, async () => {
+      if (this.outdated.isKnown(key)) await this.outdated.addPage(key);
       await this.send("DEL", key);
     });
+  }
+
+  /** Of a prerendered page. Returns nothing in an outage. */
+  standing(key: string, tags: string[], builtAtMs: number): Promise<Standing | undefined> {
+    return this.tolerating("a prerendered page was not checked", () =>
+      this.outdated.standing(key, serverTags(tags), builtAtMs));
+  }
+
+  /** Keeps a prerendered page from coming back when the entry that replaces it has gone. */
+  async retire(key: string): Promise<void> {
+    this.outdated.remember(key);
+    await this.tolerating("a prerendered page was not marked as replaced", () => this.outdated.addPage(key));
   }
 
   report(what: string, cause: unknown): void {

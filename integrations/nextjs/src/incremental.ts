@@ -1,8 +1,10 @@
 // Next.js's `cacheHandler`: pages, route handlers, images, `fetch` and `unstable_cache`.
-import { buildId, emptyShell } from "./build.js";
+import { buildId, buildStartedAt, emptyShell } from "./build.js";
 import { readBuildData, writeBuildData } from "./build-data.js";
-import { type Cache, digest, type Durations, isBuilding, type Lifetime } from "./cache.js";
+import { type Cache, digest, type Durations, type Found, isBuilding, type Lifetime } from "./cache.js";
 import { type Claim, now } from "./claims.js";
+import { isImplicitTag } from "./paths.js";
+import { isPrerendered, readPrerendered } from "./prerendered.js";
 
 // Next.js exports none of these types. They name the fields in use, and a test compares them with its own.
 export interface RequestContext {
@@ -30,7 +32,12 @@ export interface Value {
 interface Entry<V> extends Pick<Context, "cacheControl"> {
   value: V | null;
   lastModified: number;
+  /** The value is the one that the build prerendered. */
+  isBuilt?: boolean;
 }
+
+/** After a failed render, Next.js stores the value that it was given again. That replaces nothing. */
+const builtValues = new WeakSet<Value>();
 
 function lifetimeOf(value: Value | null, context: Context): Lifetime {
   if (context.fetchCache) return { tags: context.tags ?? [], revalidate: value?.revalidate };
@@ -65,7 +72,10 @@ export class IncrementalHandler<V extends Value = Value> {
     const isDue = (entry: Entry<V>) => (this.isOnDemand && !isData) || entry.lastModified < freshSince(entry);
     const implicitTags = isData ? (context.softTags ?? []) : undefined;
     const startedAt = now();
-    const { entry, claim } = await this.cache.read(key, { implicitTags, isDue });
+    const found = await this.cache.read(key, { implicitTags, isDue });
+    const hasFiles = !isData && !context.isFallback && isPrerendered(this.serverDir, cacheKey);
+    const { entry, claim } = hasFiles ? await this.orPrerendered(found, cacheKey, context) : found;
+    if (entry?.isBuilt && entry.value) builtValues.add(entry.value);
     if (context.kind === "APP_PAGE") {
       if (claim) this.cache.pageMisses.add(key, claim);
       else this.hasHitPage = true;
@@ -98,9 +108,11 @@ export class IncrementalHandler<V extends Value = Value> {
     const isImage = context.kind === "IMAGE";
     let claim = isImage ? (await this.cache.read(key, { isDue: () => true })).claim : load?.claim;
     if (!this.hasHitPage) claim ??= this.cache.pageMisses.firstSince(this.missesAtStart, key);
+    const isBuilt = value !== null && builtValues.has(value);
+    if (!isBuilt && isPrerendered(this.serverDir, cacheKey)) await this.cache.retire(key);
     // Props reach the browser as JSON, and a structured clone would lose their `toJSON`.
     if (value?.pageData) value = { ...value, pageData: JSON.parse(JSON.stringify(value.pageData)) };
-    const entry: Entry<V> = { value, lastModified: now(), cacheControl: context.cacheControl };
+    const entry: Entry<V> = { value, lastModified: now(), cacheControl: context.cacheControl, isBuilt };
     if (claim && (await this.cache.fill(key, claim, entry, lifetimeOf(value, context)))) return;
     if (this.isOnDemand) await this.cache.invalidatePage(key);
     else if (!claim) await this.cache.remove(key);
@@ -112,6 +124,30 @@ export class IncrementalHandler<V extends Value = Value> {
 
   resetRequestCache(): void {
     // No entries are kept in the process.
+  }
+
+  /** Answers a miss from the build's files, unless they are outdated. */
+  private async orPrerendered(found: Found<Entry<V>>, cacheKey: string, context: Context) {
+    const key = this.keyOf(cacheKey, context);
+    if (found.entry && !found.entry.isBuilt) this.cache.outdated.remember(key);
+    if (found.entry || !found.claim || !context.kind || this.cache.outdated.isKnown(key)) return found;
+    const built = await readPrerendered(this.serverDir, cacheKey, context.kind);
+    if (!built) return found;
+    const entry: Entry<V> = { ...built, value: built.value as Value as V, isBuilt: true };
+    const age = (now() - built.lastModified) / 1000;
+    const revalidate = (built.cacheControl.revalidate || Infinity) - age;
+    const expire = (built.cacheControl.expire ?? Infinity) - age;
+    if (expire <= 0) return found;
+    const isDue = this.isOnDemand || revalidate <= 0;
+    const { tags } = lifetimeOf(built.value, context);
+    // The lease was taken first, so an invalidation is either on record by now or refuses the fill.
+    const standing = await this.cache.standing(key, tags, buildStartedAt(this.serverDir));
+    // In an outage nothing could replace a stale page, so it is rendered.
+    if (!standing) return !isDue && tags.every(isImplicitTag) ? { entry } : found;
+    if (standing === "outdated") return found;
+    if (standing === "doubtful" || isDue) return { entry, claim: found.claim };
+    await this.cache.fill(key, found.claim, entry, { tags, revalidate, expire });
+    return { entry };
   }
 
   private keyOf(cacheKey: string, { kind, fetchCache, tags = [] }: Context): string {

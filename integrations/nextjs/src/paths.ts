@@ -7,7 +7,7 @@
 import type { Nodes } from "./nodes.js";
 
 const IMPLICIT_TAG_PREFIX = "_N_T_";
-const MAX_PATHS = 10_000;
+export const MAX_RECORDS = 10_000;
 
 const RECORD = `
 local set, time = KEYS[1], redis.call('TIME')
@@ -16,10 +16,17 @@ local version = string.format('%.0f', math.max(time[1] * 1e6 + time[2], (latest 
 local floor = redis.call('ZSCORE', set, 'floor') or version
 redis.call('ZREM', set, 'latest', 'floor')
 for _, tag in ipairs(ARGV) do redis.call('ZADD', set, version, tag) end
-while redis.call('ZCARD', set) > ${MAX_PATHS} do floor = redis.call('ZPOPMIN', set)[2] end
+while redis.call('ZCARD', set) > ${MAX_RECORDS} do floor = redis.call('ZPOPMIN', set)[2] end
 redis.call('ZADD', set, version, 'latest', floor, 'floor')
 redis.call('PERSIST', set)
 return version`;
+
+export const isImplicitTag = (tag: string): boolean => tag.startsWith(IMPLICIT_TAG_PREFIX);
+
+/** Gives members of the set a new version, which is the server's time in microseconds, and returns it. */
+export async function record(nodes: Nodes, key: string, members: string[]): Promise<number> {
+  return Number(await nodes.send<Buffer>(["EVAL", RECORD, 1, key, ...members]));
+}
 
 export interface Versions {
   /** What a load that begins now carries. */
@@ -33,19 +40,15 @@ export class RevalidatedPaths {
 
   /** Records those of the tags that stand for paths. */
   async add(tags: string[]): Promise<void> {
-    const paths = tags.filter((tag) => tag.startsWith(IMPLICIT_TAG_PREFIX));
-    if (paths.length > 0) await this.record(paths);
+    const paths = tags.filter(isImplicitTag);
+    if (paths.length > 0) await record(this.nodes, this.key, paths);
   }
 
   async versions(implicitTags: string[]): Promise<Versions> {
     const command = ["ZMSCORE", this.key, "latest", "floor", ...implicitTags];
     const [latest, ...others] = await this.nodes.send<(number | null)[]>(command);
     if (latest) return { latest, required: Math.max(...others.map((version) => version ?? 0)) };
-    const first = await this.record([]);
+    const first = await record(this.nodes, this.key, []);
     return { latest: first, required: first };
-  }
-
-  private async record(paths: string[]): Promise<number> {
-    return Number(await this.nodes.send<Buffer>(["EVAL", RECORD, 1, this.key, ...paths]));
   }
 }

@@ -34,7 +34,7 @@ function next(t, app, words, variables) {
 async function build(t, app, variables) {
   const proxy = await proxyTo(NODES[0]);
   proxy.turn("down");
-  const run = next(t, app, ["build"], { HYPERCACHE_URL: proxy.url, ...variables });
+  const run = next(t, app, ["build"], { HYPERCACHE_URL: proxy.url, STAMP: "stamp", ...variables });
   assert.equal((await once(run.child, "close"))[0], 0, run.log);
   assert.doesNotMatch(run.log, /HyperCache:|Node\.js module/);
 }
@@ -110,11 +110,76 @@ async function revalidates(t, a, b, route) {
   });
 }
 
+const evictPages = () => store.sendCommand(["DELPREFIX", "next:page:"]);
+
+async function servesTheBuild(t, app, paths, variables) {
+  await t.test("pages that only the build can render survive an eviction and an outage", async (t) => {
+    const c = await start(t, app, NODES[2], variables);
+    const check = async () => {
+      for (const path of [...paths, ...paths]) assert.equal(await c.get(path), "stamp", path);
+    };
+    await check();
+    for (const more of [{}, { "next-router-prefetch": "1", "next-router-segment-prefetch": "/_tree" }]) {
+      const { status, headers } = await c.send(paths[0], { headers: { rsc: "1", ...more } });
+      assert.deepEqual([status, headers.get("content-type")], [200, "text/x-component"]);
+    }
+    await evictPages();
+    await check();
+    c.proxy.turn("down");
+    await check();
+    assert.doesNotMatch(c.log, /STAMP is not set/);
+  });
+}
+
+async function replacesTheBuild(t, a, b, variables) {
+  for (const id of ["early", "foreign", "replaced", "aged", "menu"]) row(id).value = "new";
+  await t.test("a prerendered page with a tag is served while it cannot be rendered again", async (t) => {
+    const c = await start(t, "classic", NODES[2], variables);
+    for (let round = 0; round < 2; round++) {
+      assert.equal(await c.get("/stamped-tagged"), "stamp");
+      await until(() => isStored("stamped", "next:page:"));
+      assert.equal(await c.get("/stamped-tagged"), "stamp");
+      await evictPages();
+    }
+  });
+  await t.test("a prerendered page is revalidated, before or after its first request", async () => {
+    await a.revalidate({ tag: "early" });
+    assert.equal(await b.get("/isr/early"), "new");
+    assert.equal(await b.get("/listed/1"), "old");
+    for (const path of ["/listed/0", "/listed/1"]) {
+      await a.revalidate({ path });
+      assert.equal(await b.get(path), "new");
+    }
+  });
+  await t.test("a prerendered page that was replaced does not come back", async () => {
+    await a.get("/api/refresh?path=/props/replaced");
+    await store.sendCommand(["TAG.INVALIDATE", "foreign"]);
+    for (const path of ["/props/replaced", "/props/aged", "/isr/foreign"]) {
+      await until(async () => (await a.get(path)) === "new");
+      await evictPages();
+      assert.equal(await b.get(path), "new", path);
+    }
+  });
+  await t.test("a prerendered page is rendered again if its revalidation is trimmed or lost", async (t) => {
+    await a.revalidate({ path: "/listed/2" });
+    const score = (await store.zScore("next:outdated", "latest")) + 1;
+    await store.zAdd("next:outdated", Array.from({ length: 10_000 }, (_, n) => ({ score, value: `${n}` })));
+    await a.revalidate({ path: "/listed/3" });
+    assert.equal(await store.zScore("next:outdated", "tag:_N_T_/listed/2"), null);
+    const c = await start(t, "classic", NODES[2], variables);
+    await until(async () => (await c.get("/listed/2")) === "new");
+    await store.del("next:outdated");
+    await until(async () => (await b.get("/listed/3")) === "new");
+  });
+}
+
 test("ISR, fetch, unstable_cache and the Pages Router", async (t) => {
   const first = { NEXT_DEPLOYMENT_ID: "first" };
   await build(t, "classic", first);
   await t.test("40 pages of a build load their shared data once", () => assert.equal(row("menu").reads, 1));
   const [a, b] = await Promise.all([0, 1].map((n) => start(t, "classic", NODES[n], first)));
+  await servesTheBuild(t, "classic", ["/", "/stamped-route", "/stamped-props"], first);
+  await replacesTheBuild(t, a, b, first);
   for (const route of ["/isr", "/data"]) await revalidates(t, a, b, route);
   await t.test("middleware runs, and edge routes share and revalidate data", async () => {
     assert.equal(await a.get("/guarded"), "middleware");
@@ -175,6 +240,7 @@ test("ISR, fetch, unstable_cache and the Pages Router", async (t) => {
 test('"use cache" with Cache Components', async (t) => {
   await build(t, "components");
   const [a, b] = await Promise.all([0, 1].map((n) => start(t, "components", NODES[n])));
+  await servesTheBuild(t, "components", ["/stamped"]);
   for (const route of ["/static", "/partial"]) await revalidates(t, a, b, route);
   const [action] = (await (await a.send("/static/built")).text()).match(/\$ACTION_ID_\w+/);
   const update = (tag) => {

@@ -1,8 +1,8 @@
-export const getStaticPaths = () => ({ paths: [], fallback: "blocking" });
+export const getStaticPaths = () => ({ paths: ["/props/replaced", "/props/aged"], fallback: "blocking" });
 
 export async function getStaticProps({ params: { id } }) {
   const value = await (await fetch(`${process.env.ORIGIN}/${id}`)).text();
-  return { props: { value }, revalidate: id === "timed" ? 1 : false };
+  return { props: { value }, revalidate: ["timed", "aged"].includes(id) ? 1 : false };
 }
 
 export default function Page({ value }) {

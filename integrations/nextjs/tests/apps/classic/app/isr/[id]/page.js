@@ -1,6 +1,6 @@
 import { fetched } from "../../../../shared.js";
 
-export const generateStaticParams = () => [{ id: "built" }];
+export const generateStaticParams = () => ["built", "early", "foreign"].map((id) => ({ id }));
 
 export default async function Page({ params }) {
   return <output>{await fetched((await params).id)}</output>;
