@@ -21,6 +21,9 @@ const outsideRender = AsyncLocalStorage.snapshot();
 
 type Member = Record<"ip" | "port" | "runid", Buffer>;
 
+/** The latest list for each set of URLs. A handler's first command may come after the death of its node. */
+const discoveries = new Map<string, { source: Connection; rows: Member[] }>();
+
 const downLast = (nodes: Connection[]) => nodes.toSorted((a, b) => Number(a.isDown) - Number(b.isDown));
 
 export class Nodes {
@@ -63,6 +66,8 @@ export class Nodes {
   }
 
   private candidates(): Connection[] {
+    const shared = this.settings.discover && !this.current && discoveries.get(this.settings.url.join());
+    if (shared && this.members.length === 0) this.remember(shared.source, shared.rows);
     const members = downLast(this.members).slice(0, MAX_MEMBER_ATTEMPTS);
     return [...new Set([this.current ?? [], this.seeds, members].flat())];
   }
@@ -71,7 +76,9 @@ export class Nodes {
     if (!this.settings.discover || performance.now() < this.discoverAt) return;
     this.discoverAt = performance.now() + DISCOVER_EVERY_MS;
     try {
-      this.remember(node, await node.send<Member[]>(["SENTINEL", "SENTINELS", "hypercache"]));
+      const rows = await node.send<Member[]>(["SENTINEL", "SENTINELS", "hypercache"]);
+      this.remember(node, rows);
+      if (rows.length > 0) discoveries.set(this.settings.url.join(), { source: node, rows });
     } catch (error) {
       if (node.isDown || !(error instanceof ErrorReply)) {
         this.discoverAt = 0;

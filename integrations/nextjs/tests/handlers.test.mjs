@@ -248,6 +248,16 @@ for (const state of ["down", "silent"]) {
   });
 }
 
+test("a handler that has sent nothing uses the members that the other discovered", async () => {
+  const proxy = await proxyTo(NODES[0]);
+  const app = instance(proxy.url);
+  await (await READERS.page(app)).save("one");
+  proxy.turn("down");
+  await app.functions.updateTags(["t"]);
+  assert.equal((await READERS.page(instance(NODES[1]))).value, undefined);
+  assert.match(errors.pop(), /moved from/);
+});
+
 test("a process starts while its first node is down", async () => {
   const proxy = await proxyTo(NODES[0]);
   proxy.turn("down");
