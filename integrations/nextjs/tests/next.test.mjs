@@ -215,6 +215,15 @@ test("ISR, fetch, unstable_cache and the Pages Router", async (t) => {
     assert.doesNotMatch(c.log, /an invalidation failed/);
     await until(async () => (await d.get("/isr/killed")) === "new");
   });
+  await t.test("a hung node costs one timeout, and no revalidation", async (t) => {
+    const c = await start(t, "classic", NODES[2], { ...first, DISCOVER: "yes", TIMEOUT_MS: "3000" });
+    const { tag, path } = await share(c, b, "/isr");
+    c.proxy.turn("silent");
+    for (let request = 0; request < 3; request++) assert.equal(await c.get(path), "old");
+    assert.equal(c.log.match(/moved from/g).length, 1, c.log);
+    await c.revalidate({ tag });
+    assert.equal(await b.get(path), "new");
+  });
   await t.test("a route handler's revalidation is delivered after an outage", async (t) => {
     const c = await start(t, "classic", NODES[2], first);
     const { tag, path } = await share(c, b, "/isr");

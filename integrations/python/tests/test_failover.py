@@ -108,6 +108,16 @@ class Failover(SimpleTestCase):
         self.assertEqual([count(), count()], [2, 2])
         self.assertEqual(sum(f"{first['resp']} failed" in line for line in self.logs), 1, self.logs)
 
+    def test_a_django_session_outlives_a_hung_node(self) -> None:
+        first, *_ = self.enterContext(own_cluster())
+        url = f"redis://{first['resp']}"
+        site = test_django.backend(0, LOCATION=url, OPTIONS={"socket_timeout": TIMEOUT})
+        self.enterContext(self.settings(CACHES={"sessions": site, "default": site}))
+        self.assertEqual(self.client.get("/visits").content, b"1")
+        os.kill(first["pid"], signal.SIGSTOP)
+        self.assertEqual([self.client.get("/visits").content for _ in range(2)], [b"2", b"3"])
+        self.assertEqual(sum(f"{first['resp']} failed" in line for line in self.logs), 1, self.logs)
+
     def test_an_only_node_that_keeps_hanging_is_skipped_for_longer(self) -> None:
         count = counter(Cache(self.enterContext(dead_node(accepts=True)), socket_timeout=0.5))
         for pause in 0, 1.05, 1.05:

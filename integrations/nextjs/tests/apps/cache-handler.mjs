@@ -1,3 +1,5 @@
 import { createCacheHandler } from "hypercache-nextjs";
 
-export default createCacheHandler({ timeoutMs: 60_000, discover: process.env.DISCOVER === "yes" });
+const timeoutMs = Number(process.env.TIMEOUT_MS ?? 60_000);
+
+export default createCacheHandler({ timeoutMs, discover: process.env.DISCOVER === "yes" });

@@ -1,3 +1,5 @@
 import { createUseCacheHandler } from "hypercache-nextjs";
 
-export default createUseCacheHandler({ timeoutMs: 60_000, discover: process.env.DISCOVER === "yes" });
+const timeoutMs = Number(process.env.TIMEOUT_MS ?? 60_000);
+
+export default createUseCacheHandler({ timeoutMs, discover: process.env.DISCOVER === "yes" });
