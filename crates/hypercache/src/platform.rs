@@ -519,6 +519,10 @@ impl Platform for ServerPlatform {
         self.allocator.purge();
     }
 
+    fn release_block(&self, block: Box<[u8]>) {
+        process::allocator::release_block(block);
+    }
+
     fn release_thread_memory(&self) {
         process::allocator::release_thread_pages();
     }

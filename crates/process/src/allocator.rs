@@ -168,6 +168,12 @@ unsafe fn release(block: *mut u8, size: usize) -> std::ops::Range<usize> {
     if is_released { start..start + len } else { 0..0 }
 }
 
+/// Frees a block of any size, and gives its whole pages back to the system at once.
+pub fn release_block(mut block: Box<[u8]>) {
+    // SAFETY: the block is owned here, and is freed without being read.
+    unsafe { release(block.as_mut_ptr(), block.len()) };
+}
+
 /// Sets from which size on large blocks are released when freed: under a limit, they add up between purges.
 pub(crate) fn release_large_blocks(bytes_min: u64) {
     RELEASED_BYTES_MIN.store(usize::try_from(bytes_min).unwrap_or(usize::MAX), Ordering::Relaxed);

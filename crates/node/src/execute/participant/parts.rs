@@ -34,6 +34,8 @@ impl Executor<'_> {
                         && let Some(effects) = workspace.result.pop_front() =>
                 {
                     out.extend_from_slice(&effects);
+                    // The staged value may grow on this node faster than free pages are purged.
+                    executor.shared.platform.release_block(effects);
                     let is_last = workspace.result.is_empty();
                     append_tail(if is_last { b"" } else { b"more" }, out);
                     if is_last {
