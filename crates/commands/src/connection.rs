@@ -217,6 +217,15 @@ fn auth(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 
 fn authenticate(ctx: &mut SessionCtx<'_>, args: Args<'_>, name: &[u8], password: &[u8]) -> bool {
     if let Some(user) = ctx.host.users().authenticate(name, password) {
+        // The commands of a MULTI have got their databases when they were queued.
+        if let Some(name) =
+            user.bound_store().filter(|_| !user.may_use_database(ctx.session.db) && !ctx.session.in_multi)
+            && let Some(store) = ctx.host.stores().named(name.as_bytes())
+        {
+            ctx.session.db = store.db;
+            ctx.session.selection =
+                if name == DEFAULT_STORE { Selection::Database } else { Selection::Store(store.id) };
+        }
         (ctx.session.user, ctx.session.authenticated) = (user, true);
         return true;
     }

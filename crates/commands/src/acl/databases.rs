@@ -49,6 +49,11 @@ impl Databases {
         if all.is_empty() { "resetdbs".to_owned() } else { format!("db={}", all.join(",")) }
     }
 
+    /// The store, if its name is all that the rule has.
+    pub(super) fn only_store(&self) -> Option<&str> {
+        self.names.first().filter(|_| self.names.len() == 1 && self.numbers.is_empty()).map(String::as_str)
+    }
+
     pub(super) fn allows(&self, db: i64) -> bool {
         let store = || self.stores.of_db(u8::try_from(db).ok()?);
         self.numbers.contains(&db)

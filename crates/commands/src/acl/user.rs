@@ -99,6 +99,11 @@ impl User {
         self.all_selectors().flat_map(|it| &it.databases).any(|allowed| !allowed.names.is_empty())
     }
 
+    /// The one store that its rules name, in which its connections begin.
+    pub(crate) fn bound_store(&self) -> Option<&str> {
+        self.root.databases.as_ref()?.only_store()
+    }
+
     /// Makes the user's rules on databases read names as `stores` defines them.
     pub fn resolve_stores(user: &mut Arc<User>, stores: &Arc<Stores>) {
         if user.all_selectors().flat_map(|it| &it.databases).any(|it| it.stores.version() != stores.version())

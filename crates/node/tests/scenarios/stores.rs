@@ -146,7 +146,11 @@ fn users_are_limited_to_stores_by_name() {
         STORE CREATE Mine DB 3 -> OK
         STORE CREATE other -> OK";
     converse(&mut cluster, admin, lines);
-    converse(&mut cluster, named, "AUTH n x -> OK\n GET k -> -NOPERM\n STORES -> [\"Mine\"]");
+    converse(
+        &mut cluster,
+        named,
+        "AUTH n x -> OK\n GET k -> nil\n SELECT 0 -> -NOPERM\n STORES -> [\"Mine\"]",
+    );
     converse(&mut cluster, numbered, "AUTH m x -> OK\n GET k -> nil");
     let key = cluster.key_on(0, "k");
     let lines = format!(

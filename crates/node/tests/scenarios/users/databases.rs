@@ -97,3 +97,30 @@ fn reports_over_other_databases_are_refused() {
         }
     }
 }
+
+#[test]
+fn a_user_of_one_store_begins_in_it() {
+    let mut cluster = Cluster::settled(Setup::default());
+    let admin = cluster.connect(0);
+    for line in [
+        "STORE CREATE pages PLACEMENT together",
+        "SELECT pages",
+        "SET k page",
+        "ACL SETUSER web on >pw ~* +@all db=pages",
+        "ACL SETUSER both on >pw ~* +@all db=pages,0",
+        "ACL SETUSER early on >pw ~* +@all db=missing",
+    ] {
+        cluster.check(admin, line, "OK");
+    }
+    let mut read_after = |login: &str| {
+        let client = cluster.connect(1);
+        [login, "STRLEN k"].into_iter().for_each(|line| cluster.send(client, line));
+        cluster.wait(client);
+        text(&cluster.wait(client))
+    };
+    assert_eq!(
+        ["AUTH web pw", "HELLO 3 AUTH web pw", "AUTH both pw"].map(&mut read_after),
+        ["(4)", "(4)", "(0)"]
+    );
+    assert!(read_after("AUTH early pw").contains("NOPERM"));
+}
