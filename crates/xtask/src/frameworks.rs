@@ -43,6 +43,7 @@ const FRAMEWORKS: &[(&str, Source)] = &[
     ("redis_exporter", Source::Debian("/usr/bin/prometheus-redis-exporter", "prometheus-redis-exporter")),
     ("node-redis", Source::Node(&["redis@6.4.0"])),
     ("redis-rb", Source::Debian("/usr/share/doc/ruby-redis", "ruby-redis")),
+    ("Rails", Source::Debian("/usr/share/doc/ruby-activesupport", "ruby-activesupport")),
     ("phpredis", Source::Debian("/usr/share/doc/php-redis", "php-redis")),
     ("Redis", Source::Conda(&REDIS)),
     ("Valkey", Source::Conda(&VALKEY)),

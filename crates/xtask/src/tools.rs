@@ -68,8 +68,14 @@ const NODE_CHECKERS: &[&str] = &[
     NODE_REDIS,
 ];
 /// What builds, checks and runs the Python adapter.
-const PYTHON_ADAPTER_PACKAGES: &[&str] =
-    &["redis==8.1.0", "django==5.2.20", "flit_core==4.2.0", "mypy==2.5.0", "django-stubs==5.2.9"];
+const PYTHON_ADAPTER_PACKAGES: &[&str] = &[
+    "redis==8.1.0",
+    "django==5.2.20",
+    "flit_core==4.2.0",
+    "mypy==2.5.0",
+    "django-stubs==5.2.9",
+    "pydantic==2.14.4",
+];
 
 /// The tools directory of this checkout. Symlinks are resolved, because installers embed this path in what
 /// they install and several checkouts may share one directory.

@@ -50,6 +50,11 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     }
     drop(cluster);
     discovery::run(context, &mut report)?;
+    let set_ups = Command::new(context.root.join(".tools/venv/bin/python"))
+        .arg(context.root.join("tests/clients/failover.py"))
+        .arg(&context.binary)
+        .output()?;
+    judge(&mut report, "the set-ups of docs/clients.md", &nodes[0], &set_ups);
     Ok(report)
 }
 
