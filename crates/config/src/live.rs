@@ -215,6 +215,11 @@ impl Directives {
         }
     }
 
+    /// Whether only an operator ends a rolling upgrade.
+    pub fn holds_upgrade(&self) -> bool {
+        *self.read().value(const { index_of("finalize-upgrade") }) == Value::Word("manual")
+    }
+
     /// What is to become of a partition whose last in-sync copy is lost.
     pub fn on_last_copy_lost(&self) -> cluster::LastCopyPolicy {
         match self.read().value(const { index_of("on-last-copy-lost") }) {

@@ -384,6 +384,9 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Cluster, "min-replicas-max-lag", Kind::Number { min: 0, max: I32_MAX }, "10",
         "Seconds without a confirmed write after which a replica no longer counts for min-replicas-to-write. \
          0 turns that check off, as in Redis.").unit("seconds").live().redis(),
+    Directive::new(Cluster, "finalize-upgrade", Kind::Enum(&["auto", "manual"]), "auto",
+        "When a rolling upgrade becomes final: once all members run the new release, or only with \
+         `hypercache cluster finalize`. One node with `manual` holds it back."),
     Directive::new(Cluster, "on-last-copy-lost", Kind::Enum(&["empty", "older-copy", "wait"]), "empty",
         "What happens to a partition whose last in-sync copy is lost. `empty` restarts it without keys, \
          `older-copy` continues from the newest copy that a node has kept, and `wait` leaves it unavailable \

@@ -49,6 +49,8 @@ pub(super) enum RoundError {
     Unreachable(String, #[source] io::Error),
     #[error("{0} supports no higher level: {1:?}")]
     NoHigherLevel(String, Box<Answer>),
+    #[error("{0} has finalize-upgrade manual")]
+    Held(String),
     #[error("{0} has not recorded level {1}: {2:?}")]
     LevelNotRecorded(String, FeatureLevel, Box<Answer>),
     #[error("the members have changed: {0:?}")]

@@ -145,7 +145,7 @@ async fn perform(core: &Arc<Core>, term: u64, action: Action) {
         }
         Action::Reconcile(down) => reconcile(core, term, &down).await,
         Action::RaiseFeatureLevel => {
-            if let Err(obstacle) = upgrade::raise_feature_level(core).await {
+            if let Err(obstacle) = upgrade::raise_feature_level(core, false).await {
                 tracing::debug!(%obstacle, "feature level not raised");
             }
             report(core, term, |leader_term| leader_term.raise_resolved(core.clock.mono()));

@@ -260,8 +260,8 @@ impl Control {
         status::ring(&self.core)
     }
 
-    /// Whether this node is a serving member under its present incarnation, holds its lease, has got its
-    /// copies since it was started, and every partition has a living primary.
+    /// Whether this node is a serving member under its present incarnation, holds its lease, and has at some
+    /// time since its start had its copies while every partition had a living primary.
     pub fn is_ready(&self) -> bool {
         status::is_ready(&self.core)
     }
@@ -288,6 +288,11 @@ impl Control {
     /// announced, and the `exit` given at the start is notified.
     pub async fn leave(&self) -> Result<(), String> {
         leave::leave(&self.core).await.map_err(|error| error.to_string())
+    }
+
+    /// Ends a rolling upgrade that `finalize-upgrade manual` has held back, and returns the feature level.
+    pub async fn finalize(&self) -> Result<FeatureLevel, String> {
+        upgrade::finalize(&self.core).await
     }
 
     /// Moves all partitions away from a member, which stays one and serves clients; or, with `undo`, gives it

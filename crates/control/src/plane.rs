@@ -53,6 +53,14 @@ pub trait Plane: Send + Sync + 'static {
     fn requests(&self) -> Option<RequestsInfo> {
         None
     }
+    /// Error replies and evicted keys so far.
+    fn errors_and_evictions(&self) -> [u64; 2] {
+        [0; 2]
+    }
+    /// Whether only an operator ends a rolling upgrade.
+    fn holds_upgrade(&self) -> bool {
+        false
+    }
     /// This node's `on-last-copy-lost`.
     fn last_copy_policy(&self) -> LastCopyPolicy {
         LastCopyPolicy::Empty
@@ -225,6 +233,15 @@ impl Plane for NodePlane {
 
     fn last_copy_policy(&self) -> LastCopyPolicy {
         self.shared.limits().on_last_copy_lost
+    }
+
+    fn holds_upgrade(&self) -> bool {
+        self.shared.limits().holds_upgrade
+    }
+
+    fn errors_and_evictions(&self) -> [u64; 2] {
+        let stats = self.shared.stats();
+        [stats.errors().iter().map(|(_, count)| count).sum(), stats.total(Counter::Evicted)]
     }
 
     fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {

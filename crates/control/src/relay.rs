@@ -64,6 +64,8 @@ pub(super) async fn serve(core: &Arc<Core>, asker: Asker, request: Request) -> A
         Request::Memory(capacity) => Answer::Memory(crate::balance::report(core, capacity).await),
         Request::Bootstrap => bootstrap::vote_on_bootstrap(core, asker.node).await,
         Request::OlderCopies(version) => last_copy::older_copies(core, version).await,
+        Request::Finalize => Box::pin(upgrade::finalize_as_leader(core)).await,
+        Request::FeatureLevel if core.plane.holds_upgrade() => Answer::HeldFeatureLevel(FeatureLevel::LATEST),
         Request::FeatureLevel => Answer::FeatureLevel(FeatureLevel::LATEST),
         Request::RequireFeatureLevel(level) => upgrade::require_feature_level(core, level).await,
     }

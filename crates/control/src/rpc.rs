@@ -81,6 +81,8 @@ pub(super) enum Request {
     Password { digest: String },
     /// What the node has in its memory. The leader adds what it has made of the last answers.
     Memory(Option<Capacity>),
+    /// To the leader: raise the feature level, although members hold it back.
+    Finalize,
 }
 
 /// The reply to a [`Request`].
@@ -120,6 +122,8 @@ pub(super) enum Answer {
     Password(Option<super::password::Password>),
     /// `None` if the node has no limit.
     Memory(Option<MemoryReport>),
+    /// The highest feature level of a node that leaves raising it to an operator.
+    HeldFeatureLevel(FeatureLevel),
 }
 
 /// A whole copy of a partition that is not in sync.
@@ -220,6 +224,7 @@ impl Request {
     fn version_min(&self) -> Version {
         match self {
             Request::StopWithData
+            | Request::Finalize
             | Request::Stopping
             | Request::Goodbye
             | Request::KeyCounts

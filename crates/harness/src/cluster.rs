@@ -99,7 +99,8 @@ pub struct Node {
     pub machine: Option<Machine>,
     dir: PathBuf,
     data: PathBuf,
-    command: Vec<String>,
+    /// The command line of its next start.
+    pub command: Vec<String>,
     child: Option<Child>,
 }
 

@@ -46,6 +46,10 @@ pub trait Admin: Send + Sync + 'static {
     fn cluster_size(&self) -> usize;
     /// Begins to leave; done when that is accepted.
     fn leave(&self) -> Pending<'_, Result<(), String>>;
+    /// Ends a rolling upgrade, and says what has come of it.
+    fn finalize(&self) -> Pending<'_, Result<String, String>> {
+        Box::pin(std::future::ready(Err("this cluster has no feature levels".to_owned())))
+    }
     /// Moves all partitions off a member, given by name or hexadecimal id; `undo` gives it its share again.
     fn drain<'a>(&'a self, node: &'a str, undo: bool) -> Pending<'a, Result<(), String>>;
     /// Removes a permanently lost member, by name or hexadecimal id.
@@ -163,6 +167,11 @@ pub(crate) fn members(server: &Server) -> Response<Body> {
 /// The answer of `/api/cluster/status`, for those that show a part of it.
 pub(crate) fn parsed_status(server: &Server) -> Value {
     serde_json::from_str(&server.admin.status_json()).expect("the status is JSON")
+}
+
+/// `POST /api/cluster/finalize`.
+pub(crate) async fn finalize(server: &Server) -> Result<Response<Body>, Failure> {
+    Ok(done(server, &server.admin.finalize().await.map_err(refused)?))
 }
 
 /// `POST /api/cluster/leave`.

@@ -68,6 +68,12 @@ impl Admin for Control {
         Box::pin(Control::leave(self))
     }
 
+    fn finalize(&self) -> Pending<'_, Result<String, String>> {
+        Box::pin(async {
+            Ok(format!("The upgrade is final: feature level {}", Control::finalize(self).await?))
+        })
+    }
+
     fn drain<'a>(&'a self, node: &'a str, undo: bool) -> Pending<'a, Result<(), String>> {
         Box::pin(Control::drain(self, node, undo))
     }

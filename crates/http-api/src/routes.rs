@@ -385,6 +385,17 @@ pub(crate) static ROUTES: &[Route] = &[
         .needs(b"info")],
     },
     Route {
+        path: "/api/cluster/finalize",
+        operations: &[Operation::new(
+            &["POST"],
+            "finalize",
+            "End a rolling upgrade",
+            Run::Call(|call| Box::pin(admin::finalize(call.server))),
+            node::done,
+        )
+        .needs(b"shutdown")],
+    },
+    Route {
         path: "/api/cluster/leave",
         operations: &[Operation::new(
             &["POST"],

@@ -357,6 +357,7 @@ impl Platform for ServerPlatform {
             piece_bytes: Limits::default().piece_bytes,
             replicas_min: size(replicas_min),
             replica_lag_max: Duration::from_secs(lag_seconds),
+            holds_upgrade: directives.holds_upgrade(),
             on_last_copy_lost: match directives.on_last_copy_lost() {
                 // After a crash, snapshots are older copies.
                 LastCopyPolicy::Empty

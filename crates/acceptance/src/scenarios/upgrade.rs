@@ -121,7 +121,11 @@ impl Upgrade<'_> {
         sleep(RAISE_WINDOW);
         let (level, _) = levels(&self.cluster.nodes[first])?;
         self.report.exactly(&format!("{title}: level before the last node"), level, RELEASED_LEVEL);
-        self.start(last, new)?;
+        if title == "appendonly" {
+            self.finalize_by_hand(first, last)?;
+        } else {
+            self.start(last, new)?;
+        }
         let has_risen = holds_soon(|| {
             let levels: Vec<(u64, u64)> = self.cluster.nodes.iter().map(levels).collect::<Result<_>>()?;
             Ok(levels.iter().all(|(level, supported)| level == supported && *level > RELEASED_LEVEL))
@@ -130,6 +134,37 @@ impl Upgrade<'_> {
         let mut upgraded = Tally::default();
         upgraded.probe(&self.cluster.addresses())?;
         upgraded.add_to(self.report, &format!("{title}, upgraded"));
+        Ok(())
+    }
+
+    /// All nodes run the new server, one goes back, and only `cluster finalize` ends that.
+    fn finalize_by_hand(&mut self, asked: usize, last: usize) -> Result<()> {
+        let (new, address) = (self.new, self.cluster.nodes[asked].address.http.to_string());
+        let finalize =
+            || std::process::Command::new(new).args(["cluster", "finalize", "--http", &address]).output();
+        let manual = "--finalize-upgrade=manual";
+        self.cluster.nodes[last].command.push(manual.to_owned());
+        self.start(last, new)?;
+        sleep(2 * RAISE_WINDOW);
+        self.report.exactly(
+            "manual: level with all nodes upgraded",
+            levels(&self.cluster.nodes[asked])?.0,
+            RELEASED_LEVEL,
+        );
+        self.stop(asked)?;
+        self.start(asked, self.old)?;
+        let other = self.cluster.nodes[last].address.http;
+        let refusal = HttpClient::new(other, TIMEOUT)
+            .request("POST", "/api/cluster/finalize", b"{}")?
+            .json()?
+            .to_string();
+        let names_it = refusal.contains(&format!("{} supports no", self.cluster.nodes[asked].address.name));
+        self.report.require("manual: a node that went back prevents finalize", names_it, refusal);
+        self.stop(asked)?;
+        self.start(asked, new)?;
+        let status = finalize()?.status;
+        self.report.require("manual: finalize succeeds", status.success(), status);
+        self.cluster.nodes[last].command.pop();
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! `hypercache cluster status|ready|drain|leave|forget|recover`: asks a node over its HTTP port.
+//! `hypercache cluster status|ready|drain|leave|forget|recover|finalize`: asks a node over its HTTP port.
 
 mod drain;
 mod leave;
@@ -84,7 +84,8 @@ pub(super) fn command() -> Command {
         .subcommand(status.args([json, watch]))
         .subcommand(Command::new("ready").about("Exit with 0 if the node at --http is ready: a health check"))
         .subcommand(drain.args([node.clone(), undo]))
-        .subcommand(Command::new("leave").about("Hand over the partitions of the node at --http and stop it").arg(if_scaled_down))
+        .subcommand(Command::new("leave").about("Hand over the partitions of the node at --http and stop it").args([if_scaled_down, delay]))
+        .subcommand(Command::new("finalize").about("End a rolling upgrade under finalize-upgrade manual: no node can be rolled back afterwards"))
         .subcommand(forget.args([node, keep_newest, discard]))
         .subcommand(recover.arg(force))
 }
@@ -109,6 +110,7 @@ fn run_action(action: &str, matches: &ArgMatches, client: &AdminClient) -> ExitC
             }
         }
         "leave" => conclude(leave::run(client)),
+        "finalize" => print_answer(client.post("/api/cluster/finalize", &nothing())),
         "recover" => {
             let path = "/api/cluster/recover";
             print_answer(if matches.get_flag("force") {

@@ -219,6 +219,8 @@ pub struct Limits {
     pub replica_lag_max: Duration,
     /// This node's policy for a partition whose last in-sync replica is lost.
     pub on_last_copy_lost: LastCopyPolicy,
+    /// `finalize-upgrade manual`.
+    pub holds_upgrade: bool,
     /// How long a node near its memory limit waits for a down member before replacing its replicas.
     pub copy_delay: Duration,
     /// Longest that frames for other nodes wait for the answers to the batch before them.
@@ -285,6 +287,7 @@ impl Default for Limits {
             replicas_min: 0,
             replica_lag_max: Duration::from_secs(10),
             on_last_copy_lost: LastCopyPolicy::Empty,
+            holds_upgrade: false,
             copy_delay: Duration::from_secs(60),
             batch_delay: Duration::from_millis(4),
             idle_seconds_max: 0,
