@@ -62,6 +62,8 @@ podDisruptionBudget:
   enabled: true
 # Must be long enough for a pod to copy its data to the others.
 terminationGracePeriodSeconds: 300
+# How long a pod that is to stop goes on serving, while its endpoint is removed.
+preStopDelaySeconds: 5
 
 # For the Prometheus Operator.
 serviceMonitor:

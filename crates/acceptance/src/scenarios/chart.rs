@@ -34,6 +34,10 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         return Ok(skipped);
     }
     let mut report = lint::run(context)?;
+    let [old, new] =
+        SECRETS.map(|secret| Manifests::render(context, &json!({"auth": {"clusterSecret": secret}})));
+    let restarts = old?.template() != new?.template();
+    report.require("a changed secret restarts the pods", restarts, restarts);
     for (name, has_volumes, zones) in [("volumes", true, "zone"), ("no-volumes", false, "node")] {
         report.append(play_on_hosts(PODS_MAX, |network| {
             let runtime = Runtime::new(context, network, &format!("chart-{name}"))?;
@@ -42,6 +46,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
                 "auth": {"password": PASSWORD, "clusterSecret": SECRETS[0]},
                 "persistence": {"enabled": has_volumes},
                 "zones": {"from": zones},
+                "preStopDelaySeconds": 1,
             });
             let began = Instant::now();
             let set = StatefulSet::install(&runtime, Manifests::render(context, &values)?)?;

@@ -20,6 +20,8 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a node may take to accept that it or another one is taken out.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
+const DELAY_SECONDS_MAX: u64 = 3_600;
+
 /// Which node to ask, and as whom.
 pub(super) fn connection_args() -> [Arg; 2] {
     let http = Arg::new("http")
@@ -68,6 +70,11 @@ pub(super) fn command() -> Command {
     let if_scaled_down = Arg::new("if-scaled-down").long("if-scaled-down").value_name("FILE").help(
         "For a pre-stop hook: FILE holds the wanted number of nodes. Leave only if the number that ends the node's name is at least that",
     );
+    let delay = Arg::new("delay")
+        .long("delay")
+        .value_name("SECONDS")
+        .value_parser(clap::value_parser!(u64).range(..=DELAY_SECONDS_MAX))
+        .help("Wait first, while a load balancer stops sending clients to the node");
     let force = flag("force", "Recover now; without this flag it is a dry run");
     let recover = Command::new("recover")
         .about("Make the node at --http the only voter, after a permanent loss of quorum");
@@ -93,6 +100,11 @@ pub(super) fn command() -> Command {
 pub(super) fn run(matches: &ArgMatches) -> ExitCode {
     let (action, matches) = matches.subcommand().expect("clap requires one of the subcommands");
     let timeout = if matches!(action, "status" | "ready") { STATUS_TIMEOUT } else { CHANGE_TIMEOUT };
+    if action == "leave"
+        && let Some(seconds) = matches.get_one::<u64>("delay")
+    {
+        std::thread::sleep(Duration::from_secs(*seconds));
+    }
     with_client(matches, timeout, |client| run_action(action, matches, client))
 }
 

@@ -20,10 +20,12 @@ spec:
         {{- with .Values.podLabels }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      {{- with .Values.podAnnotations }}
       annotations:
+        # Secrets are read at the start, so pods must restart when they change.
+        checksum/auth: {{ list .Release.Namespace $name .Values.auth | toJson | sha256sum | trunc 8 | quote }}
+        {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- end }}
     spec:
       automountServiceAccountToken: false
       # A service named hypercache would set HYPERCACHE_PORT.
@@ -95,7 +97,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # A failover makes all pods unready for a moment. The threshold keeps them in the service.
+          # An election can make all pods unready for a moment. The threshold keeps them in the service.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
@@ -104,7 +106,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: [/usr/bin/hypercache, cluster, leave, --if-scaled-down, /etc/hypercache/size/replicas]
+                command: [/usr/bin/hypercache, cluster, leave, --delay={{ int .Values.preStopDelaySeconds }}, --if-scaled-down, /etc/hypercache/size/replicas]
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           securityContext:

@@ -11,7 +11,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread::{self, sleep};
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+/// Proxies send new connections to a pod for about so long after its deletion.
+const ENDPOINT_LAG: Duration = Duration::from_millis(500);
 
 /// What the threads of a pod's probes and client share. They end by themselves after the pod.
 #[derive(Default)]
@@ -84,7 +87,14 @@ impl Pod {
         let grace = seconds(&manifests.template()["spec"]["terminationGracePeriodSeconds"])?;
         let command = texts(&manifests.container()["lifecycle"]["preStop"]["exec"]["command"])?;
         let began = Instant::now();
-        let hook = runtime.exec(self.ordinal, &self.spec, &command)?.wait(grace)?;
+        let mut hook = runtime.exec(self.ordinal, &self.spec, &command)?;
+        sleep(ENDPOINT_LAG);
+        super::load::connect(self.resp)
+            .map_err(|error| format!("pod {} is still an endpoint: {error}", self.ordinal))?;
+        let hook = hook.wait(grace)?;
+        if began.elapsed() < 2 * ENDPOINT_LAG {
+            return Err(format!("pod {} gets SIGTERM while it is an endpoint", self.ordinal).into());
+        }
         self.server.terminate()?;
         let server = self.server.wait(grace.saturating_sub(began.elapsed()))?;
         if !hook.success() || !server.success() {
