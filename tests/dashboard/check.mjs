@@ -68,8 +68,8 @@ async function checkFigures() {
     };
   });
   await page.goto(url, { waitUntil: "domcontentloaded" });
-  const status = { members: ["a", "b"].map((name) => ({ name, state: "up" })) };
-  for (const [name, [a, b], texts] of CASES) {
+  for (const [name, [a, b], texts, second = "up"] of CASES) {
+    const status = { members: [{ name: "a", state: "up" }, { name: "b", state: second }] };
     const shown = await page.evaluate((data, ids) => {
       globalThis.stream.dispatchEvent(new MessageEvent("status", { data }));
       return ids.map((id) => document.getElementById(id).textContent.replace(/\s/g, " ")).join("|");

@@ -5,7 +5,9 @@ const reads = (hit_ratio, lookups_per_second, lookups, ops_per_second) => ({ hit
 const memory = (used, max) => ({ memory_bytes: MB, memory_used_bytes: used * MB, memory_max_bytes: max * MB });
 const requests = (p99, phases_us, delays_us) => ({ latency_us: { p50: 1, p99: 41 }, requests: { latency_us: { p50: 1, p99 }, phases_us, delays_us, round_trips_us: {} } });
 
-/** @type {[name: string, nodes: object[], texts: Record<string, string>][]} */
+const rates = (errors_per_second, evictions_per_second) => ({ requests: { ...requests(1, {}, {}).requests, errors_per_second, evictions_per_second } });
+
+/** @type {[name: string, nodes: object[], texts: Record<string, string>, second?: string][]} */
 export const CASES = [
   ["a node that only writes has no weight", [reads(0, 0, 0, 50000), reads(0.127, 10, 10, 10)], { hits: "12.7 %" }],
   ["hits are weighted by look-ups", [reads(1, 300, 300, 300), reads(0, 100, 9000, 9000)], { hits: "75.0 %" }],
@@ -16,5 +18,7 @@ export const CASES = [
   ["one node has no limit", [memory(30, 100), memory(90, 0)], { "memory-note": "no limit on 1 of 2 nodes" }],
   ["no node has a limit", [memory(30, 0), memory(90, 0)], { "memory-note": "no limit" }],
   ["latency includes waits", [requests(150000, { replica: 300 }, { b: 300 }), requests(9, { execution: 100 }, {})], { p99: "150 ms", "phase-replica": "75.0 %", delays: "Delayed by 20 ms or more at b." }],
+  ["errors and evictions add up", [rates(0.4, 30), rates(0, 12)], { errors: "1 errors/s", evictions: "42 evictions/s" }],
+  ["a node is down", [rates(0, 0), {}], { banner: "b is down. All keys are served.", "connection-text": "Degraded" }, "down"],
   ["an older node reports execution only", [{ latency_us: { p50: 1, p99: 2000 } }, requests(9, {}, {})], { p99: "2.00 ms", "phase-disk": "\u2013" }],
 ];

@@ -57,6 +57,8 @@ pub struct NodeStats {
     pub output_bytes_per_second: f64,
     /// Requests with their waits. Release 0.1.0 does not report them.
     pub requests: Option<RequestStats>,
+    /// Its release; nor that.
+    pub version: Option<String>,
 }
 
 /// Two percentiles of a distribution.
@@ -110,19 +112,25 @@ impl Board {
 pub(super) async fn run(core: Arc<Core>) {
     let mut ticks = interval(PERIOD);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let read = || core.off_thread(|plane| (plane.sample(), plane.requests()));
-    let (mut before, mut requests_before) = read().await;
+    let read = || core.off_thread(|plane| (plane.sample(), plane.requests(), plane.errors_and_evictions()));
+    let (mut before, mut requests_before, mut counts_before) = read().await;
     let mut at = core.clock.mono();
     loop {
         ticks.tick().await;
         let now = core.clock.mono();
-        let (sample, requests_now) = read().await;
+        let (sample, requests_now, counts) = read().await;
         let elapsed = now.since(at);
         if elapsed >= PERIOD / 2 {
             let both = requests_before.as_ref().zip(requests_now.as_ref());
-            let requests = both.map(|(before, now)| requests::difference(before, now, elapsed));
+            let [errors_per_second, evictions_per_second] =
+                [0, 1].map(|at| grown(counts_before[at], counts[at]) as f64 / elapsed.as_secs_f64());
+            let requests = both.map(|(before, now)| RequestStats {
+                errors_per_second,
+                evictions_per_second,
+                ..requests::difference(before, now, elapsed)
+            });
             core.board.0.lock().own = NodeStats { requests, ..difference(&before, &sample, elapsed) };
-            (before, requests_before, at) = (sample, requests_now, now);
+            (before, requests_before, counts_before, at) = (sample, requests_now, counts, now);
         }
         if core.board.is_watched(now) {
             fetch(&core).await;
@@ -177,6 +185,7 @@ fn difference(before: &Sample, now: &Sample, elapsed: Duration) -> NodeStats {
         memory_bytes: now.memory_bytes,
         latency_us: Percentiles::of(&latency),
         requests: None,
+        version: Some(env!("CARGO_PKG_VERSION").to_owned()),
         connections: now.connections,
     }
 }

@@ -12,6 +12,10 @@ use std::time::Duration;
 pub struct RequestStats {
     /// Requests per second that ran on it, wherever their clients are connected.
     pub executed_per_second: f64,
+    /// Error replies per second.
+    pub errors_per_second: f64,
+    /// Keys that it has evicted, per second.
+    pub evictions_per_second: f64,
     /// From arrival to reply, in microseconds; 0 without requests.
     pub latency_us: Percentiles,
     /// Microseconds that its clients' requests spent in each phase, in all.
@@ -44,6 +48,7 @@ pub(super) fn difference(before: &RequestsInfo, now: &RequestsInfo, elapsed: Dur
             .collect(),
         delays_us,
         round_trips_us: round_trips.collect(),
+        ..RequestStats::default()
     }
 }
 

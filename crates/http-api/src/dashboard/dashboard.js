@@ -55,6 +55,7 @@
     return ((state.status && state.status.members) || []).slice()
       .sort((a, b) => String(a.name).localeCompare(String(b.name), 'en', { numeric: true }));
   }
+  const down = () => members().filter((one) => one.state === 'down').map((one) => words(one.name));
   function colour(name) {
     const at = members().findIndex((member) => member.name === name);
     if (at < 0) return 'var(--track)';
@@ -94,6 +95,9 @@
     remember('', ops);
     for (const name in state.nodes) remember('/' + name, executed(state.nodes[name]) || 0);
     $('ops').textContent = count(ops);
+    const rate = (field) => count(Math.ceil(total(nodes.map((node) => node.requests && node.requests[field]))));
+    $('errors').textContent = rate('errors_per_second') + ' errors/s';
+    $('evictions').textContent = rate('evictions_per_second') + ' evictions/s';
     $('p99').textContent = latency(worst('p99'));
     $('p50').textContent = 'p50 ' + latency(worst('p50')) + ', slowest node';
     $('hits').textContent = percent(ratio);
@@ -162,6 +166,8 @@
     name.append(dot, ' ', link(member.http, words(member.name)), element('div', { class: 'role' }, roles.join(', ')));
     const standing = element('td');
     standing.append(badge(member));
+    // Only release 0.1.0 reports its memory but no version.
+    standing.append(element('div', { class: 'role' }, figure.version || (figure.memory_used_bytes ? '0.1.0' : '')));
     const addresses = element('td');
     const list = element('div', { class: 'addresses' });
     if (member.resp) list.append('RESP ' + words(member.resp), element('br'));
@@ -201,6 +207,7 @@
     const it = state.status;
     const text = [members().length + ' members', 'leader ' + words(it.leader), 'map epoch ' + words(it.epoch),
       words(it.partitions) + ' partitions \u00d7 ' + words(it.replication_factor)];
+    if (down().length) text[0] += ', ' + down().length + ' down';
     if (it.under_replicated) text.push(it.under_replicated + ' under-replicated');
     if (it.memory) text.push(Math.floor(it.memory.free_bytes / 2 ** 20) + ' MB more fits');
     if (it.memory && it.copies > 1 && !it.memory.fits_after_node_loss) text.push('too full to lose a node');
@@ -348,11 +355,24 @@
     if (idle) {
       const text = failure ? words(node) + ' has failed and serves no requests until it is restarted: ' + failure
         : words(node) + ' reaches no majority of the voters and refuses commands. Members and partitions are shown as they were last known.';
-      // An alert is read out when its text changes.
-      if ($('banner').textContent !== text) $('banner').replaceChildren(text);
+      warn(text);
       connection('bad', '\u2715', failure ? 'Failed' : 'No quorum');
-    } else connection('good', '\u25cf', 'Live');
-    $('banner').hidden = !idle;
+    } else if (down().length) {
+      const gone = down();
+      const lost = state.ring.filter((one) => !one.primary || gone.includes(one.primary)).length;
+      const outcome = lost ? lost + ' partitions cannot be served.'
+        : 'All keys are served' + (state.status.under_replicated ? ', some with fewer copies.' : '.');
+      warn(gone.join(', ') + (gone.length > 1 ? ' are down. ' : ' is down. ') + outcome);
+      connection(lost ? 'bad' : 'wait', '\u25b2', 'Degraded');
+    } else {
+      connection('good', '\u25cf', 'Live');
+      $('banner').hidden = true;
+    }
+  }
+  function warn(text) {
+    // An alert is read out when its text changes.
+    if ($('banner').textContent !== text) $('banner').replaceChildren(text);
+    $('banner').hidden = false;
   }
   function broken() {
     document.body.classList.toggle('stale', Boolean(state.status));
