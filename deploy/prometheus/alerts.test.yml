@@ -84,6 +84,16 @@ tests:
             exp_annotations: {summary: "Partitions have no in-sync copy and are not served."}
   - interval: 1m
     input_series:
+      - {series: 'hypercache_partitions_unavailable{job="hypercache",node="node-1"}', values: 0+0x9 3+0x60}
+    alert_rule_test:
+      - {alertname: HyperCachePartitionsUnavailable, eval_time: 10m}
+      - alertname: HyperCachePartitionsUnavailable
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: hypercache}
+            exp_annotations: {summary: "Partitions have no live primary. Start the nodes that are down."}
+  - interval: 1m
+    input_series:
       - {series: 'hypercache_last_copies_lost_total{job="hypercache",node="node-1"}', values: 0+0x9 3+0x60}
       - {series: 'hypercache_last_copies_lost_total{job="hypercache-restarted",node="node-1"}', values: _x10 256+0x60}
       - {series: 'hypercache_uptime_seconds{job="hypercache-restarted",node="node-1"}', values: _x10 10+60x60}

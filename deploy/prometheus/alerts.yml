@@ -47,6 +47,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "After the loss of a node, the others would have no room for its copies."
+      - alert: HyperCachePartitionsUnavailable
+        expr: max by (namespace, job) (hypercache_partitions_unavailable) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions have no live primary. Start the nodes that are down."
       - alert: HyperCachePartitionsLost
         expr: max by (namespace, job) (hypercache_partitions_lost) > 0
         labels: {severity: critical}

@@ -161,8 +161,8 @@ pub(super) fn is_ready(core: &Core) -> bool {
     // A leaving node stays ready if there is no other node for clients to use.
     own.is_some_and(|own| own.state == MemberState::Up || map.may_hold(own.node))
         && core.plane.may_serve(core.clock.mono())
-        && map.unavailable().next().is_none()
-        && (core.was_complete.load(Ordering::Relaxed) || is_complete(core, &map))
+        // Later on, a lost partition would take every node out of service, and all other keys with them.
+&& (core.was_complete.load(Ordering::Relaxed) || map.unavailable().next().is_none() && is_complete(core, &map))
 }
 
 /// Whether all nodes that are there have joined, and those that should vote do. The map alone cannot

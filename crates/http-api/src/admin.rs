@@ -36,7 +36,7 @@ pub trait Admin: Send + Sync + 'static {
     fn ring_json(&self) -> String;
     /// A JSON object: what every node is doing (operations per second, latency, keys, ...), by node name.
     fn nodes_json(&self) -> String;
-    /// Whether to send clients here: this node is in the cluster and every partition has a primary.
+    /// Whether to send clients here: this node can serve, and the cluster has recovered from its start.
     fn is_ready(&self) -> bool;
     /// Whether this node has a quorum.
     fn is_healthy(&self) -> bool;

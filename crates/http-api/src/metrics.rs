@@ -386,6 +386,8 @@ fn write_losses(text: &mut Text, figures: &Figures) {
         "Partitions without an in-sync copy that wait for one.",
         own.partitions_lost,
     );
+    let help = "Partitions without a live primary.";
+    text.one("hypercache_partitions_unavailable", Kind::Gauge, help, own.partitions_unavailable);
 }
 
 fn write_cluster(text: &mut Text, figures: &Figures) {

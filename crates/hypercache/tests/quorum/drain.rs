@@ -1,6 +1,6 @@
 //! `hypercache cluster drain` while clients write.
 
-use crate::process::{Process, cluster, wait_formed};
+use crate::process::{Process, cluster, is_ready, wait_formed, wait_until};
 use crate::support::Wait;
 use crate::writes::{write_during, write_through};
 use serde_json::json;
@@ -170,4 +170,17 @@ fn a_rolling_restart_loses_no_data_and_causes_no_errors() {
     for key in 0..KEYS {
         assert_eq!(client.ask(&["GET", &format!("key:{key}")]), "v", "{}", logs(&nodes));
     }
+}
+
+#[test]
+fn nodes_stay_ready_when_partitions_are_lost_but_a_new_one_waits() {
+    let mut nodes = cluster(&["one", "two", "three"], &["--replication-factor", "1"]);
+    nodes.iter().for_each(|node| wait_until(node, is_ready));
+    nodes[2].kill();
+    let is_up = |member: &&serde_json::Value| member["state"] != "down";
+    let up = |node: &Process| node.status()["members"].as_array().map(|all| all.iter().filter(is_up).count());
+    nodes[..2].iter().for_each(|node| wait_until(node, |node| up(node) == Some(2) && is_ready(node)));
+    let new = Process::start("server", "four", Some(&nodes[0]), &["--replication-factor", "1"]);
+    wait_until(&new, |new| up(new) == Some(3) && new.status()["quorum"] == true);
+    assert!(!is_ready(&new));
 }
