@@ -119,6 +119,8 @@ pub struct TransactionsInfo {
     pub records: u64,
     /// The memory of large values of which parts have yet to arrive.
     pub staged_bytes: u64,
+    /// The replies of forwarded writes that are kept in case their answers are lost.
+    pub completion_bytes: u64,
 }
 
 /// The process.
@@ -479,6 +481,8 @@ pub struct HyperCacheInfo {
     pub partitions_learner: u64,
     /// Partitions that lost their last in-sync replica and wait for an older one or for an operator.
     pub partitions_lost: u64,
+    /// Those and the partitions whose primary is down.
+    pub partitions_unavailable: u64,
     /// How often this node has seen a partition lose its last in-sync replica.
     pub last_copies_lost: u64,
     /// Stale replicas that this node has discarded because their partitions restarted empty.
@@ -501,6 +505,8 @@ pub struct HyperCacheInfo {
     pub replica_reads_forwarded: u64,
     /// Times that a request has waited for a confirmation because replicas answer reads.
     pub replica_read_waits: u64,
+    /// Forwarded requests whose answer was lost, and whose outcome was found out.
+    pub doubts_resolved: u64,
     /// Name of the Raft leader, empty if unknown.
     pub raft_leader: String,
     /// Raft term.

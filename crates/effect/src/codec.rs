@@ -111,7 +111,7 @@ pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
             write_bytes(out, key);
             elements.encode(out);
         }
-        Effect::Transaction { ref id, record } => encode_transaction(out, id, record),
+        Effect::Transaction { ref id, record } => write_transaction(out, id, record),
         Effect::SpliceJson { db, key, ref splice } => encode_json(out, db, key, splice),
         _ => encode_rare(out, effect),
     }
@@ -157,7 +157,14 @@ fn encode_json(out: &mut Vec<u8>, db: u8, key: &[u8], splice: &JsonSplice<'_>) {
     splice.encode(key, out);
 }
 
-fn encode_transaction(out: &mut Vec<u8>, id: &[u8; 16], record: &[u8]) {
+/// The length of an encoded [`Effect::Transaction`] with this record.
+#[inline]
+pub fn transaction_len(record: &[u8]) -> usize {
+    2 + 16 + (record.len() | 1).ilog2() as usize / 7 + 1 + record.len()
+}
+
+/// Appends an [`Effect::Transaction`].
+pub fn write_transaction(out: &mut Vec<u8>, id: &[u8; 16], record: &[u8]) {
     out.extend_from_slice(&[TRANSACTION, 0]);
     out.extend_from_slice(id);
     write_bytes(out, record);
@@ -469,6 +476,11 @@ mod tests {
         let id = *b"sixteen bytes id";
         check(Effect::Transaction { id, record: b"hi" }, b"\x18\0sixteen bytes id\x02hi");
         check(Effect::Transaction { id, record: b"" }, b"\x18\0sixteen bytes id\0");
+        for len in [0, 127, 128, 16_383, 16_384] {
+            let mut out = Vec::new();
+            write_transaction(&mut out, &id, &vec![0; len]);
+            assert_eq!(transaction_len(&out[..len]), out.len());
+        }
     }
 
     #[test]

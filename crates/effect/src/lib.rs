@@ -26,7 +26,7 @@ mod varint;
 
 pub use attributes::{Attributes, INVALIDATED, OwnedAttributes, TAGS_MAX};
 pub use batch::{BATCH_HEADER_BYTES, Batch, Records, batch_length, decode_batch, encode_batch};
-pub use codec::{Decoder, decode};
+pub use codec::{Decoder, decode, transaction_len, write_transaction};
 pub use corrupt::Corrupt;
 pub use effect::{Cause, Effect, Hashes};
 pub use elements::{ElementIter, Elements, ElementsBuilder, Kind};
@@ -45,3 +45,5 @@ pub const STORES_VERSION_ID: [u8; 16] = [0; 16];
 pub const SCRIPT_TIME_ID: [u8; 16] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
 /// The id of no transaction either. Its record says when keys were used, and is not kept.
 pub const USES_ID: [u8; 16] = *b"hypercache:usage";
+/// Nor this. Its record has the replies of forwarded requests. It comes last, and only on links.
+pub const COMPLETIONS_ID: [u8; 16] = *b"hypercache:reply";

@@ -211,6 +211,8 @@ fn write_routing(text: &mut Text, figures: &Figures) {
     text.one("hypercache_replica_reads_forwarded_total", counter, help, own.replica_reads_forwarded);
     let help = "Waits of requests for a confirmation because replicas answer reads.";
     text.one("hypercache_replica_read_waits_total", counter, help, own.replica_read_waits);
+    let help = "Forwarded requests whose answer was lost, and whose outcome was found out.";
+    text.one("hypercache_doubts_resolved_total", counter, help, own.doubts_resolved);
 }
 
 /// Requests that could not run as one step at one primary.

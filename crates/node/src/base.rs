@@ -3,6 +3,7 @@
 pub(crate) mod argv;
 pub(crate) mod cause;
 pub(crate) mod channels;
+pub(crate) mod completion;
 pub(crate) mod errors;
 pub(crate) mod invalidation;
 pub(crate) mod key_location;
@@ -15,6 +16,7 @@ pub(crate) mod platform;
 pub(crate) mod proposal;
 mod queued;
 pub(crate) mod reply_to;
+pub(crate) mod request_id;
 pub(crate) mod script_caller;
 pub(crate) mod slab;
 pub mod stats;
@@ -24,6 +26,7 @@ pub(crate) mod wait;
 
 pub(crate) use self::argv::{Argv, ArgvIter};
 pub(crate) use self::cause::{Cause, ReleasedBy};
+pub(crate) use self::completion::Completion;
 pub(crate) use self::errors::{
     CLUSTER_DOWN, FENCED, IN_DOUBT, NO_QUORUM, OUT_OF_MEMORY, TRY_AGAIN, unconfirmed,
 };
@@ -35,6 +38,7 @@ pub(crate) use self::platform::Limits;
 pub(crate) use self::proposal::{ProposalOutcome, difference};
 pub(crate) use self::queued::Queued;
 pub(crate) use self::reply_to::{Delivery, Owner, ReplyTo, Wake, wakes};
+pub(crate) use self::request_id::{RequestId, RequestSet};
 pub(crate) use self::slab::{IdHasher, Slab, SlabId};
 pub(crate) use self::stats::{Counter, Stats, denied};
 pub(crate) use self::subscriptions::{Outgoing, Published, Subscriber};

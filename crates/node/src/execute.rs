@@ -4,6 +4,7 @@
 
 mod blocking;
 mod commit;
+mod completions;
 mod expiry;
 pub(crate) mod host;
 pub(crate) mod invalidation;
@@ -46,6 +47,7 @@ pub(crate) struct Executed {
     /// The lease expired while the command ran, or a partition stopped, so its reply must not be sent. A read
     /// may be retried; a write may or may not survive.
     pub(crate) lease_lost: bool,
+    pub(crate) has_stopped: bool,
     /// Whether the command changed anything.
     pub(crate) wrote: bool,
     /// What it left to be freed.
@@ -108,6 +110,8 @@ pub(crate) struct Executor<'a> {
     /// Blocked clients that may find data now.
     pub(crate) woken: &'a mut Vec<Wake>,
     pub(crate) reply_room: &'a mut ReplyRoom,
+    /// The id of a forwarded request, until it has a completion record.
+    pub(crate) request_id: &'a mut Option<crate::base::RequestId>,
     /// Whether hits and misses are counted.
     pub(crate) counts_lookups: bool,
     /// Where they collect while what runs may be undone and run again.
@@ -125,7 +129,7 @@ pub(crate) struct Executor<'a> {
 /// Runs the commands of a MULTI. Returns the database and name of every key they use (no name: the whole
 /// database), or `None` if they have to run as a distributed transaction.
 type TogetherFn<'f, 'a> =
-    dyn FnMut(&mut Executor<'a>, &mut LockSet<'a>) -> Option<Vec<(u8, Option<Vec<u8>>)>> + 'f;
+    dyn FnMut(&mut Executor<'a>, &mut LockSet<'a>, &mut Vec<u8>) -> Option<Vec<(u8, Option<Vec<u8>>)>> + 'f;
 
 impl<'a> Executor<'a> {
     /// Runs a `Read` or `Write` on the partitions of its keys. `routes` are sorted by partition, without
@@ -146,6 +150,7 @@ impl<'a> Executor<'a> {
             return Err(Refusal::NeedsTransaction);
         }
         self.check_locks(&mut states, command, args, Mode::of(command))?;
+        let start = reply.len();
         let finds_nothing = matches!(run, Run::Blocking(it) if self.finds_nothing(it, args, &mut states))
             || self.scope == Scope::Claim && self.is_late_claim(command, args, &mut states);
         let keys = command.key_positions(args).filter_map(|index| args.get(index));
@@ -169,12 +174,14 @@ impl<'a> Executor<'a> {
             }
         }
         let db = self.db;
-        let executed = self.close(&mut states, |_, state| match command.derives_keys() {
+        let executed = self.close_request(&mut states, &reply.buffer()[start..], |_, state| match command
+            .derives_keys()
+        {
             true => state.dirty_counter_of_all(db),
             false => {
                 keys.clone().map(|key| state.dirty_counter(db, state.store.hash(key))).max().unwrap_or(0)
             }
-        });
+        })?;
         drop(states);
         Ok(self.finish(locked, executed))
     }
@@ -298,11 +305,13 @@ impl<'a> Executor<'a> {
         &mut self,
         routes: &[Route],
         has_scripts: bool,
+        out: &mut Vec<u8>,
         body: &mut TogetherFn<'_, 'a>,
     ) -> Result<Executed, Refusal> {
         let mut reached = self.hold(routes, has_scripts)?;
         let db = self.db;
-        let keys = body(self, &mut reached);
+        let start = out.len();
+        let keys = body(self, &mut reached, out);
         self.db = db;
         self.keep_or_undo(&mut reached, keys.is_some())?;
         let keys = keys.unwrap_or_default();
@@ -316,11 +325,11 @@ impl<'a> Executor<'a> {
             let first = places.partition_point(|(place, ..)| *place < id);
             places[first..].iter().take_while(move |(place, ..)| *place == id)
         };
-        let executed = self.close(&mut reached.all(), |id, state| {
+        let executed = self.close_request(&mut reached.all(), &out[start..], |id, state| {
             let everything = of(None).map(|(_, db, _)| state.dirty_counter_of_all(*db));
             let own = of(Some(id)).map(|(_, db, key)| state.dirty_counter(*db, state.store.hash(key)));
             everything.chain(own).max().unwrap_or(0)
-        });
+        })?;
         Ok(self.finish(reached.locked, executed))
     }
 

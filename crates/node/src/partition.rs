@@ -8,6 +8,7 @@ pub(crate) mod branch;
 mod cache_leases;
 mod change_times;
 mod commit_gate;
+pub(crate) mod completions;
 pub(crate) mod credit;
 pub(crate) mod data_meter;
 mod emptied;
@@ -115,6 +116,7 @@ pub(crate) struct State {
     waiters: VecDeque<Waiter>,
     /// Keys that transactions watch.
     pub(crate) watches: Watches,
+    pub(crate) completions: completions::Completions,
     /// Already in its worker's replication queue.
     pub(crate) is_replication_queued: bool,
     /// The worker whose links carry its records, if one has taken that over from its owner.
@@ -193,6 +195,7 @@ impl State {
             waiters: VecDeque::new(),
             uncommitted: VecDeque::new(),
             watches: Watches::default(),
+            completions: completions::Completions::default(),
             access_state: AccessState::Open,
             change_times: ChangeTimes::default(),
             readers: Readers::default(),
@@ -407,12 +410,23 @@ impl State {
         {
             return Some(Message::Behind { primary_epoch: self.primary_epoch, stream });
         }
-        let State { store, role, primary_epoch, born, kept, copying, unpersisted, watches, .. } = self;
+        let State {
+            store, role, primary_epoch, born, kept, copying, unpersisted, watches, completions, ..
+        } = self;
         match role {
             Role::Follower { follower, .. } => {
                 let mut answer = follower.step(
                     message,
-                    &mut Copy { store, now, born: *born, kept: kept.as_ref(), copying, unpersisted, watches },
+                    &mut Copy {
+                        store,
+                        now,
+                        born: *born,
+                        kept: kept.as_ref(),
+                        copying,
+                        unpersisted,
+                        watches,
+                        completions,
+                    },
                 );
                 if let Some(Message::Position { usable, .. }) = &mut answer {
                     *usable &= !unpersisted.is_partial;
@@ -436,6 +450,7 @@ impl State {
             copying,
             unpersisted,
             watches,
+            completions,
             ..
         } = self
         else {
@@ -449,6 +464,7 @@ impl State {
             copying,
             unpersisted,
             watches,
+            completions,
         })
     }
 
@@ -462,6 +478,7 @@ impl State {
         };
         logged
             + self.store.transaction_bytes()
+            + self.completions.len_bytes()
             + self.copying.as_ref().map_or(0, |copying| copying.written.len())
     }
 

@@ -19,6 +19,7 @@ pub(crate) mod libraries;
 pub(crate) mod listeners;
 pub(crate) mod mail;
 pub(crate) mod memory;
+pub(crate) mod senders;
 
 mod notifications;
 pub(crate) mod pipe;
@@ -160,6 +161,7 @@ pub struct Shared {
     mailboxes: Vec<Mailbox>,
     pub(crate) eviction: Eviction,
     pub(crate) credits: credit::Credits,
+    pub(crate) senders: senders::Senders,
     pub(crate) store_rules: store_rules::AppliedRules,
     pub(crate) store_limits: store_limits::StoreLimits,
     store_figures: Mutex<BTreeMap<u8, store_figures::Heard>>,
@@ -239,6 +241,7 @@ impl Shared {
             transacting: (0..config.workers).map(|_| transactions::no_partitions()).collect(),
             eviction: Eviction::new(),
             credits: credit::Credits::default(),
+            senders: senders::Senders::default(),
             store_rules: store_rules::AppliedRules::default(),
             store_limits: store_limits::StoreLimits::new(),
             store_figures: Mutex::default(),

@@ -19,6 +19,7 @@ mod backup;
 mod blocked;
 mod clients;
 mod commit;
+mod completions;
 mod connection;
 mod cron;
 mod deferred;
@@ -49,6 +50,7 @@ use self::blocked::BlockedCommands;
 use self::clients::Clients;
 use self::commit::record_sender::attach_partition;
 use self::commit::{attach_peers, replicate};
+use self::completions::sweep_completions;
 use self::cron::Cron;
 use self::deferred::DeferredCommands;
 use self::driver::calls::{resume_calls, run_call};
@@ -67,6 +69,7 @@ use self::peer::messages_at_risk::report_lost_events;
 use self::queues::Queues;
 use self::reply::fan_out::{advance_fan_outs, start_queued_fan_outs};
 use self::route::blocking::unblock::{time_out_blocked, unblock};
+use self::route::doubts::ask_about_doubts;
 use self::route::metadata::take_agreement;
 use self::route::pause::{PauseRounds, ask_for_pause};
 use self::route::peer_queries::answer_durable;
@@ -85,6 +88,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stdx::Mono;
+use stdx::hash::mix64;
 
 pub use self::driver::connections::MAX_CLIENTS_REACHED;
 pub use self::peer::links::LinkPeer;
@@ -100,6 +104,9 @@ const IDLE_PERIOD: Duration = Duration::from_secs(1);
 /// How often to check for timeouts.
 const TIMEOUT_PERIOD: Duration = Duration::from_millis(50);
 
+/// Completion records are dropped ahead of time once a worker has got so many bytes of their replies.
+const KEPT_REPLY_BYTES_MAX: usize = 1024 * 1024;
+
 /// When each periodic task is due next.
 #[derive(Default)]
 struct Timers {
@@ -107,6 +114,10 @@ struct Timers {
     timeout_at: Mono,
     idle_at: Mono,
     attach_at: Mono,
+    /// The version of the senders at the last sweep of completion records.
+    swept_version: u64,
+    /// When those last became a second older.
+    aged_at: Mono,
 }
 
 /// One worker. Each field owns one part of its state; methods of `Worker` itself are the driver's interface
@@ -137,15 +148,17 @@ impl Worker {
         let now = shared.clock.mono();
         shared.set_memory_limits(&shared.platform.limits());
         let env = Env::new(index, Arc::clone(&shared), now);
+        let started = mix64(shared.wall_origin) ^ shared.started.0;
+        let id = mix64(mix64(mix64(shared.me().0) ^ index as u64) ^ started);
         Worker {
             queues: Queues::default(),
             clients: Clients::default(),
             buffers: BatchBuffers::default(),
-            peers: PeerLinks::default(),
+            peers: PeerLinks::new(id),
             deferred: DeferredCommands::default(),
             fan_outs: FanOuts::default(),
             pause_rounds: PauseRounds::default(),
-            transactions: Transactions::new(&shared, index),
+            transactions: Transactions::new(id),
             blocking: BlockedCommands::default(),
             scripts: ScriptRuns::default(),
             notify: Notifications::default(),
@@ -201,6 +214,9 @@ impl Worker {
             self.eviction.has_grown = false;
             self.peers.report_growth(&self.env, &mut self.queues);
         }
+        if self.peers.ids.reply_bytes > KEPT_REPLY_BYTES_MAX {
+            self.transaction_runner().announce_open_requests(true);
+        }
         // Deliveries and resumed connections may have raised more events.
         self.sender().send_messages();
         settle(self);
@@ -249,7 +265,7 @@ impl Worker {
         let waits = self.deferred.iter().len() > 0 || self.clients.has_waits() || self.transactions.is_busy();
         let repeats =
             self.fan_outs.needs_timer() || self.peers.awaits_disk() || self.stores.is_busy(&self.env);
-        let next = if waits || repeats || self.blocking.has_retries() {
+        let next = if waits || repeats || !self.peers.ids.in_doubt.is_empty() || self.blocking.has_retries() {
             retry_at.min(timeout_at)
         } else if self.peers.outbound().is_empty() {
             // Without links there is no replica to attach.
@@ -279,6 +295,7 @@ impl Worker {
             ask_for_pause(self);
             answer_durable(self);
             advance_fan_outs(self);
+            ask_about_doubts(self);
             advance_stores(self);
             self.clients.check_waits(&self.env, &mut self.queues);
             retry_deferred(self);
@@ -334,6 +351,7 @@ impl Worker {
 
     /// Twenty times a second.
     fn maintain_memory(&mut self) {
+        self.maintain_completions();
         self.survey_buffers();
         let env = &self.env;
         if env.index == 0 {
@@ -346,6 +364,20 @@ impl Worker {
         }
         self.cron.send_accesses(env, &mut self.peers, &mut self.queues);
         self.eviction.make_room(env, &mut self.queues, Duration::ZERO);
+    }
+
+    fn maintain_completions(&mut self) {
+        let env = &self.env;
+        let is_new_second = env.now >= self.timers.aged_at + Duration::from_secs(1);
+        if is_new_second {
+            self.timers.aged_at = env.now;
+            self.peers.trim_reads();
+            env.shared.senders.forget_silent(env.now);
+        }
+        let version = env.shared.senders.version.load(Ordering::Relaxed);
+        if std::mem::replace(&mut self.timers.swept_version, version) != version || is_new_second {
+            sweep_completions(env, env.index, is_new_second.into());
+        }
     }
 
     /// Handles messages from other threads.

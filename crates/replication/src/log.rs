@@ -88,6 +88,18 @@ impl Log {
         self.entries.push_back(Entry { epoch: seq.epoch, end: self.gone + self.bytes.len() as u64 });
     }
 
+    /// Lets `write` add about `more` bytes of effects to the newest record, if that is kept.
+    #[inline]
+    pub(crate) fn extend_last(&mut self, more: usize, write: impl FnOnce(&mut Vec<u8>)) {
+        let mut entries = self.entries.iter_mut().rev();
+        let Some(newest) = entries.next() else { return };
+        let start = entries.next().map_or(self.head, |before| (before.end - self.gone) as usize);
+        crate::records::reserve(&mut self.bytes, more);
+        write(&mut self.bytes);
+        crate::records::correct_length(&mut self.bytes[start..]);
+        newest.end = self.gone + self.bytes.len() as u64;
+    }
+
     /// Makes space for a long record, growing by a quarter at least: doubling would waste too much memory.
     #[cold]
     fn make_room(&mut self, bytes: usize) {
@@ -203,7 +215,9 @@ impl Log {
 }
 
 fn prepend(bytes: &mut Vec<u8>, first: &[u8]) {
-    bytes.reserve_exact(first.len());
+    /// Room for [`Log::extend_last`], which would otherwise copy a long record.
+    const SPARE_BYTES: usize = 256;
+    bytes.reserve_exact(first.len() + SPARE_BYTES);
     bytes.splice(..0, first.iter().copied());
 }
 

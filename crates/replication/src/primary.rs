@@ -373,6 +373,13 @@ impl Primary {
         self.append_with(now, |log, seq| log.push_owned(seq, effects))
     }
 
+    /// Lets `write` add `more` bytes of effects to the record that has just been appended.
+    #[inline]
+    pub fn extend_last(&mut self, more: usize, write: impl FnOnce(&mut Vec<u8>)) {
+        debug_assert!(self.peers.iter().all(|it| it.sent < self.log.last().counter), "it has not been sent");
+        self.log.extend_last(more, write);
+    }
+
     /// The sequence of the next record.
     #[inline]
     pub fn next_seq(&self) -> Seq {

@@ -80,14 +80,24 @@ pub(crate) fn header(seq: Seq, len: usize) -> [u8; RECORD_HEADER_BYTES] {
 
 /// Appends one record to `out`.
 pub(crate) fn put_record(out: &mut Vec<u8>, seq: Seq, effects: &[u8]) {
-    if out.capacity() - out.len() < RECORD_HEADER_BYTES + effects.len() {
-        // Grow by an eighth: a small record after a huge one must not double the buffer.
-        out.reserve_exact(
-            (RECORD_HEADER_BYTES + effects.len()).max(out.len() / 8).max(out.len().min(DOUBLED_BYTES_MAX)),
-        );
-    }
+    reserve(out, RECORD_HEADER_BYTES + effects.len());
     out.extend_from_slice(&header(seq, effects.len()));
     out.extend_from_slice(effects);
+}
+
+#[inline]
+pub(crate) fn reserve(out: &mut Vec<u8>, bytes: usize) {
+    if out.capacity() - out.len() < bytes {
+        // Grow by an eighth: a small record after a huge one must not double the buffer.
+        out.reserve_exact(bytes.max(out.len() / 8).max(out.len().min(DOUBLED_BYTES_MAX)));
+    }
+}
+
+/// Updates the header of a record that has grown.
+#[inline]
+pub(crate) fn correct_length(record: &mut [u8]) {
+    let len = u32::try_from(record.len() - RECORD_HEADER_BYTES).expect("a record holds far less than 4 GiB");
+    record[RECORD_HEADER_BYTES - 4..RECORD_HEADER_BYTES].copy_from_slice(&len.to_le_bytes());
 }
 
 /// The record that fills `bytes` exactly.

@@ -470,6 +470,7 @@ fn transactions(out: &mut Text, data: &InfoData) {
     out.field("transactions_prepared", transactions.prepared);
     out.field("transaction_records", transactions.records);
     out.field("transaction_staged_bytes", transactions.staged_bytes);
+    out.field("completion_record_bytes", transactions.completion_bytes);
 }
 
 fn hypercache(out: &mut Text, data: &InfoData) {
@@ -486,6 +487,7 @@ fn hypercache(out: &mut Text, data: &InfoData) {
     out.field("partitions_replica", node.partitions_replica);
     out.field("partitions_learner", node.partitions_learner);
     out.field("partitions_lost", node.partitions_lost);
+    out.field("partitions_unavailable", node.partitions_unavailable);
     out.field("last_copies_lost", node.last_copies_lost);
     out.field("older_copies_discarded", node.older_copies_discarded);
     out.field("replication_factor", node.replication_factor);
@@ -497,6 +499,7 @@ fn hypercache(out: &mut Text, data: &InfoData) {
     out.field("replica_reads", node.replica_reads);
     out.field("replica_reads_forwarded", node.replica_reads_forwarded);
     out.field("replica_read_waits", node.replica_read_waits);
+    out.field("doubts_resolved", node.doubts_resolved);
     out.field("raft_leader", &node.raft_leader);
     out.field("raft_term", node.raft_term);
     out.field("forwarded_commands", node.forwarded_commands);

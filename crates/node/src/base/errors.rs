@@ -4,6 +4,10 @@
 pub(crate) const IN_DOUBT: &[u8] =
     b"-INDOUBT the write was executed but not confirmed by all in-sync replicas; it may or may not survive\r\n";
 
+/// The reply to a write that has stopped its partition. It is not sent again, or it might stop every copy.
+pub(crate) const STOPPED: &[u8] =
+    b"-INDOUBT the partition has stopped during this command: see the log of its primary\r\n";
+
 /// The reply to a command whose result was not confirmed.
 pub(crate) fn unconfirmed(wrote: bool) -> &'static [u8] {
     if wrote { IN_DOUBT } else { TRY_AGAIN }

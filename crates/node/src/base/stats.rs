@@ -70,6 +70,8 @@ pub enum Counter {
     HeldBack,
     /// Replies answered INDOUBT.
     InDoubt,
+    /// Forwarded requests whose answer was lost, and whose outcome was found out.
+    DoubtsResolved,
     /// Reads answered from local data without a quorum.
     StaleReads,
     /// Keys read from this node's in-sync replicas.

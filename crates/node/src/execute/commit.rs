@@ -47,6 +47,7 @@ impl Executor<'_> {
         if state.check_effects().is_err() {
             executed.wrote = true;
             executed.lease_lost = true;
+            executed.has_stopped = true;
             self.events.clear();
             return 0;
         }

@@ -3,6 +3,7 @@
 //! An operation that has to wait has only taken some of its locks, and is run again. Partition mutexes are
 //! held for one operation at a time.
 
+mod completions;
 mod copies;
 mod ending;
 mod locking;
@@ -96,6 +97,11 @@ pub(crate) struct Step {
     /// The partition in which it has staged a part.
     staged_in: Option<Route>,
     pub(crate) shortage: room::Shortage,
+    /// Its id on a link, and the encoded records of [`Action::Complete`].
+    pub(crate) request_id: Option<crate::base::RequestId>,
+    completions: Vec<u8>,
+    /// Those are logged even if it changes no key.
+    has_messages: bool,
     /// Its reply so far.
     pub(crate) out: Vec<u8>,
 }
@@ -129,6 +135,9 @@ impl Step {
             awaited: None,
             rename_id: None,
             staged_in: None,
+            request_id: None,
+            completions: Vec::new(),
+            has_messages: false,
             shortage: room::Shortage::default(),
             times: SmallVec::new(),
             out: Response::begin(),
@@ -248,6 +257,11 @@ impl Executor<'_> {
             Action::Part => return self.part(step, operation, Part::decode(arguments).ok_or(UNAVAILABLE)?.0),
             Action::RunInParts => return self.run_in_parts(step, operation, arguments),
             Action::Clock => return self.read_clock(step),
+            Action::Complete => {
+                step.completions = first.to_vec();
+                step.has_messages = operation.mode == crate::base::transaction_id::Mode::Exclusive;
+                return Ok(());
+            }
             Action::Undo => return self.undo_branches(step),
             Action::Watch => return self.compare_watched(step, operation.mode, first, rest),
             Action::Checkpoint => return self.checkpoint(step, operation, first),

@@ -13,6 +13,9 @@ impl Executor<'_> {
     /// Whether these partitions may run a command: primary in the right epoch, no hand-over, a lease.
     pub(crate) fn admit(&self, routes: &[Route], states: &[LockedState<'_>]) -> Result<(), Refusal> {
         self.is_primary(routes, states)?;
+        if self.request_id.is_some_and(|id| !self.shared.senders.may_run(id)) {
+            return Err(Refusal::Stale);
+        }
         let is_handing_over = states.iter().any(|(_, state)| state.is_handing_over);
         serving::check_available(is_handing_over, self.shared.may_serve(self.now))
     }

@@ -169,7 +169,7 @@ impl<'a> Executor<'a> {
         // It may have read anything.
         let seen =
             |_, state: &State| ran.databases().map(|db| state.dirty_counter_of_all(db)).max().unwrap_or(0);
-        let executed = self.close(&mut reached.all(), seen);
+        let executed = self.close_request(&mut reached.all(), &reply.buffer()[before..], seen)?;
         if reached.time.read_us().is_some() {
             // Dated later, its writes would seem to follow the `TIME` of the next script.
             reached

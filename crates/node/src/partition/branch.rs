@@ -123,7 +123,7 @@ impl Branch {
     }
 
     /// The keys that it has changed.
-    pub(super) fn touched(&self) -> &[Touched] {
+    pub(crate) fn touched(&self) -> &[Touched] {
         &self.touched
     }
 

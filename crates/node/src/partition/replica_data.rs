@@ -6,6 +6,7 @@
 //!
 //! Transaction records are not compared: a sync drops the follower's, and its last chunk has the primary's.
 
+use crate::partition::completions::Completions;
 use crate::partition::data_meter::DataMeter;
 use crate::partition::unpersisted::Unpersisted;
 use crate::partition::watched_keys::Watches;
@@ -37,6 +38,7 @@ pub(crate) struct Copy<'a> {
     pub(crate) copying: &'a mut Option<Copying>,
     pub(crate) unpersisted: &'a mut Unpersisted,
     pub(crate) watches: &'a mut Watches,
+    pub(crate) completions: &'a mut Completions,
 }
 
 impl Applier for Copy<'_> {
@@ -52,6 +54,7 @@ impl Applier for Copy<'_> {
         }
         *self.copying = None;
         self.watches.clear();
+        *self.completions = Completions::default();
         if let Some(Kept { journal, partition, .. }) = self.kept {
             journal.copy_begun(*partition, self.born, at);
         }
@@ -60,7 +63,7 @@ impl Applier for Copy<'_> {
 
     fn record(&mut self, seq: Seq, effects: &[u8]) -> bool {
         let effects = self.watches.follow(seq, effects, self.store);
-        if !apply_all(self.store, effects, self.now) {
+        let Some((effects, completions)) = apply_until_completions(self.store, effects, self.now) else {
             tracing::error!(
                 ?seq,
                 "a record from the primary is corrupt: this copy is unusable until it is synced"
@@ -68,6 +71,9 @@ impl Applier for Copy<'_> {
             // The store has a part of the record, so a snapshot must not go on reading it.
             *self.copying = None;
             return false;
+        };
+        if !completions.is_empty() {
+            self.completions.follow(completions);
         }
         if let Some(Kept { journal, partition, .. }) = self.kept {
             journal.record(*partition, seq, &self.unpersisted.for_journal(self.store, effects));
@@ -129,8 +135,21 @@ impl Applier for Copy<'_> {
 
 /// Applies encoded effects; false if they are corrupt or cannot be applied.
 pub(crate) fn apply_all(store: &mut Partition, effects: &[u8], now: Wall) -> bool {
+    apply_until_completions(store, effects, now).is_some()
+}
+
+/// The same for what a primary has sent. Returns its effects, and the completion records behind them.
+fn apply_until_completions<'e>(
+    store: &mut Partition,
+    effects: &'e [u8],
+    now: Wall,
+) -> Option<(&'e [u8], &'e [u8])> {
     for effect in effect::decode(effects) {
-        let Ok(effect) = effect else { return false };
+        let effect = effect.ok()?;
+        if let Effect::Transaction { id: effect::COMPLETIONS_ID, record } = effect {
+            let is_last = record.as_ptr_range().end == effects.as_ptr_range().end;
+            return is_last.then(|| (&effects[..effects.len() - effect::transaction_len(record)], record));
+        }
         let hash = effect.key().map_or(0, |key| store.hash(key));
         if planted("invalidate-without-replicas") && effect.is_invalidation() {
             continue;
@@ -143,10 +162,10 @@ pub(crate) fn apply_all(store: &mut Partition, effects: &[u8], now: Wall) -> boo
             store.apply(&Effect::Remove { db: effect.db(), key, cause: Cause::Expired }, hash, now);
         }
         if !store.apply(&effect, hash, now) {
-            return false;
+            return None;
         }
     }
-    true
+    Some((effects, &[]))
 }
 
 /// The data of a primary.

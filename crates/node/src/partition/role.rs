@@ -3,6 +3,7 @@
 use super::read_lease::ReadLease;
 use super::readers::Readers;
 use super::stop::Violation;
+use crate::partition::completions::Completions;
 use crate::partition::{Kept, Role, RoleChange, State, note_uncommitted};
 use cluster::{Assignment, Role as MapRole};
 use replication::{Follower, FollowerStage, Log, Primary};
@@ -62,6 +63,7 @@ impl State {
             }
         }
         self.adopt_partial_copy(now);
+        self.completions.complete_for(now);
         if let Role::Primary(primary) = &mut self.role {
             let others: Vec<NodeId> = assignment.in_sync.iter().copied().filter(|node| *node != me).collect();
             let backlog_bytes =
@@ -73,6 +75,7 @@ impl State {
             change.to_replicate = primary.has_peers();
             if has_promoted {
                 self.log_all_watches(now);
+                self.log_all_completions(now);
             }
             change.garbage = change.garbage.or(self.unstage_orphans(now));
             self.settle(&mut change.released);
@@ -109,6 +112,10 @@ impl State {
             return;
         }
         self.drop_branches();
+        self.completions.drop_unlogged();
+        if void || next == MapRole::None || matches!(self.role, Role::None) {
+            self.completions = Completions::default();
+        }
         let mut had_data = true;
         let (mut log, mut stage) = match std::mem::replace(&mut self.role, Role::None) {
             Role::None => {

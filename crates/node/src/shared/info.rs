@@ -154,6 +154,7 @@ impl Shared {
         own.partitions_replica = (counts.in_sync - counts.primary) as u64;
         own.partitions_learner = counts.learner as u64;
         own.partitions_lost = map.assignments.iter().filter(|assignment| assignment.is_lost).count() as u64;
+        own.partitions_unavailable = map.unavailable().count() as u64;
         own.last_copies_lost = self.stats.total(Counter::LastCopiesLost);
         own.older_copies_discarded = self.stats.total(Counter::OlderCopiesDiscarded);
         own.replication_factor = u64::from(map.replication_factor);
@@ -165,6 +166,7 @@ impl Shared {
         own.replica_reads = self.stats.total(Counter::ReplicaReads);
         own.replica_reads_forwarded = self.stats.total(Counter::ReplicaReadsForwarded);
         own.replica_read_waits = self.stats.total(Counter::ReplicaReadWaits);
+        own.doubts_resolved = self.stats.total(Counter::DoubtsResolved);
         own.forwarded_commands = self.stats.total(Counter::Forwarded);
     }
 

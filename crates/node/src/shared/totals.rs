@@ -118,6 +118,7 @@ impl Totals {
             state.branches.open.iter().filter(|branch| branch.is_prepared).count() as u64;
         self.transactions.records += state.store.transactions().count() as u64;
         self.transactions.staged_bytes += state.store.unfinished_bytes();
+        self.transactions.completion_bytes += state.completions.len_bytes() as u64;
         let (keys, missed) = state.blocked.keys();
         self.blocking_keys = (self.blocking_keys.0 + keys, self.blocking_keys.1 + missed);
         self.offset += match &state.role {

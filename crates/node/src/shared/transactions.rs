@@ -48,6 +48,11 @@ impl Shared {
         }
     }
 
+    /// The size of the completion records in all partitions.
+    pub fn completion_bytes(&self) -> usize {
+        self.partition_locks().iter().map(|it| it.state.lock().completions.len_bytes()).sum()
+    }
+
     /// About the longest round trip to a peer in the last second.
     pub(crate) fn round_trip(&self) -> Duration {
         Duration::from_nanos(self.round_trip_nanos.load(Ordering::Relaxed))

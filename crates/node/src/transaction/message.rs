@@ -6,6 +6,7 @@
 //! of a step    argument 1: the participants, u16 each; then for each operation
 //!              kind u8 | database u8 | flags u8 | member u16 | count u32, and `count` arguments
 //! of Forget    for each record: id 16 | partition u16
+//! of FindCompletions and OpenRequests   argument 1: sender u64 | ascending sequences, u64 each
 //! reply        code u8 | for a step that ran: unchanged for ns u64, one argument for each operation,
 //!              and optionally one with the nanoseconds of each, u64
 //! ```
@@ -44,6 +45,10 @@ pub(crate) enum Kind {
     Query,
     /// No participant will ask for these outcomes.
     Forget,
+    /// Fence these requests, and answer with their completion records. Feature level 8, like the next.
+    FindCompletions,
+    /// The sender is done with all requests before the last of these, except the others.
+    OpenRequests,
 }
 
 /// What follows the operations of a step.
@@ -61,7 +66,7 @@ pub(crate) enum End {
     Unlocked,
 }
 
-const KINDS: [Kind; 11] = [
+const KINDS: [Kind; 13] = [
     Kind::Step(End::Continue),
     Kind::Step(End::Prepare),
     Kind::Step(End::Decide),
@@ -73,6 +78,8 @@ const KINDS: [Kind; 11] = [
     Kind::Heartbeat,
     Kind::Query,
     Kind::Forget,
+    Kind::FindCompletions,
+    Kind::OpenRequests,
 ];
 
 /// The first argument of every message.
@@ -97,7 +104,7 @@ pub(crate) struct Header {
     /// It was in use before this round.
     pub(crate) is_continued: bool,
     pub(crate) read_time: Option<ReadTime>,
-    /// Of a commit: a client waits for the response.
+    /// Of a commit: a client waits for the response. Of [`Kind::OpenRequests`]: long replies take up memory.
     pub(crate) is_awaited: bool,
     /// The participant has counted the hits and misses of these reads before. Release 0.1.0 ignores this.
     pub(crate) is_counted: bool,
@@ -139,6 +146,10 @@ impl Header {
     /// Whether the attempt has run so long that it is not undone for a hand-over or a waiting request.
     pub(crate) fn is_long(&self) -> bool {
         self.elapsed >= LONG
+    }
+
+    pub(crate) fn kind_of(mut message: ArgvIter<'_>) -> Option<Kind> {
+        KINDS.get(usize::from(*message.next()?.first()?)).copied()
     }
 
     /// A new message with only this header.
@@ -248,9 +259,11 @@ pub(crate) enum Action {
     Part,
     /// Like `RunWithCopies`, preceded by such a step, whose workspace has large operands and gets a large result.
     RunInParts,
+    /// Brings completion records for the last step; exclusive if the transaction publishes. Feature level 8.
+    Complete,
 }
 
-const ACTIONS: [Action; 18] = [
+const ACTIONS: [Action; 19] = [
     Action::Lock,
     Action::Watch,
     Action::Run,
@@ -269,6 +282,7 @@ const ACTIONS: [Action; 18] = [
     Action::Undo,
     Action::Part,
     Action::RunInParts,
+    Action::Complete,
 ];
 
 /// An operation without its arguments.
@@ -418,6 +432,8 @@ pub(crate) enum Response<'a> {
     },
     Refused(Refused),
     Votes(Votes),
+    /// For how long the partitions have missed no completion record, and those that were asked for.
+    Completions(Duration, &'a [u8]),
     /// No reply has come, or the replicas have not confirmed it.
     Unknown,
 }
@@ -478,6 +494,11 @@ impl Response<'_> {
         }
     }
 
+    pub(crate) fn completions(complete_for: Duration, records: &[u8]) -> Vec<u8> {
+        let nanos = u64::try_from(complete_for.as_nanos()).unwrap_or(u64::MAX);
+        [&b"c"[..], &nanos.to_le_bytes(), records].concat()
+    }
+
     pub(crate) fn votes(votes: Votes) -> Vec<u8> {
         vec![b'v', votes.0]
     }
@@ -488,6 +509,10 @@ impl Response<'_> {
                 let Some((nanos, results)) = rest.split_first_chunk() else { return Response::Unknown };
                 let unchanged_for = Duration::from_nanos(u64::from_le_bytes(*nanos));
                 return Response::Done { is_committed: *code == b'C', unchanged_for, results };
+            }
+            [b'c', rest @ ..] => {
+                let Some((nanos, records)) = rest.split_first_chunk() else { return Response::Unknown };
+                return Response::Completions(Duration::from_nanos(u64::from_le_bytes(*nanos)), records);
             }
             [b'v', votes] => return Response::Votes(Votes(*votes)),
             [b'x', conflict @ ..] => Conflict::decode(conflict).map(Refused::Conflict),

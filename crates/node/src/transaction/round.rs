@@ -132,7 +132,7 @@ impl Rounds {
         operation.encode(arguments, &mut participant.operations);
         participant.slots.push(Awaited { slot, timer: self.timers.current, member: operation.member });
         self.databases.insert(operation.db);
-        self.uses_time |= !matches!(operation.action, Action::Lock | Action::Clock);
+        self.uses_time |= !matches!(operation.action, Action::Lock | Action::Clock | Action::Complete);
         self.queued_bytes += participant.operations.len_bytes() - before;
     }
 

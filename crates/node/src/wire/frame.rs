@@ -24,6 +24,7 @@ mod decode;
 
 pub(crate) use self::decode::{decode, decode_single_key};
 use crate::base::ArgvIter;
+use crate::base::RequestId;
 pub(crate) use crate::base::argv::Argv;
 use crate::wire::message::code::KEYS;
 use crate::wire::timing;
@@ -41,6 +42,8 @@ const RESPONSE: u8 = 2;
 const REPLICATION: u8 = 3;
 const PIECE: u8 = 9;
 
+/// The flag of a request frame that has a [`RequestId`] before its arguments.
+pub(super) const HAS_REQUEST_ID: u8 = 4;
 /// Where a request frame has the code of its message.
 pub(super) const CODE_AT: usize = 4 + 1 + 8 + 8;
 /// Bytes before the arguments in a request frame with one route.
@@ -117,6 +120,8 @@ pub(crate) struct SingleKeyRequest<'a> {
     pub id: u64,
     /// Refusals that the sender had received on this link.
     pub era: u64,
+    /// Its id in the cluster, if it is to run exactly once.
+    pub request_id: Option<RequestId>,
     /// Partition and primary epoch.
     pub route: Route,
     /// Database.
@@ -165,6 +170,8 @@ pub(crate) enum Frame<'a> {
         id: u64,
         /// Refusals that the sender had received on this link.
         era: u64,
+        /// Its id in the cluster, if it is to run exactly once.
+        request_id: Option<RequestId>,
         /// Partitions and primary epochs.
         routes: SmallVec<[Route; 1]>,
         /// What is asked.
@@ -227,26 +234,31 @@ pub(crate) fn encode_single_key(
     out: &mut Vec<u8>,
     id: u64,
     era: u64,
+    request_id: Option<RequestId>,
     route: Route,
     options: ClientOptions,
     argv: &[&[u8]],
 ) -> Request {
     let ClientOptions { db, version, touch } = options;
-    let argv_bytes: usize = argv.iter().map(|arg| arg.len() + 4).sum();
+    let (flag, id_bytes) = if request_id.is_some() { (HAS_REQUEST_ID, RequestId::BYTES) } else { (0, 0) };
+    let body_bytes = id_bytes + argv.iter().map(|arg| arg.len() + 4).sum::<usize>();
     let count = u32::try_from(argv.len()).expect("arguments are few");
-    let len = u32::try_from(SINGLE_KEY_HEADER_BYTES - 4 + argv_bytes).expect("a frame is shorter than 4 GiB");
+    let len = u32::try_from(SINGLE_KEY_HEADER_BYTES - 4 + body_bytes).expect("a frame is shorter than 4 GiB");
     let mut header = [0; SINGLE_KEY_HEADER_BYTES];
     header[0..4].copy_from_slice(&len.to_le_bytes());
     header[4] = REQUEST;
     header[5..13].copy_from_slice(&id.to_le_bytes());
     header[13..21].copy_from_slice(&era.to_le_bytes());
-    (header[21], header[22], header[23]) = (KEYS, db, bits_of(version, touch));
+    (header[21], header[22], header[23]) = (KEYS, db, bits_of(version, touch) | flag);
     header[24..28].copy_from_slice(&1u32.to_le_bytes());
     header[28..30].copy_from_slice(&route.partition.0.to_le_bytes());
     header[30..38].copy_from_slice(&route.primary_epoch.0.to_le_bytes());
     header[38..42].copy_from_slice(&count.to_le_bytes());
-    out.reserve(header.len() + argv_bytes);
+    out.reserve(header.len() + body_bytes);
     out.extend_from_slice(&header);
+    if let Some(id) = request_id {
+        out.extend_from_slice(&id.to_bytes());
+    }
     let start = out.len();
     for arg in argv {
         let len = u32::try_from(arg.len()).expect("an argument is shorter than 4 GiB");

@@ -9,8 +9,9 @@ mod scripts;
 pub(crate) mod stale_reads;
 pub(crate) mod watch;
 
+use crate::base::errors::STOPPED;
 use crate::base::transaction_id::Mode;
-use crate::base::{Delivery, IN_DOUBT, ReplyTo, TRY_AGAIN, wakes};
+use crate::base::{Delivery, ReplyTo, unconfirmed, wakes};
 use crate::execute::{Executed, Executor};
 use crate::partition::Refusal;
 use crate::wire::{Route, Scope};
@@ -19,6 +20,7 @@ use crate::worker::eviction::Eviction;
 use crate::worker::eviction::store_memory::admit_to_store;
 use crate::worker::notify::Notifications;
 use crate::worker::queues::Queues;
+use crate::worker::request::only_reads;
 use crate::worker::request::{Invocation, Meta, Outcome, refuse};
 use crate::worker::scripts::ScriptRuns;
 use commands::table::Blocking;
@@ -76,6 +78,7 @@ impl LocalRunner<'_> {
             published,
             refused: &mut refused,
             reply_room: &mut self.queues.reply_room,
+            request_id: &mut self.queues.request_id,
             woken: &mut woken,
             counts_lookups: true,
             held_lookups: None,
@@ -179,6 +182,8 @@ impl LocalRunner<'_> {
                 let mut reply = Reply::new(out, meta.version);
                 self.executor(meta, reply_to, |executor| {
                     executor.client_tag = client_tag;
+                    // A read has an id only as the repetition of one that was counted.
+                    executor.counts_lookups = !(executor.request_id.is_some() && only_reads(command));
                     executor.keys(command, &command.run, args, meta.locations, routes, &mut reply)
                 })?
             }
@@ -198,7 +203,7 @@ impl LocalRunner<'_> {
         if executed.lease_lost {
             // Values, then clock, then lease: with the lease lost, the values read may be stale.
             out.truncate(mark);
-            out.extend_from_slice(if executed.wrote { IN_DOUBT } else { TRY_AGAIN });
+            out.extend_from_slice(if executed.has_stopped { STOPPED } else { unconfirmed(executed.wrote) });
             if executed.gates > 0 {
                 self.queues.deliveries.push_back((reply_to, Delivery::Unconfirmed { wrote: executed.wrote }));
             }

@@ -12,6 +12,7 @@ pub(crate) mod messages_at_risk;
 pub(crate) mod missed_messages;
 mod read_leases;
 pub(crate) mod relay;
+pub(crate) mod request_ids;
 pub(crate) mod requests;
 pub(crate) mod timing;
 pub(crate) mod waiting_clients;
@@ -40,6 +41,7 @@ pub(crate) struct PeerLinks {
     relays: HashMap<NodeId, Relay>,
     hop_changes: u64,
     pub(crate) forwards: Slab<Forward>,
+    pub(crate) ids: request_ids::RequestIds,
     pub(crate) batching: Batching,
     probes: Probes,
     /// Per connection, the number of in-flight parts of split commands.
@@ -69,9 +71,15 @@ pub(crate) struct Forward {
     pub(crate) relay: Option<NodeId>,
     /// The number of its batch, if it is sent in one.
     pub(crate) batch: Option<u32>,
+    pub(crate) tracking: request_ids::Tracking,
 }
 
 impl PeerLinks {
+    /// `sender` names this worker in the cluster.
+    pub(crate) fn new(sender: u64) -> PeerLinks {
+        PeerLinks { ids: request_ids::RequestIds::new(sender), ..PeerLinks::default() }
+    }
+
     #[inline]
     pub(crate) fn link(&self, link_id: SlabId) -> Option<&Link> {
         self.links.get(link_id)

@@ -42,6 +42,8 @@ pub(crate) struct Queues {
     pub(super) blocker: Option<Blocker>,
     /// Set while a deferred read runs.
     pub(super) reply_room: ReplyRoom,
+    /// Set while a forwarded request runs. Whatever takes it sees to its completion record.
+    pub(super) request_id: Option<crate::base::RequestId>,
     /// Killed connections, whose scripts on other nodes are still to be cancelled.
     pub(super) killed: Vec<SlabId>,
     /// ACL denials in scripts, for the nodes at the other end of these links to log.

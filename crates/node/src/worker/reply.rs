@@ -13,10 +13,14 @@ use crate::worker::peer::{Forward, PeerLinks};
 use crate::worker::queues::Queues;
 use crate::worker::route::blocking::deliver_to_blocked;
 use crate::worker::route::notes::{charge_wait, pass_notes};
+use crate::worker::route::reroute::is_unanswered;
 use crate::worker::route::reroute::take_response;
 use crate::worker::{Worker, observe};
 use smallvec::SmallVec;
 use stdx::NodeId;
+
+/// The completion records of shorter replies can wait for the next periodic sweep.
+const SHORT_REPLY_BYTES: usize = 1024;
 
 /// A batch of deliveries for another worker.
 type Deliveries = Vec<(ReplyTo, Delivery)>;
@@ -78,6 +82,12 @@ pub(crate) fn release_all(worker: &mut Worker, released: &mut Vec<ReplyTo>, by: 
 #[inline]
 pub(crate) fn deliver_response(worker: &mut Worker, from: NodeId, id: u64, status: Status, reply: &[u8]) {
     let forward = SlabId::from_bits(id);
+    if (reply.len() > SHORT_REPLY_BYTES || reply.first() == Some(&b'-'))
+        && status == Status::Done
+        && is_unanswered(worker, forward, reply)
+    {
+        return;
+    }
     let PeerLinks { forwards, links, batching, .. } = &mut worker.peers;
     let found = forwards.get(forward);
     if let Some((batch, link)) = found.and_then(|it| it.batch.zip(links.get_mut(it.link))) {

@@ -5,6 +5,7 @@
 //! has changed, until its deadline. So clients notice a failover or migration only if it takes too long.
 
 pub(crate) mod blocking;
+pub(crate) mod doubts;
 pub(crate) mod fan_out;
 pub(crate) mod invalidate;
 pub(crate) mod metadata;
@@ -237,7 +238,9 @@ fn run_here_for(
         }
         Err(refusal @ (Refusal::Locked(_) | Refusal::NeedsTransaction)) => {
             out.truncate(mark);
-            let hints = Hints { refusal: Some(refusal), ..Hints::default() };
+            let forwarded =
+                worker.queues.request_id.take().map(|id| Box::new((id, Routes::from_slice(routes))));
+            let hints = Hints { refusal: Some(refusal), forwarded, ..Hints::default() };
             Ok(worker.transaction_runner().begin_transaction(call, hints, out))
         }
         ran => ran,

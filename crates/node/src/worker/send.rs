@@ -4,6 +4,7 @@ mod announcements;
 mod cancel;
 pub(crate) mod correlation;
 pub(crate) mod events;
+mod overtaken_reads;
 mod subscriptions;
 
 use crate::base::{Counter, Owner, ReplyTo, SlabId};
@@ -17,6 +18,7 @@ use crate::worker::notify::Notifications;
 use crate::worker::notify::tracking::Part;
 use crate::worker::peer::forwards::tag_of;
 use crate::worker::peer::relay::NextHop;
+use crate::worker::peer::request_ids::Tracking;
 use crate::worker::peer::requests::DeferredRoutes;
 use crate::worker::peer::{Forward, PeerLinks};
 use crate::worker::queues::Queues;
@@ -43,11 +45,25 @@ impl Sender<'_> {
         reply_to: ReplyTo,
         deadline: Mono,
     ) -> SlabId {
-        let (link, relay) = match hop.into() {
+        let tracking = self.peers.ids.track(self.env, &message);
+        self.forward_tracked(hop.into(), routes, message, reply_to, deadline, tracking)
+    }
+
+    fn forward_tracked(
+        &mut self,
+        hop: NextHop,
+        routes: Routes,
+        message: Message,
+        reply_to: ReplyTo,
+        deadline: Mono,
+        tracking: Tracking,
+    ) -> SlabId {
+        let (link, relay) = match hop {
             NextHop::Link(link) => (link, None),
             NextHop::Relay(link, node) => (link, Some(node)),
         };
-        if !matches!(message, Message::Query(_)) {
+        // A transaction message without routes is about the sender itself.
+        if !matches!((&message, &routes[..]), (Message::Query(_), _) | (Message::Transaction(_), [])) {
             self.send_monitor_state(link);
             self.env.stat(Counter::Forwarded, 1);
         }
@@ -66,10 +82,15 @@ impl Sender<'_> {
             part_of,
             relay,
             batch: None,
+            tracking,
         });
         let id = key.to_bits();
         self.notify.note_part(self.fan_outs, Part::Request(id), reply_to);
-        let tag = tag_of(self.fan_outs.root(self.blocking.client_of(root)).owner);
+        let client = self.fan_outs.root(self.blocking.client_of(root)).owner;
+        let tag = tag_of(client);
+        if let Owner::Connection(conn_id) = client {
+            self.order_with_reads(conn_id, key, tag);
+        }
         self.peers.send_request(self.env, key, tag);
         self.peers.queue_link_flush(self.queues, link);
         key
@@ -132,7 +153,15 @@ impl Sender<'_> {
             && let Some(link) = self.peers.link_to(to)
         {
             let reply_to = self.env.reply_to(Owner::Link(from), id);
-            self.forward(link, routes.routes, message, reply_to, self.env.deadline());
+            let tracking = routes.request_id.map_or(Tracking::None, Tracking::Relayed);
+            self.forward_tracked(
+                link.into(),
+                routes.routes,
+                message,
+                reply_to,
+                self.env.deadline(),
+                tracking,
+            );
         } else {
             self.peers.refuse_for_link(self.env, self.queues, from, id, &routes.routes, Status::Stale);
         }

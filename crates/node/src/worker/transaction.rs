@@ -1,9 +1,11 @@
 //! A worker's roles in transactions ([`crate::transaction`]): coordinator, participant and recovery.
 
+mod completions;
 mod contended;
 mod coordinator;
 mod early_locks;
 mod execution;
+mod forwarded;
 mod group;
 mod guesses;
 mod keyless;
@@ -18,6 +20,7 @@ mod recovery;
 pub(crate) mod run_ahead;
 pub(crate) mod scheduling;
 mod scripts;
+mod sending;
 mod split_read;
 
 use self::group::Group;
@@ -26,7 +29,7 @@ use self::split_read::SplitRead;
 use crate::base::{IdHasher, ReplyTo, Slab, SlabId, TransactionId};
 use crate::execute::Runner;
 use crate::execute::script::Interpreters;
-use crate::shared::Shared;
+
 use crate::worker::blocked::BlockedCommands;
 use crate::worker::clients::Clients;
 use crate::worker::deferred::DeferredCommands;
@@ -42,7 +45,6 @@ use crate::worker::send::Sender;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
 use stdx::PartitionId;
-use stdx::hash::mix64;
 
 /// The transactions of one worker.
 pub(crate) struct Transactions {
@@ -103,6 +105,7 @@ impl TransactionRunner<'_> {
     pub(crate) fn maintain_transactions(&mut self) {
         self.send_heartbeats();
         self.send_forgettable();
+        self.announce_open_requests(false);
         self.sweep_branches();
         self.transactions.interpreters.shrink();
     }
@@ -127,9 +130,7 @@ impl TransactionRunner<'_> {
 }
 
 impl Transactions {
-    pub(crate) fn new(shared: &Shared, worker: usize) -> Transactions {
-        let started = mix64(shared.wall_origin) ^ shared.started.0;
-        let coordinator = mix64(mix64(mix64(shared.me().0) ^ worker as u64) ^ started);
+    pub(crate) fn new(coordinator: u64) -> Transactions {
         Transactions {
             last_id: TransactionId { coordinator, sequence: 0 },
             groups: Slab::new(),

@@ -129,7 +129,7 @@ fn rule_9_writes_of_a_deposed_primary_are_in_doubt_and_reads_are_not() {
 }
 
 #[test]
-fn rule_9_a_forwarded_write_whose_link_breaks_is_in_doubt_and_a_read_is_repeated() {
+fn rule_9_a_forwarded_write_whose_link_breaks_gets_its_reply_and_a_read_is_repeated() {
     let (mut cluster, key, _) = with_key(Setup::default());
     let (writer, reader) = (cluster.connect(1), cluster.connect(1));
     cluster.check(writer, &format!("SET {key} old"), "OK");
@@ -143,7 +143,7 @@ fn rule_9_a_forwarded_write_whose_link_breaks_is_in_doubt_and_a_read_is_repeated
     let now = cluster.now();
     cluster.net.break_links(0, 1, now, &mut cluster.random);
     cluster.net.stall(0, 1, false);
-    assert_eq!(code(&cluster.wait(writer)), "INDOUBT");
+    assert_eq!(text(&cluster.wait(writer)), "(5)");
     assert_eq!(text(&cluster.wait(reader)), "\"older\"");
     cluster.check(writer, &format!("GET {key}"), "\"older\"");
 }

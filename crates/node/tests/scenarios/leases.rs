@@ -2,6 +2,7 @@
 
 use crate::harness::client::{code, text};
 use crate::harness::{Cluster, Setup};
+use node::stats::Counter;
 use std::time::Duration;
 
 #[test]
@@ -82,13 +83,15 @@ fn rule_4_a_pause_between_the_value_and_the_reply_is_noticed() {
 
 #[test]
 fn rule_4_a_pause_is_noticed_for_forwarded_requests() {
-    let mut cluster = Cluster::settled(Setup { workers: 1, ..Setup::default() });
-    cluster.net.delay_max = Duration::from_nanos(1);
-    // Node 1 has no copy of the key, so it forwards reads too.
-    let mut keys = (0..100).map(|number| cluster.key_on(0, &format!("k{number}")));
-    let key = keys.find(|key| !cluster.replicas_of(key).contains(&1)).expect("half of all keys");
-    let client = cluster.connect(1);
-    for (command, expected) in [(format!("GET {key}"), "TRYAGAIN"), (format!("SET {key} v"), "INDOUBT")] {
+    // The primary withholds its replies. So the reads are sent again, and the writes are asked about.
+    for (command, counter) in [("GET @", Counter::HeldBack), ("SET @ v", Counter::DoubtsResolved)] {
+        let mut cluster = Cluster::settled(Setup { workers: 1, ..Setup::default() });
+        cluster.net.delay_max = Duration::from_nanos(1);
+        // Node 1 has no copy of the key, so it forwards reads too.
+        let mut keys = (0..100).map(|number| cluster.key_on(0, &format!("k{number}")));
+        let key = keys.find(|key| !cluster.replicas_of(key).contains(&1)).expect("half of all keys");
+        let client = cluster.connect(1);
+        let command = command.replace('@', &key);
         cluster.until("a lease", |cluster| cluster.nodes[0].shared.lease().holds(cluster.now()));
         (0..3).for_each(|_| cluster.send(client, &command));
         // Until node 1 has read and sent all of it.
@@ -102,8 +105,9 @@ fn rule_4_a_pause_is_noticed_for_forwarded_requests() {
         }
         cluster.nodes[0].workers[0].end_turn();
         for _ in 0..3 {
-            assert_eq!(code(&cluster.wait(client)), expected, "{command}");
+            assert_eq!(code(&cluster.wait(client)), "", "{command}");
         }
+        assert_eq!(cluster.nodes[1].shared.stats().total(counter), 3, "{command}");
     }
 }
 

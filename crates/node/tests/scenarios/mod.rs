@@ -16,6 +16,7 @@ mod cross_shard;
 mod element_order;
 mod events;
 mod every_command;
+mod exactly_once;
 mod feature_level;
 mod filters;
 mod flow;

@@ -1,6 +1,6 @@
 //! Rules 8 and 12: the commands of one connection keep their order while partitions move under them.
 
-use crate::harness::client::{ClientId, code, text};
+use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup, id, member};
 use cluster::map::{MapCommand, PartitionOp};
 use std::collections::{BTreeMap, VecDeque};
@@ -228,7 +228,7 @@ fn a_read_that_was_lost_does_not_see_a_later_write_of_its_client() {
     cluster.run(Duration::from_millis(50));
     cluster.net.stall(0, 1, false);
     let (read, write) = (cluster.wait(client), cluster.wait(client));
-    assert_eq!((code(&read), code(&write)), ("TRYAGAIN".into(), "INDOUBT".into()));
+    assert_eq!([text(&read), text(&write)], ["\"old\"", "OK"]);
     cluster.check(client, &format!("GET {key}"), "\"new\"");
     // With nothing behind it a read is asked again.
     cluster.net.stall(0, 1, true);

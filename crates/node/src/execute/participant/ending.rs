@@ -2,6 +2,7 @@
 //!
 //! Prepare records and votes wait for in-sync replicas whatever `acks` is: other partitions rely on them.
 
+use super::completions::log_completions;
 use super::{Step, UNAVAILABLE};
 use crate::base::TransactionId;
 use crate::execute::{Executed, Executor, Stop};
@@ -27,12 +28,18 @@ impl Executor<'_> {
             states.iter_mut().for_each(|(_, state)| state.note_branch_time(id, read.last_us));
         }
         // The only participant may skip the prepare, unless a failure could split its writes.
-        let is_committed = end == End::Decide && !self.needs_prepare(id, &mut states);
+        let is_committed = end == End::Decide && !self.needs_prepare(step, &mut states);
         let mut unchanged_for = Duration::MAX;
         let wakes_mover = states.iter().any(|(_, state)| state.will_wake_mover(id, self.wall))
             && self.routing.map.feature_level() >= FeatureLevel::V0_2;
         if wakes_mover && is_committed {
             states.iter_mut().for_each(|(_, state)| state.blocked.await_chains_of(id));
+        }
+        let mut written = None;
+        if is_committed && step.has_completions() {
+            written = states
+                .iter_mut()
+                .position(|(_, it)| it.branches.get_mut(id).is_some_and(|it| !it.touched().is_empty()));
         }
         let executed = match end {
             End::Unlocked => self.check_unchanged(step, &mut states, &mut unchanged_for),
@@ -43,12 +50,16 @@ impl Executor<'_> {
         };
 
         let has_stopped = states.iter().any(|(_, state)| state.is_stopped());
-        drop(states);
-        let executed = self.finish(locked, executed);
         Response::complete(&mut step.out, is_committed, unchanged_for);
         if wakes_mover && !is_committed {
             Response::announce_move(&mut step.out);
         }
+        if step.has_completions() && !has_stopped {
+            let logged = if is_committed { written.map_or(0..0, |at| at..at + 1) } else { 0..states.len() };
+            log_completions(step, &mut states[logged], is_committed);
+        }
+        drop(states);
+        let executed = self.finish(locked, executed);
         if executed.lease_lost || has_stopped {
             // Reads may be stale by now, and writes may or may not survive.
             step.out.clear();
@@ -71,11 +82,12 @@ impl Executor<'_> {
     fn validate(&self, step: &Step, states: &[LockedState<'_>]) -> Result<(), Stop> {
         self.admit_step(&step.header, &step.routes, states)?;
         let has_branches = states.iter().all(|(_, state)| state.branches.has(step.header.id));
-        if step.is_unlocked() || has_branches { Ok(()) } else { Err(UNAVAILABLE) }
+        if step.is_unlocked() || has_branches && self.may_complete(step) { Ok(()) } else { Err(UNAVAILABLE) }
     }
 
     /// Whether a failure could leave the transaction partly applied if each partition logged it now.
-    fn needs_prepare(&self, id: TransactionId, states: &mut [LockedState<'_>]) -> bool {
+    fn needs_prepare(&self, step: &Step, states: &mut [LockedState<'_>]) -> bool {
+        let id = step.header.id;
         let mut written = 0;
         let mut is_kept = false;
         // Its locks in other partitions must outlast the way of its record to replicas that answer reads.
@@ -88,7 +100,9 @@ impl Executor<'_> {
                 has_readers |= state.readers.exist(self.now);
             }
         }
-        (written > 1 && is_kept || is_spread && has_readers) && !planted("commit-without-prepare")
+        // Without a write, only a prepare record can show that its messages were sent.
+        (written > 1 && is_kept || written == 0 && step.has_messages || is_spread && has_readers)
+            && !planted("commit-without-prepare")
     }
 
     fn check_unchanged(

@@ -89,8 +89,11 @@ impl<'a> Executor<'a> {
         let time_us = reached.time.read_us();
         let mut states = reached.all();
         let writes_several = states.iter().filter(|(_, state)| !state.touched.is_empty()).count() > 1;
-        let is_spread = states.len() > 1 || self.published.channels.count + self.published.shards.count > 0;
+        let has_published = self.published.channels.count + self.published.shards.count > 0;
+        let is_spread = states.len() > 1 || has_published;
+        // A request that a failure makes run again must not have sent its messages.
         let is_kept = have_ended
+            && !(has_published && self.request_id.is_some())
             && !(writes_several && self.shared.needs_prepare()
                 || is_spread && self.has_outrun_readers(&states));
         self.release_lookups(is_kept);

@@ -90,6 +90,7 @@ fn check_sync(source: &Partition, mut store: Partition, is_by_difference: bool) 
             store: &mut store,
             unpersisted: &mut Unpersisted::default(),
             watches: &mut Watches::default(),
+            completions: &mut Completions::default(),
             now: NOW,
             born: PRIMARY_EPOCH,
             kept: Some(&kept),

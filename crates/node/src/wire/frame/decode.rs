@@ -1,7 +1,9 @@
 //! Frames are read in place, and nothing in them is trusted.
 
+use super::HAS_REQUEST_ID;
 use super::{KEYS, PIECE, REPLICATION, REQUEST, RESPONSE, SINGLE_KEY_HEADER_BYTES};
 use crate::base::ArgvIter;
+use crate::base::RequestId;
 use crate::wire::timing;
 use crate::wire::{
     FRAME_BYTES_MAX, Frame, Malformed, RequestRef, Route, Scope, SingleKeyRequest, Status, changes, credit,
@@ -23,7 +25,7 @@ pub(crate) fn decode_single_key(bytes: &[u8]) -> Option<(SingleKeyRequest<'_>, u
     if header[4] != REQUEST || header[21] != KEYS || header[24..28] != [1, 0, 0, 0] || len > FRAME_BYTES_MAX {
         return None;
     }
-    let argv = bytes.get(SINGLE_KEY_HEADER_BYTES..len + 4)?;
+    let mut body = Reader { bytes: bytes.get(SINGLE_KEY_HEADER_BYTES..len + 4)? };
     let mut reader = Reader { bytes: header.get(5..)? };
     let id = reader.u64().ok()?;
     let era = reader.u64().ok()?;
@@ -34,6 +36,8 @@ pub(crate) fn decode_single_key(bytes: &[u8]) -> Option<(SingleKeyRequest<'_>, u
     let route =
         Route { partition: PartitionId(reader.u16().ok()?), primary_epoch: Epoch(reader.u64().ok()?) };
     let count = reader.u32().ok()?;
+    let request_id = body.request_id(bits).ok()?;
+    let argv = body.bytes;
     let mut iter = ArgvIter { bytes: argv };
     let name = iter.next()?;
     let key = iter.next()?;
@@ -48,7 +52,10 @@ pub(crate) fn decode_single_key(bytes: &[u8]) -> Option<(SingleKeyRequest<'_>, u
         return None;
     }
     let (version, touch) = versions_of(bits);
-    Some((SingleKeyRequest { id, era, route, db, version, touch, count, name, key, rest, argv }, len + 4))
+    Some((
+        SingleKeyRequest { id, era, request_id, route, db, version, touch, count, name, key, rest, argv },
+        len + 4,
+    ))
 }
 
 /// Decodes the first frame of `bytes`; `None` while it is incomplete. Also returns its length.
@@ -113,6 +120,7 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
         routes.push(route);
     }
     let count = reader.u32()?;
+    let request_id = reader.request_id(bits)?;
     let argv = reader.bytes;
     let mut left = 0u32;
     let mut seen = 0usize;
@@ -124,7 +132,13 @@ fn decode_request<'a>(reader: &mut Reader<'a>) -> Result<Frame<'a>, Malformed> {
         return Err(Malformed);
     }
     let whole = RequestRef { scope: Scope::Keys, db, version, touch, caller: None, count, argv };
-    Ok(Frame::Request { id, era, routes, message: message::decode::decode(code, whole).ok_or(Malformed)? })
+    Ok(Frame::Request {
+        id,
+        era,
+        request_id,
+        routes,
+        message: message::decode::decode(code, whole).ok_or(Malformed)?,
+    })
 }
 
 struct Reader<'a> {
@@ -136,6 +150,11 @@ impl<'a> Reader<'a> {
         let (head, rest) = self.bytes.split_first_chunk::<N>().ok_or(Malformed)?;
         self.bytes = rest;
         Ok(*head)
+    }
+
+    #[inline]
+    fn request_id(&mut self, flags: u8) -> Result<Option<RequestId>, Malformed> {
+        (flags & HAS_REQUEST_ID != 0).then(|| self.array().map(RequestId::from_bytes)).transpose()
     }
 
     fn u8(&mut self) -> Result<u8, Malformed> {

@@ -3,6 +3,8 @@
 use super::*;
 use crate::wire::{Envelope, Message};
 
+const REQUEST_ID: Option<RequestId> = Some(RequestId { sender: 7, sequence: 9 });
+
 #[test]
 fn request_survives_the_wire_and_truncation_is_incomplete_or_malformed() {
     let request = Request {
@@ -16,9 +18,20 @@ fn request_survives_the_wire_and_truncation_is_incomplete_or_malformed() {
     };
     let routes = [Route { partition: PartitionId(7), primary_epoch: Epoch(9) }];
     let mut bytes = Vec::new();
-    Message::from(request).encode(&Envelope { id: 42, era: 5, routes: &routes, relay_to: None }, &mut bytes);
-    let Ok(Some((Frame::Request { id, era: 5, routes: decoded, message: Received::Command(got) }, len))) =
-        decode(&bytes)
+    Message::from(request).encode(
+        &Envelope { id: 42, era: 5, request_id: REQUEST_ID, routes: &routes, relay_to: None },
+        &mut bytes,
+    );
+    let Ok(Some((
+        Frame::Request {
+            id,
+            era: 5,
+            request_id: REQUEST_ID,
+            routes: decoded,
+            message: Received::Command(got),
+        },
+        len,
+    ))) = decode(&bytes)
     else {
         panic!("a whole frame decodes")
     };
@@ -44,13 +57,16 @@ fn single_key_codec_agrees_with_the_general_one() {
     let options = ClientOptions { db: 3, version: Version::Resp3, touch: true };
     let route = Route { partition: PartitionId(7), primary_epoch: Epoch(9) };
     let mut bytes = Vec::new();
-    let request = encode_single_key(&mut bytes, 42, 5, route, options, &argv);
+    let request = encode_single_key(&mut bytes, 42, 5, REQUEST_ID, route, options, &argv);
     let mut same = Vec::new();
-    Message::from(request).encode(&Envelope { id: 42, era: 5, routes: &[route], relay_to: None }, &mut same);
+    Message::from(request).encode(
+        &Envelope { id: 42, era: 5, request_id: REQUEST_ID, routes: &[route], relay_to: None },
+        &mut same,
+    );
     assert_eq!(bytes, same, "one format");
     let check = |bytes: &[u8]| {
         let Some((single, len)) = decode_single_key(bytes) else { return false };
-        let Ok(Some((Frame::Request { id, era, routes, message: Received::Command(request) }, whole))) =
+        let Ok(Some((Frame::Request { id, era, routes, message: Received::Command(request), .. }, whole))) =
             decode(bytes)
         else {
             panic!("a single-key request is a request")
@@ -74,6 +90,6 @@ fn single_key_codec_agrees_with_the_general_one() {
         }
     }
     let mut name_only = Vec::new();
-    encode_single_key(&mut name_only, 42, 5, route, options, &argv[..1]);
+    encode_single_key(&mut name_only, 42, 5, REQUEST_ID, route, options, &argv[..1]);
     assert!(!check(&name_only) && matches!(decode(&name_only), Ok(Some(_))));
 }

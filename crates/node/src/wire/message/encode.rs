@@ -13,6 +13,7 @@ pub(crate) struct Envelope<'a> {
     pub(crate) id: u64,
     /// Refusals that the sender has received on the link, and the tag of the client.
     pub(crate) era: u64,
+    pub(crate) request_id: Option<crate::base::RequestId>,
     pub(crate) routes: &'a [Route],
     /// The destination, if the other end of the link only relays the message.
     pub(crate) relay_to: Option<NodeId>,
@@ -49,7 +50,13 @@ impl Message {
         head.extend_from_slice(&Argv::copy_of(&[&node.0.to_le_bytes()]).bytes);
         let argument = head.len();
         head.extend_from_slice(&[0; 4]);
-        let inner = begin(head, &Envelope { id: 0, era: 0, ..*envelope }, code, self.request(), count);
+        let inner = begin(
+            head,
+            &Envelope { id: 0, era: 0, request_id: None, ..*envelope },
+            code,
+            self.request(),
+            count,
+        );
         for start in [outer, argument, inner] {
             frame::end_before(head, start, rest_bytes);
         }
@@ -182,7 +189,8 @@ fn begin(
     let start = frame::begin(out, REQUEST);
     out.extend_from_slice(&envelope.id.to_le_bytes());
     out.extend_from_slice(&envelope.era.to_le_bytes());
-    out.extend_from_slice(&request.map_or([code, 0, 0], |it| [code, it.db, bits_of(it.version, it.touch)]));
+    let (db, flags) = request.map_or((0, 0), |it| (it.db, bits_of(it.version, it.touch)));
+    out.extend_from_slice(&[code, db, flags | envelope.request_id.map_or(0, |_| frame::HAS_REQUEST_ID)]);
     let routes = u32::try_from(envelope.routes.len()).expect("a partition's id has 16 bits");
     out.extend_from_slice(&routes.to_le_bytes());
     for route in envelope.routes {
@@ -190,5 +198,8 @@ fn begin(
         out.extend_from_slice(&route.primary_epoch.0.to_le_bytes());
     }
     out.extend_from_slice(&count.to_le_bytes());
+    if let Some(id) = envelope.request_id {
+        out.extend_from_slice(&id.to_bytes());
+    }
     start
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use stdx::{Epoch, PartitionId};
 
 const ROUTES: [Route; 1] = [Route { partition: PartitionId(7), primary_epoch: Epoch(9) }];
-const ENVELOPE: Envelope<'_> = Envelope { id: 0, era: 0, routes: &ROUTES, relay_to: None };
+const ENVELOPE: Envelope<'_> = Envelope { id: 0, era: 0, request_id: None, routes: &ROUTES, relay_to: None };
 const FIVE: &[u8] = b"\x05\0\0\0\0\0\0\0";
 const SIX: &[u8] = b"\x06\0\0\0\0\0\0\0";
 

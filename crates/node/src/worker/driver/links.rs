@@ -18,6 +18,7 @@ use crate::worker::queues::Flush;
 use crate::worker::reply::{deliver, deliver_response, release_all};
 use crate::worker::request::Routes;
 use crate::worker::route::peer_requests::serve_request;
+use crate::worker::route::reroute::is_unanswered;
 use crate::worker::route::reroute::{lose_all, observe_response};
 use crate::worker::route::retry::retry_deferred;
 use smallvec::SmallVec;
@@ -235,9 +236,9 @@ fn handle_frame<'a>(
     released: &mut Vec<ReplyTo>,
 ) {
     match frame {
-        Frame::Request { id, era, routes, message } => {
+        Frame::Request { id, era, request_id, routes, message } => {
             handle_run(worker, link_id, peer, run, released);
-            serve_request(worker, link_id, id, DeferredRoutes::new(era, routes), message);
+            serve_request(worker, link_id, id, DeferredRoutes::new(era, request_id, routes), message);
         }
         Frame::Response { id, status, reply } => {
             if !run.is_empty() {
@@ -336,7 +337,7 @@ fn serve_requests(worker: &mut Worker, key: SlabId, requests: &[SingleKeyRequest
             continue;
         }
         let Some(request) = rest.first() else { return };
-        let routes = DeferredRoutes::new(request.era, Routes::from_buf([request.route]));
+        let routes = DeferredRoutes::new(request.era, request.request_id, Routes::from_buf([request.route]));
         serve_request(worker, key, request.id, routes, Received::Command(request.request()));
         next += 1;
     }
@@ -351,14 +352,16 @@ fn handle_long_frame(
 ) -> bool {
     match frame::decode(&whole) {
         Ok(Some((Frame::Response { id, status: Status::Done, .. }, len))) if len == whole.len() => {
-            if let Some(forward) = worker.peers.take_forward(SlabId::from_bits(id)) {
+            if !is_unanswered(worker, SlabId::from_bits(id), &whole[RESPONSE_HEADER_BYTES..])
+                && let Some(forward) = worker.peers.take_forward(SlabId::from_bits(id))
+            {
                 whole.drain(..RESPONSE_HEADER_BYTES);
                 observe_response(worker, &forward, Some(&whole));
                 deliver(worker, forward.reply_to, Delivery::Bytes(whole));
             }
         }
-        Ok(Some((Frame::Request { id, era, routes, message }, len))) if len == whole.len() => {
-            serve_request(worker, link_id, id, DeferredRoutes::new(era, routes), message);
+        Ok(Some((Frame::Request { id, era, request_id, routes, message }, len))) if len == whole.len() => {
+            serve_request(worker, link_id, id, DeferredRoutes::new(era, request_id, routes), message);
             drop(whole);
             if let Some(link) = worker.peers.link_mut(link_id).filter(|link| link.gated.contains_key(&id)) {
                 link.inbox.unconfirmed.extend(reservation.map(|reservation| (id, reservation)));

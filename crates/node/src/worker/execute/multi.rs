@@ -72,9 +72,9 @@ impl LocalRunner<'_> {
             && self.eviction.is_out_of_memory(self.env, self.queues, || routes.iter().map(|it| it.partition));
         let is_atomic = routes.len() == 1 || !plan.writes() || !self.env.shared.needs_prepare();
         // A message may have to wait for the replicas, which takes a transaction.
-        let is_undoable = has_scripts || plan.has_messages();
+        let is_undoable = has_scripts || plan.has_messages() || plan.reads_clock();
         let mut executed = self.executor(meta, reply_to, |executor| {
-            executor.together(routes, is_undoable || plan.reads_clock(), &mut |executor, reached| {
+            executor.together(routes, is_undoable, out, &mut |executor, reached, out| {
                 (is_atomic && is_unlocked(executor, reached, &plan)).then_some(())?;
                 let mut reply = Reply::new(out, meta.version);
                 let intact = plan.watches.iter().all(|(db, key, token)| {

@@ -31,6 +31,8 @@ pub(crate) enum Then {
     Commit(Commit),
     /// The participants have said what they know of a transaction's outcome.
     Recovery(Box<Recovery>),
+    /// They have the completion records of the requests with these sequences.
+    Doubts(Vec<u64>),
     /// One reply for the backup of a connection: from a node, or from the transaction that begins it.
     Backup { connection: SlabId, from: Option<NodeId> },
     /// TAG.INVALIDATE or DELPREFIX ends, or goes into its next phase.
@@ -108,6 +110,7 @@ impl Continuation for Then {
         match self {
             // One participant's failure aborts the attempt.
             Then::Round(_) | Then::SplitRead(_) => !matches!(Response::decode(reply), Response::Done { .. }),
+            Then::Doubts(_) => !matches!(Response::decode(reply), Response::Completions(..)),
             // One node that has the script is enough.
             Then::Answers(after) => {
                 matches!(**after, AfterQuery::Script { .. }) && reply.starts_with(b"*1\r\n")

@@ -456,7 +456,7 @@ impl<'w> BatchRunner<'w> {
         };
         if state.check_effects().is_err() {
             reply.truncate(before);
-            reply.raw(crate::base::IN_DOUBT);
+            reply.raw(crate::base::errors::STOPPED);
         }
         self.lookups.hits += hits;
         self.lookups.misses += misses;
@@ -483,7 +483,8 @@ impl<'w> BatchRunner<'w> {
         let reply_to = ReplyTo { slot: self.commit.to_come.gated(), ..self.commit.reply_to };
         forwarder.send(
             ClientOptions { db: self.client.db, version: self.version, touch: self.client.touch },
-            location.partition,
+            location,
+            command,
             argv,
             reply_to,
         )?;

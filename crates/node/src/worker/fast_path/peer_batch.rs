@@ -8,8 +8,10 @@
 //! The fast path itself refuses and defers nothing. The general path handles a request that is deferred,
 //! stale or would overtake another (see `peer::requests`), and all other replication messages.
 
+use crate::base::Completion;
 use crate::base::{Cause, Delivery, IN_DOUBT, KeyLocation, Owner, ReplyTo, SlabId, TRY_AGAIN, wakes};
 use crate::partition::{CachedGuard, HeldAnswer};
+use crate::shared::senders::KnownSender;
 use crate::shared::shortcuts::BATCHED_BYTES_MAX;
 use crate::wire::{SingleKeyRequest, Status, frame};
 use crate::worker::connection::{PendingReply, RepliesToCome};
@@ -26,6 +28,7 @@ use commands::fast_op::Client;
 use commands::{Args, Command, Shortcut};
 use replication::Message;
 use smallvec::SmallVec;
+use std::sync::Arc;
 use stdx::PartitionId;
 use store::Garbage;
 
@@ -127,6 +130,7 @@ impl FastPath<'_> {
             RepliesToCome::by_id(first.id),
         );
         let mut known = None;
+        let mut sender = None;
         for (request, location) in requests.iter().zip(locations) {
             if orders_by_commit(self.env)
                 && self
@@ -144,7 +148,8 @@ impl FastPath<'_> {
             runner.client.touch = request.touch;
             runner.version = request.version;
             runner.commit.to_come = RepliesToCome::by_id(request.id);
-            let Some((command, result)) = run_peer_request(&mut runner, &mut known, request, location, out)
+            let Some((command, result)) =
+                run_peer_request(&mut runner, &mut known, &mut sender, request, location, out)
             else {
                 break;
             };
@@ -340,6 +345,7 @@ fn is_held_up(
 fn run_peer_request<'a>(
     runner: &mut BatchRunner<'_>,
     known: &mut Option<Known<'a>>,
+    sender: &mut Option<(u64, Arc<KnownSender>)>,
     request: &SingleKeyRequest<'a>,
     location: &KeyLocation,
     out: &mut Vec<u8>,
@@ -360,6 +366,14 @@ fn run_peer_request<'a>(
             (command, shortcut)
         }
     };
+    if let Some(id) = request.request_id {
+        sender.take_if(|(other, _)| *other != id.sender);
+        let (_, sender) = sender.get_or_insert_with(|| (id.sender, runner.env.shared.senders.get(id.sender)));
+        // The fence counts only under the lock.
+        runner.lock.switch_to(runner.partition_locks, location.partition)?;
+        (command.flags.has(commands::Flags::WRITE) && sender.may_run(id.sequence)).then_some(())?;
+    }
+    let start = out.len();
     let result = match shortcut {
         Shortcut::Get | Shortcut::Set => {
             runner.get_or_set(shortcut, request.key, || request.third(), location, primary_epoch, out)?
@@ -369,5 +383,13 @@ fn run_peer_request<'a>(
             runner.by_context(command, Args::new(&argv), location, primary_epoch, out)?
         }
     };
+    if let Some(id) = request.request_id
+        && let Some(state) = runner.lock.switch_to(runner.partition_locks, location.partition)
+    {
+        state.completions.add(Completion::of_write(id, &out[start..]));
+        if result.wrote {
+            state.log_completions();
+        }
+    }
     Some((command, result))
 }

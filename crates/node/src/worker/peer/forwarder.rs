@@ -2,8 +2,12 @@
 //!
 //! The frame and the bookkeeping are those of any other forwarded command; see `route`.
 
+use crate::base::KeyLocation;
 use crate::base::{IdHasher, Owner, ReplyTo, Slab, SlabId};
-use crate::shared::Routing;
+use crate::worker::peer::request_ids::{Read, RequestIds, Tracking, is_exactly_once};
+use crate::worker::request::only_reads;
+use commands::{Command, Flags};
+
 use crate::wire::frame;
 use crate::worker::env::Env;
 use crate::worker::peer::batching::Batching;
@@ -13,14 +17,15 @@ use crate::worker::peer::{Forward, PeerLinks};
 use smallvec::{SmallVec, smallvec};
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
-use stdx::{Mono, NodeId, PartitionId};
+use stdx::{Mono, NodeId};
 
 /// Links to other nodes, by node.
 pub(crate) type Peers = HashMap<NodeId, SlabId, BuildHasherDefault<IdHasher>>;
 
 /// What it takes to send commands to other nodes.
 pub(crate) struct Forwarder<'w> {
-    routing: &'w Routing,
+    env: &'w Env,
+    ids: &'w mut RequestIds,
     peers: &'w Peers,
     links: &'w mut Slab<Link>,
     forwards: &'w mut Slab<Forward>,
@@ -40,7 +45,8 @@ impl PeerLinks {
     pub(crate) fn forwarder<'w>(&'w mut self, env: &'w Env, client: Owner) -> Forwarder<'w> {
         Forwarder {
             tag: if self.outbound.is_empty() { 0 } else { tag_of(client) },
-            routing: &env.routing,
+            env,
+            ids: &mut self.ids,
             peers: &self.outbound,
             links: &mut self.links,
             forwards: &mut self.forwards,
@@ -53,26 +59,56 @@ impl PeerLinks {
 }
 
 impl Forwarder<'_> {
-    /// Sends a command with a key in `partition` to its primary; the reply will be delivered to `reply_to`.
+    /// Sends a command with a key at `location` to its primary; the reply will be delivered to `reply_to`.
     /// `None`, with no side effects, if that is not possible now.
     #[inline]
     pub(crate) fn send(
         &mut self,
         options: frame::ClientOptions,
-        partition: PartitionId,
+        location: &KeyLocation,
+        command: &Command,
         argv: &[&[u8]],
         reply_to: ReplyTo,
     ) -> Option<()> {
-        let node = self.routing.primary(partition).filter(|node| *node != self.routing.me)?;
+        let partition = location.partition;
+        let node = self.env.routing.primary(partition).filter(|node| *node != self.env.routing.me)?;
         let link_key = self.link_to(node)?;
         // A long request of the same client may still be in the outbox.
         let link = self.links.get_mut(link_key).filter(|link| link.outbox.is_empty())?;
-        let route = self.routing.route(partition);
+        let tracking = match reply_to.owner {
+            Owner::Connection(conn_id) if is_exactly_once(self.env) => {
+                let reads = self.ids.reads_of(conn_id, self.forwards);
+                let hash = location.locator.hash() as u16;
+                if command.flags.has(Flags::WRITE) {
+                    // The general path sees to a read that this write would overtake.
+                    if reads.iter().any(|it| it.partition == partition && it.hash.is_none_or(|it| it == hash))
+                    {
+                        return None;
+                    }
+                    self.ids.begin(self.env.now)
+                } else if only_reads(command) {
+                    reads.push_back(Read { forward: self.forwards.next_key(), partition, hash: Some(hash) });
+                    Tracking::Read
+                } else {
+                    Tracking::None
+                }
+            }
+            _ => Tracking::None,
+        };
+        let route = self.env.routing.route(partition);
         let key = self.forwards.next_key();
         let id = key.to_bits();
         let era = link.era | self.tag;
         let deadline = self.deadline;
-        let request = frame::encode_single_key(&mut link.output, id, era, route, options, argv);
+        let request = frame::encode_single_key(
+            &mut link.output,
+            id,
+            era,
+            self.ids.id_of(tracking),
+            route,
+            options,
+            argv,
+        );
         let batch = Some(self.batching.add_request(link_key, link, reply_to.owner));
         let routes = smallvec![route];
         self.forwards.insert(Forward {
@@ -84,6 +120,7 @@ impl Forwarder<'_> {
             part_of: None,
             relay: None,
             batch,
+            tracking,
         });
         self.sent += 1;
         Some(())

@@ -3,6 +3,7 @@
 use crate::base::{Counter, Owner, ReplyTo, SlabId};
 use crate::wire::{Message, Status, frame};
 use crate::worker::env::Env;
+use crate::worker::peer::request_ids::Tracking;
 use crate::worker::peer::{Forward, PeerLinks};
 use crate::worker::queues::Queues;
 use crate::worker::request::Routes;
@@ -55,6 +56,7 @@ impl PeerLinks {
             part_of: None,
             relay: None,
             batch,
+            tracking: Tracking::None,
         });
         env.stat(Counter::Forwarded, 1);
         self.send_request(env, key, tag_of(client));

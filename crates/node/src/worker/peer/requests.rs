@@ -1,5 +1,6 @@
 //! Requests forwarded by other nodes: run at once, deferred, refused or waiting for their commits.
 
+use crate::base::RequestId;
 use crate::base::{Delivery, IdHasher, Owner, ReplyTo, SlabId};
 use crate::wire::{Route, Status, frame};
 use crate::worker::connection::PendingReply;
@@ -38,14 +39,19 @@ pub(crate) struct DeferredRoutes {
     /// Since when it has waited without a report to its sender.
     pub(crate) since: Mono,
     pub(crate) client: u32,
+    pub(crate) request_id: Option<RequestId>,
     pub(crate) routes: SmallVec<[Route; 1]>,
 }
 
 impl DeferredRoutes {
     /// `era` as it stands in the frame.
-    pub(crate) fn new(era: u64, routes: SmallVec<[Route; 1]>) -> DeferredRoutes {
+    pub(crate) fn new(
+        era: u64,
+        request_id: Option<RequestId>,
+        routes: SmallVec<[Route; 1]>,
+    ) -> DeferredRoutes {
         let (era, client) = frame::split_era(era);
-        DeferredRoutes { era, since: Mono::default(), client, routes }
+        DeferredRoutes { era, since: Mono::default(), client, request_id, routes }
     }
 }
 
@@ -162,6 +168,17 @@ impl PeerLinks {
     ) {
         self.remember_refusal(link, routes);
         self.respond(env, queues, link, id, status, &[]);
+    }
+
+    /// Returns a request that has become a transaction, and will not be executed after all.
+    pub(crate) fn return_from_transaction(&mut self, env: &Env, queues: &mut Queues, reply_to: ReplyTo) {
+        let Owner::Link(link_id) = reply_to.owner else { return };
+        self.refuse_client(link_id, self.client_in_transaction(reply_to));
+        if let Some(link) = self.links.get_mut(link_id) {
+            link.reported_until.remove(&reply_to.slot);
+            queues.should_retry |= link.waiting.answered(reply_to.slot);
+        }
+        self.respond(env, queues, link_id, reply_to.slot, Status::Stale, &[]);
     }
 
     pub(crate) fn respond(

@@ -7,6 +7,7 @@ use crate::worker::fan_out::operations::Operation;
 use crate::worker::fan_out::then::Then;
 use crate::worker::reply::answers::take_answers;
 use crate::worker::request::Outcome;
+use crate::worker::route::doubts::resolve_doubts;
 use crate::worker::route::fan_out::{advance_query, is_half_done, start_fan_out};
 use crate::worker::route::invalidate::invalidation_answered;
 use crate::worker::session::multi::keyless::finish_exec;
@@ -53,6 +54,7 @@ fn finish_fan_out(worker: &mut Worker, key: SlabId) {
         Then::SplitRead(read) => return worker.transaction_runner().split_read_ended(read, &parts),
         Then::Commit(commit) => return worker.transaction_runner().commit_ended(commit, &parts),
         Then::Recovery(recovery) => return worker.transaction_runner().recovery_ended(&recovery, &parts),
+        Then::Doubts(asked) => return resolve_doubts(worker, &asked, &parts),
         Then::Backup { connection, from } => {
             return backup_answered(worker, connection, from, parts.pop().unwrap_or_default());
         }

@@ -105,7 +105,13 @@ pub(crate) fn invalidation_answered(
     let mut report = PassReport { digest: progress.digest, ..PassReport::default() };
     if let Some(error) = parts.iter().find(|part| !report.merge(part)) {
         // Once any partition is done, "not executed" would be wrong.
-        let has_begun = !progress.is_search && (progress != Progress::default() || is_half_done(parts));
+        let has_lost_pass = worker
+            .peers
+            .ids
+            .lost_pass_at
+            .is_some_and(|at| at + worker.env.shared.config.forward_timeout >= state.deadline);
+        let has_begun =
+            !progress.is_search && (progress != Progress::default() || is_half_done(parts) || has_lost_pass);
         let error = if has_begun { IN_DOUBT } else { error };
         return worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(error.to_vec())));
     }

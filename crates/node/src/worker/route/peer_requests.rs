@@ -6,6 +6,7 @@ use crate::partition::Refusal;
 use crate::wire::{Received, RequestRef, Scope, Status};
 use crate::worker::admit::admit_command;
 use crate::worker::admit::stores::agrees_with_routes;
+use crate::worker::completions::record_read;
 use crate::worker::deferred::Deferred;
 use crate::worker::peer::links::outbox::whole_bytes_max;
 use crate::worker::peer::requests::DeferredRoutes;
@@ -34,12 +35,7 @@ pub(crate) fn serve_request(
             return worker.sender().relay_request(link_id, id, routes, to, *message);
         }
         Received::Transaction(body) => {
-            return worker.transaction_runner().take_remote_message(
-                body,
-                routes.routes,
-                routes.client,
-                reply_to,
-            );
+            return worker.transaction_runner().take_remote_message(body, routes, reply_to);
         }
         Received::Command(request) => {
             // A stale read promises no order.
@@ -104,8 +100,19 @@ pub(super) fn try_command(
     ) {
         Err(Refusal::NotNow)
     } else {
+        worker.queues.request_id = routes.request_id;
         run_for_peer(worker, command, args, request, routes, reply_to, &mut out)
     };
+    if let Some(id) = worker.queues.request_id.take()
+        && matches!(result, Ok(Outcome::Ready | Outcome::Gated(_)))
+        && !request.scope.is_share()
+    {
+        record_read(&worker.env, id, &routes.routes, &out);
+        if command.is_some_and(only_reads) {
+            // It is a repetition, whose sender wants only that record.
+            out.clear();
+        }
+    }
 
     let may_wait = is_plain
         && matches!(result, Ok(Outcome::Ready | Outcome::Gated(_)))
@@ -131,7 +138,7 @@ fn run_for_peer(
     command: Option<&'static Command>,
     args: Args<'_>,
     request: &RequestRef<'_>,
-    DeferredRoutes { routes, client, .. }: &DeferredRoutes,
+    DeferredRoutes { routes, client, request_id, .. }: &DeferredRoutes,
     reply_to: ReplyTo,
     out: &mut Vec<u8>,
 ) -> Result<Outcome, Refusal> {
@@ -165,7 +172,9 @@ fn run_for_peer(
         return Err(Refusal::Stale);
     }
     let outcome = run_here_for(worker, &call, *client, routes, out)?;
-    observe::ran_for_peer(&mut worker.env, command, scope, started, out);
+    if request_id.is_none() || !only_reads(command) {
+        observe::ran_for_peer(&mut worker.env, command, scope, started, out);
+    }
     if let Owner::Link(link_id) = reply_to.owner {
         worker.peers.report_time(
             &worker.env,

@@ -8,6 +8,7 @@ use crate::worker::execute::stale_reads::needs_quorum;
 use crate::worker::observe::Note;
 use crate::worker::peer::Forward;
 use crate::worker::peer::forwards::is_for_client;
+use crate::worker::peer::request_ids::Tracking;
 use crate::worker::route::notes::charge_wait;
 use crate::worker::{Worker, observe};
 use commands::Flags;
@@ -31,6 +32,25 @@ pub(crate) fn observe_response(worker: &mut Worker, forward: &Forward, reply: Op
     charge_wait(worker, forward.reply_to, node.map_or(Cause::CLUSTER, Cause::node));
 }
 
+/// Takes over a forward if this reply only says that its primary could not confirm it.
+pub(crate) fn is_unanswered(worker: &mut Worker, key: SlabId, reply: &[u8]) -> bool {
+    let Some(forward) = worker.peers.forwards.get(key) else { return false };
+    match forward.tracking {
+        Tracking::Own { .. } => {
+            worker.peers.ids.reply_bytes += reply.len();
+            let is_lost_step = reply.is_empty() && matches!(forward.message, Message::Transaction(_));
+            (reply == IN_DOUBT || reply == TRY_AGAIN || is_lost_step) && worker.peers.begin_doubt(key)
+        }
+        Tracking::Read if reply == TRY_AGAIN => {
+            if let Some(forward) = worker.peers.take_forward(key) {
+                handle_lost(worker, forward, false);
+            }
+            true
+        }
+        _ => false,
+    }
+}
+
 /// The response to a forwarded command.
 pub(crate) fn take_response(worker: &mut Worker, id: u64, status: Status, reply: &[u8]) {
     let key = SlabId::from_bits(id);
@@ -39,6 +59,9 @@ pub(crate) fn take_response(worker: &mut Worker, id: u64, status: Status, reply:
     }
     if matches!(status, Status::Working | Status::Proceed) {
         return worker.peers.extend_forward(&worker.env, &mut worker.queues, key, status == Status::Proceed);
+    }
+    if status == Status::Done && is_unanswered(worker, key, reply) {
+        return;
     }
     let Some(forward) = worker.peers.take_forward(key) else { return };
     observe_response(worker, &forward, (status == Status::Done).then_some(reply));
@@ -75,9 +98,9 @@ pub(crate) fn take_response(worker: &mut Worker, id: u64, status: Status, reply:
 }
 
 /// Defers a forwarded command that was not executed, to route it again.
-fn reroute(worker: &mut Worker, forward: Forward) {
-    let Forward { message, routes, reply_to, deadline, .. } = forward;
-    if !is_for_client(&message) {
+pub(super) fn reroute(worker: &mut Worker, forward: Forward) {
+    let Forward { message, routes, reply_to, deadline, tracking, .. } = forward;
+    if !is_for_client(&message) || matches!(tracking, Tracking::Repetition(_)) {
         return worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new())));
     }
     if let Owner::Link(link) = reply_to.owner {
@@ -112,37 +135,50 @@ fn reroute(worker: &mut Worker, forward: Forward) {
 
 /// Handles a broken link: it is unknown which of its in-flight commands were executed.
 ///
-/// A read is retried, unless its client sent a later write, which it might then see.
+/// For those with an id, that is found out. Another read is retried, unless its client sent a later write, which it might then see.
 pub(crate) fn lose_all(worker: &mut Worker, link: SlabId, peer: NodeId) {
     let mut keys = worker.peers.forwards.keys();
     keys.retain(|key| worker.peers.forwards.get(*key).is_some_and(|forward| forward.link == link));
-    let lost: Vec<Forward> = keys.into_iter().filter_map(|key| worker.peers.take_forward(key)).collect();
+
     let place = |worker: &Worker, forward: &Forward| match worker.fan_outs.root(forward.reply_to) {
         ReplyTo { owner: Owner::Connection(connection), slot, .. } => Some((connection, slot)),
         _ => None,
     };
     let mut last_writes: HashMap<SlabId, u64> = HashMap::new();
-    for forward in lost.iter().filter(|forward| may_have_written(&forward.message)) {
+    for forward in keys
+        .iter()
+        .filter_map(|key| worker.peers.forwards.get(*key))
+        .filter(|forward| may_have_written(&forward.message))
+    {
         if let Some((connection, slot)) = place(worker, forward) {
             let last = last_writes.entry(connection).or_default();
             *last = slot.max(*last);
         }
     }
-    for forward in lost {
-        let is_overtaken = place(worker, &forward)
-            .is_some_and(|(connection, slot)| last_writes.get(&connection).is_some_and(|last| slot < *last));
-        worker.peers.note_missed(&worker.env, forward.relay.unwrap_or(peer), &forward.message);
-        if is_for_client(&forward.message) {
+    for key in keys {
+        if let Some(forward) = worker.peers.forwards.get(key).filter(|it| is_for_client(&it.message)) {
             // The link is gone, and with it the name of its node.
             charge_wait(worker, forward.reply_to, Cause::node(forward.relay.unwrap_or(peer)));
         }
+        if !planted("deny-what-is-in-doubt")
+            && !planted("retry-what-is-in-doubt")
+            && worker.peers.begin_doubt(key)
+        {
+            continue;
+        }
+        let Some(forward) = worker.peers.take_forward(key) else { continue };
+        let is_overtaken = forward.tracking != Tracking::Read
+            && place(worker, &forward).is_some_and(|(connection, slot)| {
+                last_writes.get(&connection).is_some_and(|last| slot < *last)
+            });
+        worker.peers.note_missed(&worker.env, forward.relay.unwrap_or(peer), &forward.message);
         handle_lost(worker, forward, is_overtaken);
     }
 }
 
 /// Handles a forwarded command whose outcome is unknown after a broken link or a timeout. `is_overtaken`:
 /// a later write of its client may have been executed.
-fn handle_lost(worker: &mut Worker, forward: Forward, is_overtaken: bool) {
+pub(super) fn handle_lost(worker: &mut Worker, forward: Forward, is_overtaken: bool) {
     observe_response(worker, &forward, None);
     let Forward { message, reply_to, deadline, .. } = &forward;
     if !is_for_client(message) {

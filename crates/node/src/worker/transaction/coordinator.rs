@@ -1,6 +1,8 @@
 //! The coordinator sends a transaction's rounds and acts on the results: continue, commit, retry or fail.
 
+use super::forwarded::{is_given_up, needs_completions, push_completions};
 use super::observation::count_call;
+use super::sending::HEARTBEAT_PERIOD;
 use crate::base::{
     CLUSTER_DOWN, Cause, Counter, Delivery, FENCED, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId, TRY_AGAIN,
 };
@@ -9,8 +11,9 @@ use crate::partition::locked_out;
 use crate::transaction::Rounds;
 use crate::transaction::message::{End, Header, Kind, Refused, Response};
 use crate::transaction::time::outlasts;
-use crate::wire::frame::Argv;
-use crate::wire::{Message, Route, Scope};
+
+use crate::wire::Scope;
+use crate::worker::completions::record_read;
 use crate::worker::env::Env;
 use crate::worker::fan_out::FanOut;
 use crate::worker::fan_out::then::{AfterQuery, Commit, Then};
@@ -25,14 +28,13 @@ use crate::worker::transaction::scripts::note_script_outcome;
 use crate::worker::transaction::{TransactionRunner, Transactions};
 use commands::error::{NO_ROOM, TOO_MUCH};
 use protocol::Version;
-use smallvec::SmallVec;
+
 use std::time::Duration;
-use stdx::{Mono, NodeId, planted};
+use stdx::{Mono, planted};
 
 /// How long scripts run at a time when their transaction starts, or a round has ended.
 pub(super) const SLICE: Duration = Duration::from_millis(1);
 
-const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
 /// How often a request's deadline may be extended because an attempt failed after a long run.
 const EXTENSIONS_MAX: u8 = 3;
 /// Restarts without a wait, after which a transaction backs off: what refuses it may need this worker to end.
@@ -68,6 +70,9 @@ impl TransactionRunner<'_> {
     }
 
     fn answer_member(&mut self, member: &mut Member, reply: Vec<u8>) {
+        if let Some((id, routes)) = member.forwarded.as_deref() {
+            record_read(self.env, *id, routes, &reply);
+        }
         if let Some(calls) = member.calls.take() {
             self.queues.calls = *calls;
             self.peers.report_calls(self.env, self.queues, member.reply_to);
@@ -160,7 +165,13 @@ impl TransactionRunner<'_> {
     }
 
     fn plan(&mut self, key: SlabId, group: &mut Group, until: Mono) -> Turn {
-        let planned = self.plan_group(group, until);
+        let mut planned = self.plan_group(group, until);
+        if planned.is_ok() && needs_completions(group) {
+            if group.members.iter().any(|member| is_given_up(member, self.env)) {
+                return self.return_forwarded(group);
+            }
+            planned = push_completions(group, self.env).then_some(()).ok_or(Pause::Round);
+        }
         let Attempt { rounds, is_unlocked, script_time, before_member, .. } = &group.attempt;
         let is_slow = patience::is_long(
             self.env,
@@ -209,6 +220,15 @@ impl TransactionRunner<'_> {
             Ok(()) => End::Prepare,
         };
         self.send_round(key, group, end)
+    }
+
+    /// Has the sender route its request again. A group is first split until that is alone.
+    #[cold]
+    fn return_forwarded(&mut self, group: &mut Group) -> Turn {
+        let Some(reply_to) = group.client() else { return Turn::Retry(Refused::Unavailable) };
+        self.abort(group, Kind::Abort);
+        self.peers.return_from_transaction(self.env, self.queues, reply_to);
+        Turn::Ended
     }
 
     fn send_round(&mut self, key: SlabId, group: &mut Group, end: End) -> Turn {
@@ -293,7 +313,7 @@ impl TransactionRunner<'_> {
                     is_unknown |= !self.take_results(group, at, results);
                     (is_committed, unchanged) = (has_committed, unchanged.min(unchanged_for));
                 }
-                Response::Unknown | Response::Votes(_) => is_unknown = true,
+                Response::Unknown | Response::Votes(_) | Response::Completions(..) => is_unknown = true,
             }
         }
         Ok(Responses { is_unknown, is_committed, unchanged })
@@ -347,6 +367,8 @@ impl TransactionRunner<'_> {
             });
             self.peers.report_calls(self.env, self.queues, member.reply_to);
             note_script_outcome(self.env, member, &group.attempt, is_prepared);
+            // The prepare records have its reply.
+            member.forwarded.take_if(|_| is_prepared);
             self.answer_member(member, reply);
         }
         if group.attempt.awaits_commit {
@@ -483,51 +505,6 @@ impl TransactionRunner<'_> {
         if rounds.sent > 0 && !group.attempt.is_unlocked {
             self.tell_participants(&rounds, Header::of(kind, group.attempt.id));
         }
-    }
-
-    /// Sends heartbeats, so that the participants of a long transaction do not presume its coordinator dead.
-    pub(super) fn send_heartbeats(&mut self) {
-        for key in self.transactions.groups.keys() {
-            let Some(mut group) = self.transactions.take_group(key) else { continue };
-            let attempt = &mut group.attempt;
-            if attempt.rounds.sent > 0 && !attempt.is_unlocked && self.env.now >= attempt.heartbeat_at {
-                attempt.heartbeat_at = self.env.now + HEARTBEAT_PERIOD;
-                self.tell_participants(&attempt.rounds, Header::of(Kind::Heartbeat, attempt.id));
-            }
-            *self.transactions.groups.get_mut(key).expect("it was there a moment ago") = Some(group);
-        }
-    }
-
-    /// Sends a message whose reply is of no interest: participants recover from its loss.
-    fn tell_participants(&mut self, rounds: &Rounds, header: Header) {
-        for participant in &rounds.participants {
-            self.send_message(
-                participant.node,
-                participant.routes.clone(),
-                header.message(),
-                self.env.discarded_reply(),
-            );
-        }
-    }
-
-    /// Sends a message to a participant, which may be this node. Its response is delivered to `reply_to`.
-    pub(super) fn send_message(
-        &mut self,
-        node: NodeId,
-        routes: SmallVec<[Route; 1]>,
-        argv: Argv,
-        reply_to: ReplyTo,
-    ) {
-        let response = if node == self.env.routing.me {
-            self.take_local_message(&argv, routes, SmallVec::new(), reply_to)
-        } else if let Some(hop) = self.sender().next_hop(node, reply_to) {
-            let deadline = self.env.deadline();
-            self.sender().forward(hop, routes, Message::Transaction(argv), reply_to, deadline);
-            None
-        } else {
-            Some(TRY_AGAIN.to_vec())
-        };
-        self.queues.deliveries.extend(response.map(|response| (reply_to, Delivery::Bytes(response))));
     }
 }
 

@@ -1,5 +1,6 @@
 //! A client's request as part of a transaction: one command, or those of a MULTI with its watched keys.
 
+use crate::base::completion::REPLY_BYTES_MAX;
 use crate::base::script_caller::CallerDescription;
 use crate::base::transaction_id::Mode;
 use crate::base::{Argv, Owner, ReplyTo};
@@ -41,11 +42,15 @@ pub(crate) struct Statement {
     pub(crate) follows_pause: bool,
 }
 
+/// The id and the routes under which another node has sent a request.
+pub(crate) type Forwarded = Box<(crate::base::RequestId, crate::worker::request::Routes)>;
+
 /// A request.
 pub(crate) struct Member {
     /// The row that counts it.
     pub(crate) command: &'static Command,
     pub(crate) reply_to: ReplyTo,
+    pub(crate) forwarded: Option<Forwarded>,
     pub(crate) arrived_at: Mono,
     /// After this time it is not retried.
     pub(crate) deadline: Mono,
@@ -135,6 +140,7 @@ impl Member {
             is_in_burst: false,
             orders_events: false,
             pipelined: None,
+            forwarded: None,
             progress: Progress::default(),
             calls: None,
         })
@@ -209,6 +215,31 @@ impl Member {
 
     pub(crate) fn len_bytes(&self) -> usize {
         self.statements.iter().map(|it| it.argv.len_bytes()).sum()
+    }
+
+    pub(crate) fn awaits_results(&self) -> bool {
+        !self.progress.answers.iter().all(|answer| matches!(answer, Answer::Known(_)))
+    }
+
+    /// What [`Member::reply`] will return, once its own operations have run.
+    pub(crate) fn early_reply(&mut self, rounds: &mut Rounds) -> Vec<u8> {
+        if let Some(refusal) = &self.progress.refusal {
+            return refusal.clone();
+        }
+        let mut bytes = Vec::new();
+        if self.scope == Scope::Multi {
+            Reply::new(&mut bytes, self.version).array(self.progress.answers.len());
+        }
+        for (statement, answer) in self.statements.iter().zip(&mut self.progress.answers) {
+            let part =
+                std::mem::replace(answer, Answer::Known(Vec::new())).resolve(rounds, statement.version);
+            // One byte more shows that it is too long to be kept.
+            bytes.extend_from_slice(
+                &part[..part.len().min((REPLY_BYTES_MAX + 1).saturating_sub(bytes.len()))],
+            );
+            *answer = Answer::Known(part);
+        }
+        bytes
     }
 
     /// Its reply, once all operations have run. `count` is called with each MULTI command, its time

@@ -9,6 +9,7 @@ use crate::wire::frame::Argv;
 use crate::worker::connection::PendingReply;
 use crate::worker::env::Env;
 use crate::worker::observe::Note;
+use crate::worker::peer::requests::DeferredRoutes;
 use crate::worker::queues::Queues;
 use crate::worker::request::{Routes, new_meta};
 use crate::worker::transaction::patience;
@@ -37,14 +38,15 @@ impl TransactionRunner<'_> {
     pub(crate) fn take_remote_message(
         &mut self,
         argv: &[u8],
-        routes: Routes,
-        client_tag: u32,
+        DeferredRoutes { routes, client: client_tag, request_id, .. }: DeferredRoutes,
         reply_to: ReplyTo,
     ) {
         let started = self.env.now;
         let taken = match serve_split_read(self.env, argv, &routes) {
             Some(response) => Some((response, 0)),
-            None => self.take_transaction_message(argv, routes, SmallVec::new(), client_tag, reply_to),
+            None => {
+                self.take_transaction_message(argv, routes, SmallVec::new(), client_tag, request_id, reply_to)
+            }
         };
         if let Owner::Link(link) = reply_to.owner {
             self.peers.report_time(
@@ -77,7 +79,7 @@ impl TransactionRunner<'_> {
         reply_to: ReplyTo,
     ) -> Option<Vec<u8>> {
         let client_tag = clients.first().map_or(0, |client| self.peers.client_in_transaction(*client));
-        let taken = self.take_transaction_message(&argv.bytes, routes, clients, client_tag, reply_to);
+        let taken = self.take_transaction_message(&argv.bytes, routes, clients, client_tag, None, reply_to);
         self.gate_response(taken, reply_to)
     }
 
@@ -119,6 +121,7 @@ impl TransactionRunner<'_> {
         routes: Routes,
         clients: SmallVec<[ReplyTo; 1]>,
         client_tag: u32,
+        request_id: Option<crate::base::RequestId>,
         reply_to: ReplyTo,
     ) -> Option<Taken> {
         let mut body = ArgvIter { bytes: argv };
@@ -140,6 +143,7 @@ impl TransactionRunner<'_> {
                 let mut step = Step::new(header, routes, link, clients);
                 let until = self.env.now + header.patience;
                 step.client_tag = client_tag;
+                step.request_id = request_id;
                 let taken = self.run_step(&mut step, body.bytes, reply_to, until);
                 if taken.is_none() {
                     self.env.stat(Counter::TransactionWaits, 1);
@@ -161,6 +165,11 @@ impl TransactionRunner<'_> {
                     voted.map_or_else(unavailable, |(votes, gates)| (Response::votes(votes), gates)),
                 );
             }
+            Kind::FindCompletions | Kind::OpenRequests => {
+                let taken =
+                    body.next().and_then(|set| self.take_request_set(&header, set, &routes, reply_to));
+                return Some(taken.unwrap_or_else(unavailable));
+            }
             Kind::Abort => {
                 self.transactions.refuse_steps(self.queues, |waiting| waiting.step.header.id == id);
                 self.local().executor(&meta, reply_to, |executor| executor.abort(id, &routes, false));
@@ -169,18 +178,21 @@ impl TransactionRunner<'_> {
                 let is_at_work = header.kind == Kind::Heartbeat;
                 self.local().executor(&meta, reply_to, |executor| executor.hear(id, &routes, is_at_work));
             }
-            Kind::Forget => {
-                let outcomes: Vec<_> = body.filter_map(decode_outcome).collect();
-                self.local().executor(&meta, reply_to, |executor| {
-                    for of_one in outcomes.chunk_by(|a, b| a.0 == b.0) {
-                        if let Ok(at) = routes.binary_search_by_key(&of_one[0].0, |route| route.partition) {
-                            executor.forget(routes[at], of_one.iter().map(|(_, id)| *id));
-                        }
-                    }
-                });
-            }
+            Kind::Forget => self.forget_outcomes(body, &routes, reply_to),
         }
         Some((Vec::new(), 0))
+    }
+
+    fn forget_outcomes(&mut self, body: ArgvIter<'_>, routes: &Routes, reply_to: ReplyTo) {
+        let meta = new_meta(self.env, 0, Version::Resp2);
+        let outcomes: Vec<_> = body.filter_map(decode_outcome).collect();
+        self.local().executor(&meta, reply_to, |executor| {
+            for of_one in outcomes.chunk_by(|a, b| a.0 == b.0) {
+                if let Ok(at) = routes.binary_search_by_key(&of_one[0].0, |route| route.partition) {
+                    executor.forget(routes[at], of_one.iter().map(|(_, id)| *id));
+                }
+            }
+        });
     }
 
     /// `None` if the step must wait and has not timed out.

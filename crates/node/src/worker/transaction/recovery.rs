@@ -170,7 +170,7 @@ impl Transactions {
 }
 
 /// `partitions` must be in ascending order.
-fn routes_by_primary(
+pub(super) fn routes_by_primary(
     env: &Env,
     partitions: impl Iterator<Item = PartitionId>,
 ) -> BTreeMap<Option<NodeId>, Routes> {

@@ -36,6 +36,7 @@ pub(crate) struct Hints {
     pub(crate) pauses: Vec<usize>,
     /// It needs no transaction, and shares one only to keep its place in a pipeline.
     pub(crate) is_pipelined: bool,
+    pub(crate) forwarded: Option<super::member::Forwarded>,
 }
 
 impl TransactionRunner<'_> {
@@ -60,6 +61,7 @@ impl TransactionRunner<'_> {
             .for_each(|(it, libraries)| it.libraries = libraries);
         member.pipelined = hints.is_pipelined.then(|| Box::new(meta.request(call.args)));
         member.orders_events = hints.is_pipelined && self.env.wanted_events().tells_commands();
+        member.forwarded = hints.forwarded;
         member.has_pauses = !hints.pauses.is_empty();
         hints.pauses.into_iter().for_each(|at| member.statements[at].follows_pause = true);
         member.is_full = member.has_scripts()

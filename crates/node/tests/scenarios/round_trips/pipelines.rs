@@ -178,8 +178,8 @@ fn clients_on_the_same_keys_get_no_error_and_lose_nothing() {
 }
 
 #[test]
-fn through_a_failure_each_push_happens_at_most_once_in_order_and_as_answered() {
-    let (mut doubts, mut undone) = (0, 0);
+fn through_a_failure_each_push_happens_once_in_order_and_as_answered() {
+    let mut undone = 0;
     for seed in 0..40 {
         let mut cluster = near(Setup { seed, ..Setup::default() });
         let (lines, lists) = pushes(&cluster, 60);
@@ -199,18 +199,13 @@ fn through_a_failure_each_push_happens_at_most_once_in_order_and_as_answered() {
             let kept = numbers(&text(&cluster.call(client, &format!("LRANGE {list} 0 -1"))));
             assert!(kept.is_sorted_by(|a, b| a < b), "seed {seed}: {kept:?}");
             for (number, answer) in answers.iter().skip(at).step_by(3).enumerate() {
-                let is_in_doubt = answer.starts_with("-INDOUBT");
-                doubts += usize::from(is_in_doubt);
                 let place = kept.iter().position(|it| *it == number).map(|at| format!("({})", at + 1));
-                assert!(
-                    is_in_doubt || place.as_ref() == Some(answer),
-                    "seed {seed}: {answer} for {number} in {kept:?}"
-                );
+                assert!(place.as_ref() == Some(answer), "seed {seed}: {answer} for {number} in {kept:?}");
             }
         }
         undone += usize::from(was_undone(&cluster));
     }
-    assert!(doubts > 0 && undone > 0, "{doubts} in doubt, {undone} undone");
+    assert!(undone > 0);
 }
 
 fn compare_events_with_one_node() {

@@ -146,9 +146,8 @@ fn jobs_from_all_nodes_get_their_own_ids_through_broken_links() {
         cluster.run(Duration::from_millis(2 * seed));
         let now = cluster.now();
         cluster.net.break_links(0, 2, now, &mut cluster.random);
-        let mut answers: Vec<String> =
-            clients.into_iter().flat_map(|it| replies(&mut cluster, it, 3)).collect();
-        answers.retain(|answer| !answer.starts_with("-INDOUBT"));
+        let answers: Vec<String> = clients.into_iter().flat_map(|it| replies(&mut cluster, it, 3)).collect();
+
         let ids: std::collections::BTreeSet<usize> = numbers(&answers.concat()).into_iter().collect();
         let queue = numbers(&run(&mut cluster, &[format!("LRANGE {} 0 -1", keys[1])])[0]);
         assert!(ids.len() == answers.len() && ids.last() <= queue.last(), "seed {seed}: {answers:?}");

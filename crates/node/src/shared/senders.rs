@@ -1,0 +1,131 @@
+//! What the workers of the cluster have said about their requests (`docs/design/0030-exactly-once.md`).
+//!
+//! A request must not run once its sender has asked what became of it, or is done with it. That is checked under
+//! the lock of a partition, and a question is noted here before it takes that lock.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::time::Duration;
+
+use parking_lot::{Mutex, RwLock};
+use stdx::{Mono, planted};
+
+use crate::base::{RequestId, RequestSet};
+
+/// How long a silent sender is remembered: no request stays in flight longer to a primary that keeps its lease.
+const SILENCE_MAX: Duration = Duration::from_secs(3_600);
+
+#[derive(Default)]
+pub(crate) struct Senders {
+    all: RwLock<BTreeMap<u64, Arc<KnownSender>>>,
+    /// Rises whenever a sender is done with more requests.
+    pub(crate) version: AtomicU64,
+}
+
+#[derive(Default)]
+pub(crate) struct KnownSender {
+    /// All requests from this one on may run.
+    free_from: AtomicU64,
+    said: Mutex<Said>,
+}
+
+#[derive(Default)]
+struct Said {
+    open: Open,
+    fenced: BTreeSet<u64>,
+    at: Mono,
+}
+
+/// The requests that a sender still waits for, ascending. All beyond the last count as open too.
+#[derive(Clone, Default)]
+pub(crate) struct Open(Arc<[u64]>);
+
+impl Open {
+    #[inline]
+    pub(crate) fn has(&self, sequence: u64) -> bool {
+        let (Some(first), Some(last)) = (self.0.first(), self.0.last()) else { return true };
+        sequence >= *first && (sequence >= *last || self.0.binary_search(&sequence).is_ok())
+    }
+}
+
+impl KnownSender {
+    #[inline]
+    pub(crate) fn may_run(&self, sequence: u64) -> bool {
+        sequence >= self.free_from.load(SeqCst) || self.is_awaited(sequence)
+    }
+
+    #[cold]
+    fn is_awaited(&self, sequence: u64) -> bool {
+        let said = self.said.lock();
+        said.open.has(sequence) && !said.fenced.contains(&sequence) || planted("run-what-was-given-up")
+    }
+}
+
+impl Senders {
+    pub(crate) fn get(&self, sender: u64) -> Arc<KnownSender> {
+        let known = self.all.read().get(&sender).cloned();
+        known.unwrap_or_else(|| Arc::clone(self.all.write().entry(sender).or_default()))
+    }
+
+    pub(crate) fn may_run(&self, id: RequestId) -> bool {
+        self.all.read().get(&id.sender).is_none_or(|sender| sender.may_run(id.sequence))
+    }
+
+    /// None of these requests may run from now on.
+    pub(crate) fn fence(&self, requests: &RequestSet, now: Mono) {
+        self.change(requests, now, |said| said.fenced.extend(&requests.sequences));
+    }
+
+    /// Takes the [`Open`] requests of a sender. An older list, which another link may still bring, opens none again.
+    pub(crate) fn note_open(&self, requests: &RequestSet, now: Mono) {
+        self.change(requests, now, |Said { open, fenced, .. }| {
+            if requests.sequences.last() >= open.0.last() {
+                *open = Open(requests.sequences.iter().copied().filter(|it| open.has(*it)).collect());
+                fenced.retain(|sequence| open.has(*sequence));
+            }
+        });
+        self.version.fetch_add(1, SeqCst);
+    }
+
+    fn change(&self, requests: &RequestSet, now: Mono, change: impl FnOnce(&mut Said)) {
+        let sender = self.get(requests.sender);
+        let said = &mut *sender.said.lock();
+        change(said);
+        said.at = now;
+        let after_fenced = said.fenced.last().map(|last| last.saturating_add(1));
+        sender.free_from.store(after_fenced.max(said.open.0.last().copied()).unwrap_or(0), SeqCst);
+    }
+
+    /// The open requests, ascending by sender.
+    pub(crate) fn open(&self) -> Vec<(u64, Open)> {
+        self.all.read().iter().map(|(id, sender)| (*id, sender.said.lock().open.clone())).collect()
+    }
+
+    pub(crate) fn forget_silent(&self, now: Mono) {
+        self.all
+            .write()
+            .retain(|_, it| Arc::strong_count(it) > 1 || now.since(it.said.lock().at) < SILENCE_MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_was_asked_for_or_is_done_never_runs_again() {
+        let senders = Senders::default();
+        let set = |sequences: &[u64]| RequestSet { sender: 1, sequences: sequences.to_vec() };
+        let runnable = || {
+            (0..7).filter(|&sequence| senders.may_run(RequestId { sender: 1, sequence })).collect::<Vec<_>>()
+        };
+        senders.fence(&set(&[1, 5]), Mono(0));
+        assert_eq!(runnable(), [0, 2, 3, 4, 6]);
+        for open in [&[1, 2, 4][..], &[2, 4], &[1, 2, 4], &[0, 3]] {
+            senders.note_open(&set(open), Mono(0));
+            assert_eq!(runnable(), [2, 4, 6], "{open:?}");
+        }
+        assert!(stdx::planted::fails_with("run-what-was-given-up", || assert_eq!(runnable(), [2, 4, 6])));
+    }
+}

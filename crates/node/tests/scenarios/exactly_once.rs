@@ -1,0 +1,114 @@
+//! Forwarded requests whose answers are lost.
+
+use crate::harness::client::{code, text};
+use crate::harness::{Cluster, Setup, fails_with};
+use std::time::Duration;
+
+const MOMENT: Duration = Duration::from_millis(50);
+
+/// Keys in two partitions that node 1 takes over from node 2.
+fn keys(cluster: &Cluster) -> [String; 2] {
+    let all = (0..1_000).map(|number| format!("k{number}"));
+    let mut fit = all.filter(|key| cluster.primary_of(key) == 2 && cluster.replicas_of(key) == [1]);
+    let first = fit.next().unwrap();
+    let second = fit.find(|key| cluster.partition_of(key) != cluster.partition_of(&first)).unwrap();
+    [first, second]
+}
+
+fn settled() -> Cluster {
+    Cluster::settled(Setup { partitions: 32, ..Setup::default() })
+}
+
+/// The replies to a pipeline at node 0, whose primary fails after it has run, before or after its replica has it.
+fn through_a_failover(cluster: &mut Cluster, lines: &str, is_replicated: bool) -> String {
+    let [a, b] = keys(cluster);
+    let client = cluster.connect(0);
+    cluster.net.stall(2, 0, true);
+    cluster.net.stall(2, 1, !is_replicated);
+    lines.split(';').for_each(|line| cluster.send(client, &line.replace('@', &a).replace('%', &b)));
+    cluster.run(MOMENT);
+    cluster.nodes[2].paused = true;
+    cluster.fail_over(2);
+    lines.split(';').map(|_| text(&cluster.wait(client))).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn every_kind_of_request_gets_its_true_reply_and_runs_once() {
+    for (lines, expected) in [
+        ("INCR @;STRLEN @;INCRBY @ 9;SETNX @ x;DEL @", "(1) (1) (10) (0) (1)"),
+        ("INCR @;EXISTS @ %;INCR %", "(1) (1) (1)"),
+        ("RPUSH @ a b;BLMOVE @ % LEFT LEFT 0;LLEN @;LLEN %", "(2) \"a\" (1) (1)"),
+        ("MULTI;INCR @;INCR %;EXEC;INCR @", "OK QUEUED QUEUED [(1) (1)] (2)"),
+        ("EVAL return(redis.call('INCR',ARGV[1])) 1 @ %;INCR %", "(1) (2)"),
+        ("DELPREFIX k", "OK"),
+    ] {
+        for is_replicated in [true, false] {
+            assert_eq!(
+                through_a_failover(&mut settled(), lines, is_replicated),
+                expected,
+                "{lines}, {is_replicated}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_script_that_runs_again_has_not_published() {
+    for is_replicated in [true, false] {
+        let mut cluster = settled();
+        let subscriber = cluster.connect(2);
+        cluster.call(subscriber, "SUBSCRIBE news");
+        let reply = through_a_failover(
+            &mut cluster,
+            "EVAL redis.call('PUBLISH','news',1)return(7) 1 @",
+            is_replicated,
+        );
+        assert_eq!((reply.as_str(), cluster.reply(subscriber).is_some()), ("(7)", is_replicated));
+    }
+}
+
+#[test]
+fn a_copy_that_has_restarted_does_not_say_that_nothing_has_run() {
+    let test = || {
+        let mut cluster = Cluster::settled(Setup { copies: 1, keeps: true, ..Setup::default() });
+        let (client, key) = (cluster.connect(0), cluster.key_on(2, "k"));
+        cluster.net.stall(2, 0, true);
+        cluster.send(client, &format!("INCR {key}"));
+        cluster.run(MOMENT);
+        cluster.restart(2);
+        cluster.run(MOMENT);
+        cluster.net.stall(2, 0, false);
+        assert_eq!(code(&cluster.wait(client)), "INDOUBT");
+        cluster.check(client, &format!("GET {key}"), "\"1\"");
+    };
+    test();
+    assert!(fails_with("trust-a-restarted-copy", test));
+}
+
+#[test]
+fn a_write_that_stops_its_partition_is_not_sent_to_the_next_copy() {
+    for command in ["BF.ADD", "BF.MADD"] {
+        let mut cluster = settled();
+        let (client, [key, _]) = (cluster.connect(0), keys(&cluster));
+        stdx::planted::plant(Some("refuse-a-new-filter"));
+        let reply = cluster.call(client, &format!("{command} {key} a"));
+        stdx::planted::plant(None);
+        assert!(text(&reply).contains("has stopped"), "{reply:?}");
+        cluster.control.coordinates = true;
+        cluster.check(client, &format!("EXISTS {key}"), "(0)");
+    }
+}
+
+#[test]
+fn records_are_gone_soon_after_their_answers() {
+    let mut cluster = settled();
+    let (client, [key, _]) = (cluster.connect(0), keys(&cluster));
+    let kept = |cluster: &Cluster| [0, 1, 2].map(|node| cluster.nodes[node].shared.completion_bytes());
+    cluster.net.stall(2, 0, true);
+    cluster.send(client, &format!("INCR {key}"));
+    cluster.run(4 * MOMENT);
+    assert_eq!(kept(&cluster), [0, 32, 32]);
+    cluster.net.stall(2, 0, false);
+    cluster.run(4 * MOMENT);
+    assert_eq!(kept(&cluster), [0; 3]);
+}
