@@ -35,6 +35,7 @@
 mod bugs;
 mod conditions;
 mod counters;
+mod failover;
 mod machine;
 mod memory;
 mod platform;

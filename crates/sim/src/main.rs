@@ -18,7 +18,7 @@ use workload::{Anomaly, Figures};
 static ALLOCATOR: Mimalloc = Mimalloc;
 
 const USAGE: &str = "usage: simulate [--seeds N] [--seed S | --trace S] [--nodes N] [--bug NAME|all]  \
-     [--variation N] [--one-slot PERCENT] [--only outage|memory] | --scale N [--seed S]";
+     [--variation N] [--one-slot PERCENT] [--only outage|memory|failover] | --scale N [--seed S]";
 /// Violations that are printed in full.
 const SHOWN_MAX: usize = 3;
 /// One in this many seeds runs twice, to check the determinism that debugging a violation depends on.
@@ -40,6 +40,7 @@ struct Arguments {
     /// Every run has logs, and its total outage is its only fault.
     is_outage_only: bool,
     fills_memory: bool,
+    has_single_failures: bool,
 }
 
 impl Arguments {
@@ -52,6 +53,7 @@ impl Arguments {
             one_slot_share: self.one_slot_share.unwrap_or(usual.one_slot_share),
             traces: self.traces,
             fills_memory: self.fills_memory,
+            has_single_failures: self.has_single_failures,
             variation: self.variation,
             ..usual
         }
@@ -91,6 +93,7 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             "--one-slot" => arguments.one_slot_share = Some(number()?.min(100) as f64 / 100.0),
             "--only" if value == "outage" => arguments.is_outage_only = true,
             "--only" if value == "memory" => arguments.fills_memory = true,
+            "--only" if value == "failover" => arguments.has_single_failures = true,
             "--nodes" => arguments.nodes = number()?.clamp(3, 63) as usize,
             "--scale" => arguments.scale = Some(number()?.clamp(3, 1_000) as usize),
             "--bug" if value == "all" => arguments.bugs = BUGS.to_vec(),

@@ -49,6 +49,9 @@ fn simulate(setup: Setup) -> Report {
     if setup.fills_memory {
         return crate::memory::simulate(setup);
     }
+    if setup.has_single_failures {
+        return crate::failover::simulate(setup);
+    }
     let mut world = World::new(setup);
     let started = world.now;
     if let Err(failure) = phases(&mut world) {
@@ -160,7 +163,7 @@ fn start_in_any_order(world: &mut World) {
 }
 
 /// Whether the cluster has `nodes` members, all know the newest map, and every replica is placed and in sync.
-fn is_settled(world: &mut World, nodes: usize) -> bool {
+pub(crate) fn is_settled(world: &mut World, nodes: usize) -> bool {
     let map = std::sync::Arc::clone(&world.invariants.newest);
     if map.members.len() != nodes || !planner::is_settled(&map) {
         return false;

@@ -49,6 +49,8 @@ pub struct Setup {
     pub one_slot_share: f64,
     /// Unequal nodes are filled with skewed data, in place of the usual clients and faults.
     pub fills_memory: bool,
+    /// One node fails at a time and no client may notice, in place of the usual clients and faults.
+    pub has_single_failures: bool,
     /// The event log lists every operation of every client too.
     pub traces: bool,
 }
@@ -81,6 +83,7 @@ impl Setup {
             has_strict_pipelines: (stdx::hash::mix64(more) >> 32).is_multiple_of(5),
             one_slot_share: 0.1,
             fills_memory: false,
+            has_single_failures: false,
             traces: false,
         }
     }

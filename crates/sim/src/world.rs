@@ -95,8 +95,8 @@ pub(crate) struct World {
     pub(crate) clients: Clients,
     pub(crate) multi_key: MultiKeyClients,
     pub(crate) invariants: Invariants,
-    /// The client of a run with memory limits, and the replies that it has yet to take.
-    pub(crate) loader: Option<(connection::Connection, Vec<protocol::Value>)>,
+    /// The clients of a run that drives them itself, and the replies that they have yet to take.
+    pub(crate) loaders: Vec<(connection::Connection, Vec<protocol::Value>)>,
     pub(crate) faults: usize,
     pub(crate) crashes: usize,
     pub(crate) makes_faults: bool,
@@ -127,7 +127,7 @@ impl World {
             clients: Clients::new(setup.clients + setup.readers, setup.keys),
             multi_key: MultiKeyClients::new(&setup),
             invariants: Invariants::default(),
-            loader: None,
+            loaders: Vec::new(),
             faults: 0,
             crashes: 0,
             makes_faults: false,
@@ -246,7 +246,7 @@ impl World {
         }
         for (key, bytes, closes) in replied {
             if let Some((connection, replies)) =
-                self.loader.as_mut().filter(|(it, _)| (it.place, it.key) == (place, key))
+                self.loaders.iter_mut().find(|(it, _)| (it.place, it.key) == (place, key))
             {
                 replies.extend(connection.receive(&bytes));
             }

@@ -26,6 +26,7 @@ const CAMPAIGNS: &[&str] = &[
     "slow",
     "memory-mixed",
     "nemesis",
+    "exactly-once",
     "migration",
     "false-failovers",
     "cross-node",

@@ -198,6 +198,8 @@ fn run_tests(root: &Path, options: Options, profile: &[&str], summary: &mut Summ
         let seeds = if options.full { SIMULATED_IN_FULL } else { SIMULATED };
         let simulate = || run(root, build.program("simulate")?, &["--seeds", seeds]);
         summary.step(&format!("{seeds} simulated clusters"), simulate);
+        let fail = || run(root, build.program("simulate")?, &["--seeds", seeds, "--only", "failover"]);
+        summary.step(&format!("{seeds} clusters whose clients never retry"), fail);
         if options.full {
             let fill = || run(root, build.program("simulate")?, &["--seeds", SIMULATED, "--only", "memory"]);
             summary.step(&format!("{SIMULATED} clusters with memory limits"), fill);

@@ -142,6 +142,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         what: "faults of all kinds between hosts in network namespaces, one or two at a time",
         run: nemesis::run,
     },
+    Scenario {
+        name: "exactly-once",
+        what: "one node fails at a time, and clients of another see no error",
+        run: nemesis::exactly_once::run,
+    },
     Scenario { name: "join-leave", what: "a fourth node joins and leaves under load", run: join_leave::run },
     Scenario {
         name: "upgrade",

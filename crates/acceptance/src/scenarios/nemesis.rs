@@ -7,6 +7,7 @@
 //! must be atomic and strictly serializable, or use the cluster as a cache (see [`multi_key`]).
 //! Total outages follow, on a cluster with logs (see [`outage`]).
 
+pub(super) mod exactly_once;
 mod faults;
 mod multi_key;
 mod outage;

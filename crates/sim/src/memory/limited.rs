@@ -64,16 +64,15 @@ impl Limited {
     pub(super) fn call(&mut self, node: usize, lines: &[String]) -> Result<Vec<Value>, String> {
         let connection = self.world.connect_to(node).ok_or("the node does not run")?;
         let (place, key) = (connection.place, connection.key);
-        self.world.loader = Some((connection, Vec::new()));
+        self.world.loaders.push((connection, Vec::new()));
         self.world.deliver(place, key, (lines.join("\r\n") + "\r\n").into_bytes());
         let began = self.world.now;
         let is_answered = self.until(PATIENCE, |world| {
-            world.now > began
-                && world.loader.as_ref().is_some_and(|(_, replies)| replies.len() == lines.len())
+            world.now > began && world.loaders.last().is_some_and(|(_, replies)| replies.len() == lines.len())
         });
         self.world.turn(place, |worker| worker.closed(key));
         self.answered += lines.len();
-        Ok(self.world.loader.take().filter(|_| is_answered).ok_or("a pipeline was not answered")?.1)
+        Ok(self.world.loaders.pop().filter(|_| is_answered).ok_or("a pipeline was not answered")?.1)
     }
 
     /// Like [`Limited::call`]; returns how many commands got `OOM`. Any other error fails.

@@ -187,7 +187,7 @@ impl World {
         self.trouble(to);
     }
 
-    fn isolate(&mut self, node: usize) {
+    pub(crate) fn isolate(&mut self, node: usize) {
         for other in 0..self.machines.len() {
             self.cut(node, other);
             self.cut(other, node);

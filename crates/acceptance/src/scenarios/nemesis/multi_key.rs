@@ -255,7 +255,7 @@ fn await_no_locks(node: &NodeAddress, deadline: Instant) -> Result<Option<String
     }
 }
 
-fn exchange(connection: &mut RespClient, pipeline: &[CommandLine]) -> io::Result<Vec<Value>> {
+pub(super) fn exchange(connection: &mut RespClient, pipeline: &[CommandLine]) -> io::Result<Vec<Value>> {
     let mut request = Vec::new();
     pipeline.iter().for_each(|command| encode(command, &mut request));
     connection.send(&request)?;
@@ -274,6 +274,6 @@ fn value(reply: Reply) -> Value {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no thread panics while it holds this lock")
 }

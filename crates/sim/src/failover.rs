@@ -1,0 +1,235 @@
+//! Runs in which one node fails at a time, while clients that never retry work at another.
+//!
+//! They must see no error, and every write once. Afterwards no node may keep a completion record.
+
+use std::time::Duration;
+
+use workload::{CommandLine, ExactlyOnce};
+
+use crate::run::is_settled;
+use crate::setup::{Report, Setup};
+use crate::world::World;
+
+const CLIENTS: usize = 9;
+const FAILURES: usize = 3;
+/// The clients work for up to this long before a failure, and for so long after their pause.
+const BURST: Duration = Duration::from_millis(30);
+/// Otherwise they begin a pipeline only so often.
+const THINK_TIME: Duration = Duration::from_millis(100);
+const FAILURE_MAX: Duration = Duration::from_secs(3);
+const PATIENCE: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, Debug)]
+enum Failure {
+    Kill,
+    Hang,
+    Stop,
+    Isolate,
+    BreakLinks,
+}
+
+const KINDS: [Failure; 5] =
+    [Failure::Kill, Failure::Hang, Failure::Stop, Failure::Isolate, Failure::BreakLinks];
+
+struct Run {
+    world: World,
+    workload: ExactlyOnce,
+}
+
+pub(crate) fn simulate(setup: Setup) -> Report {
+    let world = World::new(Setup {
+        forward_timeout: Duration::from_secs(5),
+        is_unattended: false,
+        crashes_in_raft: false,
+        has_slow_nodes: false,
+        ..setup
+    });
+    let began = world.now;
+    let mut run = Run { world, workload: ExactlyOnce::new(setup.seed) };
+    let failure = run.play().err();
+    let Run { world, workload } = run;
+    Report {
+        seed: setup.seed,
+        trace: world.trace.0,
+        simulated: world.now.since(began),
+        answered: workload.answered,
+        faults: world.faults,
+        crashes: world.crashes,
+        violations: workload
+            .violations
+            .into_iter()
+            .take(CLIENTS)
+            .chain(world.invariants.violations)
+            .chain(failure)
+            .collect(),
+        event_log: world.event_log,
+        ..Report::default()
+    }
+}
+
+impl Run {
+    fn play(&mut self) -> Result<(), String> {
+        let nodes = self.world.setup.nodes;
+        self.heal()?;
+        // The first node leads at first, so the clients are at the last.
+        for _ in 0..CLIENTS {
+            let connection = self.world.connect_to(nodes - 1).ok_or("the clients' node does not run")?;
+            self.world.loaders.push((connection, Vec::new()));
+        }
+        for _ in 0..FAILURES {
+            let before = self.draw(BURST);
+            self.work(before, true);
+            let victim = self.world.random.below(nodes as u64 - 1) as usize;
+            self.fail(victim)?;
+            self.heal()?;
+        }
+        self.finish()?;
+        let audit = self.workload.begin_audit(0);
+        self.send(0, &audit);
+        self.finish()?;
+        self.world.await_no_locks(PATIENCE)?;
+        let keeps_none = |world: &mut World| {
+            world.machines.iter().flat_map(|it| &it.process).all(|it| it.shared.completion_bytes() == 0)
+        };
+        self.world
+            .until(PATIENCE, keeps_none)
+            .then_some(())
+            .ok_or_else(|| "completion records stay".to_owned())
+    }
+
+    fn fail(&mut self, victim: usize) -> Result<(), String> {
+        let world = &mut self.world;
+        let failure = KINDS[world.random.below(KINDS.len() as u64) as usize];
+        world.log_event(&format!("{failure:?} {victim}"));
+        world.faults += 1;
+        match failure {
+            Failure::Kill => {
+                world.crashes += 1;
+                world.end_process(victim);
+            }
+            Failure::Hang => world.stop(victim),
+            Failure::Stop => world.machines[victim].process.iter().for_each(|it| it.terminate()),
+            Failure::Isolate => world.isolate(victim),
+            Failure::BreakLinks => (0..world.setup.nodes).for_each(|other| world.break_links(victim, other)),
+        }
+        self.work(BURST, true);
+        let lasts = self.draw(FAILURE_MAX);
+        self.work(lasts, false);
+        self.work_until("a node does not stop", |world| {
+            !matches!(failure, Failure::Stop) || world.machines[victim].process.is_none()
+        })
+    }
+
+    fn heal(&mut self) -> Result<(), String> {
+        let nodes = self.world.setup.nodes;
+        self.world.repair_all();
+        self.world.start_missing(nodes);
+        // A node that is back may still be declared down for its absence.
+        let mut version = None;
+        while version != Some(self.world.invariants.newest.version) {
+            self.work_until("the cluster does not settle", |world| {
+                is_settled(world, nodes) && has_voters(world)
+            })?;
+            version = Some(self.world.invariants.newest.version);
+            self.work(3 * THINK_TIME, false);
+        }
+        Ok(())
+    }
+
+    fn work_until(&mut self, failure: &str, is_done: impl Fn(&mut World) -> bool) -> Result<(), String> {
+        let deadline = self.world.now + PATIENCE;
+        while !is_done(&mut self.world) {
+            if self.world.now > deadline {
+                return Err(failure.to_owned());
+            }
+            self.work(2 * THINK_TIME, false);
+        }
+        Ok(())
+    }
+
+    fn work(&mut self, time: Duration, is_burst: bool) {
+        let (end, mut next_at) = (self.world.now + time, self.world.now);
+        while self.world.now < end {
+            if is_burst || self.world.now >= next_at {
+                next_at = self.world.now + THINK_TIME;
+                for client in 0..self.world.loaders.len() {
+                    if self.is_idle(client) && (is_burst || self.world.random.chance(0.3)) {
+                        let pipeline = self.workload.begin(client);
+                        self.send(client, &pipeline);
+                    }
+                }
+            }
+            self.world.step();
+        }
+    }
+
+    /// Takes a client's replies, once it has them all.
+    fn is_idle(&mut self, client: usize) -> bool {
+        let replies = &mut self.world.loaders[client].1;
+        let is_answered = replies.len() == self.workload.awaited(client);
+        if is_answered {
+            let known = self.workload.violations.len();
+            self.workload.receive(client, &std::mem::take(replies));
+            self.workload.violations[known..].iter().for_each(|it| self.world.log_event(it));
+        }
+        is_answered
+    }
+
+    fn finish(&mut self) -> Result<(), String> {
+        let deadline = self.world.now + PATIENCE;
+        while !(0..CLIENTS).all(|client| self.is_idle(client)) {
+            if self.world.now > deadline {
+                return Err("a pipeline is not answered".to_owned());
+            }
+            self.world.step();
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, client: usize, pipeline: &[CommandLine]) {
+        let mut bytes = Vec::new();
+        let mut request = protocol::Reply::new(&mut bytes, protocol::Version::Resp2);
+        for command in pipeline {
+            request.array(command.len());
+            command.iter().for_each(|word| request.bulk(word.as_bytes()));
+        }
+        if self.world.setup.traces {
+            let lines: Vec<_> = pipeline.iter().map(|command| command.join(" ")).collect();
+            self.world.log_event(&format!("client {client}: {}", lines.join(";")));
+        }
+        let connection = &self.world.loaders[client].0;
+        self.world.deliver(connection.place, connection.key, bytes);
+    }
+
+    fn draw(&mut self, most: Duration) -> Duration {
+        Duration::from_nanos(self.world.random.below(most.as_nanos() as u64))
+    }
+}
+
+/// Whether the quorum would outlive any one node.
+fn has_voters(world: &World) -> bool {
+    world.machines.iter().flat_map(|it| &it.process).all(|it| it.control.raft_status().voters.len() >= 3)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn passes(seeds: u64) {
+        for seed in 0..seeds {
+            assert_eq!(simulate(Setup::of_seed(seed, 4)).violations, [""; 0], "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn no_client_notices_one_failure() {
+        passes(8);
+    }
+
+    #[test]
+    fn the_checker_finds_writes_that_are_lost_or_run_twice() {
+        for bug in ["complete-without-replicas", "take-one-prepare-for-all", "repeat-an-overtaken-read"] {
+            assert!(stdx::planted::fails_with(bug, || passes(200)), "{bug}");
+        }
+    }
+}
