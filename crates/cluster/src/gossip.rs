@@ -330,6 +330,11 @@ impl Gossip {
         self.stats
     }
 
+    /// Also talks to nodes that have no secret, instead of those with a second one.
+    pub fn accept_plain(&mut self) {
+        self.sealer.accept_plain();
+    }
+
     /// Also talks to nodes that have this secret.
     pub fn add_secret(&mut self, secret: &[u8]) {
         self.sealer.add_secret(secret);

@@ -12,6 +12,7 @@ const EXPECT: usize = index_of("bootstrap-expect");
 const JOIN: usize = index_of("join");
 const SECRET: usize = index_of("cluster-secret");
 const SECRET_ALSO: usize = index_of("cluster-secret-also");
+const SECRET_OPTIONAL: usize = index_of("cluster-secret-optional");
 const TLS_CLUSTER: usize = index_of("tls-cluster");
 
 /// Every contradiction between the values of `settings`.
@@ -32,6 +33,14 @@ pub(super) fn contradictions(settings: &Settings) -> Vec<Mistake> {
     }
     if !settings.secret(SECRET_ALSO).is_empty() && settings.secret(SECRET).is_empty() {
         report(&[SECRET_ALSO], "cluster-secret-also needs cluster-secret".to_owned());
+    }
+    if settings.value(SECRET_OPTIONAL) == &Value::Bool(true) {
+        if settings.secret(SECRET).is_empty() {
+            report(&[SECRET_OPTIONAL], "cluster-secret-optional needs cluster-secret".to_owned());
+        } else if !settings.secret(SECRET_ALSO).is_empty() {
+            let text = "cluster-secret-optional and cluster-secret-also are both set: use only one";
+            report(&[SECRET_OPTIONAL], text.to_owned());
+        }
     }
     if settings.number(EXPECT) > 1 && !joins(settings) {
         report(

@@ -363,6 +363,9 @@ pub const DIRECTIVES: &[Directive] = &[
         "Secret that nodes of one cluster share: it encrypts gossip and authenticates links. CONFIG GET never shows it."),
     Directive::new(Cluster, "cluster-secret-also", Kind::Secret, "",
         "A second secret that this node accepts, and uses with nodes that have only that one: for changing cluster-secret node by node."),
+    Directive::new(Cluster, "cluster-secret-optional", Kind::Bool, "no",
+        "Whether this node also accepts nodes without a secret: for giving a running cluster its first \
+         cluster-secret node by node. While it is on, anyone who reaches the node may join."),
     Directive::new(Cluster, "tls-cluster", Kind::Bool, "no",
         "Whether traffic between this node and the others is encrypted with TLS 1.3. It needs no \
          certificates: nodes authenticate with cluster-secret, which is required. A link is encrypted if \

@@ -54,6 +54,12 @@ pub(super) fn all(config: &Config) -> Vec<String> {
             config.bind
         ));
     }
+    if config.directives.cluster_secret_optional() {
+        warnings.push(format!(
+            "cluster-secret-optional is on: anyone who reaches port {} may join. Turn it off once all nodes have the secret",
+            config.gossip_port
+        ));
+    }
     let also = config.directives.cluster_secret_also();
     for (name, secret) in [("cluster-secret", &config.cluster_secret), ("cluster-secret-also", &also)] {
         if (1..SECRET_BYTES_MIN).contains(&secret.expose().len()) {

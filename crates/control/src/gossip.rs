@@ -134,6 +134,7 @@ pub(super) enum Command {
 pub(super) struct Setup {
     pub(super) config: Config,
     pub(super) secret_also: Secret,
+    pub(super) is_secret_optional: bool,
     pub(super) socket: std::net::UdpSocket,
     pub(super) clock: Clock,
     pub(super) events: Arc<EventBus>,
@@ -167,13 +168,26 @@ pub(super) struct Runner {
 impl Runner {
     /// Creates the task, which will contact the seeds and the members of the last run.
     pub(super) fn new(setup: Setup) -> io::Result<Runner> {
-        let Setup { config, secret_also, socket, clock, events, seeds, dir, is_deaf, snapshot } = setup;
+        let Setup {
+            config,
+            secret_also,
+            is_secret_optional,
+            socket,
+            clock,
+            events,
+            seeds,
+            dir,
+            is_deaf,
+            snapshot,
+        } = setup;
         socket.set_nonblocking(true)?;
         let socket = UdpSocket::from_std(socket)?;
         let now = clock.mono();
         let mut gossip =
             Gossip::new(config, now).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-        if !secret_also.is_empty() {
+        if is_secret_optional {
+            gossip.accept_plain();
+        } else if !secret_also.is_empty() {
             gossip.add_secret(secret_also.expose().as_bytes());
         }
         let saved = snapshot.unwrap_or_default();

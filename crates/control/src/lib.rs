@@ -187,6 +187,7 @@ impl Control {
         let setup = gossip::Setup {
             config: gossip_config(config, &me),
             secret_also: config.directives.cluster_secret_also(),
+            is_secret_optional: config.directives.cluster_secret_optional(),
             socket: gossip_socket,
             clock: clock.clone(),
             events: Arc::clone(&events),
@@ -483,6 +484,7 @@ fn links(config: &Config, me: &Member, open_allowed: bool) -> Links {
         Encryption::new(config.tls_cluster),
     )
     .with_second_secret(config.directives.cluster_secret_also().expose())
+    .with_optional_secret(config.directives.cluster_secret_optional())
 }
 
 fn gossip_config(config: &Config, me: &Member) -> GossipConfig {

@@ -358,6 +358,11 @@ impl Links {
         Links { second_key: (!secret.is_empty()).then(|| Key::new(secret.as_bytes())), ..self }
     }
 
+    /// If `is_optional`, also links with nodes that have no secret, instead of those with a second one.
+    pub(super) fn with_optional_secret(self, is_optional: bool) -> Links {
+        if is_optional { Links { second_key: Some(Key::new(b"")), ..self } } else { self }
+    }
+
     /// The links of a release that speaks nothing newer than `max`.
     #[cfg(test)]
     pub(super) fn up_to(self, max: Version) -> Links {

@@ -13,7 +13,8 @@
 //! The checksum of plain mode finds damage, not malice.
 //!
 //! While the secret is being changed a node has two. It answers each peer under the one that the peer used
-//! last, and sends under both to a peer that it has not heard.
+//! last, and sends under both to a peer that it has not heard. While a cluster gets its first secret, plain
+//! mode takes the place of the second one.
 
 use super::config::Nonces;
 use super::report::ReceiveError;
@@ -55,11 +56,17 @@ pub(super) struct Sealer {
     node: NodeId,
     incarnation: u64,
     lock: Option<Lock>,
-    second: Option<Lock>,
+    second: Option<Second>,
     /// Whether each peer has used the second secret last.
     uses_second: BTreeMap<NodeId, bool>,
     counter: u64,
     nonces: Option<Random>,
+}
+
+/// What a node accepts besides its own secret.
+enum Second {
+    Secret(Lock),
+    Plain,
 }
 
 struct Lock {
@@ -91,7 +98,11 @@ impl Sealer {
     }
 
     pub(super) fn add_secret(&mut self, secret: &[u8]) {
-        self.second = Some(Lock::new(secret));
+        self.second = Some(Second::Secret(Lock::new(secret)));
+    }
+
+    pub(super) fn accept_plain(&mut self) {
+        self.second = Some(Second::Plain);
     }
 
     /// Notes the secret of a datagram that is no replay.
@@ -123,10 +134,14 @@ impl Sealer {
     }
 
     fn seal_under(&mut self, is_second: bool, wall: Wall, payload: &[u8]) -> Vec<u8> {
-        let lock = if is_second { &self.second } else { &self.lock };
+        let lock = match self.second.as_ref().filter(|_| is_second) {
+            Some(Second::Secret(lock)) => Some(lock),
+            Some(Second::Plain) => None,
+            None => self.lock.as_ref(),
+        };
         debug_assert!(payload.len() <= PAYLOAD_BYTES_MAX);
         self.counter += 1;
-        let (mode, key_id) = lock.as_ref().map_or((MODE_PLAIN, 0), |lock| (MODE_SEALED, lock.key_id));
+        let (mode, key_id) = lock.map_or((MODE_PLAIN, 0), |lock| (MODE_SEALED, lock.key_id));
         let mut out = Vec::with_capacity(HEADER_BYTES + NONCE_BYTES + payload.len() + TAG_BYTES);
         out.extend_from_slice(&[VERSION, mode, key_id]);
         for word in [self.node.0, self.incarnation, wall.0, self.counter] {
@@ -172,16 +187,19 @@ impl Sealer {
         let (payload, has_second_secret) = match (mode, &self.lock) {
             (MODE_PLAIN, None) => (open_plain(datagram, body)?, false),
             (MODE_SEALED, Some(lock)) => match (lock.open(key_id, header, body), &self.second) {
-                (Err(_), Some(second)) => (second.open(key_id, header, body)?, true),
+                (Err(_), Some(Second::Secret(second))) => (second.open(key_id, header, body)?, true),
                 (opened, _) => (opened?, false),
             },
+            (MODE_PLAIN, Some(_)) if matches!(self.second, Some(Second::Plain)) => {
+                (open_plain(datagram, body)?, true)
+            }
             (MODE_PLAIN, Some(_)) => return Err(ReceiveError::Mode { sealed: false }),
             (MODE_SEALED, None) => return Err(ReceiveError::Mode { sealed: true }),
             _ => return Err(ReceiveError::Malformed("unknown mode")),
         };
         let apart_ms = sent_at.0.abs_diff(wall.0);
         // Plain datagrams can be forged anyway, so they do not require synchronised clocks.
-        if self.lock.is_some() && apart_ms > CLOCK_WINDOW_MS {
+        if mode == MODE_SEALED && apart_ms > CLOCK_WINDOW_MS {
             return Err(ReceiveError::Skew { apart_ms });
         }
         Ok(Opened { sender, incarnation, counter, payload, has_second_secret })

@@ -14,6 +14,7 @@ const ALSO_COMPARED: &[&str] = &[
     "appendonly",
     "appendfsync",
     "tls-cluster",
+    "cluster-secret-optional",
     "forward-timeout-ms",
     "databases",
     "rename-command",

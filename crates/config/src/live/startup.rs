@@ -59,6 +59,11 @@ impl Directives {
         self.number(const { index_of("aof-load-truncated") }) != 0
     }
 
+    /// Whether nodes without a cluster secret are accepted too.
+    pub fn cluster_secret_optional(&self) -> bool {
+        self.number(const { index_of("cluster-secret-optional") }) != 0
+    }
+
     /// Whether the HTTP API marks stored JSON values.
     pub fn http_json_mark(&self) -> bool {
         self.number(const { index_of("http-json-mark") }) != 0

@@ -28,6 +28,7 @@ const NAMES: &[&str] = &[
     "join",
     "cluster-secret",
     "cluster-secret-also",
+    "cluster-secret-optional",
     "tls-cluster",
     "zone",
     "daemonize",

@@ -173,3 +173,28 @@ fn the_cluster_secret_changes_node_by_node() {
     let stranger = Process::start("server", "d", Some(&nodes[0]), &["--cluster-secret", "old"]);
     wait_until(&stranger, |d| d.log().contains("not registered in a cluster yet"));
 }
+
+#[test]
+fn a_cluster_gets_its_first_secret_node_by_node() {
+    let flags = ["--cluster-secret", "", "--cluster-secret-optional", "no", "--partitions", "16"];
+    let mut nodes = cluster(&["a", "b", "c"], &flags);
+    nodes[0].client().check(&[("SET kept 1", "OK")]);
+    for round in 0..6 {
+        let at = round % 3;
+        let errors = write_during(&mut nodes[(at + 1) % 3].client(), round, || {
+            nodes[at].terminate();
+            nodes[at].set_flag("--cluster-secret", "a secret that is long enough");
+            nodes[at].set_flag("--cluster-secret-optional", if round < 3 { "yes" } else { "no" });
+            nodes[at].restart();
+            wait_until(&nodes[at], is_ready);
+            wait_formed(&nodes.iter().collect::<Vec<_>>());
+        });
+        assert_eq!(errors, [""; 0], "round {round}");
+    }
+    nodes[0].client().check(&[("GET kept", "1")]);
+    assert!(nodes[0].log().contains("cluster-secret-optional is on"));
+    let stranger = Process::start("server", "d", Some(&nodes[0]), &[]);
+    wait_until(&stranger, |d| d.log().contains("not registered in a cluster yet"));
+    let mistaken = Process::start("server", "e", None, &["--cluster-secret-optional", "yes"]);
+    wait_until(&mistaken, |e| e.log().contains("cluster-secret-optional needs cluster-secret"));
+}
