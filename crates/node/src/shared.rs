@@ -155,6 +155,8 @@ pub struct Shared {
     /// The settings of the map, and newer ones that were made here.
     settings: Mutex<cluster::ClusterSettings>,
     hash_key: AtomicU64,
+    /// For the answers to proposals that lead to further ones.
+    this: std::sync::Weak<Shared>,
     hash_seed: AtomicU64,
     pub(crate) cache_leases: Arc<store::CacheLeaseCounters>,
     pub(crate) tag_writes: Arc<store::TagWrites>,
@@ -209,7 +211,8 @@ impl Shared {
         let shortcuts = Shortcuts::default();
         shortcuts.follow(&platform.limits(), &cluster::ClusterMap::default());
         shortcuts.set(Reason::ConfiguringStores, !platform.stores().is_empty());
-        Arc::new(Shared {
+        Arc::new_cyclic(|this| Shared {
+            this: std::sync::Weak::clone(this),
             telemetry: Telemetry::new(config.workers),
             backups: BackupState::default(),
             durability: Durability::default(),

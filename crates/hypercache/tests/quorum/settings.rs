@@ -198,3 +198,39 @@ fn a_cluster_gets_its_first_secret_node_by_node() {
     let mistaken = Process::start("server", "e", None, &["--cluster-secret-optional", "yes"]);
     wait_until(&mistaken, |e| e.log().contains("cluster-secret-optional needs cluster-secret"));
 }
+
+#[test]
+fn requirepass_changes_a_default_user_that_the_cluster_stores() {
+    let file = tempfile::NamedTempFile::new().expect("a temporary file");
+    std::fs::write(&file, "user default on >old ~* &* +@all -lolwut\n").expect("it is writable");
+    let path = file.path().display().to_string();
+    let empty = ["--aclfile", "", "--cluster-secret", "a secret that is long enough", "--partitions", "16"];
+    let mut nodes = cluster(&["a", "b", "c"], &empty);
+    let check = |node: &Process, password: &str| {
+        let mut client = node.client();
+        assert!(client.ask(&["AUTH", "old"]).starts_with("-WRONGPASS"));
+        assert_eq!(client.ask(&["AUTH", password]), "OK");
+        assert!(client.ask(&["LOLWUT"]).starts_with("-NOPERM"), "the other rules stay");
+    };
+    let mut admin = nodes[1].client();
+    admin.check(&[("ACL SETUSER default >old -lolwut", "OK"), ("CONFIG SET requirepass new", "OK")]);
+    nodes.iter().for_each(|node| check(node, "new"));
+    admin.check(&[("CONFIG SET requirepass newer", "OK"), ("CONFIG GET requirepass", "requirepass newer")]);
+    nodes[2].terminate();
+    assert!(nodes.iter().all(|node| !node.log().contains("requirepass has no effect")));
+    nodes[2].set_flag("--aclfile", &path);
+    nodes[2].restart();
+    wait_until(&nodes[2], is_ready);
+    check(&nodes[2], "newer");
+    // The directive has this value already.
+    nodes[2].client().check(&[("AUTH newer", "OK"), ("ACL LOAD", "OK")]);
+    let mut admin = nodes[1].client();
+    admin.check(&[("AUTH old", "OK"), ("CONFIG SET requirepass newer", "OK")]);
+    nodes.iter().for_each(|node| check(node, "newer"));
+    assert_eq!(admin.ask(&["CONFIG", "SET", "requirepass", ""]), "OK");
+    nodes.iter().for_each(|node| node.client().check(&[("GET k", "(nil)")]));
+    nodes[0].kill();
+    nodes[2].kill();
+    wait_until(&nodes[1], |node| node.client().ask(&["SENTINEL", "CKQUORUM", "m"]).starts_with("-NOQUORUM"));
+    assert!(admin.ask(&["CONFIG", "SET", "requirepass", "x"]).contains("no quorum"));
+}

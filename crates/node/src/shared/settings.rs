@@ -4,8 +4,10 @@
 //! plane proposes whatever is newer here than in the map, so a change that is made without a quorum reaches
 //! the others once there is one. With a quorum, the client's reply waits until they have it.
 
+mod default_user;
 mod password;
 
+use self::default_user::PasswordChange;
 use crate::base::Limits;
 use crate::base::platform::Ended;
 use crate::base::proposal::ProposalOutcome;
@@ -38,14 +40,17 @@ impl Shared {
     /// CONFIG SET on this node; returns what the others are to change.
     pub(crate) fn config_set(&self, pairs: &[(&str, &[u8])]) -> Result<ClusterSettings, ConfigError> {
         let names: Vec<&str> = pairs.iter().map(|(name, _)| *name).collect();
-        if names.contains(&PASSWORD) && self.users.default_is_agreed() {
-            let reason =
-                "the cluster has agreed on the default user: use ACL SETUSER default resetpass >PASSWORD";
+        let needs_agreement = names.contains(&PASSWORD)
+            && self.users.default_is_agreed()
+            && self.platform.is_cluster_wide(PASSWORD);
+        if needs_agreement && self.serving.is_cut_off() {
+            let reason = "the cluster stores the default user, and this node has no quorum to change it";
             return Err(ConfigError::Refused { name: PASSWORD.to_owned(), reason: reason.to_owned() });
         }
         self.change_settings(&names, || {
             self.platform.config_set(pairs)?;
-            if let Some((_, password)) = pairs.iter().find(|(name, _)| *name == PASSWORD) {
+            if !needs_agreement && let Some((_, password)) = pairs.iter().find(|(name, _)| *name == PASSWORD)
+            {
                 self.users.set_default_password(password);
             }
             let shared =
@@ -71,6 +76,10 @@ impl Shared {
 
     /// Whether a client should wait until the other nodes have these `changes`.
     pub(crate) fn can_propose(&self, changes: &ClusterSettings) -> bool {
+        // Nothing repeats a change of the default user later, so the client must learn of a failure.
+        if default_user::new_password(self, changes).is_some() {
+            return true;
+        }
         let can = self.map().is_bootstrapped() && !self.serving.is_cut_off();
         if !can && !changes.is_empty() {
             warn_pending("it has no quorum");
@@ -80,6 +89,9 @@ impl Shared {
 
     /// Proposes `changes`, and calls `ended` when the other nodes have them or cannot get them now.
     pub(crate) fn propose_settings(&self, changes: ClusterSettings, ended: Ended) {
+        if let Some(password) = default_user::new_password(self, &changes) {
+            return PasswordChange::start(self, password, changes, ended);
+        }
         let answer = Box::new(move |outcome| {
             if let ProposalOutcome::Failed(reason) = outcome {
                 warn_pending(&reason);
