@@ -28,6 +28,7 @@ pub(crate) mod remote_subscriptions;
 pub(crate) mod routing;
 pub(crate) mod running_scripts;
 pub(crate) mod script_cache;
+mod sentinel;
 mod settings;
 pub(crate) mod shortcuts;
 pub(crate) mod snapshot;

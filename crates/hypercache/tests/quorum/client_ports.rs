@@ -1,6 +1,6 @@
 //! The ports that nodes name to their clients.
 
-use crate::process::{Process, is_ready, wait_until};
+use crate::process::{Process, cluster, is_ready, wait_formed, wait_until};
 use crate::support::{Client, free_ports};
 
 #[test]
@@ -63,4 +63,32 @@ fn sentinel_clients_get_the_usual_port_of_a_node_with_a_quorum() {
     wait_until(&second, |it| masters(it).starts_with(&named) && masters(it).contains("num-slaves 0"));
     witness.kill();
     wait_until(&second, |it| masters(it).is_empty());
+}
+
+#[test]
+fn sentinel_clients_are_told_once_when_a_node_fails_stops_or_leaves() {
+    let mut nodes = cluster(&["a", "b", "c"], &["--sentinel-master-name", "cache", "--partitions", "16"]);
+    let mut listeners = [1, 2].map(|at| (nodes[at].client(), nodes[at].ports[0]));
+    for (listener, _) in &mut listeners {
+        listener.check(&[("SUBSCRIBE +switch-master", "subscribe +switch-master 1")]);
+    }
+    let lost = nodes[0].ports[0];
+    let mut check = || {
+        for (listener, own) in &mut listeners {
+            assert_eq!(
+                listener.reply(),
+                format!("message +switch-master cache 127.0.0.1 {lost} 127.0.0.1 {own}")
+            );
+            listener.check(&[("PING end", "pong end")]);
+        }
+    };
+    for end in [Process::kill, Process::terminate] {
+        end(&mut nodes[0]);
+        check();
+        nodes[0].restart();
+        wait_until(&nodes[0], is_ready);
+        wait_formed(&nodes.iter().collect::<Vec<_>>());
+    }
+    nodes[0].command(&["cluster", "leave"]);
+    check();
 }

@@ -97,6 +97,7 @@ impl Shared {
             self.serving.is_sole_member.store(false, Ordering::SeqCst);
         }
         self.topology.routing_version.store(map.version.0, Ordering::Release);
+        super::sentinel::announce_lost_nodes(self, &before, &map);
         // What a new role waits for may be durable already.
         if self.durability.journal.read().is_some() {
             self.journal_is_durable(0);
