@@ -5,6 +5,7 @@
 
 mod certificates;
 mod session;
+mod trust;
 
 use certificates::Certificates;
 pub use certificates::{TlsError, authorities, certificates, check, private_key, provider};
@@ -21,6 +22,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
+pub use trust::{Trust, TrustError};
 
 /// Timeout of the TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
