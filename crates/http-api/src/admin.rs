@@ -25,6 +25,10 @@ pub(crate) const OLDER_COPIES: Field = Field::optional(
     "What becomes of older copies of partitions whose last in-sync copy is forgotten. Without it, 409 describes them.",
 );
 
+/// Whether a leave is answered at its end.
+pub(crate) const WAIT: Field =
+    Field::optional("wait", Kind::Boolean, "Answer only when the node has handed everything over and stops.");
+
 /// A result that takes a while.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -175,9 +179,33 @@ pub(crate) async fn finalize(server: &Server) -> Result<Response<Body>, Failure>
 }
 
 /// `POST /api/cluster/leave`.
-pub(crate) async fn leave(server: &Server) -> Result<Response<Body>, Failure> {
+pub(crate) async fn leave(call: Call<'_>) -> Result<Response<Body>, Failure> {
+    let server = call.server;
+    let waits = only_parameter(&call, &WAIT)?.is_some_and(|value| value == b"true");
     server.admin.leave().await.map_err(refused)?;
-    Ok(done(server, "Leaving: this node hands over its partitions and then stops"))
+    if !waits {
+        return Ok(done(server, "Leaving: this node hands over its partitions and then stops"));
+    }
+    let _waiting = call.activity.wait();
+    // A dropped sender means a stop too. Requests in progress are answered before the process exits.
+    drop(server.stop.clone().wait_for(|stopped| *stopped).await);
+    let status: Value = serde_json::from_str(&server.admin.status_json())
+        .map_err(|error| Failure::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
+    let is_needed = |member: &Value| {
+        member["voter"] == true || ["primaries", "replicas"].iter().any(|role| member[role] != 0)
+    };
+    let mut members = status["members"].as_array().into_iter().flatten();
+    if members.any(|member| member["id"] == status["id"] && is_needed(member)) {
+        return Err(refused("this node was stopped before the handover completed".to_owned()));
+    }
+    Ok(done(server, "Left: this node has handed over its partitions and its vote, and stops"))
+}
+
+/// One parameter of the query, for the routes that ignore unknown ones.
+fn only_parameter(call: &Call<'_>, field: &Field) -> Result<Option<Vec<u8>>, Failure> {
+    let pairs = call.request.uri().query().unwrap_or_default().split('&');
+    let query: Vec<&str> = pairs.filter(|pair| pair.split('=').next() == Some(field.name)).collect();
+    Ok(Input::read(&[], &[], &query.join("&"), call.operation.query, None)?.take(field))
 }
 
 /// `POST /api/cluster/drain/{node}`, and `DELETE` to `undo` it.
@@ -196,13 +224,8 @@ pub(crate) async fn drain(server: &Server, encoded: &str, undo: bool) -> Result<
 /// `POST /api/cluster/forget/{node}`.
 pub(crate) async fn forget(call: Call<'_>) -> Result<Response<Body>, Failure> {
     let node = node_name(call.parts[0])?;
-    // This route has always ignored other parameters. A misspelt choice is none, which discards nothing.
-    let pairs = call.request.uri().query().unwrap_or_default().split('&');
-    let query: Vec<&str> = pairs.filter(|pair| pair.split('=').next() == Some(OLDER_COPIES.name)).collect();
-    let choice = match Input::read(&[], &[], &query.join("&"), call.operation.query, None)?
-        .take(&OLDER_COPIES)
-        .as_deref()
-    {
+    // A misspelt choice is none, which discards nothing.
+    let choice = match only_parameter(&call, &OLDER_COPIES)?.as_deref() {
         None => OlderCopies::Ask,
         Some(b"keep-newest") => OlderCopies::KeepNewest,
         Some(_) => OlderCopies::Discard,

@@ -401,9 +401,10 @@ pub(crate) static ROUTES: &[Route] = &[
             &["POST"],
             "leave",
             "Hand over all partitions and stop this node",
-            Run::Call(|call| Box::pin(admin::leave(call.server))),
+            Run::Call(|call| Box::pin(admin::leave(call))),
             node::done,
         )
+        .query(&[admin::WAIT])
         .needs(b"shutdown")],
     },
     Route {

@@ -1,8 +1,12 @@
 //! The blocking HTTP client of the command line and the demo, for the admin and cache endpoints of a node.
 //!
-//! Left out: keep-alive, redirects, proxies, TLS.
+//! Left out: keep-alive, redirects, proxies.
 
+mod https;
+
+use crate::tls::{Trust, TrustError};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use https::Https;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 use ureq::http::Request;
@@ -19,6 +23,7 @@ pub struct AdminClient {
     address: String,
     password: Option<String>,
     timeout: Duration,
+    https: Option<Https>,
 }
 
 /// What a node answered.
@@ -69,7 +74,32 @@ impl AdminClient {
     /// A client of the node whose HTTP port is at `address`: `HOST:PORT`, with or without `http://`.
     pub fn new(address: &str, timeout: Duration) -> AdminClient {
         let bare = address.strip_prefix("http://").unwrap_or(address).trim_end_matches('/');
-        AdminClient { address: bare.to_string(), password: None, timeout }
+        AdminClient { address: bare.to_string(), password: None, timeout, https: None }
+    }
+
+    /// A client of the HTTPS port at `address`, with or without `https://`. The server's certificate must be for
+    /// `name`, or else for the host in the address.
+    pub fn over_tls(
+        address: &str,
+        timeout: Duration,
+        trust: &Trust,
+        name: Option<&str>,
+    ) -> Result<AdminClient, TrustError> {
+        let https = Some(Https { config: trust.config()?, name: name.map(str::to_owned) });
+        Ok(AdminClient {
+            https,
+            ..AdminClient::new(address.strip_prefix("https://").unwrap_or(address), timeout)
+        })
+    }
+
+    /// Whether it speaks HTTPS.
+    pub fn is_encrypted(&self) -> bool {
+        self.https.is_some()
+    }
+
+    /// The same client with another limit for an answer.
+    pub fn with_timeout(&self, timeout: Duration) -> AdminClient {
+        AdminClient { timeout, ..self.clone() }
     }
 
     /// The same client for another node.
@@ -126,10 +156,13 @@ impl AdminClient {
             .timeout_send_body(Some(self.timeout))
             .timeout_recv_response(Some(self.timeout))
             .timeout_recv_body(Some(self.timeout));
-        let agent = Agent::from(config.build());
+        let (scheme, agent) = match &self.https {
+            Some(https) => ("https", https.agent(config.build())),
+            None => ("http", Agent::from(config.build())),
+        };
         let mut request = Request::builder()
             .method(method)
-            .uri(format!("http://{}{path}", self.address))
+            .uri(format!("{scheme}://{}{path}", self.address))
             .header("Accept", "application/json")
             .header("Connection", "close");
         if let Some(authorization) = authorization {

@@ -5,6 +5,7 @@ mod leave;
 mod status;
 
 use anyhow::{Result, ensure};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use serde_json::Value;
 use super::{complain, conclude};
 use config::Kind;
 use net::admin_client::{AdminClient, ClientError, Response};
+use net::tls::Trust;
 
 /// How long a status may take.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -23,17 +25,26 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 const DELAY_SECONDS_MAX: u64 = 3_600;
 
 /// Which node to ask, and as whom.
-pub(super) fn connection_args() -> [Arg; 2] {
+pub(super) fn connection_args() -> [Arg; 6] {
     let http = Arg::new("http")
         .long("http")
         .value_name("HOST:PORT")
         .default_value("127.0.0.1:8080")
         .global(true)
-        .help("HTTP address of the node to ask");
+        .help("HTTP address of the node to ask; prefix https:// for its https-port");
     let password = Arg::new("requirepass").long("requirepass").value_name("PASSWORD").global(true).help(
         "Password of the cluster, or USER:PASSWORD [default: HYPERCACHE_REQUIREPASS, or the file HYPERCACHE_REQUIREPASS_FILE]",
     );
-    [http, password]
+    let file = |name, help| Arg::new(name).long(name).value_name("FILE").global(true).help(help);
+    let sni = Arg::new("sni").long("sni").value_name("NAME").global(true);
+    [
+        http,
+        password,
+        file("cacert", "CA certificates to trust for HTTPS [default: those of the system]"),
+        file("cert", "Client certificate for HTTPS"),
+        file("key", "Private key of --cert"),
+        sni.help("Name that the node's certificate must have [default: the host of --http]"),
+    ]
 }
 
 /// Runs `act` with a client of that node.
@@ -42,12 +53,35 @@ pub(super) fn with_client(
     timeout: Duration,
     act: impl FnOnce(&AdminClient) -> ExitCode,
 ) -> ExitCode {
-    let address = matches.get_one::<String>("http").expect("it has a default");
+    let client = match client_of(matches, timeout) {
+        Ok(client) => client,
+        Err(error) => {
+            complain(&error);
+            return ExitCode::from(super::EXIT_USAGE);
+        }
+    };
     let given = matches.get_one::<String>("requirepass");
     match given.map_or_else(config::password_from_environment, |password| Ok(Some(password.clone()))) {
-        Ok(password) => act(&AdminClient::new(address, timeout).with_password(&password.unwrap_or_default())),
+        Ok(password) => act(&client.with_password(&password.unwrap_or_default())),
         Err(mistake) => super::refuse(&[mistake]),
     }
+}
+
+/// Any flag for TLS implies HTTPS, so that a forgotten prefix does not send the password in plain text.
+fn client_of(matches: &ArgMatches, timeout: Duration) -> Result<AdminClient> {
+    let text = |name| matches.get_one::<String>(name).map(String::as_str);
+    let address = text("http").expect("it has a default");
+    let [cacert, cert, key] = ["cacert", "cert", "key"].map(|name| text(name).map(PathBuf::from));
+    ensure!(cert.is_some() == key.is_some(), "--cert and --key need each other");
+    let trust = Trust { authorities: cacert, identity: cert.zip(key) };
+    if !address.starts_with("https://") && trust == Trust::default() && text("sni").is_none() {
+        return Ok(AdminClient::new(address, timeout));
+    }
+    ensure!(
+        !address.starts_with("http://"),
+        "--cacert, --cert and --sni are for HTTPS, but --http is {address}"
+    );
+    Ok(AdminClient::over_tls(address, timeout, &trust, text("sni"))?)
 }
 
 pub(super) fn command() -> Command {

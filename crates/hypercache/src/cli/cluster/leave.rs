@@ -1,7 +1,8 @@
 //! `hypercache cluster leave`: asks for it, and waits until the node has handed everything over and ended.
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail, ensure};
 use std::thread::sleep;
+use std::time::Duration;
 
 use super::{accepted, members, nothing};
 use crate::cli::watch::PERIOD;
@@ -10,6 +11,8 @@ use process::console::print;
 
 /// Polls allowed while peers still list a node that has exited, or a node that has left still answers.
 const LOOKS_MAX: usize = 5;
+/// Longest wait for a node's own report that it has left.
+const HANDOVER_MAX: Duration = Duration::from_hours(24);
 
 /// Leaves if the node's ordinal is beyond the number of nodes in `file`. With 0 nodes wanted all of them stay
 /// members, so that they can be started again.
@@ -36,6 +39,9 @@ pub(super) fn run(client: &AdminClient) -> Result<&'static str> {
         sleep(PERIOD);
         status = ask()?;
     }
+    if client.is_encrypted() {
+        return leave_over_https(client);
+    }
     let id = &status["id"];
     accepted(client.post("/api/cluster/leave", &nothing()))?;
     print("the node is handing over its partitions\n");
@@ -43,14 +49,13 @@ pub(super) fn run(client: &AdminClient) -> Result<&'static str> {
     let others = members(&status).iter().filter(|member| member["id"] != *id);
     let others: Vec<AdminClient> =
         others.filter_map(|member| Some(client.at(member["http"].as_str()?))).collect();
-    let has_ended = || matches!(client.get("/health"), Err(ClientError::Connect(..)));
     let has_left = || {
         let seen = others.iter().find_map(|other| accepted(other.get("/api/cluster/status")).ok());
         seen.is_some_and(|seen| members(&seen).iter().all(|member| member["id"] != *id))
     };
     let mut looks = 0;
     while !has_left() {
-        looks += usize::from(has_ended());
+        looks += usize::from(has_ended(client));
         if looks == LOOKS_MAX {
             bail!(
                 "the node has exited, but the others still count it as a member: it may have crashed \
@@ -59,11 +64,33 @@ pub(super) fn run(client: &AdminClient) -> Result<&'static str> {
         }
         sleep(PERIOD);
     }
+    Ok(await_exit(client))
+}
+
+/// The peers' HTTPS ports and the names in their certificates are unknown, so the node itself confirms.
+fn leave_over_https(client: &AdminClient) -> Result<&'static str> {
+    print("waiting for the node to hand over its partitions\n");
+    let answer = client.with_timeout(HANDOVER_MAX).post("/api/cluster/leave?wait=true", &nothing());
+    if let Err(ClientError::Io(error)) = &answer {
+        bail!("the node has not confirmed the handover ({error}): see `cluster status` at another node");
+    }
+    ensure!(
+        accepted(answer)?["message"].as_str().is_some_and(|message| message.starts_with("Left")),
+        "the node is leaving, but its release cannot confirm the handover over HTTPS: see `cluster status` at another node"
+    );
+    Ok(await_exit(client))
+}
+
+fn has_ended(client: &AdminClient) -> bool {
+    matches!(client.get("/health"), Err(ClientError::Connect(..)))
+}
+
+fn await_exit(client: &AdminClient) -> &'static str {
     for _ in 0..LOOKS_MAX {
-        if has_ended() {
+        if has_ended(client) {
             break;
         }
         sleep(PERIOD);
     }
-    Ok("the node has left the cluster and exited\n")
+    "the node has left the cluster and exited\n"
 }
