@@ -293,6 +293,9 @@ pub const DIRECTIVES: &[Directive] = &[
          TLS if tls-port is set and port is 0. 0 takes any free port, and -1 opens none."),
     Directive::new(Network, "https-port", Kind::Port, "0",
         "TCP port for the HTTP API and the dashboard over TLS. 0 opens none."),
+    Directive::new(Network, "http-plaintext", Kind::Enum(&["auto", "yes", "no"]), "auto",
+        "Whether http-port serves the API, the dashboard and metrics; health checks and links between nodes \
+         always work. `auto` means `no` on a node with port 0, tls-port, https-port and tls-cluster."),
     Directive::new(Network, "tls-cert-file", Kind::Path, "",
         "Certificate chain for tls-port and https-port, in PEM, with this node's certificate first. Changed \
          files are reloaded within ten seconds, and apply to new connections.").redis(),

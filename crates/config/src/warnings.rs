@@ -60,6 +60,9 @@ pub(super) fn all(config: &Config) -> Vec<String> {
             config.gossip_port
         ));
     }
+    if config.directives.has_unexpected_plaintext() {
+        warnings.push("port is 0, but http-port takes commands in plain text: set http-plaintext to no, or to yes if that is intended".to_owned());
+    }
     let also = config.directives.cluster_secret_also();
     for (name, secret) in [("cluster-secret", &config.cluster_secret), ("cluster-secret-also", &also)] {
         if (1..SECRET_BYTES_MIN).contains(&secret.expose().len()) {

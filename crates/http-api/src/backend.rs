@@ -64,6 +64,10 @@ pub trait Backend: Send + Sync + 'static {
     fn cors_origins(&self) -> Vec<String> {
         Vec::new()
     }
+    /// Whether connections without TLS get more than health checks and links. Asked once, at the start.
+    fn serves_plaintext(&self) -> bool {
+        true
+    }
     /// The metrics for `/metrics`.
     fn figures(&self) -> Figures;
     /// The metrics for `/api/filter/stats`.

@@ -40,6 +40,8 @@ pub(crate) struct Activity {
     /// The client's address.
     pub(crate) peer: IpAddr,
     pub(crate) port: u16,
+    /// It gets only health checks and links (`http-plaintext no`).
+    pub(crate) is_restricted: bool,
     steps: AtomicU64,
     under_way: AtomicU32,
     /// Notified when a new connection needs this one's slot.
@@ -75,6 +77,7 @@ impl Activity {
         Activity {
             peer: peer.ip(),
             port: peer.port(),
+            is_restricted: false,
             steps: AtomicU64::default(),
             under_way: AtomicU32::default(),
             leaves: Notify::new(),
@@ -84,6 +87,10 @@ impl Activity {
             waits: Notify::new(),
             aborts: Notify::new(),
         }
+    }
+
+    pub(super) fn restricted(self, is_restricted: bool) -> Activity {
+        Activity { is_restricted, ..self }
     }
 
     /// Whether nothing is in progress.

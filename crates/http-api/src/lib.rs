@@ -68,7 +68,6 @@ use connection::{Activity, Stream};
 use process::logging::RateLimit;
 use slots::Slots;
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -189,6 +188,7 @@ pub async fn serve(
         page: page::Page::new(),
         stop: stop.clone(),
     });
+    let is_restricted = !server.backend.serves_plaintext();
     let mut complaints = RateLimit::default();
     loop {
         tokio::select! {
@@ -201,7 +201,7 @@ pub async fn serve(
                         debug!(%error, "an HTTP connection closed on accept");
                         continue;
                     }
-                    admit(&server, stream, peer);
+                    admit(&server, stream, Activity::of(peer).restricted(is_restricted));
                 }
                 Err(error) => {
                     if complaints.allows(server.clock.mono()) {
@@ -211,7 +211,7 @@ pub async fn serve(
                 }
             },
             Some(stream) = secured.recv() => match stream.get_ref().0.peer_addr() {
-                Ok(peer) => admit(&server, stream, peer),
+                Ok(peer) => admit(&server, stream, Activity::of(peer)),
                 Err(error) => debug!(%error, "an HTTPS connection closed on accept"),
             },
         }
@@ -224,8 +224,8 @@ pub async fn serve(
     Ok(())
 }
 
-fn admit(server: &Arc<Server>, mut stream: impl Stream, peer: SocketAddr) {
-    let activity = Arc::new(Activity::of(peer));
+fn admit(server: &Arc<Server>, mut stream: impl Stream, activity: Activity) {
+    let activity = Arc::new(activity);
     if !server.slots.admit(&activity) {
         server.counts.refused.fetch_add(1, Ordering::Relaxed);
         tokio::spawn(async move {

@@ -22,6 +22,7 @@ pub struct NodeBackend {
     next_worker: AtomicUsize,
     is_witness: bool,
     marks_json: bool,
+    serves_plaintext: bool,
     cors_origins: Vec<String>,
 }
 
@@ -33,6 +34,7 @@ impl NodeBackend {
             next_worker: AtomicUsize::new(0),
             is_witness,
             marks_json: true,
+            serves_plaintext: true,
             cors_origins: Vec::new(),
         }
     }
@@ -41,6 +43,12 @@ impl NodeBackend {
     #[must_use]
     pub fn with_json_mark(self, marks_json: bool) -> NodeBackend {
         NodeBackend { marks_json, ..self }
+    }
+
+    /// Sets `http-plaintext`, which is on by default.
+    #[must_use]
+    pub fn with_plaintext(self, serves_plaintext: bool) -> NodeBackend {
+        NodeBackend { serves_plaintext, ..self }
     }
 
     /// Sets `http-cors-origins`, of which there are none by default.
@@ -165,6 +173,10 @@ impl Backend for NodeBackend {
 
     fn marks_json(&self) -> bool {
         self.marks_json
+    }
+
+    fn serves_plaintext(&self) -> bool {
+        self.serves_plaintext
     }
 
     fn cors_origins(&self) -> Vec<String> {

@@ -72,7 +72,7 @@ fn answer_now(
     activity: &Activity,
     request: &Request<Incoming>,
 ) -> Result<Response<Body>, Option<Room>> {
-    if request.method() != Method::GET || server.gate.refuses(activity.peer) {
+    if request.method() != Method::GET || activity.is_restricted || server.gate.refuses(activity.peer) {
         return Err(None);
     }
     let key = request.uri().path().strip_prefix(CACHE).ok_or(None)?;
@@ -92,6 +92,13 @@ async fn dispatch(
     let route = routes::find(uri.path());
     let user = auth::user_of(server, request.headers());
     let is_exempt = route.is_some_and(|(route, _)| route.is_exempt());
+    // Before 401, so that no browser asks for a password to send in plain text.
+    if !is_exempt && activity.is_restricted {
+        return Err(Failure::new(
+            StatusCode::FORBIDDEN,
+            "this port serves only health checks and other nodes: use HTTPS on https-port, or set http-plaintext yes",
+        ));
+    }
     if !is_exempt && server.gate.refuses(activity.peer) {
         return Err(Failure::new(
             StatusCode::FORBIDDEN,

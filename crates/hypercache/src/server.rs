@@ -299,6 +299,7 @@ impl Server {
             backend: Arc::new(
                 NodeBackend::new(Arc::clone(&node.shared), config.is_witness())
                     .with_json_mark(config.directives.http_json_mark())
+                    .with_plaintext(config.directives.http_plaintext())
                     .with_cors_origins(config.directives.http_cors_origins()),
             ),
             admin: Arc::new(self.control.handle.clone()),
@@ -446,11 +447,15 @@ fn announce(config: &Config, ports: Ports) {
     };
     let shard =
         config.directives.shard_port().map_or_else(String::new, |port| format!(", shard {}", at(port)));
+    let http = match (config.directives.http_plaintext(), config.https_port) {
+        (true, _) => format!("HTTP and dashboard http://{}/", at(ports.http)),
+        (false, Some(port)) => format!("HTTP and dashboard https://{}/, links {}", at(port), at(ports.http)),
+        (false, None) => format!("links {}", at(ports.http)),
+    };
     tracing::info!(
-        "HyperCache {} {} listens: {clients}{shard}, HTTP and dashboard http://{}/, gossip {}",
+        "HyperCache {} {} listens: {clients}{shard}, {http}, gossip {}",
         env!("CARGO_PKG_VERSION"),
         config.node_id,
-        at(ports.http),
         at(ports.gossip),
     );
 }

@@ -64,6 +64,28 @@ impl Directives {
         self.number(const { index_of("cluster-secret-optional") }) != 0
     }
 
+    /// Whether the plain HTTP port serves more than health checks and links.
+    pub fn http_plaintext(&self) -> bool {
+        match self.configured.value(const { index_of("http-plaintext") }) {
+            // Without tls-cluster that port carries all data in plain text anyway.
+            Value::Word("auto") => {
+                !self.has_only_tls_ports() || self.number(const { index_of("tls-cluster") }) == 0
+            }
+            word => *word == Value::Word("yes"),
+        }
+    }
+
+    /// Whether a node that looks TLS-only serves plain HTTP without having been told to.
+    pub(crate) fn has_unexpected_plaintext(&self) -> bool {
+        let is_auto = *self.configured.value(const { index_of("http-plaintext") }) == Value::Word("auto");
+        is_auto && self.has_only_tls_ports() && self.http_plaintext()
+    }
+
+    fn has_only_tls_ports(&self) -> bool {
+        const PORTS: [usize; 3] = [index_of("port"), index_of("tls-port"), index_of("https-port")];
+        PORTS.map(|index| self.configured.number(index) != 0) == [false, true, true]
+    }
+
     /// Whether the HTTP API marks stored JSON values.
     pub fn http_json_mark(&self) -> bool {
         self.number(const { index_of("http-json-mark") }) != 0

@@ -14,6 +14,7 @@ mod settings;
 mod supervised;
 #[path = "../support/mod.rs"]
 mod support;
+mod tls_only;
 mod unattended;
 mod writes;
 
