@@ -1,7 +1,12 @@
 # At least 3. Changing it restarts no pod.
 replicas: 3
-# Announces a scale-down: a pod with this ordinal or a higher one leaves the cluster when it stops. 0 means `replicas`.
+# Without rbac.create, announces a scale-down: a pod with this ordinal or a higher one leaves the cluster when it stops. 0 means `replicas`.
 scaleDownTo: 0
+rbac:
+  # A Role with which a stopping pod reads the StatefulSet's replicas, so that scaling down takes one step.
+  create: true
+# An existing account for the pods. Empty means one of the chart's own, or without rbac.create the default one.
+serviceAccountName: ""
 
 image:
   # Where you have pushed the image of `cargo xtask dist`.

@@ -2,6 +2,8 @@
 //!
 //! No Kubernetes runs: `stateful_set` and `pod` do what its controller and kubelet would.
 
+mod api_server;
+mod certificate;
 mod lint;
 mod load;
 mod manifests;
@@ -47,6 +49,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
                 "persistence": {"enabled": has_volumes},
                 "zones": {"from": zones},
                 "preStopDelaySeconds": 1,
+                "rbac": {"create": false},
             });
             let began = Instant::now();
             let set = StatefulSet::install(&runtime, Manifests::render(context, &values)?)?;
@@ -94,6 +97,9 @@ impl Release<'_> {
             self.resize(3, 0)?;
             self.check("5 to 3 by leaving", 3)?;
         }
+        self.values["rbac"] = json!({});
+        self.roll()?;
+        self.scale_in_one_step()?;
         if !self.context.short {
             let [old, new] = SECRETS;
             for (secret, also) in [(old, new), (new, old), (new, "")] {
@@ -103,6 +109,13 @@ impl Release<'_> {
             }
         }
         self.all_down_and_up(has_volumes)
+    }
+
+    fn scale_in_one_step(&mut self) -> Result<()> {
+        self.resize(5, 0)?;
+        self.check("3 to 5 with a Role", 5)?;
+        self.resize(3, 0)?;
+        self.check("5 to 3 in one step", 3)
     }
 
     fn roll(&mut self) -> Result<()> {

@@ -1,6 +1,7 @@
 //! `hypercache cluster status|ready|drain|leave|forget|recover|finalize`: asks a node over its HTTP port.
 
 mod drain;
+mod kubernetes;
 mod leave;
 mod status;
 
@@ -104,6 +105,10 @@ pub(super) fn command() -> Command {
     let if_scaled_down = Arg::new("if-scaled-down").long("if-scaled-down").value_name("FILE").help(
         "For a pre-stop hook: FILE holds the wanted number of nodes. Leave only if the number that ends the node's name is at least that",
     );
+    let stateful_set =
+        Arg::new("stateful-set").long("stateful-set").value_name("NAME").requires("if-scaled-down").help(
+            "In a pod: also ask Kubernetes for the replicas of this StatefulSet, since a mounted FILE lags",
+        );
     let delay = Arg::new("delay")
         .long("delay")
         .value_name("SECONDS")
@@ -125,7 +130,7 @@ pub(super) fn command() -> Command {
         .subcommand(status.args([json, watch]))
         .subcommand(Command::new("ready").about("Exit with 0 if the node at --http is ready: a health check"))
         .subcommand(drain.args([node.clone(), undo]))
-        .subcommand(Command::new("leave").about("Hand over the partitions of the node at --http and stop it").args([if_scaled_down, delay]))
+        .subcommand(Command::new("leave").about("Hand over the partitions of the node at --http and stop it").args([if_scaled_down, stateful_set, delay]))
         .subcommand(Command::new("finalize").about("End a rolling upgrade under finalize-upgrade manual: no node can be rolled back afterwards"))
         .subcommand(forget.args([node, keep_newest, discard]))
         .subcommand(recover.arg(force))
@@ -146,7 +151,8 @@ fn run_action(action: &str, matches: &ArgMatches, client: &AdminClient) -> ExitC
     match action {
         "ready" => conclude(ready(client)),
         "leave" if let Some(file) = matches.get_one::<String>("if-scaled-down") => {
-            conclude(leave::run_if_scaled_down(client, file))
+            let stateful_set = matches.get_one::<String>("stateful-set").map(String::as_str);
+            conclude(leave::run_if_scaled_down(client, file, stateful_set))
         }
         "status" => {
             let as_json = matches.get_flag("json");

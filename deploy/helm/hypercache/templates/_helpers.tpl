@@ -49,3 +49,8 @@ labels:
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{/* Not empty if pods may read the size of the StatefulSet. `--reuse-values` lacks the defaults of newer charts. */}}
+{{- define "hypercache.rbac" -}}
+{{- if dig "create" true (.Values.rbac | default dict) }}yes{{ end -}}
+{{- end }}

@@ -1,4 +1,5 @@
 {{- $name := include "hypercache.name" . -}}
+{{- $rbac := not (empty (include "hypercache.rbac" .)) -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -27,7 +28,10 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      automountServiceAccountToken: false
+      {{- with .Values.serviceAccountName | default (ternary $name "" $rbac) }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      automountServiceAccountToken: {{ $rbac }}
       # A service named hypercache would set HYPERCACHE_PORT.
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
@@ -106,7 +110,15 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: [/usr/bin/hypercache, cluster, leave, --delay={{ int .Values.preStopDelaySeconds }}, --if-scaled-down, /etc/hypercache/size/replicas]
+                command:
+                  - /usr/bin/hypercache
+                  - cluster
+                  - leave
+                  - --delay={{ int .Values.preStopDelaySeconds }}
+                  - --if-scaled-down=/etc/hypercache/size/replicas
+                  {{- if $rbac }}
+                  - --stateful-set={{ $name }}
+                  {{- end }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           securityContext:

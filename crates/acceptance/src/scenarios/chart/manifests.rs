@@ -5,13 +5,13 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use harness::Result;
 use harness::container::Spec;
 use harness::context::Context;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
 pub(super) const HELM: &str = "helm/bin/helm";
 pub(super) const CHART: &str = "helm/hypercache";
-const NAMESPACE: &str = "shop";
+pub(super) const NAMESPACE: &str = "shop";
 const ZONES: usize = 3;
 /// PyYAML comes with kubernetes-validate.
 const YAML_TO_JSON: &str =
@@ -64,6 +64,18 @@ impl Manifests {
             return Err(format!("{name} does not publish all pods").into());
         }
         Ok(format!("{}.{NAMESPACE}.svc.cluster.local", text(name)?))
+    }
+
+    /// The path of the StatefulSet's scale, if the pods' account may read that and nothing else.
+    pub(super) fn readable_scale(&self) -> Option<String> {
+        let name = self.set["metadata"]["name"].as_str()?;
+        let account = &self.template()["spec"]["serviceAccountName"];
+        self.object("ServiceAccount", account).ok()?;
+        let subject = json!({"kind": "ServiceAccount", "name": account, "namespace": NAMESPACE});
+        let binding = self.objects.iter().find(|it| it["subjects"][0] == subject)?;
+        let rules = json!([{"apiGroups": ["apps"], "resources": ["statefulsets/scale"], "resourceNames": [name], "verbs": ["get"]}]);
+        (self.object("Role", &binding["roleRef"]["name"]).ok()?["rules"] == rules)
+            .then(|| format!("/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/{name}/scale"))
     }
 
     /// The container's port of this name.

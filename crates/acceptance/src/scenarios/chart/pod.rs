@@ -1,11 +1,13 @@
 //! One pod, run as a kubelet does: probes while it lives; then the pre-stop hook, SIGTERM and the grace period.
 
+use super::api_server::ApiServer;
 use super::load::Load;
 use super::manifests::{Manifests, seconds};
 use crate::programs::{text, texts};
 use harness::Result;
 use harness::container::{Process, Runtime, Spec};
 use harness::http_client::HttpClient;
+use serde_json::Value;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -28,6 +30,8 @@ pub(super) struct Pod {
     pub(super) resp: SocketAddr,
     ordinal: usize,
     spec: Spec,
+    /// Its `spec` in Kubernetes, which later changes of the template do not reach.
+    definition: Value,
     state: Arc<State>,
 }
 
@@ -41,7 +45,15 @@ impl Pod {
         load: &Arc<Load>,
     ) -> Result<Pod> {
         let (spec, resp) = (manifests.spec(ordinal, address)?, (address, manifests.port("resp")?).into());
-        let pod = Pod { server: runtime.start(ordinal, &spec)?, resp, ordinal, spec, state: Arc::default() };
+        let definition = manifests.template()["spec"].clone();
+        let pod = Pod {
+            server: runtime.start(ordinal, &spec)?,
+            resp,
+            ordinal,
+            spec,
+            definition,
+            state: Arc::default(),
+        };
         pod.probe(manifests, "livenessProbe", load)?;
         pod.probe(manifests, "readinessProbe", load)?;
         Ok(pod)
@@ -83,9 +95,10 @@ impl Pod {
     }
 
     /// Fails unless the hook and the server both exit with 0 within the grace period.
-    pub(super) fn stop(mut self, runtime: &Runtime<'_>, manifests: &Manifests) -> Result<()> {
-        let grace = seconds(&manifests.template()["spec"]["terminationGracePeriodSeconds"])?;
-        let command = texts(&manifests.container()["lifecycle"]["preStop"]["exec"]["command"])?;
+    pub(super) fn stop(mut self, runtime: &Runtime<'_>, api: &ApiServer) -> Result<()> {
+        self.spec.environment.extend(api.environment());
+        let grace = seconds(&self.definition["terminationGracePeriodSeconds"])?;
+        let command = texts(&self.definition["containers"][0]["lifecycle"]["preStop"]["exec"]["command"])?;
         let began = Instant::now();
         let mut hook = runtime.exec(self.ordinal, &self.spec, &command)?;
         sleep(ENDPOINT_LAG);

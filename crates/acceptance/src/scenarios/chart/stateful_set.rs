@@ -1,6 +1,7 @@
 //! The controller of a StatefulSet with `podManagementPolicy: Parallel`, and its headless service.
 
 use super::TIMEOUT;
+use super::api_server::ApiServer;
 use super::load::Load;
 use super::manifests::Manifests;
 use super::pod::Pod;
@@ -14,6 +15,7 @@ use std::thread;
 pub(super) struct StatefulSet<'a> {
     runtime: &'a Runtime<'a>,
     manifests: Manifests,
+    api: ApiServer,
     pub(super) pods: BTreeMap<usize, Pod>,
     pub(super) load: Arc<Load>,
 }
@@ -24,7 +26,8 @@ impl<'a> StatefulSet<'a> {
         if manifests.set["spec"]["podManagementPolicy"] != "Parallel" {
             return Err("only podManagementPolicy Parallel is supported".into());
         }
-        let mut set = StatefulSet { runtime, manifests, pods: BTreeMap::new(), load: Arc::default() };
+        let api = ApiServer::start(runtime)?;
+        let mut set = StatefulSet { runtime, manifests, api, pods: BTreeMap::new(), load: Arc::default() };
         set.scale(set.manifests.replicas()?)?;
         Ok(set)
     }
@@ -43,6 +46,7 @@ impl<'a> StatefulSet<'a> {
     /// `helm upgrade` and `kubectl rollout restart`: the next pod goes as soon as the last one is ready.
     pub(super) fn roll(&mut self, manifests: Manifests) -> Result<()> {
         self.manifests = manifests;
+        self.api.update(&self.manifests, self.pods.len());
         for ordinal in (0..self.pods.len()).rev() {
             self.delete(ordinal..ordinal + 1)?;
             self.create(ordinal..ordinal + 1)?;
@@ -52,6 +56,7 @@ impl<'a> StatefulSet<'a> {
 
     /// `kubectl scale`.
     pub(super) fn scale(&mut self, replicas: usize) -> Result<()> {
+        self.api.update(&self.manifests, replicas);
         self.delete(replicas..self.pods.len())?;
         self.create(self.pods.len()..replicas)
     }
@@ -77,7 +82,7 @@ impl<'a> StatefulSet<'a> {
         let pods: Vec<Pod> = ordinals.filter_map(|ordinal| self.pods.remove(&ordinal)).collect();
         pods.iter().for_each(Pod::mark_stopping);
         thread::scope(|scope| {
-            let stop = |pod: Pod| scope.spawn(|| pod.stop(self.runtime, &self.manifests));
+            let stop = |pod: Pod| scope.spawn(|| pod.stop(self.runtime, &self.api));
             let stopping: Vec<_> = pods.into_iter().map(stop).collect();
             stopping.into_iter().try_for_each(|thread| thread.join().expect("stopping does not panic"))
         })?;
@@ -85,6 +90,9 @@ impl<'a> StatefulSet<'a> {
     }
 
     fn mount(&self, ordinal: usize) -> Result<()> {
+        if self.manifests.template()["spec"]["automountServiceAccountToken"] == true {
+            self.api.mount(self.runtime, ordinal)?;
+        }
         self.manifests
             .files()?
             .iter()

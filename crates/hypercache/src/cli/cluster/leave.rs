@@ -4,7 +4,7 @@ use anyhow::{Result, anyhow, bail, ensure};
 use std::thread::sleep;
 use std::time::Duration;
 
-use super::{accepted, members, nothing};
+use super::{accepted, kubernetes, members, nothing};
 use crate::cli::watch::PERIOD;
 use net::admin_client::{AdminClient, ClientError};
 use process::console::print;
@@ -14,9 +14,13 @@ const LOOKS_MAX: usize = 5;
 /// Longest wait for a node's own report that it has left.
 const HANDOVER_MAX: Duration = Duration::from_hours(24);
 
-/// Leaves if the node's ordinal is beyond the number of nodes in `file`. With 0 nodes wanted all of them stay
-/// members, so that they can be started again.
-pub(super) fn run_if_scaled_down(client: &AdminClient, file: &str) -> Result<&'static str> {
+/// Leaves if the node's ordinal is beyond the number of nodes in `file`, or of `stateful_set`. With 0 nodes
+/// wanted all of them stay members, so that they can be started again.
+pub(super) fn run_if_scaled_down(
+    client: &AdminClient,
+    file: &str,
+    stateful_set: Option<&str>,
+) -> Result<&'static str> {
     let text = std::fs::read_to_string(file).map_err(|error| anyhow!("{file}: {error}"))?;
     let wanted: u64 = text.trim().parse().map_err(|_| anyhow!("{file} does not hold a number of nodes"))?;
     let status = accepted(client.get("/api/cluster/status"))?;
@@ -24,7 +28,13 @@ pub(super) fn run_if_scaled_down(client: &AdminClient, file: &str) -> Result<&'s
     let digits = name.rsplit(|c: char| !c.is_ascii_digit()).next().unwrap_or_default();
     let ordinal: u64 =
         digits.parse().map_err(|_| anyhow!("the node's name, {name:?}, does not end with a number"))?;
-    if (1..=ordinal).contains(&wanted) { run(client) } else { Ok("the node stays a member\n") }
+    let is_surplus = |wanted| (1..=ordinal).contains(&wanted);
+    // The file comes first, so that an announced scale-down does not depend on the API server.
+    if is_surplus(wanted) || stateful_set.map(kubernetes::replicas).transpose()?.is_some_and(is_surplus) {
+        run(client)
+    } else {
+        Ok("the node stays a member\n")
+    }
 }
 
 /// Makes the node behind `client` leave. Interrupting the command stops the wait, not the leave.
