@@ -206,15 +206,20 @@ pub fn eventually<T>(timeout: Duration, mut attempt: impl FnMut() -> Result<T>) 
 
 /// The status of the one settled cluster in which exactly these servers are up, and every voter is.
 pub fn one_cluster(servers: &[&Process], password: &str) -> Result<Value> {
+    one_cluster_by(servers, |server, path| server.get(path, password))
+}
+
+/// Like [`one_cluster`], with another way to `get` a path of a server.
+pub fn one_cluster_by(servers: &[&Process], get: impl Fn(&Process, &str) -> Result<Value>) -> Result<Value> {
     let mut agreed = Value::Null;
     for server in servers {
-        let status = server.get("/api/cluster/status", password)?;
+        let status = get(server, "/api/cluster/status")?;
         let members = status["members"].as_array().ok_or_else(|| status.to_string())?;
         let up = members.iter().filter(|member| member["state"] == "up");
         let is_whole = status["settled"] == true
             && up.count() == servers.len()
             && members.iter().all(|member| member["state"] == "up" || member["voter"] == false)
-            && server.get("/readyz", password)?["ready"] == true;
+            && get(server, "/readyz")?["ready"] == true;
         if !is_whole {
             return Err(format!("not settled with {} nodes: {status}", servers.len()).into());
         }

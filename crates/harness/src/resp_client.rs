@@ -39,8 +39,8 @@ pub enum Outcome {
 }
 
 /// A connection to one node.
-pub struct RespClient {
-    stream: TcpStream,
+pub struct RespClient<S = TcpStream> {
+    stream: S,
     received: Vec<u8>,
     consumed: usize,
 }
@@ -55,6 +55,13 @@ impl RespClient {
         Ok(RespClient { stream, received: Vec::new(), consumed: 0 })
     }
 
+    /// Puts a layer such as TLS over a connection that has not been used yet.
+    pub fn wrap<S>(self, layer: impl FnOnce(TcpStream) -> S) -> RespClient<S> {
+        RespClient { stream: layer(self.stream), received: self.received, consumed: self.consumed }
+    }
+}
+
+impl<S: Read + Write> RespClient<S> {
     /// Sends one command and waits for its reply.
     /// Fails with the errors of the socket, and `InvalidData` for malformed RESP; the connection is unusable
     /// afterwards.

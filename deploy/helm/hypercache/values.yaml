@@ -28,6 +28,14 @@ auth:
   # Whether that Secret also has the key `cluster-secret-also`.
   existingSecretHasAlso: false
 
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt. With it the cluster is TLS-only: Redis clients on 6379, HTTPS on 8443.
+  existingSecret: ""
+  # A name in the certificate, which the pre-stop hook and Prometheus verify. Empty means SERVICE.NAMESPACE.svc.
+  serverName: ""
+  # Whether clients need a certificate signed by ca.crt. The hook and Prometheus then present tls.crt.
+  authClients: false
+
 # Any directives but those that the chart sets. A list repeats the flag.
 config:
   # "::" on IPv6.

@@ -10,20 +10,25 @@ mod manifests;
 mod pod;
 mod stateful_set;
 
-use crate::programs::{items, missing};
+use crate::programs::{items, missing, output, text};
+use certificate::Certificate;
 use harness::Result;
-use harness::container::{Runtime, eventually, one_cluster};
+use harness::container::{Process, Runtime, eventually, one_cluster_by};
 use harness::context::Context;
 use harness::network::play_on_hosts;
 use harness::report::Report;
+use load::Load;
 use manifests::Manifests;
 use serde_json::{Value, json};
 use stateful_set::StatefulSet;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 const PODS_MAX: usize = 5;
 const PASSWORD: &str = "p@ss: \"$(word)\"";
 const SECRETS: [&str; 2] = ["the first cluster secret", "the second cluster secret"];
+const TLS_SECRET: &str = "certificate";
+const SERVER_NAME: &str = "cache-hypercache.shop.svc";
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Writes that every step waits for, so that none passes without load.
 const WRITES_MIN: usize = 300;
@@ -40,22 +45,40 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         SECRETS.map(|secret| Manifests::render(context, &json!({"auth": {"clusterSecret": secret}})));
     let restarts = old?.template() != new?.template();
     report.require("a changed secret restarts the pods", restarts, restarts);
-    for (name, has_volumes, zones) in [("volumes", true, "zone"), ("no-volumes", false, "node")] {
+    let tls = Certificate::new(&format!("DNS:{SERVER_NAME}"))?;
+    for (name, has_volumes, zones, certificate) in [
+        ("tls", true, "none", Some(&tls)),
+        ("volumes", true, "zone", None),
+        ("no-volumes", false, "node", None),
+    ] {
         report.append(play_on_hosts(PODS_MAX, |network| {
             let runtime = Runtime::new(context, network, &format!("chart-{name}"))?;
             println!("   logs in {}", runtime.logs().display());
-            let values = json!({
+            let mut values = json!({
                 "auth": {"password": PASSWORD, "clusterSecret": SECRETS[0]},
                 "persistence": {"enabled": has_volumes},
                 "zones": {"from": zones},
                 "preStopDelaySeconds": 1,
-                "rbac": {"create": false},
+                "rbac": {"create": certificate.is_some()},
             });
+            if certificate.is_some() {
+                values["tls"] = json!({"existingSecret": TLS_SECRET, "authClients": true});
+                values["serviceMonitor"] = json!({"enabled": true});
+            }
+            let load = Load::new(certificate.map(Certificate::client).transpose()?);
             let began = Instant::now();
-            let set = StatefulSet::install(&runtime, Manifests::render(context, &values)?)?;
-            let mut release =
-                Release { context, name, values, set, began, written: 0, report: Report::default() };
-            let outcome = release.play(has_volumes);
+            let set = StatefulSet::install(&runtime, render(context, &values, certificate)?, load)?;
+            let mut release = Release {
+                context,
+                name,
+                values,
+                certificate,
+                set,
+                began,
+                written: 0,
+                report: Report::default(),
+            };
+            let outcome = if certificate.is_some() { release.play_tls() } else { release.play(has_volumes) };
             release.report.require_ok(&format!("{name}: every step completes"), outcome);
             Ok(release.report)
         })?);
@@ -63,11 +86,20 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     Ok(report)
 }
 
+fn render(context: &Context, values: &Value, certificate: Option<&Certificate>) -> Result<Manifests> {
+    let mut manifests = Manifests::render(context, values)?;
+    if let Some(certificate) = certificate {
+        manifests.add_secret(TLS_SECRET, certificate)?;
+    }
+    Ok(manifests)
+}
+
 /// An installed chart.
 struct Release<'a> {
     context: &'a Context,
     name: &'a str,
     values: Value,
+    certificate: Option<&'a Certificate>,
     set: StatefulSet<'a>,
     /// When the current step began, and the keys written until then.
     began: Instant,
@@ -78,7 +110,7 @@ struct Release<'a> {
 impl Release<'_> {
     fn play(&mut self, has_volumes: bool) -> Result<()> {
         self.check("install", 3)?;
-        let maxmemory = load::connect(self.set.pods[&0].resp)?.figure("memory", "maxmemory")?;
+        let maxmemory = self.set.load.connect(self.set.pods[&0].resp)?.figure("memory", "maxmemory")?;
         self.report.exactly(
             &format!("{}: maxmemory in MB", self.name),
             maxmemory.div_ceil(1 << 20),
@@ -111,6 +143,44 @@ impl Release<'_> {
         self.all_down_and_up(has_volumes)
     }
 
+    fn play_tls(&mut self) -> Result<()> {
+        self.check("install", 3)?;
+        let pod = &self.set.pods[&0];
+        let is_refused = pod.server.get("/api/cluster/status", PASSWORD)?["error"] == "Forbidden"
+            && Load::default().connect(pod.resp).is_err();
+        self.report.require("tls: plain text is refused", is_refused, is_refused);
+        let has_metrics = self.scrape(&pod.server, "/metrics")?.contains("# TYPE");
+        self.report.require("tls: the ServiceMonitor gets metrics", has_metrics, has_metrics);
+        self.roll()?;
+        self.scale_in_one_step()
+    }
+
+    fn get(&self, server: &Process, path: &str) -> Result<Value> {
+        match self.certificate {
+            Some(_) => Ok(serde_json::from_str(&self.scrape(server, path)?)?),
+            None => server.get(path, PASSWORD),
+        }
+    }
+
+    /// Gets `path` with the TLS settings of the ServiceMonitor.
+    fn scrape(&self, server: &Process, path: &str) -> Result<String> {
+        let (endpoint, port) = self.set.manifests.monitored()?;
+        let tls = &endpoint["tlsConfig"];
+        let mut curl = Command::new("curl");
+        for (flag, source) in [
+            ("--cacert", &tls["ca"]["secret"]),
+            ("--cert", &tls["cert"]["secret"]),
+            ("--key", &tls["keySecret"]),
+        ] {
+            let secret = self.certificate.filter(|_| source["name"] == TLS_SECRET).ok_or("no such Secret")?;
+            curl.arg(flag).arg(secret.path(text(&source["key"])?));
+        }
+        let host = format!("{}:{port}", text(&tls["serverName"])?);
+        curl.args(["-sS", "--max-time", "5", "--noproxy", "*", "--oauth2-bearer", PASSWORD, "--resolve"]);
+        curl.arg(format!("{host}:{}", server.address));
+        output(curl.arg(format!("{}://{host}{path}", text(&endpoint["scheme"])?)), "")
+    }
+
     fn scale_in_one_step(&mut self) -> Result<()> {
         self.resize(5, 0)?;
         self.check("3 to 5 with a Role", 5)?;
@@ -119,16 +189,15 @@ impl Release<'_> {
     }
 
     fn roll(&mut self) -> Result<()> {
-        let members =
-            items(&self.set.pods[&0].server.get("/api/cluster/members", PASSWORD)?["members"]).count();
-        self.set.roll(Manifests::render(self.context, &self.values)?)?;
+        let members = items(&self.get(&self.set.pods[&0].server, "/api/cluster/members")?["members"]).count();
+        self.set.roll(render(self.context, &self.values, self.certificate)?)?;
         self.check("rolling restart", members)
     }
 
     fn resize(&mut self, replicas: usize, scale_down_to: usize) -> Result<()> {
         self.values["replicas"] = replicas.into();
         self.values["scaleDownTo"] = scale_down_to.into();
-        self.set.resize(Manifests::render(self.context, &self.values)?)
+        self.set.resize(render(self.context, &self.values, self.certificate)?)
     }
 
     /// Without volumes this loses every key, which shows that a loss is noticed.
@@ -140,7 +209,7 @@ impl Release<'_> {
             let keys = std::mem::take(&mut *self.set.load.acknowledged.lock());
             self.written = 0;
             self.set.scale(3)?;
-            let lost = load::lost(self.set.pods[&0].resp, &keys)?;
+            let lost = self.set.load.lost(self.set.pods[&0].resp, &keys)?;
             self.report.exactly("no-volumes: keys gone with all pods", lost, keys.len() as u64);
         }
         self.check("all down and up", 3)
@@ -151,7 +220,7 @@ impl Release<'_> {
         let name = format!("{}: {step}", self.name);
         let servers: Vec<_> = self.set.pods.values().map(|pod| &pod.server).collect();
         eventually(TIMEOUT, || {
-            let status = one_cluster(&servers, PASSWORD)?;
+            let status = one_cluster_by(&servers, |server, path| self.get(server, path))?;
             let voters = items(&status["members"]).filter(|member| member["voter"] == true).count();
             if (items(&status["members"]).count(), voters) != (members, servers.len()) {
                 return Err(
@@ -164,7 +233,11 @@ impl Release<'_> {
         .map_err(|error| format!("{step}: {error}"))?;
         let keys = self.set.load.acknowledged.lock().clone();
         println!("   {name}: {:.1} s, {} keys", self.began.elapsed().as_secs_f64(), keys.len());
-        self.report.exactly(&format!("{name}: keys lost"), load::lost(self.set.pods[&0].resp, &keys)?, 0);
+        self.report.exactly(
+            &format!("{name}: keys lost"),
+            self.set.load.lost(self.set.pods[&0].resp, &keys)?,
+            0,
+        );
         let errors = std::mem::take(&mut *self.set.load.errors.lock());
         errors.iter().take(ERRORS_SHOWN).for_each(|error| self.report.note(format!("{name}: {error}")));
         self.report.exactly(&format!("{name}: errors"), errors.len() as u64, 0);

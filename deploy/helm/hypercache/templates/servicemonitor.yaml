@@ -12,7 +12,21 @@ spec:
       {{- include "hypercache.selector" . | nindent 6 }}
       app.kubernetes.io/component: discovery
   endpoints:
+    {{- with (.Values.tls).existingSecret }}
+    - port: https
+      scheme: https
+      tlsConfig:
+        serverName: {{ include "hypercache.serverName" $ | quote }}
+        ca:
+          secret: {name: {{ quote . }}, key: ca.crt}
+        {{- if $.Values.tls.authClients }}
+        cert:
+          secret: {name: {{ quote . }}, key: tls.crt}
+        keySecret: {name: {{ quote . }}, key: tls.key}
+        {{- end }}
+    {{- else }}
     - port: http
+    {{- end }}
       authorization:
         credentials:
           name: {{ include "hypercache.secretName" . | quote }}

@@ -13,7 +13,11 @@ spec:
     {{- include "hypercache.selector" . | nindent 4 }}
   ports:
     - {name: resp, port: 6379, targetPort: resp}
+    {{- if (.Values.tls).existingSecret }}
+    - {name: https, port: 8443, targetPort: https}
+    {{- else }}
     - {name: http, port: 8080, targetPort: http}
+    {{- end }}
     {{- range $name := list "tls" "https" }}
     {{- with get $.Values.config (printf "%s-port" $name) | int }}
     - {name: {{ $name }}, port: {{ . }}}
@@ -37,4 +41,7 @@ spec:
   ports:
     # Links between nodes use this port too, so a service mesh must not parse it as HTTP.
     - {name: http, port: 8080, targetPort: http, appProtocol: tcp}
+    {{- if (.Values.tls).existingSecret }}
+    - {name: https, port: 8443, targetPort: https}
+    {{- end }}
     - {name: gossip, port: 7946, targetPort: gossip, protocol: UDP}

@@ -1,5 +1,6 @@
 {{- $name := include "hypercache.name" . -}}
 {{- $rbac := not (empty (include "hypercache.rbac" .)) -}}
+{{- $tls := (.Values.tls).existingSecret -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -94,6 +95,9 @@ spec:
           ports:
             - {name: resp, containerPort: 6379}
             - {name: http, containerPort: 8080}
+            {{- if $tls }}
+            - {name: https, containerPort: 8443}
+            {{- end }}
             - {name: gossip, containerPort: 7946, protocol: UDP}
           # /livez answers while data is loaded and without a quorum, so there is no startup probe.
           livenessProbe:
@@ -119,6 +123,9 @@ spec:
                   {{- if $rbac }}
                   - --stateful-set={{ $name }}
                   {{- end }}
+                  {{- range include "hypercache.clientFlags" . | fromYamlArray }}
+                  - {{ quote . }}
+                  {{- end }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           securityContext:
@@ -130,6 +137,9 @@ spec:
             - {name: data, mountPath: /data}
             - {name: secrets, mountPath: /etc/hypercache/secrets, readOnly: true}
             - {name: size, mountPath: /etc/hypercache/size, readOnly: true}
+            {{- if $tls }}
+            - {name: certificates, mountPath: /etc/hypercache/tls, readOnly: true}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -137,6 +147,11 @@ spec:
         - name: secrets
           secret:
             secretName: {{ include "hypercache.secretName" . | quote }}
+        {{- if $tls }}
+        - name: certificates
+          secret:
+            secretName: {{ quote $tls }}
+        {{- end }}
         - name: size
           configMap:
             name: {{ $name }}

@@ -2,10 +2,10 @@
 
 use crate::programs::output;
 use harness::Result;
-use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
@@ -34,6 +34,15 @@ impl Certificate {
         let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
         let (certificate, key) = self.pair()?;
         Ok(Arc::new(config.with_no_client_auth().with_single_cert(vec![certificate], key)?))
+    }
+
+    /// A client that trusts it and presents it.
+    pub(super) fn client(&self) -> Result<Arc<ClientConfig>> {
+        let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
+        let (certificate, key) = self.pair()?;
+        let mut roots = RootCertStore::empty();
+        roots.add(certificate.clone())?;
+        Ok(Arc::new(config.with_root_certificates(roots).with_client_auth_cert(vec![certificate], key)?))
     }
 
     fn pair(&self) -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>)> {

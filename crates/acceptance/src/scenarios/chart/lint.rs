@@ -12,7 +12,8 @@ const KUBERNETES_VERSIONS: [&str; 2] = ["1.27", "1.37"];
 
 pub(super) fn run(context: &Context) -> Result<Report> {
     let mut report = Report::default();
-    for (name, values) in [("defaults", json!({})), ("all options", all_options())] {
+    let tls = json!({"tls": {"existingSecret": "mine"}, "serviceAccountName": "mine"});
+    for (name, values) in [("defaults", json!({})), ("TLS", tls), ("all options", all_options())] {
         let lint = ["lint", "--strict", CHART, "--values", "-"];
         let linted = output(installed(context, HELM).args(lint), &values.to_string());
         passes(&mut report, &format!("helm lint, {name}"), linted);
@@ -31,6 +32,9 @@ pub(super) fn run(context: &Context) -> Result<Report> {
         ("replicas", json!({"replicas": 2})),
         ("replicaCount", json!({"replicaCount": 5})),
         ("memory", json!({"resources": {"limits": {"memory": null}}})),
+        ("config.tls-port", json!({"tls": {"existingSecret": "mine"}, "config": {"tls-port": 1}})),
+        ("config.http-plaintext", json!({"config": {"http-plaintext": false}})),
+        ("tls.authClients", json!({"tls": {"authClients": true}})),
         ("config.join", json!({"config": {"join": "other:7946"}})),
         ("config.requirepass", json!({"config": {"requirepass": "x"}})),
     ] {

@@ -1,5 +1,6 @@
 //! What `helm template` renders, read as Kubernetes reads it. Anything not understood here is an error.
 
+use super::certificate::Certificate;
 use crate::programs::{installed, items, output, pairs, text, texts};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use harness::Result;
@@ -33,6 +34,24 @@ impl Manifests {
         let set =
             objects.iter().find(|object| object["kind"] == "StatefulSet").ok_or("no StatefulSet")?.clone();
         Ok(Manifests { yaml, objects, set })
+    }
+
+    /// Adds the Secret that the operator creates.
+    pub(super) fn add_secret(&mut self, name: &str, certificate: &Certificate) -> Result<()> {
+        let mut secret = json!({"kind": "Secret", "metadata": {"name": name}});
+        for file in ["tls.crt", "tls.key", "ca.crt"] {
+            secret["data"][file] = BASE64_STANDARD.encode(std::fs::read(certificate.path(file))?).into();
+        }
+        self.objects.push(secret);
+        Ok(())
+    }
+
+    /// The ServiceMonitor's endpoint, and the container's port that it leads to.
+    pub(super) fn monitored(&self) -> Result<(&Value, u16)> {
+        let endpoint = &self.object("ServiceMonitor", &self.set["metadata"]["name"])?["spec"]["endpoints"][0];
+        let service = self.object("Service", &self.set["spec"]["serviceName"])?;
+        let port = items(&service["spec"]["ports"]).find(|port| port["name"] == endpoint["port"]);
+        Ok((endpoint, self.port(text(&port.ok_or("the service lacks the monitored port")?["targetPort"])?)?))
     }
 
     pub(super) fn replicas(&self) -> Result<usize> {

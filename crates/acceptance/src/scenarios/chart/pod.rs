@@ -95,14 +95,14 @@ impl Pod {
     }
 
     /// Fails unless the hook and the server both exit with 0 within the grace period.
-    pub(super) fn stop(mut self, runtime: &Runtime<'_>, api: &ApiServer) -> Result<()> {
+    pub(super) fn stop(mut self, runtime: &Runtime<'_>, api: &ApiServer, load: &Load) -> Result<()> {
         self.spec.environment.extend(api.environment());
         let grace = seconds(&self.definition["terminationGracePeriodSeconds"])?;
         let command = texts(&self.definition["containers"][0]["lifecycle"]["preStop"]["exec"]["command"])?;
         let began = Instant::now();
         let mut hook = runtime.exec(self.ordinal, &self.spec, &command)?;
         sleep(ENDPOINT_LAG);
-        super::load::connect(self.resp)
+        load.connect(self.resp)
             .map_err(|error| format!("pod {} is still an endpoint: {error}", self.ordinal))?;
         let hook = hook.wait(grace)?;
         if began.elapsed() < 2 * ENDPOINT_LAG {

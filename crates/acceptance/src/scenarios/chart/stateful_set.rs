@@ -14,7 +14,7 @@ use std::thread;
 
 pub(super) struct StatefulSet<'a> {
     runtime: &'a Runtime<'a>,
-    manifests: Manifests,
+    pub(super) manifests: Manifests,
     api: ApiServer,
     pub(super) pods: BTreeMap<usize, Pod>,
     pub(super) load: Arc<Load>,
@@ -22,12 +22,16 @@ pub(super) struct StatefulSet<'a> {
 
 impl<'a> StatefulSet<'a> {
     /// `helm install --wait`.
-    pub(super) fn install(runtime: &'a Runtime<'a>, manifests: Manifests) -> Result<StatefulSet<'a>> {
+    pub(super) fn install(
+        runtime: &'a Runtime<'a>,
+        manifests: Manifests,
+        load: Load,
+    ) -> Result<StatefulSet<'a>> {
         if manifests.set["spec"]["podManagementPolicy"] != "Parallel" {
             return Err("only podManagementPolicy Parallel is supported".into());
         }
         let api = ApiServer::start(runtime)?;
-        let mut set = StatefulSet { runtime, manifests, api, pods: BTreeMap::new(), load: Arc::default() };
+        let mut set = StatefulSet { runtime, manifests, api, pods: BTreeMap::new(), load: Arc::new(load) };
         set.scale(set.manifests.replicas()?)?;
         Ok(set)
     }
@@ -82,7 +86,7 @@ impl<'a> StatefulSet<'a> {
         let pods: Vec<Pod> = ordinals.filter_map(|ordinal| self.pods.remove(&ordinal)).collect();
         pods.iter().for_each(Pod::mark_stopping);
         thread::scope(|scope| {
-            let stop = |pod: Pod| scope.spawn(|| pod.stop(self.runtime, &self.api));
+            let stop = |pod: Pod| scope.spawn(|| pod.stop(self.runtime, &self.api, &self.load));
             let stopping: Vec<_> = pods.into_iter().map(stop).collect();
             stopping.into_iter().try_for_each(|thread| thread.join().expect("stopping does not panic"))
         })?;
