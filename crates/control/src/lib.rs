@@ -196,13 +196,7 @@ impl Control {
             is_deaf: config.cluster_secret.is_empty() && !open_allowed,
             snapshot,
         };
-        if setup.is_deaf && knows_others {
-            events.error(
-                "ignoring other nodes: when clients need a password, cluster-secret must be set as well",
-            );
-        } else if setup.is_deaf {
-            tracing::info!("no other node can join until cluster-secret is set");
-        }
+        report_deafness(&setup);
         let runner = gossip::Runner::new(setup).map_err(ControlError::Gossip)?;
         let view = runner.view();
         let (gossip_commands, commands) = mpsc::channel(GOSSIP_COMMANDS_MAX);
@@ -472,6 +466,17 @@ fn member(
         gossip: addresses.gossip,
         state: MemberState::Up,
         recovered,
+    }
+}
+
+/// Says why this node ignores others; an error if it has known some.
+fn report_deafness(setup: &gossip::Setup) {
+    if setup.is_deaf && setup.snapshot.is_some() {
+        setup
+            .events
+            .error("ignoring other nodes: when clients need a password, cluster-secret must be set as well");
+    } else if setup.is_deaf {
+        tracing::info!("no other node can join until cluster-secret is set");
     }
 }
 
