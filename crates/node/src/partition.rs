@@ -531,7 +531,10 @@ impl State {
 /// replica may lack them and become primary next, so no client may see them until it has confirmed them.
 fn note_uncommitted(primary: &Primary, store: &Partition, uncommitted: &mut VecDeque<(u64, u8, u64)>) {
     for (seq, effects) in primary.unconfirmed().iter() {
-        for effect in effect::decode(effects).flatten() {
+        let is_data = |it: &effect::Effect<'_>| {
+            !matches!(it, effect::Effect::Transaction { id: effect::COMPLETIONS_ID, .. })
+        };
+        for effect in effect::decode(effects).flatten().filter(is_data) {
             let hash = effect.key().map_or(commands::context::TOUCHED_ALL, |key| store.hash(key));
             uncommitted.push_back((seq.counter, effect.db(), hash));
         }

@@ -486,7 +486,7 @@ fn a_source_that_has_become_a_string_is_waited_for() {
 /// The old queue entry of a client is dropped when its node registers it again, or is gone.
 #[test]
 fn an_unblocked_client_delays_no_other() {
-    let mut cluster = settled(1);
+    let mut cluster = Cluster::settled(Setup { keeps: true, ..Setup::default() });
     let (pushing, key) = (cluster.connect(1), cluster.key_on(1, "list"));
     let gone: Vec<ClientId> = (0..10).map(|_| cluster.connect(2)).collect();
     let waiting = cluster.connect(0);

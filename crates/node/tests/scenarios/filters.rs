@@ -56,6 +56,10 @@ fn a_learner_gets_whole_filters_under_writes() {
             cluster.check(client, &format!("SET {{{key}}}string:{number} {}", "x".repeat(9_000)), "OK");
         }
         cluster.check(client, &format!("EXPIRE {{{key}}}cuckoo 1000"), "(1)");
+        // Otherwise the primary would drop it again at once, as a copy too many.
+        let factor = cluster::map::Setting { set_at: 1, digest: None, value: Some("3".to_owned()) };
+        let settings = cluster::map::ClusterSettings([("replication-factor".to_owned(), factor)].into());
+        cluster.commit(&cluster::MapCommand::SetConfig(settings));
         cluster.change(&key, PartitionOp::AddLearner(id(1)));
         cluster.control.coordinates = true;
         let partition = cluster.partition_of(&key);

@@ -316,7 +316,7 @@ fn a_resync_keeps_deletions_and_expiry_times() {
 #[test]
 fn an_interrupted_sync_restarts_and_leaves_no_copy_marked_complete() {
     let (mut crashes, mut differences) = (0, 0);
-    for seed in 0..6 {
+    for seed in 0..8 {
         let mut scene = Scene::new(Setup { seed, ..KEEPS });
         scene.cluster.nodes[scene.replica].paused = true;
         scene.cluster.fail_over(scene.replica);
