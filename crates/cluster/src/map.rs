@@ -276,13 +276,16 @@ impl ClusterMap {
         self.member(node).is_some_and(|member| !member.is_witness() && can(member))
     }
 
-    /// The members that the ring spreads the partitions over: those that may hold any and are not drained, or
-    /// all that may if no other is left.
+    /// The members that the ring spreads the partitions over: those that may hold any. Drained ones, and then
+    /// those with a full disk, count only if no other is left.
     pub fn holders(&self) -> Vec<&Member> {
         let mut holders: Vec<&Member> =
             self.members.values().filter(|member| self.may_hold(member.node)).collect();
         if holders.iter().any(|member| !self.draining.contains(&member.node)) {
             holders.retain(|member| !self.draining.contains(&member.node));
+        }
+        if holders.iter().any(|member| !self.has_full_disk(member.node)) {
+            holders.retain(|member| !self.has_full_disk(member.node));
         }
         holders
     }

@@ -85,6 +85,7 @@ pub fn has_new_homes(map: &ClusterMap) -> bool {
     map.members.values().all(|member| member.state == MemberState::Up)
         && (map.members.keys().filter(|node| holds(node)).ne(at_home.iter())
             || map.homes.iter().zip(&map.assignments).any(|(home, held)| home.len() != held.in_sync.len()))
+        && !map.has_full_disks()
         && !map.is_placed_by_bytes()
         && is_settled(map)
 }
@@ -136,11 +137,14 @@ fn next_step(
     if assignment.slow.is_some() {
         return replacement(map, assignment, limits, learning).map(PartitionOp::AddLearner);
     }
-    if let Some(surplus) = assignment.learners.iter().find(|node| !wanted.contains(node)) {
+    if let Some(surplus) =
+        assignment.learners.iter().find(|node| !wanted.contains(node) || map.has_full_disk(**node))
+    {
         return Some(PartitionOp::RemoveLearner(*surplus));
     }
     for node in wanted {
-        if assignment.in_sync.contains(node) || assignment.learners.contains(node) {
+        if assignment.in_sync.contains(node) || assignment.learners.contains(node) || map.has_full_disk(*node)
+        {
             continue;
         }
         let count = learning.entry(*node).or_default();
@@ -177,7 +181,9 @@ fn replacement(
     let learns = |member: &Member| learning.get(&member.node).copied().unwrap_or(0);
     let mut candidates = map.holders();
     candidates.retain(|member| {
-        !assignment.in_sync.contains(&member.node) && learns(member) < limits.learners_per_node_max
+        !assignment.in_sync.contains(&member.node)
+            && !map.has_full_disk(member.node)
+            && learns(member) < limits.learners_per_node_max
     });
     let node =
         candidates.into_iter().min_by_key(|member| (member.zone.as_ref() == zone, learns(member)))?.node;

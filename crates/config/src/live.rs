@@ -280,6 +280,16 @@ impl Directives {
         }
     }
 
+    /// Whether the node is to keep an append-only log.
+    pub fn appendonly(&self) -> bool {
+        self.number(const { index_of("appendonly") }) != 0
+    }
+
+    /// Whether a failed save stops writes.
+    pub fn stop_writes_on_bgsave_error(&self) -> bool {
+        self.number(const { index_of("stop-writes-on-bgsave-error") }) != 0
+    }
+
     /// Whether snapshots are compressed.
     pub fn rdbcompression(&self) -> bool {
         self.number(const { index_of("rdbcompression") }) != 0
@@ -404,6 +414,12 @@ fn changed(current: &Settings, pairs: &[(&str, &str)]) -> Result<Settings, SetEr
         if !directive.live && !is_same() {
             return Err(failed(name, "can't set immutable config"));
         }
+        if directive.name == "appendonly"
+            && !is_same()
+            && let Some(why) = keeps_appendonly(current)
+        {
+            return Err(failed(name, why));
+        }
         if text.len() > VALUE_BYTES_MAX {
             return Err(failed(name, &format!("argument is longer than {VALUE_BYTES_MAX} bytes")));
         }
@@ -420,6 +436,16 @@ fn changed(current: &Settings, pairs: &[(&str, &str)]) -> Result<Settings, SetEr
         (Some(mistake), Some((name, _))) => Err(failed(name, &mistake.text)),
         _ => Ok(candidate),
     }
+}
+
+/// Why a running node cannot change `appendonly`, if so.
+fn keeps_appendonly(current: &Settings) -> Option<&'static str> {
+    if *current.value(const { index_of("appendonly") }) == Value::Bool(true) {
+        return Some("only a restart turns the log off");
+    }
+    (*current.value(const { index_of("acks") }) == Value::Word("primary")
+        && *current.value(const { index_of("appendfsync") }) == Value::Word("always"))
+    .then_some("with acks primary and appendfsync always, only a restart turns the log on")
 }
 
 fn shown(name: &str, value: &Value) -> String {

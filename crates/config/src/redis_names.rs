@@ -45,9 +45,8 @@ const FIXED: &[(&str, &str)] = &[
     ("latency-tracking", "yes"),
     ("latency-tracking-info-percentiles", "50 99 99.9"),
     ("lua-time-limit", "5000"),
-    // What is on disk has checksums, and no write is acknowledged that cannot get there.
+    // What is on disk has checksums.
     ("rdbchecksum", "yes"),
-    ("stop-writes-on-bgsave-error", "yes"),
 ];
 
 /// All of them, by name.

@@ -38,7 +38,7 @@ pub(crate) const IGNORED: &str = "
     set-max-intset-entries set-max-listpack-entries set-max-listpack-value set-proc-title shutdown-timeout
     slave-announce-ip slave-announce-port slave-ignore-maxmemory slave-lazy-flush slave-priority
     slave-read-only slave-serve-stale-data slot-migration-max-failover-repl-bytes slowlog-entry-max-argc
-    slowlog-entry-max-string-len stop-writes-on-bgsave-error
+    slowlog-entry-max-string-len
     stream-node-max-bytes stream-node-max-entries syslog-facility syslog-ident tls-auto-reload-interval
     tls-client-cert-file tls-client-key-file tls-client-key-file-pass tls-dh-params-file
     tls-prefer-server-ciphers tls-session-cache-size tls-session-cache-timeout tls-session-caching

@@ -509,7 +509,8 @@ pub const DIRECTIVES: &[Directive] = &[
          milliseconds while one is assembled. Redis defaults to `yes`, because it forks.").redis(),
 
     Directive::new(Persistence, "appendonly", Kind::Bool, "no",
-        "Whether every write goes to the append-only log, from which a node recovers its data at startup.").redis(),
+        "Whether every write goes to the append-only log, from which a node recovers its data at startup. \
+         CONFIG SET can turn it on, but not off.").live().redis(),
     Directive::new(Persistence, "appendfsync", Kind::Enum(&["always", "everysec", "no"]), "everysec",
         "When the log is synced to disk. `always` syncs before a write is acknowledged (concurrent writes \
          share one sync), `everysec` once a second, and `no` leaves it to the kernel. That decides [what a \
@@ -530,6 +531,8 @@ pub const DIRECTIVES: &[Directive] = &[
         "A snapshot replaces the log once it has grown by this share of the data saved last. 0 means never.").unit("percent").live().redis(),
     Directive::new(Persistence, "auto-aof-rewrite-min-size", Kind::Bytes { min: 0, max: u64::MAX / 2 }, "64mb",
         "Minimum size of the log before a snapshot replaces it automatically.").unit("bytes").live().redis(),
+    Directive::new(Persistence, "stop-writes-on-bgsave-error", Kind::Bool, "yes",
+        "Whether a node with save points refuses writes with `MISCONF` while its saves fail.").live().redis(),
     Directive::new(Persistence, "rdbcompression", Kind::Bool, "yes",
         "Whether snapshots are compressed (LZ4).").live().redis(),
     Directive::new(Persistence, "save-bytes-per-second", Kind::Bytes { min: MB, max: u64::MAX / 2 }, "256mb",

@@ -243,6 +243,11 @@ impl Core {
         }
     }
 
+    /// Whether what this node holds is kept on its disk. The log may have been turned on since the start.
+    pub(super) fn keeps_log(&self) -> bool {
+        self.settings.keeps_log || self.plane.has_log()
+    }
+
     /// The level that the cluster has agreed on.
     pub(super) fn feature_level(&self) -> FeatureLevel {
         self.raft.map().feature_level()

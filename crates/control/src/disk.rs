@@ -130,7 +130,7 @@ pub fn open(
         _lock: lock,
     };
     let written = match disk.write_node() {
-        Err(error) if log::is_full(&error) && make_room() => disk.write_node(),
+        Err(error) if persistence::lacks_space(&error) && make_room() => disk.write_node(),
         written => written,
     };
     written.map_err(failed("writing node.json in"))?;

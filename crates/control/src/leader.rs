@@ -69,8 +69,7 @@ fn step(core: &Arc<Core>) {
     let is_serving = !core.is_retired() && !relay::is_stuck(core);
     let actions = with_leader_term(core, leadership, |leader_term| {
         (leader_term.is_serving, leader_term.voters) = (is_serving, voters);
-        (leader_term.forget_after, leader_term.keeps_log) =
-            (core.settings.forget_after, core.settings.keeps_log);
+        (leader_term.forget_after, leader_term.keeps_log) = (core.settings.forget_after, core.keeps_log());
         leader_term.step(&map, core.me.node, core.clock.mono())
     });
     for action in actions {

@@ -88,6 +88,15 @@ fn members_changed(core: &Core, before: &ClusterMap, map: &ClusterMap) {
             core.name_of(map, *node)
         ));
     }
+    for member in map.members.values() {
+        match (before.has_full_disk(member.node), map.has_full_disk(member.node)) {
+            (false, true) => core
+                .events
+                .error(format!("the disk of {} is full: others take over what they can", member.name)),
+            (true, false) => core.events.info(format!("the disk of {} has space again", member.name)),
+            _ => {}
+        }
+    }
     for node in map.draining.difference(&before.draining) {
         core.events
             .info(format!("{} is drained: its partitions move to the others", core.name_of(map, *node)));

@@ -57,6 +57,14 @@ pub trait Plane: Send + Sync + 'static {
     fn errors_and_evictions(&self) -> [u64; 2] {
         [0; 2]
     }
+    /// Whether changes go to an append-only log.
+    fn has_log(&self) -> bool {
+        false
+    }
+    /// Whether that lacks space.
+    fn is_disk_full(&self) -> bool {
+        false
+    }
     /// Whether only an operator ends a rolling upgrade.
     fn holds_upgrade(&self) -> bool {
         false
@@ -233,6 +241,14 @@ impl Plane for NodePlane {
 
     fn last_copy_policy(&self) -> LastCopyPolicy {
         self.shared.limits().on_last_copy_lost
+    }
+
+    fn has_log(&self) -> bool {
+        self.shared.has_journal()
+    }
+
+    fn is_disk_full(&self) -> bool {
+        self.shared.is_disk_full()
     }
 
     fn holds_upgrade(&self) -> bool {

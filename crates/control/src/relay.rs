@@ -107,7 +107,7 @@ pub(super) fn answer(core: &Core, result: Result<Applied, ProposeError>) -> Answ
                 let lost = applied.data_lost.len();
                 let map = core.raft.map();
                 let is_all = lost == usize::from(map.partitions);
-                if is_all && map.is_sole_member(core.me.node) && !core.settings.keeps_log {
+                if is_all && map.is_sole_member(core.me.node) && !core.keeps_log() {
                     core.events.info("this node starts empty: its data was only in memory (appendonly no)");
                 } else if *core.in_force.borrow() == stdx::MapVersion(0) {
                     // A node that follows the map reports this when it sees the change.

@@ -38,6 +38,8 @@ pub(super) async fn run(core: Arc<Core>, directives: Arc<Directives>) {
             (config.hostname, config.directives) = (directives.announced_hostname(), directives.compared());
         }
 
+        config.has_full_disk =
+            core.plane.is_disk_full() && map.feature_level() >= cluster::FeatureLevel::V0_2;
         config.shard_port = directives.advertised_shard_port();
         config.tls_port =
             u16::try_from(directives.tls_port()).ok().filter(|port| *port != 0 && directives.port() != 0);

@@ -130,7 +130,11 @@ pub(super) fn status(core: &Core) -> Status {
         replication_factor: map.replication_factor,
         copies: copies_possible(&map),
         partitions: map.partitions,
-        settled: map.is_bootstrapped() && misplaced == Some(0) && under_replicated == 0 && has_voters,
+        settled: map.is_bootstrapped()
+            && misplaced == Some(0)
+            && under_replicated == 0
+            && has_voters
+            && !map.members.keys().any(|node| map.is_alive(*node) && map.has_full_disk(*node)),
         // Until the ring is known, these are the ones that certainly have to move.
         misplaced: misplaced.unwrap_or(under_replicated),
         leader: raft.leader.map(|node| core.name_of(&map, node)),

@@ -68,7 +68,7 @@ fn awaited_copies(core: &Core) -> usize {
 /// Before this node stops: undrains members if no other node could take its last copies.
 async fn recall_drained(core: &Arc<Core>) {
     let map = core.raft.map();
-    if core.settings.keeps_log || map.holders().iter().any(|member| member.node != core.me.node) {
+    if core.keeps_log() || map.holders().iter().any(|member| member.node != core.me.node) {
         return;
     }
     for node in map.draining.iter().filter(|node| map.is_alive(**node)) {
@@ -143,7 +143,7 @@ async fn report_last_copies(core: &Core) {
             .events
             .warn("stopping although some partitions have only one copy on the nodes that stay");
     }
-    let what = match core.settings.keeps_log {
+    let what = match core.keeps_log() {
         true => "cannot be served until this node is back",
         false => "are lost on exit",
     };
@@ -154,7 +154,7 @@ async fn report_last_copies(core: &Core) {
 
 /// Whether this node's copies outlast its process, and every leader can take that into account.
 fn may_stay_in_sync(core: &Core) -> bool {
-    core.settings.keeps_log && core.feature_level() >= FeatureLevel::V0_2
+    core.keeps_log() && core.feature_level() >= FeatureLevel::V0_2
 }
 
 /// Announces that this process has stopped serving, so that failover need not wait for its lease.

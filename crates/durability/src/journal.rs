@@ -3,7 +3,9 @@
 use super::state::PartitionState;
 use node::{Journal, Shared};
 use parking_lot::Mutex;
+use persistence::Space;
 use persistence::{AppendError, Appender, BackgroundSync, Flusher, Position, SyncPolicy};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{OnceLock, Weak, mpsc};
 use std::thread::Thread;
@@ -21,6 +23,9 @@ const UNWRITTEN_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Or this share of `maxmemory-clients`, but at least the minimum: buffers take up to four times as much.
 const UNWRITTEN_SHARE: u64 = 4;
 const UNWRITTEN_BYTES_MIN: u64 = 256 * 1024;
+
+/// While the disk is full no thread waits, since reads go on. Beyond so many unwritten bytes the log fails.
+const UNWRITTEN_BYTES_WHILE_FULL: u64 = 256 * 1024 * 1024;
 
 /// A longer record is written by the thread that has it, which saves a copy.
 const COPIED_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -44,6 +49,7 @@ pub(crate) struct LogJournal {
     appender: Appender,
     flusher: Weak<Mutex<Flusher>>,
     policy: SyncPolicy,
+    pub(crate) space: Arc<Space>,
     /// The cluster and its number of partitions.
     cluster: Mutex<(u64, u16)>,
     /// Records given so far.
@@ -59,8 +65,14 @@ pub(crate) struct LogJournal {
 }
 
 impl LogJournal {
-    pub(crate) fn new(appender: Appender, flusher: Weak<Mutex<Flusher>>, policy: SyncPolicy) -> LogJournal {
+    pub(crate) fn new(
+        appender: Appender,
+        flusher: Weak<Mutex<Flusher>>,
+        policy: SyncPolicy,
+        space: Arc<Space>,
+    ) -> LogJournal {
         LogJournal {
+            space,
             appender,
             flusher,
             policy,
@@ -194,6 +206,12 @@ impl LogJournal {
                 > self.unwritten_bytes_max.load(Ordering::Relaxed)
             && self.failure().is_none()
         {
+            if self.space.is_full() {
+                if position.0.saturating_sub(self.appender.written().0) > UNWRITTEN_BYTES_WHILE_FULL {
+                    self.space.give_up();
+                }
+                return;
+            }
             self.call_writer();
             std::thread::sleep(CONGESTION_PERIOD);
         }
@@ -252,6 +270,7 @@ impl Journal for LogJournal {
     fn record(&self, partition: PartitionId, seq: Seq, effects: &[u8]) -> u64 {
         self.records.fetch_add(1, Ordering::Relaxed);
         if effects.len() > COPIED_BYTES_MAX
+            && !self.space.is_full()
             && let Some(flusher) = self.flusher.upgrade()
         {
             let written = flusher.lock().write_record(partition, seq, effects);

@@ -21,6 +21,8 @@ mod saver;
 pub mod simulated;
 mod snapshot_dir;
 mod state;
+mod threads;
+mod unfinished_log;
 
 use commands::host::SaveError;
 use commands::info::{LoadingInfo, LogInfo, PersistenceInfo};
@@ -32,17 +34,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::JoinHandle;
 use stdx::NodeId;
 use stdx::random::entropy_u64;
 use stdx::{Epoch, PartitionId, Wall};
+use threads::Running;
+use unfinished_log::UnfinishedLog;
 
 use cluster::ClusterMap;
 use config::{Config, Directives, Fsync};
-use journal::LogJournal;
 use load::{Loaded, Read};
-use process::critical_thread;
-use saver::{BesideLog, Saver, Standalone};
+use saver::{Saver, Standalone};
 use snapshot_dir::SnapshotDir;
 
 /// A segment of the log that is longer is ended.
@@ -105,12 +106,13 @@ pub fn make_room(config: &Config) -> bool {
 
 /// Whether a directory holds files other than Redis's, whose directory has the same default name.
 fn has_files(dir: &Path) -> bool {
-    let is_of_redis = |file: std::fs::DirEntry| {
-        file.path()
-            .extension()
-            .is_some_and(|it| ["aof", "rdb", "manifest", "incr"].iter().any(|theirs| it == *theirs))
-    };
-    std::fs::read_dir(dir).is_ok_and(|mut files| files.any(|file| !file.is_ok_and(is_of_redis)))
+    std::fs::read_dir(dir).is_ok_and(|mut files| files.any(|file| !file.is_ok_and(|it| is_of_redis(&it))))
+}
+
+fn is_of_redis(file: &std::fs::DirEntry) -> bool {
+    file.path()
+        .extension()
+        .is_some_and(|it| ["aof", "rdb", "manifest", "incr"].iter().any(|theirs| it == *theirs))
 }
 
 /// Whether the node has a log or a snapshot of its own.
@@ -152,7 +154,10 @@ pub type OnlyHere<'a> = &'a (dyn Fn(PartitionId) -> bool + Sync);
 /// The persistence of one process.
 pub struct Persistence {
     dir: PathBuf,
+    /// Whether it had one at the start.
     has_log: bool,
+    log_dir: PathBuf,
+    space: Arc<persistence::Space>,
     snapshot: SnapshotDir,
     /// Whether that was there at the start.
     had_snapshot: bool,
@@ -166,15 +171,9 @@ pub struct Persistence {
     progress: Arc<Progress>,
     loading_since: Mutex<Option<Wall>>,
     keys_loaded: AtomicU64,
-    running: OnceLock<Running>,
+    without_log: OnceLock<Running>,
+    with_log: OnceLock<Running>,
     on_failure: OnceLock<OnFailure>,
-}
-
-/// What there is once everything is loaded.
-struct Running {
-    journal: Option<Arc<LogJournal>>,
-    saver: Arc<Saver>,
-    threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
 impl Persistence {
@@ -183,6 +182,8 @@ impl Persistence {
     /// is out of date, and the cluster would never take it back.
     pub fn new(config: &Config, shared: &Arc<Shared>) -> Result<Option<Arc<Persistence>>, AnyError> {
         let dir = config.dir.join(&config.appenddirname);
+        let unfinished = UnfinishedLog { dir: dir.clone(), former: SnapshotDir(config.dir.clone()) };
+        unfinished.tidy().map_err(|error| format!("{}: {error}", dir.display()))?;
         if !config.appendonly {
             return match has_files(&dir) {
                 true => Err(format!(
@@ -222,7 +223,10 @@ impl Persistence {
             progress: Arc::default(),
             loading_since: Mutex::new(None),
             keys_loaded: AtomicU64::new(0),
-            running: OnceLock::new(),
+            without_log: OnceLock::new(),
+            with_log: OnceLock::new(),
+            log_dir: config.dir.join(&config.appenddirname),
+            space: Arc::default(),
             on_failure: OnceLock::new(),
         })
     }
@@ -249,11 +253,8 @@ impl Persistence {
                 self.snapshot.move_to_log(&self.dir).map_err(|error| self.at_snapshot(error))?;
             }
             let (plan, loaded) = self.load(is_only_here, no_cluster)?;
-            let room_bytes = if self.policy == SyncPolicy::Always { ROOM_BYTES } else { 0 };
-            let log = plan
-                .begin(&loaded.lost, log_options(self.compress, room_bytes))
-                .map_err(|error| error.to_string())?;
-            self.run(log, loaded.read)?;
+            let log = plan.begin(&loaded.lost, self.log_options()).map_err(|error| error.to_string())?;
+            self.run_with_log(log, loaded.read, None)?;
             loaded.whole
         } else {
             self.start_without_log(is_only_here, no_cluster)?
@@ -264,7 +265,7 @@ impl Persistence {
     }
 
     fn start_without_log(
-        &self,
+        self: &Arc<Self>,
         is_only_here: OnlyHere<'_>,
         no_cluster: bool,
     ) -> Result<Vec<(PartitionId, Epoch)>, AnyError> {
@@ -282,7 +283,7 @@ impl Persistence {
             self.snapshot.0.clone(),
             Read::default(),
         );
-        self.run_saver(saver, None)?;
+        self.run_without_log(saver)?;
         Ok(whole)
     }
 
@@ -292,7 +293,7 @@ impl Persistence {
 
     fn load(&self, is_only_here: OnlyHere<'_>, no_cluster: bool) -> Result<(Plan, Loaded), AnyError> {
         let disk = RealDisk::open(&self.dir).map_err(|error| format!("{}: {error}", self.dir.display()))?;
-        let plan = Plan::read(Arc::new(disk), Arc::clone(&self.progress))
+        let plan = Plan::read(Arc::new(disk.with_space(Arc::clone(&self.space))), Arc::clone(&self.progress))
             .map_err(|error| unreadable(&self.dir, &error))?;
         if !self.has_log && plan.tail().is_some() {
             let advice = advice(&self.dir);
@@ -330,13 +331,15 @@ impl Persistence {
 
     /// Whether the node has no log, but a snapshot or save points.
     pub fn relies_on_snapshots(&self) -> bool {
-        let has_saved = || self.running.get().is_some_and(|running| running.saver.has_saved());
-        !self.has_log && (self.had_snapshot || has_saved() || !self.directives.save().0.is_empty())
+        let has_saved = || self.running().is_some_and(|running| running.saver.has_saved());
+        !self.has_log
+            && self.with_log.get().is_none()
+            && (self.had_snapshot || has_saved() || !self.directives.save().0.is_empty())
     }
 
     /// After [`Persistence::stop`]: saves all data, unless it is in the log.
     pub fn save_final(&self) -> Result<(), AnyError> {
-        let Some(running) = self.running.get().filter(|_| !self.has_log) else { return Ok(()) };
+        let Some(running) = self.running().filter(|it| it.journal.is_none()) else { return Ok(()) };
         let summary = running.saver.save_final().map_err(|error| self.at_snapshot(error))?;
         // A node that has not rejoined since its start still holds what it had loaded.
         if !self.is_behind() || self.shared.map().is_bootstrapped() {
@@ -351,54 +354,6 @@ impl Persistence {
         self.progress.bytes()
     }
 
-    /// Starts the threads that write and save.
-    fn run(self: &Arc<Self>, log: persistence::Log, read: Read) -> Result<(), AnyError> {
-        let persistence::Log { appender, flusher, snapshots } = log;
-        let flusher = Arc::new(Mutex::new(flusher));
-        let journal = Arc::new(LogJournal::new(appender, Arc::downgrade(&flusher), self.policy));
-        let saver = Saver::new(
-            Arc::clone(&self.shared),
-            BesideLog {
-                journal: Arc::clone(&journal),
-                flusher: Arc::clone(&flusher),
-                snapshots: Mutex::new(snapshots),
-            },
-            Arc::clone(&self.directives),
-            self.dir.clone(),
-            read,
-        );
-        self.shared.set_journal(Arc::clone(&journal) as Arc<dyn node::Journal>);
-        let writer = {
-            let persistence = Arc::clone(self);
-            let journal = Arc::clone(&journal);
-            let flusher = Arc::clone(&flusher);
-            critical_thread::spawn("aof-writer", move || {
-                if let Err(failure) = journal.write(&flusher, &persistence.shared) {
-                    persistence.fail(&failure.to_string());
-                }
-            })?
-        };
-        self.run_saver(saver, Some((journal, writer)))
-    }
-
-    fn run_saver(
-        &self,
-        saver: Saver,
-        log: Option<(Arc<LogJournal>, JoinHandle<()>)>,
-    ) -> Result<(), AnyError> {
-        let saver = Arc::new(saver);
-        let (journal, writer) = log.unzip();
-        let saving = {
-            let saver = Arc::clone(&saver);
-            critical_thread::spawn("aof-saver", move || saver.run())?
-        };
-        let threads = Mutex::new([saving].into_iter().chain(writer).collect());
-        if self.running.set(Running { journal, saver, threads }).is_err() {
-            return Err("persistence was started twice".into());
-        }
-        Ok(())
-    }
-
     /// Registers the callback for when the log can no longer be written.
     pub fn on_failure(&self, tell: OnFailure) {
         if self.on_failure.set(tell).is_err() {
@@ -411,7 +366,7 @@ impl Persistence {
 
     /// Why the log can no longer be written, if so.
     pub fn failure(&self) -> Option<String> {
-        self.running.get()?.journal.as_ref()?.failure()
+        self.running()?.journal.as_ref()?.failure()
     }
 
     fn fail(&self, reason: &str) {
@@ -424,7 +379,7 @@ impl Persistence {
 
     /// Starts a save of all data; `ended` is called with its outcome.
     pub fn save(&self, ended: Option<Ended>) -> Result<(), SaveError> {
-        match self.running.get() {
+        match self.running() {
             Some(running) => running.saver.request(ended),
             None => Err(SaveError::Failed("the data is still being loaded".to_owned())),
         }
@@ -432,23 +387,7 @@ impl Persistence {
 
     /// Abandons the save in progress; false if there is none, or if a client waits for it.
     pub fn cancel_save(&self) -> bool {
-        self.running.get().is_some_and(|running| running.saver.cancel())
-    }
-
-    /// Writes and syncs everything and ends the threads. Nothing may change any more.
-    pub fn stop(&self) {
-        let Some(running) = self.running.get() else { return };
-        running.saver.stop();
-        if let Some(journal) = &running.journal {
-            while self.shared.backfill() {}
-            self.shared.journal_accesses();
-            journal.stop();
-        }
-        for thread in std::mem::take(&mut *running.threads.lock()) {
-            if thread.join().is_err() {
-                tracing::error!("a thread of the append-only log panicked");
-            }
-        }
+        self.running().is_some_and(|running| running.saver.cancel())
     }
 
     /// Fills in the persistence fields of INFO.
@@ -458,7 +397,7 @@ impl Persistence {
             LoadingInfo { started, total_bytes, loaded_bytes }
         });
         info.keys_loaded = self.keys_loaded.load(Ordering::Relaxed);
-        let Some(running) = self.running.get() else { return };
+        let Some(running) = self.running() else { return };
         (info.saving, info.last_save) = running.saver.info(&info.record_counters);
         let Some(journal) = &running.journal else { return };
         let (bytes, base_bytes) = running.saver.log_bytes();
@@ -466,7 +405,7 @@ impl Persistence {
             bytes,
             base_bytes,
             buffered_bytes: journal.appender().waiting_bytes().unwrap_or(0) as u64,
-            failure: self.failure(),
+            failure: self.failure().or_else(|| self.space.is_full().then(|| "the disk is full".to_owned())),
         });
     }
 }

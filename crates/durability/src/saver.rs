@@ -66,10 +66,16 @@ pub(crate) trait Destination: Send + Sync {
     fn records_at(&self, _record_counters: &[u64]) -> u64 {
         self.written().0
     }
+    /// Whether its log is of no use before the next save.
+    fn lacks_base(&self) -> bool {
+        false
+    }
     /// Whether there are files that a save would replace.
     fn has_files(&self) -> bool {
         true
     }
+    /// Runs a few times a second between saves. Returns whether this is still where snapshots go.
+    fn maintain(&self, saver: &Saver) -> bool;
     /// Writes one snapshot, by [`Saver::write_partitions`].
     fn save(&self, saver: &Saver) -> Result<SnapshotSummary, SaveFailure>;
 }
@@ -184,7 +190,10 @@ impl Saver {
     pub(crate) fn info(&self, record_counters: &[u64]) -> (SavingInfo, Option<Wall>) {
         let desk = self.desk.lock();
         let info = SavingInfo {
-            since: desk.running.map(|began| self.now().since(began)),
+            since: desk
+                .running
+                .map(|began| self.now().since(began))
+                .or(self.destination.lacks_base().then_some(Duration::ZERO)),
             partitions: if desk.running.is_some() { u64::from(self.shared.map().partitions) } else { 0 },
             partitions_done: self.partitions_done.load(Ordering::Relaxed),
             took: desk.took,
@@ -206,10 +215,18 @@ impl Saver {
         (self.grown(&desk), desk.base_bytes)
     }
 
-    /// Saves when asked and when due, until [`Saver::stop`]; on a thread of its own.
-    pub(crate) fn run(&self) {
+    /// Saves when asked and when due; on a thread of its own. Returns false after [`Saver::stop`], and true when
+    /// its destination is to be replaced.
+    pub(crate) fn run(&self) -> bool {
         let started = self.now();
         loop {
+            self.shared.set_save_failed(self.stops_writes(&self.desk.lock()));
+            if !self.desk.lock().requested
+                && self.now().since(started) > LOOK_PERIOD
+                && !self.destination.maintain(self)
+            {
+                return true;
+            }
             if !self.directives.save().0.is_empty() {
                 self.destination.refresh();
             }
@@ -223,7 +240,7 @@ impl Saver {
                 if let Some(tell) = tell {
                     tell(Err("the server stops".to_owned()));
                 }
-                return;
+                return false;
             }
             if !desk.requested && !self.is_due(&desk, started) {
                 continue;
@@ -241,6 +258,13 @@ impl Saver {
             }
             self.ended(outcome, records, bytes);
         }
+    }
+
+    /// `stop-writes-on-bgsave-error`, which as in Redis needs save points.
+    fn stops_writes(&self, desk: &SaverState) -> bool {
+        desk.failure.as_ref().is_some_and(|it| !matches!(it, SaveFailure::Syncing(_) | SaveFailure::Stopping))
+            && self.directives.stop_writes_on_bgsave_error()
+            && !self.directives.save().0.is_empty()
     }
 
     fn now(&self) -> Mono {
@@ -266,7 +290,11 @@ impl Saver {
             && grown >= self.directives.auto_aof_rewrite_min_size()
             && u128::from(grown) * 100 >= u128::from(desk.base_bytes) * u128::from(percentage);
         let is_purge = self.shared.purges_wanted() > desk.purges && self.destination.has_files();
-        is_large || is_purge || self.directives.save().is_due(since, changes)
+        is_large
+            || is_purge
+            || self.stops_writes(desk)
+            || self.destination.lacks_base()
+            || self.directives.save().is_due(since, changes)
     }
 
     fn ended(&self, outcome: Result<SnapshotSummary, SaveFailure>, records: u64, bytes: u64) {
@@ -305,6 +333,7 @@ impl Saver {
         };
         let tell = desk.tell.take();
         let failure = desk.failure.as_ref().map(ToString::to_string);
+        self.shared.set_save_failed(self.stops_writes(&desk));
         drop(desk);
         if let Some(tell) = tell {
             tell(failure.map_or(Ok(()), Err));

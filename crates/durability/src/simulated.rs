@@ -42,6 +42,7 @@ impl SimulatedLog {
             log.appender,
             std::sync::Weak::new(),
             SyncPolicy::Always,
+            Arc::default(),
         )));
         Ok((SimulatedLog { shared: Arc::clone(shared), flusher: log.flusher, reported: 0 }, loaded.whole))
     }

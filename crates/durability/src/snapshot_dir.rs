@@ -79,7 +79,12 @@ impl SnapshotDir {
             return Err(io::Error::other(format!("{} holds data too: move the older away", dir.display())));
         }
         sync(dir)?;
-        self.rename(CURRENT, TEMPORARY)?;
+        self.remove()
+    }
+
+    pub(crate) fn remove(&self) -> io::Result<()> {
+        self.tidy()?;
+        was_there(self.rename(CURRENT, TEMPORARY))?;
         self.take_final()?;
         self.tidy()
     }
@@ -90,7 +95,7 @@ impl SnapshotDir {
     }
 }
 
-fn sync(path: &Path) -> io::Result<()> {
+pub(crate) fn sync(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 

@@ -121,14 +121,16 @@ pub(crate) fn health(server: &Server) -> Response<Body> {
     respond::json(if healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, out)
 }
 
-/// `GET /livez`: a node that can answer is alive.
+/// `GET /livez`: a node that can answer is alive, unless only a restart can help it.
 pub(crate) fn live(server: &Server) -> Response<Body> {
-    let mut out = b"{\"alive\":true".to_vec();
+    let is_alive = server.admin.failure().is_none();
+    let mut out = b"{\"alive\":".to_vec();
+    json::boolean(&mut out, is_alive);
     write_node(&mut out, server);
     out.extend_from_slice(b",\"id\":");
     json::string(&mut out, &server.node_id);
     out.push(b'}');
-    respond::json(StatusCode::OK, out)
+    respond::json(if is_alive { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, out)
 }
 
 /// `GET /readyz`.

@@ -292,7 +292,7 @@ pub(crate) static ROUTES: &[Route] = &[
         operations: &[Operation::new(
             READS,
             "live",
-            "Whether this process answers",
+            "Whether this process answers, and needs no restart",
             Run::Probe(admin::live),
             || node::probe("alive"),
         )],

@@ -75,7 +75,7 @@ fn prepare_memory(config: &Config) {
 }
 
 /// Runs a node in the foreground; returns the exit code of the process.
-pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
+pub fn run(mut config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     files::start_log(&config)?;
     prepare_memory(&config);
     let clock = Clock::system();
@@ -93,6 +93,7 @@ pub fn run(config: Config, allocator: Allocator) -> Result<ExitCode, AnyError> {
     control::refuse_copy(&last_map, disk.node_id, addresses.http)?;
     let users = shared.users();
     shared.follow_settings(&last_map);
+    config.appendonly |= config.directives.appendonly();
     let persistence = Persistence::with_or_without_log(&config, shared)?;
     durability::miss_no_log(&config, disk.node_id, disk.log_kept.as_deref(), &last_map)?;
     platform.set_persistence(Arc::clone(&persistence));

@@ -10,8 +10,10 @@
 //! A failed sync is never repeated by this crate: what the system did with the pages is unknown.
 
 mod real;
+mod space;
 
 pub use real::{RealDisk, make_directory};
+pub use space::{Space, lacks_space, reserve};
 use std::io;
 
 /// A directory of files. Methods may be called from several threads.

@@ -7,7 +7,7 @@
 //! known to be durable: the tail is cut) or not (refused as damage).
 //!
 //! Any write or sync error fails the log permanently: the kernel may have dropped the pages and marked them
-//! clean, so a second sync that succeeds proves nothing.
+//! clean, so a second sync that succeeds proves nothing. A write that lacks space [waits](crate::Space) instead.
 
 use crate::frame::{Header, Seed};
 use crate::last_segment;

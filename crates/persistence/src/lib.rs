@@ -42,7 +42,7 @@ mod snapshot;
 mod track;
 
 pub use check::{Entry, FileReport, Report, check, extract};
-pub use disk::{AppendFile, Disk, ReadFile, RealDisk, SyncFile, make_directory};
+pub use disk::{AppendFile, Disk, ReadFile, RealDisk, Space, SyncFile, lacks_space, make_directory, reserve};
 pub use error::{AppendError, Damage, Failure, IoError, RecoveryError, SnapshotError};
 pub use flusher::{BackgroundSync, Flusher, SyncPolicy, Synced, Turn};
 pub use frame::{FRAME_HEADER_BYTES, Kind};

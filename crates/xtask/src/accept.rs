@@ -23,6 +23,7 @@ const CAMPAIGNS: &[&str] = &[
     "pause",
     "isolated",
     "severed",
+    "full-disk",
     "slow",
     "memory-mixed",
     "nemesis",

@@ -14,6 +14,7 @@ mod false_failovers;
 mod form;
 mod frameworks;
 mod full;
+mod full_disk;
 mod http;
 mod idle_memory;
 mod import;
@@ -136,6 +137,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         name: "severed",
         what: "two nodes that do not reach each other serve each other's keys by the third",
         run: severed::run,
+    },
+    Scenario {
+        name: "full-disk",
+        what: "others take over from a node with a full disk, or reads go on until there is space",
+        run: full_disk::run,
     },
     Scenario {
         name: "nemesis",

@@ -73,6 +73,9 @@ pub struct MemberConfig {
     /// Directives that should be the same on all nodes, where they are not at their defaults.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub directives: BTreeMap<String, String>,
+    /// Its log lacks space, so it is to hold only what no other can. From feature level 8 on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_full_disk: bool,
 }
 
 impl ClusterMap {
@@ -84,6 +87,16 @@ impl ClusterMap {
     /// What `node` has reported last.
     pub fn config_of(&self, node: NodeId) -> Option<&MemberConfig> {
         self.member_configs.get(&node)
+    }
+
+    /// Whether the log of `node` lacks space.
+    pub fn has_full_disk(&self, node: NodeId) -> bool {
+        self.config_of(node).is_some_and(|it| it.has_full_disk)
+    }
+
+    /// Whether that of any member does.
+    pub fn has_full_disks(&self) -> bool {
+        self.member_configs.values().any(|it| it.has_full_disk)
     }
 
     /// The name by which cluster clients reach `node`, if it has one.
@@ -122,6 +135,9 @@ impl ClusterMap {
     ) -> Result<bool, Refusal> {
         self.member(node).ok_or(Refusal::UnknownMember)?;
         self.hash_key.get_or_insert(hash_key);
+        if config.has_full_disk != self.has_full_disk(node) {
+            self.desired = DesiredCache::default();
+        }
         Ok(self.member_configs.insert(node, config.clone()).as_ref() != Some(config))
     }
 }

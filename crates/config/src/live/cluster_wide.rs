@@ -11,7 +11,6 @@ const SCOPE: usize = index_of("config-scope");
 /// Directives that should be the same on all nodes, besides the live ones and the timings.
 const ALSO_COMPARED: &[&str] = &[
     "acks",
-    "appendonly",
     "appendfsync",
     "tls-cluster",
     "cluster-secret-optional",

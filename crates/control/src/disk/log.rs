@@ -27,6 +27,8 @@ const FRAME_HEADER_BYTES: usize = 8;
 const REWRITE_FRAME_BYTES: usize = 1024 * 1024;
 /// Longest log that is read: far above what compaction leaves.
 const LOG_BYTES_MAX: u64 = 1024 * 1024 * 1024;
+/// Space allocated ahead, so that a node with a full disk can still hand its partitions over.
+const RESERVE_BYTES: u64 = 2 * 1024 * 1024;
 /// Pause before the next try while the disk is full.
 const FULL_PAUSE: Duration = Duration::from_millis(200);
 
@@ -61,7 +63,7 @@ impl RaftLog {
             let mut is_told = false;
             loop {
                 match write(open) {
-                    Err(error) if is_full(&error) => {
+                    Err(error) if persistence::lacks_space(&error) => {
                         if !is_told {
                             tracing::error!(path = %self.path.display(), %error, "the raft log waits for free disk space");
                         }
@@ -74,6 +76,10 @@ impl RaftLog {
                 }
             }
         });
+        if let Ok(written) = open.metadata() {
+            // Without space, what is left of the last reserve has to do.
+            persistence::reserve(open, written.len(), RESERVE_BYTES);
+        }
         if result.is_err() {
             *file = Err("an earlier write of the raft log failed");
         }
@@ -169,10 +175,6 @@ impl RaftLog {
         }
         Ok(offset)
     }
-}
-
-pub(super) fn is_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 fn frame(records: &[Vec<u8>]) -> io::Result<Vec<u8>> {

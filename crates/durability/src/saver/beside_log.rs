@@ -2,6 +2,7 @@
 
 use super::{Destination, MarkedLog, SaveFailure, Saver};
 use crate::journal::LogJournal;
+use crate::unfinished_log::UnfinishedLog;
 use parking_lot::Mutex;
 use persistence::{Flusher, SnapshotError, SnapshotSummary, Snapshots};
 use std::sync::Arc;
@@ -11,6 +12,7 @@ pub(crate) struct BesideLog {
     pub(crate) journal: Arc<LogJournal>,
     pub(crate) flusher: Arc<Mutex<Flusher>>,
     pub(crate) snapshots: Mutex<Snapshots>,
+    pub(crate) unfinished: Mutex<Option<UnfinishedLog>>,
 }
 
 /// The node's log gets every record anyway, and has a thread that writes it.
@@ -23,12 +25,30 @@ impl Destination for BesideLog {
         (self.journal.records(), self.journal.position_bytes())
     }
 
+    fn maintain(&self, saver: &Saver) -> bool {
+        // With less space, the partitions that return would fill it again.
+        if self.journal.space.is_full() && !saver.disk_is_nearly_full() {
+            self.journal.space.recheck();
+        }
+        true
+    }
+
+    fn lacks_base(&self) -> bool {
+        self.unfinished.lock().is_some()
+    }
+
     fn save(&self, saver: &Saver) -> Result<SnapshotSummary, SaveFailure> {
+        saver.check_can_continue()?;
         let mut snapshots = self.snapshots.lock();
         let outcome = self.write(saver, &mut snapshots);
         if outcome.is_err() {
             // What was written so far is of no use, and may be what fills the disk.
             snapshots.remove_unneeded();
+        }
+        let mut unfinished = self.unfinished.lock();
+        if let (Ok(_), Some(log)) = (&outcome, &*unfinished) {
+            log.finish()?;
+            *unfinished = None;
         }
         outcome
     }

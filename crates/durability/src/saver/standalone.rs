@@ -52,6 +52,10 @@ impl Destination for Standalone {
         (self.records.load(Ordering::Relaxed), 0)
     }
 
+    fn maintain(&self, saver: &Saver) -> bool {
+        !saver.directives.appendonly()
+    }
+
     fn has_files(&self) -> bool {
         self.dir.exists()
     }

@@ -30,7 +30,11 @@ fn write_log(text: &mut Text, persistence: &PersistenceInfo) {
     let log = persistence.log.clone().unwrap_or_default();
     for (name, help, value) in [
         ("hypercache_aof_enabled", "1: writes go to the append-only log.", persistence.log.is_some().into()),
-        ("hypercache_aof_failed", "1: the log can no longer be written.", log.failure.is_some().into()),
+        (
+            "hypercache_aof_failed",
+            "1: the log cannot be written, or its disk is full.",
+            log.failure.is_some().into(),
+        ),
         ("hypercache_aof_size_bytes", "Size of the log.", log.bytes),
         ("hypercache_aof_buffer_bytes", "Bytes not yet written to the log.", log.buffered_bytes),
     ] {

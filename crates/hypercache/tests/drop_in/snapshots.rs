@@ -73,7 +73,7 @@ fn a_snapshot_is_one_point_in_time_and_damage_is_refused() {
 
 #[test]
 fn a_node_that_cannot_save_does_not_exit() {
-    let mut node = start(&["--save", "3600 1"]);
+    let mut node = start(&["--save", "3600 1", "--stop-writes-on-bgsave-error", "no"]);
     let mut client = ready(&node);
     let obstacle = path(&node, "hypercache-snapshot.tmp");
     fs::write(&obstacle, "").expect("written");
@@ -109,4 +109,55 @@ fn a_cluster_continues_with_its_newest_copies() {
     nodes.iter_mut().for_each(Process::terminate);
     nodes.iter_mut().for_each(Process::restart);
     increment_to(&nodes, "5");
+}
+
+#[test]
+fn a_failed_save_stops_writes_until_one_succeeds() {
+    let node = start(&["--save", "3600 1"]);
+    let mut client = ready(&node);
+    client.check(&[("SET k v", "OK")]);
+    let obstacle = path(&node, "hypercache-snapshot.tmp");
+    fs::write(&obstacle, "").expect("written");
+    has(&client.ask(&["SAVE"]), "-ERR");
+    for write in
+        ["SET k w", "MSET a 1 k w", "DEL k", "FLUSHALL", "DELPREFIX k", "EVAL redis.call('del','k') 0"]
+    {
+        has(&client.ask(&Vec::from_iter(write.split(' '))), "-MISCONF");
+    }
+    client.check(&[("GET k", "v")]);
+    fs::remove_file(obstacle).expect("removed");
+    wait_until(&node, |node| node.client().ask(&["SET", "k", "w"]) == "OK");
+}
+
+#[test]
+fn the_log_can_be_turned_on_under_writes() {
+    let mut nodes =
+        cluster(&["a", "b", "c"], &["--appendonly", "no", "--appendfsync", "always", "--partitions", "16"]);
+    wait_formed(&Vec::from_iter(&nodes));
+    let mut client = ready(&nodes[0]);
+    (0..100).for_each(|key| client.check(&[(&format!("SET {key} old"), "OK")]));
+    client.check(&[("SAVE", "OK"), ("CONFIG SET appendonly yes", "OK")]);
+    let is_on = |node| shows(node, "aof_enabled:1") && shows(node, "aof_rewrite_in_progress:0");
+    wait_until(&nodes[0], |node| node.client().ask(&["INCR", "n"]) != "1" && nodes.iter().all(is_on));
+    let count = client.ask(&["INCR", "n"]);
+    has(&client.ask(&["CONFIG", "SET", "appendonly", "no"]), "only a restart");
+    nodes.iter().for_each(Process::pause);
+    nodes.iter_mut().for_each(Process::kill);
+    nodes.iter_mut().for_each(Process::restart);
+    wait_formed(&Vec::from_iter(&nodes));
+    ready(&nodes[1]).check(&[("DBSIZE", "101"), ("GET n", &count)]);
+}
+
+#[test]
+fn a_log_without_its_first_snapshot_is_finished_by_a_stop_and_discarded_after_a_crash() {
+    for (end, keys) in [(Process::terminate as fn(&mut Process), "101"), (Process::kill, "1")] {
+        let mut node = start(&["--appendonly", "no", "--save-bytes-per-second", "1mb"]);
+        let mut client = ready(&node);
+        client.check(&[("SET saved 1", "OK"), ("SAVE", "OK")]);
+        (0..100).for_each(|key| client.check(&[(&format!("SETRANGE {key} 199999 x"), "200000")]));
+        client.check(&[("CONFIG SET appendonly yes", "OK")]);
+        wait_until(&node, |node| shows(node, "aof_enabled:1"));
+        end(&mut node);
+        again(&mut node).check(&[("DBSIZE", keys)]);
+    }
 }

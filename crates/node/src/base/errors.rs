@@ -37,3 +37,7 @@ pub(crate) const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory
 
 /// The reply to a read that timed out, or that saw a write that was never confirmed.
 pub(crate) const TRY_AGAIN: &[u8] = b"-TRYAGAIN The node that owns the key could not answer in time\r\n";
+
+/// The code is that of Redis.
+pub(crate) const CANNOT_PERSIST: &str = "MISCONF Errors writing to disk: it is full, or the last save has failed. \
+    Writes resume once that is mended; see the log of the key's primary.";

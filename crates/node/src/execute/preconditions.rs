@@ -121,12 +121,24 @@ impl Executor<'_> {
         sources.filter_map(|(at, _)| bytes_of(args.get(at)?)).sum()
     }
 
-    /// Whether `min-replicas-to-write` forbids the command in one of these partitions.
+    /// Whether the disk, or `min-replicas-to-write`, forbids the command in one of these partitions.
     #[inline]
     pub(crate) fn refuses_write(&self, states: &[LockedState<'_>], command: &Command) -> bool {
-        self.limits.replicas_min > 0
-            && command.flags.has(Flags::WRITE)
-            && states.iter().any(|(_, state)| state.lacks_replicas(self.limits, self.now))
+        command.flags.has(Flags::WRITE)
+            && (self.shared.shortcuts.cannot_persist()
+                || self.limits.replicas_min > 0
+                    && states.iter().any(|(_, state)| state.lacks_replicas(self.limits, self.now)))
+    }
+
+    /// Whether this node's disk is full, and other nodes are about to take over all these partitions.
+    #[cold]
+    pub(crate) fn awaits_takeover(&self, states: &[LockedState<'_>]) -> bool {
+        let map = self.shared.map();
+        let has_heir = |id| {
+            map.assignment(id)
+                .is_some_and(|it| it.replicas().any(|node| map.may_hold(node) && !map.has_full_disk(node)))
+        };
+        self.shared.is_disk_full() && states.iter().all(|(id, _)| has_heir(*id))
     }
 
     /// Whether no transaction has locked the key of this hash, in one database or in any.

@@ -74,8 +74,7 @@ impl State {
             primary.set_peers(assignment.epoch, &others, &assignment.learners, now);
             change.to_replicate = primary.has_peers();
             if has_promoted {
-                self.log_all_watches(now);
-                self.log_all_completions(now);
+                self.log_for_new_replica(now);
             }
             change.garbage = change.garbage.or(self.unstage_orphans(now));
             self.settle(&mut change.released);
@@ -84,6 +83,32 @@ impl State {
         // A hand-over is proposed for one epoch, so any new epoch has decided it.
         self.set_handing_over(false);
         change
+    }
+
+    /// Logs what a sync does not copy.
+    fn log_for_new_replica(&mut self, now: Mono) {
+        self.log_all_watches(now);
+        self.log_all_completions(now);
+    }
+
+    /// Starts a journal for data that is already here, as if that were empty. A snapshot has to follow.
+    pub(crate) fn begin_journal(&mut self, kept: Kept) {
+        if self.kept.is_some() {
+            return;
+        }
+        if let Some(is_whole) = self.is_whole() {
+            let last = self.unowned.unwrap_or_else(|| self.last());
+            match is_whole {
+                true => kept.journal.emptied(kept.partition, self.born, last),
+                false => kept.journal.copy_begun(kept.partition, self.born, last),
+            }
+            self.unpersisted.mark(Some(&kept), self.born);
+        }
+        if let (Role::Primary(primary), true) = (&mut self.role, kept.journal.confirms()) {
+            primary.require_disk();
+            primary.durable(primary.last().counter);
+        }
+        self.kept = Some(kept);
     }
 
     /// Fits the backlog, if there is one, to a new `maxmemory`.

@@ -100,7 +100,7 @@ impl Unpersisted {
     }
 
     /// Tells the journal whether its copy is partial.
-    fn mark(&mut self, kept: Option<&Kept>, born: Epoch) {
+    pub(super) fn mark(&mut self, kept: Option<&Kept>, born: Epoch) {
         self.is_filtering = !self.omitted.is_empty() || !self.backfills.is_empty();
         if let Some(Kept { journal, partition, .. }) = kept {
             journal.set_partial(*partition, born, self.is_filtering || self.is_partial);

@@ -201,6 +201,9 @@ impl Coordinator {
             let Some(primary) = state.primary() else { continue };
             // Stalled replicas first: a promotion waits for them too, and would time out and retry forever.
             let relief = diverged(primary)
+                .or_else(|| {
+                    assignment.replicas().find(|node| map.has_full_disk(*node) && self.takes_writes(now))
+                })
                 .map(PartitionOp::DropInSync)
                 .or_else(|| self.relief(handle.id, assignment, primary, now));
             let op = relief
@@ -224,6 +227,10 @@ impl Coordinator {
                 );
             }
         }
+    }
+
+    fn takes_writes(&self, now: Mono) -> bool {
+        !self.shared.is_disk_full() && self.shared.may_serve(now)
     }
 
     /// Hands a stopped partition over to a replica, which has all that was acknowledged.
@@ -286,6 +293,7 @@ impl Coordinator {
         let me = self.shared.me();
         let (wanted, taken_max) = match is_stopping {
             true => (planner::hand_overs_at_stop(map, me), usize::MAX),
+            false if map.has_full_disk(me) => (planner::hand_overs_at_stop(map, me), usize::MAX),
             false if map.known_desired().is_none() => return,
             false => (planner::wanted_hand_overs(map, me), HAND_OVERS_PER_BATCH),
         };
@@ -295,7 +303,7 @@ impl Coordinator {
                 break;
             }
             let Some(handle) = partition_locks.get(partition) else { continue };
-            if self.pending.contains_key(&partition) {
+            if self.pending.contains_key(&partition) || !is_stopping && map.has_full_disk(to) {
                 continue;
             }
             let mut state = handle.state.lock();

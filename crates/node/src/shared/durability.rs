@@ -5,6 +5,7 @@ mod wait;
 use crate::base::ReleasedBy;
 use crate::partition::journal::Awaiting;
 use crate::partition::{HeldAnswer, Journal, Kept};
+use crate::shared::shortcuts::Reason;
 use crate::shared::{Mail, Shared};
 use parking_lot::{Mutex, RwLock};
 use std::collections::VecDeque;
@@ -40,6 +41,42 @@ impl Shared {
         }
         *self.durability.journal.write() = Some(journal);
         self.durability.has_journal.store(true, Ordering::Release);
+    }
+
+    /// The same for a node that already serves. The journal lacks the present data until it has a snapshot.
+    pub fn begin_journal(&self, journal: &Arc<dyn Journal>) {
+        *self.durability.journal.write() = Some(Arc::clone(journal));
+        self.durability.has_journal.store(true, Ordering::Release);
+        let partition_locks = self.partition_locks();
+        journal.cluster(self.topology.cluster_id(), partition_locks.len());
+        for handle in partition_locks.iter() {
+            let kept = Kept::new(journal, &self.durability.awaiting, handle.id, partition_locks.len());
+            handle.state.lock().begin_journal(kept);
+        }
+    }
+
+    /// Whether changes go to a journal.
+    pub fn has_journal(&self) -> bool {
+        self.durability.has_journal.load(Ordering::Acquire)
+    }
+
+    /// While the journal lacks space, this node runs no writes and gives its partitions to others.
+    pub fn set_disk_full(&self, is_full: bool) {
+        match is_full {
+            true => tracing::error!("the disk is full: this node runs no writes until there is space"),
+            false => tracing::info!("the disk has space again"),
+        }
+        self.shortcuts.set(Reason::FullDisk, is_full);
+    }
+
+    /// See [`Shared::set_disk_full`].
+    pub fn is_disk_full(&self) -> bool {
+        self.shortcuts.has(Reason::FullDisk)
+    }
+
+    /// Whether writes are refused because of `stop-writes-on-bgsave-error`.
+    pub fn set_save_failed(&self, has_failed: bool) {
+        self.shortcuts.set(Reason::FailedSave, has_failed);
     }
 
     /// The journal is durable up to `position` (or an earlier, higher one): releases what waited for it.

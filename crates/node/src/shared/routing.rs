@@ -75,7 +75,7 @@ impl Routing {
             awaited: OnceLock::new(),
             held: map.partitions_of(me).map(|(id, _)| id).collect(),
             followers: led.flat_map(|a| a.replicas().chain(a.learners.iter().copied())).collect(),
-            has_absent: map.members.values().any(|member| !member.is_alive()),
+            has_absent: map.members.values().any(|member| !member.is_alive()) || map.has_full_disks(),
             is_under_replicated: map.assignments.iter().any(|a| a.in_sync.len() < copies),
             own: map.assignments.iter().map(own).collect(),
             followed: map.assignments.iter().map(followed).collect(),

@@ -24,6 +24,10 @@ pub(crate) enum Reason {
     ConfiguringStores,
     /// Some partition may be short of `min-replicas-to-write`.
     MissingReplicas,
+    /// The log lacks space.
+    FullDisk,
+    /// The last save has failed, and that stops writes.
+    FailedSave,
     /// A client has run MONITOR.
     Monitored,
     /// `HOTKEYS START` times every command.
@@ -62,6 +66,12 @@ impl Shortcuts {
     #[inline]
     pub(crate) fn has(&self, reason: Reason) -> bool {
         self.reasons.load(Ordering::Acquire) & reason.bit() != 0
+    }
+
+    /// Whether writes are refused because they could not be persisted.
+    #[inline]
+    pub(crate) fn cannot_persist(&self) -> bool {
+        self.reasons.load(Ordering::Acquire) & (Reason::FullDisk.bit() | Reason::FailedSave.bit()) != 0
     }
 
     /// Sets or clears a reason; returns whether it was set.

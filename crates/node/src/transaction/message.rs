@@ -413,6 +413,8 @@ pub(crate) enum Refused {
     NoRoom,
     /// A partition has fewer good replicas than `min-replicas-to-write`.
     NoReplicas,
+    /// The participant's disk takes no writes.
+    CannotPersist,
     /// The changes of one partition do not fit into a record.
     TooLarge,
     /// It is not the primary, has no lease, hands the partition over, or has lost the branch.
@@ -488,6 +490,7 @@ impl Response<'_> {
             Refused::NoRoom => b"m".to_vec(),
             Refused::Full => b"f".to_vec(),
             Refused::NoReplicas => b"g".to_vec(),
+            Refused::CannotPersist => b"k".to_vec(),
             Refused::TooLarge => b"l".to_vec(),
             Refused::Unavailable => b"u".to_vec(),
             Refused::BehindBlocked(member) => [&b"b"[..], &member.to_le_bytes()].concat(),
@@ -525,6 +528,7 @@ impl Response<'_> {
             b"m" => Some(Refused::NoRoom),
             b"f" => Some(Refused::Full),
             b"g" => Some(Refused::NoReplicas),
+            b"k" => Some(Refused::CannotPersist),
             b"l" => Some(Refused::TooLarge),
             b"u" => Some(Refused::Unavailable),
             [b'b', low, high] => Some(Refused::BehindBlocked(u16::from_le_bytes([*low, *high]))),

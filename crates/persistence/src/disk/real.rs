@@ -1,5 +1,6 @@
 //! A directory of the file system, held by one process at a time.
 
+use super::Space;
 use super::{AppendFile, Disk, ReadFile, SyncFile};
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io;
@@ -18,6 +19,7 @@ pub struct RealDisk {
     handle: File,
     /// The lock; `None` for a disk that is only read.
     lock: Option<File>,
+    space: Arc<Space>,
 }
 
 impl RealDisk {
@@ -35,12 +37,23 @@ impl RealDisk {
             }
             Err(TryLockError::Error(error)) => return Err(error),
         }
-        Ok(RealDisk { dir: dir.to_owned(), handle: File::open(dir)?, lock: Some(lock) })
+        Ok(RealDisk {
+            dir: dir.to_owned(),
+            handle: File::open(dir)?,
+            lock: Some(lock),
+            space: Arc::default(),
+        })
     }
 
     /// Opens `dir` read-only and without the lock. A log that is being written may end mid-frame.
     pub fn open_to_read(dir: &Path) -> io::Result<RealDisk> {
-        Ok(RealDisk { dir: dir.to_owned(), handle: File::open(dir)?, lock: None })
+        Ok(RealDisk { dir: dir.to_owned(), handle: File::open(dir)?, lock: None, space: Arc::default() })
+    }
+
+    /// Has `space` look after the segments of the log.
+    #[must_use]
+    pub fn with_space(self, space: Arc<Space>) -> RealDisk {
+        RealDisk { space, ..self }
     }
 
     /// The path of `name` for a change.
@@ -69,8 +82,14 @@ pub fn make_directory(dir: &Path) -> io::Result<()> {
 impl Disk for RealDisk {
     fn create(&self, name: &str) -> io::Result<Box<dyn AppendFile>> {
         let path = self.path_to_write(name)?;
-        let file = Arc::new(OpenOptions::new().write(true).create_new(true).open(path)?);
-        Ok(Box::new(Growing { file: RealFile(file), end: 0 }))
+        // A snapshot is better given up than waited for.
+        let space = if crate::names::segment_number(name).is_some() {
+            Arc::clone(&self.space)
+        } else {
+            Arc::default()
+        };
+        let file = Arc::new(space.retry(|| OpenOptions::new().write(true).create_new(true).open(&path))?);
+        Ok(Box::new(Growing { file: RealFile(file), end: 0, space, extend_at: 0 }))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn ReadFile>> {
@@ -120,18 +139,33 @@ struct Growing {
     file: RealFile,
     /// Bytes appended; after them are zeros, or nothing.
     end: u64,
+    space: Arc<Space>,
+    /// The length at which the reserve is filled up next.
+    extend_at: u64,
+}
+
+impl Drop for Growing {
+    fn drop(&mut self) {
+        if self.extend_at > self.end {
+            // Frees the reserve. If that fails, it goes when the file does.
+            let _ = self.file.0.metadata().and_then(|it| self.file.0.set_len(it.len()));
+        }
+    }
 }
 
 impl AppendFile for Growing {
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.file.0.write_all_at(bytes, self.end)?;
+        self.space.retry(|| self.file.0.write_all_at(bytes, self.end))?;
         self.end += bytes.len() as u64;
+        if self.end >= self.extend_at {
+            self.extend_at = self.space.extend(&self.file.0, self.end);
+        }
         Ok(())
     }
 
     fn make_room(&mut self, bytes: usize) -> io::Result<()> {
         // Blocks that are only allocated (fallocate) would have to be marked as written with every sync.
-        self.file.0.write_all_at(&vec![0; bytes], self.end)
+        self.space.retry(|| self.file.0.write_all_at(&vec![0; bytes], self.end))
     }
 
     fn cut_room(&mut self) -> io::Result<()> {

@@ -30,8 +30,8 @@ impl Executor<'_> {
         let mut locked = self.lock(&routes).map_err(|_| Stop::Wait(None))?;
         let mut states = locked.states(&routes);
         self.admit_step(&step.header, &routes, &states)?;
-        if step.is_write && states.iter().any(|(_, state)| state.lacks_replicas(self.limits, self.now)) {
-            return Err(Stop::Refused(Refused::NoReplicas));
+        if step.is_write {
+            self.admit_write(&states)?;
         }
         self.give_way(step, &mut states, locks, mode)?;
         let time = self.time_of_step(step, &states);
@@ -85,6 +85,21 @@ impl Executor<'_> {
                 && state.branches.get_mut(id).is_some_and(|it| it.effects_len() > COPIED_BYTES_MAX)
         };
         if states.iter_mut().any(is_too_large) { Err(Stop::Refused(Refused::TooLarge)) } else { Ok(()) }
+    }
+
+    /// Whether the replicas and the disk allow a write to these partitions.
+    #[inline]
+    fn admit_write(&self, states: &[LockedState<'_>]) -> Result<(), Stop> {
+        if states.iter().any(|(_, state)| state.lacks_replicas(self.limits, self.now)) {
+            return Err(Stop::Refused(Refused::NoReplicas));
+        }
+        if self.shared.shortcuts.cannot_persist() {
+            // An older node would not know the refusal.
+            let waits = self.awaits_takeover(states)
+                || self.shared.map().feature_level() < cluster::FeatureLevel::V0_2;
+            return Err(if waits { UNAVAILABLE } else { Stop::Refused(Refused::CannotPersist) });
+        }
+        Ok(())
     }
 
     fn take_lock(

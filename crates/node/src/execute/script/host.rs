@@ -179,8 +179,13 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
             run = sort::in_script(command);
             (self.reached.some(&ids), None)
         };
-        if self.executor.refuses_write(&states, command) {
-            reply.error(crate::partition::min_replicas::NO_REPLICAS);
+        if self.executor.refuses_write(&states, command) && !self.executor.awaits_takeover(&states) {
+            let cannot_persist = self.executor.shared.shortcuts.cannot_persist();
+            reply.error(if cannot_persist {
+                crate::base::errors::CANNOT_PERSIST
+            } else {
+                crate::partition::NO_REPLICAS
+            });
             return Some(());
         }
         self.executor.check_locks(&mut states, command, args, Mode::of(command)).ok()?;

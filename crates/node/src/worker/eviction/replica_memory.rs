@@ -127,10 +127,18 @@ impl Eviction {
         self.down_members.iter().any(|(_, at)| env.now.since(*at) < env.limits.copy_delay)
     }
 
-    /// Records which members have gone down since the map `before`, and which are back.
+    /// Records which members have gone down or filled their disks since the map `before`, and which are back.
     pub(crate) fn note_down(&mut self, env: &Env, before: &ClusterMap) {
-        let is_down = |node| env.routing.map.member(node).is_some_and(|member| !member.is_alive());
-        self.down_members.extend(before.partners_of(env.routing.me).map(|member| (member.node, env.now)));
+        let is_down = |node| {
+            env.routing.map.member(node).is_some_and(|member| !member.is_alive())
+                || env.routing.map.has_full_disk(node)
+        };
+        self.down_members.extend(
+            before
+                .partners_of(env.routing.me)
+                .filter(|it| !before.has_full_disk(it.node))
+                .map(|member| (member.node, env.now)),
+        );
         self.down_members.retain(|(node, _)| is_down(*node));
     }
 

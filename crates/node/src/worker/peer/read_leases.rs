@@ -107,7 +107,9 @@ fn grant_read_lease(env: &Env, node: NodeId, ask: Ask) -> Option<Grant> {
     let assignment = env.routing.map.assignment(ask.partition)?;
     // A replica is about to be dropped, perhaps by a plan that the leader made below feature level 7.
     let has_surplus = assignment.in_sync.len() > usize::from(map.replication_factor)
-        || assignment.replicas().any(|node| !map.may_hold(node) || map.draining.contains(&node));
+        || assignment
+            .replicas()
+            .any(|node| !map.may_hold(node) || map.draining.contains(&node) || map.has_full_disk(node));
     if !env.shared.may_serve(now) || assignment.epoch != ask.epoch || has_surplus {
         return None;
     }

@@ -44,7 +44,10 @@ pub(super) fn begin_invalidation(
     if worker.env.routing.partitions() == 0 {
         return None;
     }
-    if worker.env.limits.replicas_min > 0 {
+    if worker.env.limits.replicas_min > 0
+        || worker.env.shared.shortcuts.cannot_persist()
+        || worker.env.routing.map.has_full_disks()
+    {
         // Only a transaction can be refused as a whole.
         return Some(worker.transaction_runner().begin_transaction(call, Hints::default(), out));
     }

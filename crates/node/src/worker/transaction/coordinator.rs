@@ -3,6 +3,7 @@
 use super::forwarded::{is_given_up, needs_completions, push_completions};
 use super::observation::count_call;
 use super::sending::HEARTBEAT_PERIOD;
+use crate::base::errors::CANNOT_PERSIST;
 use crate::base::{
     CLUSTER_DOWN, Cause, Counter, Delivery, FENCED, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId, TRY_AGAIN,
 };
@@ -457,6 +458,7 @@ impl TransactionRunner<'_> {
             }
             Refused::Full
             | Refused::NoReplicas
+            | Refused::CannotPersist
             | Refused::NoRoom
             | Refused::TooLarge
             | Refused::TimedOut(_)
@@ -474,13 +476,14 @@ impl TransactionRunner<'_> {
     /// For the requests of one client, after a refusal that an immediate attempt would meet again.
     fn back_off_or_fail(&mut self, group: &mut Group, refused: Refused, has_run_long: bool) -> Turn {
         match refused {
-            Refused::NoReplicas => {
+            Refused::NoReplicas | Refused::CannotPersist => {
+                let error = if refused == Refused::NoReplicas { NO_REPLICAS } else { CANNOT_PERSIST };
                 let prefix = if group.members[0].scope == Scope::Multi {
                     commands::transaction::EXEC_REFUSED
                 } else {
                     ""
                 };
-                self.answer_all(group, format!("-{prefix}{NO_REPLICAS}\r\n").as_bytes())
+                self.answer_all(group, format!("-{prefix}{error}\r\n").as_bytes())
             }
             Refused::NoRoom => self.answer_all(group, format!("-{NO_ROOM}\r\n").as_bytes()),
             Refused::TooLarge => self.answer_all(group, format!("-{TOO_MUCH}\r\n").as_bytes()),
