@@ -90,6 +90,10 @@ impl Sender<'_> {
         let tag = tag_of(client);
         if let Owner::Connection(conn_id) = client {
             self.order_with_reads(conn_id, key, tag);
+            if relay.is_some() && self.notify.is_tracking(conn_id) {
+                // No invalidation comes from that node, so the client must not keep the reply.
+                self.notify.trackers.untold.push((conn_id, None));
+            }
         }
         self.peers.send_request(self.env, key, tag);
         self.peers.queue_link_flush(self.queues, link);
@@ -119,24 +123,20 @@ impl Sender<'_> {
         }
     }
 
-    /// The next hop to a node for a request of `reply_to`; `None` if there is none now.
-    pub(crate) fn next_hop(&mut self, node: NodeId, reply_to: ReplyTo) -> Option<NextHop> {
+    /// The next hop to a node; `None` if there is none now.
+    pub(crate) fn next_hop(&mut self, node: NodeId) -> Option<NextHop> {
         if let Some(link) = self.peers.link_to(node) {
             return Some(NextHop::Link(link));
         }
         self.peers.miss_link(self.env, node);
-        if let Owner::Connection(client) = self.fan_outs.root(reply_to).owner
-            && self.notify.is_tracking(client)
-        {
-            return None;
-        }
+
         let link = self.peers.relay_to(self.env, node)?;
         Some(NextHop::Relay(link, node))
     }
 
     /// The next hop for events and the messages of scripts; `None` also if they could overtake earlier ones.
     pub(crate) fn next_hop_in_order(&mut self, node: NodeId) -> Option<NextHop> {
-        let hop = self.next_hop(node, self.env.discarded_reply())?;
+        let hop = self.next_hop(node)?;
         self.peers.keeps_message_order(node, hop).then_some(hop)
     }
 

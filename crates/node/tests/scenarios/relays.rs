@@ -47,7 +47,7 @@ fn requests_are_relayed_by_a_node_that_reaches_both() {
 }
 
 #[test]
-fn tracking_clients_are_not_relayed() {
+fn a_tracking_client_may_not_keep_a_relayed_reply() {
     let mut cluster = Cluster::settled(Setup { copies: 1, ..Setup::default() });
     let (keeping, other) = (cluster.connect(1), cluster.connect(0));
     let key = cluster.key_on(2, "key");
@@ -57,8 +57,10 @@ fn tracking_clients_are_not_relayed() {
     cluster.check(keeping, "CLIENT TRACKING ON", "OK");
     sever(&mut cluster);
     cluster.run(Duration::from_secs(2));
-    let reply = text(&cluster.call(keeping, &format!("GET {key}")));
-    assert!(reply.starts_with("-CLUSTERDOWN") || reply.starts_with("-TRYAGAIN"), "{reply}");
+    for _ in 0..2 {
+        cluster.check(keeping, &format!("GET {key}"), "\"v\"");
+        assert_eq!(text(&cluster.wait(keeping)), r#"["invalidate" nil]"#);
+    }
 }
 
 /// Sends a burst of numbers to be appended, and reads of the results.

@@ -10,7 +10,7 @@
 //! commands, as after a map change. A request that cannot be relayed, or is returned, is refused and recorded
 //! like any other (`peer::requests`).
 //!
-//! Requests of tracking clients are not relayed: this node would get no invalidations (`notify::tracking`).
+//! A tracking client drops its cache after each relayed request: no invalidations are relayed (`notify::tracking`).
 
 use crate::base::SlabId;
 use crate::worker::env::Env;

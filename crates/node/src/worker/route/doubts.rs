@@ -29,14 +29,14 @@ pub(crate) fn ask_about_doubts(worker: &mut Worker) {
     if peers.ids.in_doubt.is_empty() || peers.ids.is_asking {
         return;
     }
-    let (me, asker) = (worker.env.routing.me, worker.env.discarded_reply());
+    let me = worker.env.routing.me;
     let mut reachable = worker.env.routing.all();
     reachable.retain(|id| {
         worker
             .env
             .routing
             .primary(*id)
-            .is_some_and(|node| node == me || worker.sender().next_hop(node, asker).is_some())
+            .is_some_and(|node| node == me || worker.sender().next_hop(node).is_some())
     });
     let reaches_all = reachable.len() == usize::from(worker.env.routing.partitions());
     let mut asked = Vec::new();
@@ -100,7 +100,7 @@ fn carry_out(worker: &mut Worker, forward: Forward, verdict: Verdict<'_>) {
     observe_response(worker, &forward, reply);
     match reply {
         Some(reply) => {
-            worker.queues.deliveries.push_back((forward.reply_to, Delivery::Bytes(reply.to_vec())))
+            worker.queues.deliveries.push_back((forward.reply_to, Delivery::Bytes(reply.to_vec())));
         }
         None => {
             // A pass of an invalidation leaves no record, since it may run twice.

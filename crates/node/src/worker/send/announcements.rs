@@ -94,8 +94,7 @@ impl Sender<'_> {
             let member =
                 self.env.routing.map.member(node).filter(|member| member.incarnation == missed.incarnation);
             let Some(is_alive) = member.map(cluster::Member::is_alive) else { continue };
-            let Some(hop) = is_alive.then(|| self.next_hop(node, self.env.discarded_reply())).flatten()
-            else {
+            let Some(hop) = is_alive.then(|| self.next_hop(node)).flatten() else {
                 self.peers.missed.insert(node, missed);
                 continue;
             };

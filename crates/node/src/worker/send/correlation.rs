@@ -10,7 +10,7 @@ use stdx::NodeId;
 impl Sender<'_> {
     /// Sends the id, the command's name and this node's name, unless the primary cannot be reached.
     pub(crate) fn send_correlation(&mut self, primary: NodeId, correlation: Correlation) {
-        if let Some(hop) = self.next_hop(primary, self.env.discarded_reply()) {
+        if let Some(hop) = self.next_hop(primary) {
             self.tell(hop, Message::Correlation(correlation));
         }
     }

@@ -71,7 +71,7 @@ impl Sender<'_> {
     fn relay_subscriptions(&mut self, changes: &[SubscriptionChange], is_whole: bool) -> Vec<NodeId> {
         let mut nodes = self.unlinked();
         nodes.retain(|node| {
-            let Some(hop) = self.next_hop(*node, self.env.discarded_reply()) else { return false };
+            let Some(hop) = self.next_hop(*node) else { return false };
             let query = Query::RelayedSubscriptions {
                 node: self.env.routing.me,
                 worker: self.env.worker(),

@@ -55,11 +55,10 @@ pub(crate) fn maintain_watches(worker: &mut Worker) {
 
 /// A renewal that is lost is made up for by the next.
 fn send_renewals(worker: &mut Worker, primary: NodeId, renewals: &[WatchRenewal]) {
-    let discarded = worker.env.discarded_reply();
     if primary == worker.env.routing.me {
         renew_watches(&worker.env, renewals);
     } else if worker.env.routing.map.feature_level() >= FeatureLevel::V0_2
-        && let Some(hop) = worker.sender().next_hop(primary, discarded)
+        && let Some(hop) = worker.sender().next_hop(primary)
     {
         worker.sender().tell(hop, Message::Query(Query::Watches(renewals.to_vec())));
     }

@@ -49,7 +49,7 @@ impl TransactionRunner<'_> {
     ) {
         let response = if node == self.env.routing.me {
             self.take_local_message(&argv, routes, SmallVec::new(), reply_to)
-        } else if let Some(hop) = self.sender().next_hop(node, reply_to) {
+        } else if let Some(hop) = self.sender().next_hop(node) {
             let deadline = self.env.deadline();
             self.sender().forward(hop, routes, Message::Transaction(argv), reply_to, deadline);
             None
