@@ -35,6 +35,13 @@ impl Default for PlanLimits {
 /// Owners of every partition, the wanted primary first.
 type Owners = Arc<Vec<Vec<NodeId>>>;
 
+/// The partitions that one node is catching up with.
+#[derive(Default)]
+struct Learning {
+    count: usize,
+    by_primary: BTreeMap<NodeId, usize>,
+}
+
 /// The inputs that determine the owners.
 #[derive(PartialEq)]
 struct Question {
@@ -123,7 +130,7 @@ fn next_step(
     assignment: &Assignment,
     wanted: &[NodeId],
     limits: PlanLimits,
-    learning: &mut BTreeMap<NodeId, usize>,
+    learning: &mut BTreeMap<NodeId, Learning>,
 ) -> Option<PartitionOp> {
     let first = *wanted.first()?;
     let Some(primary) = assignment.primary else {
@@ -147,9 +154,13 @@ fn next_step(
         {
             continue;
         }
-        let count = learning.entry(*node).or_default();
-        if *count < limits.learners_per_node_max {
+        let Learning { count, by_primary } = learning.entry(*node).or_default();
+        let from_primary = by_primary.entry(primary).or_default();
+        // A primary that cannot reach the node must leave some places to those that can.
+        let from_one_max = limits.learners_per_node_max - limits.learners_per_node_max / 8;
+        if *count < limits.learners_per_node_max && *from_primary < from_one_max {
             *count += 1;
+            *from_primary += 1;
             return Some(PartitionOp::AddLearner(*node));
         }
     }
@@ -172,13 +183,13 @@ fn replacement(
     map: &ClusterMap,
     assignment: &Assignment,
     limits: PlanLimits,
-    learning: &mut BTreeMap<NodeId, usize>,
+    learning: &mut BTreeMap<NodeId, Learning>,
 ) -> Option<NodeId> {
     if !assignment.learners.is_empty() {
         return None;
     }
     let zone = assignment.primary.and_then(|node| map.member(node)).and_then(|member| member.zone.as_ref());
-    let learns = |member: &Member| learning.get(&member.node).copied().unwrap_or(0);
+    let learns = |member: &Member| learning.get(&member.node).map_or(0, |it| it.count);
     let mut candidates = map.holders();
     candidates.retain(|member| {
         !assignment.in_sync.contains(&member.node)
@@ -187,14 +198,18 @@ fn replacement(
     });
     let node =
         candidates.into_iter().min_by_key(|member| (member.zone.as_ref() == zone, learns(member)))?.node;
-    *learning.entry(node).or_default() += 1;
+    learning.entry(node).or_default().count += 1;
     Some(node)
 }
 
-fn learner_counts(map: &ClusterMap) -> BTreeMap<NodeId, usize> {
-    let mut counts = BTreeMap::new();
-    for node in map.assignments.iter().flat_map(|assignment| &assignment.learners) {
-        *counts.entry(*node).or_default() += 1;
+fn learner_counts(map: &ClusterMap) -> BTreeMap<NodeId, Learning> {
+    let mut counts = BTreeMap::<NodeId, Learning>::new();
+    for assignment in &map.assignments {
+        for (node, primary) in assignment.learners.iter().zip(assignment.primary.iter().cycle()) {
+            let learning = counts.entry(*node).or_default();
+            learning.count += 1;
+            *learning.by_primary.entry(*primary).or_default() += 1;
+        }
     }
     counts
 }

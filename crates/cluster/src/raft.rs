@@ -420,7 +420,7 @@ impl RaftHandle {
 
     /// Stops acting as the leader of `term`, so that another voter takes over. If none does in time, this
     /// node resumes leading.
-    fn resign(&self, term: u64) {
+    pub fn resign(&self, term: u64) {
         self.leadership.resign(term);
         let (Running { raft, candidacy, .. }, leadership) = (self.now_running(), self.leadership.clone());
         let patience = self.config.election_max * RESIGNATION_TIMEOUTS;

@@ -433,6 +433,7 @@ fn spawn_tasks(core: &Arc<Core>, knows_others: bool, link_requests: UnboundedRec
     core.tasks.spawn(placement::run(Arc::clone(core)));
     core.tasks.spawn(leader::run(Arc::clone(core)));
     core.tasks.spawn(balance::run(Arc::clone(core)));
+    core.tasks.spawn(transport::resign_if_cut_off(Arc::clone(core)));
     core.tasks.spawn(coordinate::run(Arc::clone(core)));
     core.tasks.spawn(last_copy::run(Arc::clone(core)));
     core.tasks.spawn(stats::run(Arc::clone(core)));

@@ -45,6 +45,7 @@ pub(super) async fn serve(core: &Arc<Core>, asker: Asker, request: Request) -> A
         Request::PassOn { to, message } => transport::pass_on(core, to, message).await,
         Request::Probe if is_stuck(core) => Answer::Refused("a worker of this node is stuck".to_owned()),
         Request::Probe => Answer::Here,
+        Request::ProbeOther(node) => transport::probe(core, node).await,
         Request::AwaitMap(version) if settings::await_map(core, version).await => {
             // The asker has changed settings, and its client waits until all nodes show them.
             password::fetch_password(core, asker.node).await;
@@ -52,7 +53,7 @@ pub(super) async fn serve(core: &Arc<Core>, asker: Asker, request: Request) -> A
         }
         Request::AwaitMap(_) => Answer::Busy,
         Request::Password { digest } => Answer::Password(core.plane.password_with(&digest).map(Password)),
-        Request::Stats => Answer::Stats(core.board.own()),
+        Request::Stats => Answer::Stats(Box::new(core.board.own())),
         Request::Lease => leader::grant(core, asker),
         Request::Register(member) => admit(core, asker, *member).await,
         Request::Propose(command) => propose(core, command).await,

@@ -83,6 +83,8 @@ pub(super) enum Request {
     Memory(Option<Capacity>),
     /// To the leader: raise the feature level, although members hold it back.
     Finalize,
+    /// Whether the node reaches this other member.
+    ProbeOther(NodeId),
 }
 
 /// The reply to a [`Request`].
@@ -225,6 +227,7 @@ impl Request {
         match self {
             Request::StopWithData
             | Request::Finalize
+            | Request::ProbeOther(_)
             | Request::Stopping
             | Request::Goodbye
             | Request::KeyCounts

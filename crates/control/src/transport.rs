@@ -2,7 +2,8 @@
 //!
 //! A member that reaches every node but the leader gets no lease and is failed over. It keeps its clients and
 //! routes their commands by its map, which must stay current. So messages for a member that is down in the
-//! map but alive in gossip are also relayed by a third node. Raft tolerates duplicates.
+//! map but alive in gossip are also relayed by a third node. Raft tolerates duplicates. If that lasts, the leader
+//! resigns, so that one which reaches the member can take it back.
 
 use super::core::Core;
 use super::gossip;
@@ -16,9 +17,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use stdx::NodeId;
 use tokio::sync::watch;
+use tokio::time::sleep;
 
 /// Longest a request may take; none of the limits of Raft itself is longer.
 const PATIENCE: Duration = Duration::from_secs(5);
+
+const CHECK_PERIOD: Duration = Duration::from_millis(500);
+/// A leader resigns after so many checks in a row, and at most once in this time: no node may reach all.
+const CHECKS_BEFORE_RESIGNING: u32 = 6;
+const RESIGNATION_PERIOD: Duration = Duration::from_secs(60);
 
 /// Carries this node's Raft messages to its peers.
 pub(super) struct Transport {
@@ -76,9 +83,53 @@ impl RaftTransport for Transport {
 
 /// Relays a Raft message to a member, and its answer back.
 pub(super) async fn pass_on(core: &Core, to: NodeId, message: Vec<u8>) -> Answer {
+    ask_member(core, to, &Request::Raft(message), PATIENCE).await
+}
+
+async fn ask_member(core: &Core, to: NodeId, request: &Request, patience: Duration) -> Answer {
     let Some(http) = core.raft.map().member(to).map(|member| member.http) else {
         return Answer::Refused("no such member".to_owned());
     };
-    let answer = core.peers.ask(core.target_of(to, http), &Request::Raft(message), PATIENCE).await;
+    let answer = core.peers.ask(core.target_of(to, http), request, patience).await;
     answer.unwrap_or_else(|error| Answer::Refused(error.to_string()))
+}
+
+/// Gives up the lead while a failed member answers another voter, but not this node.
+pub(super) async fn resign_if_cut_off(core: Arc<Core>) {
+    let mut checks = 0;
+    loop {
+        sleep(CHECK_PERIOD).await;
+        let Some(name) = cut_off_member(&core).await else {
+            checks = 0;
+            continue;
+        };
+        checks += 1;
+        if checks == CHECKS_BEFORE_RESIGNING {
+            core.events
+                .warn(format!("other nodes reach {name}, but this one does not: it gives up the lead"));
+            core.raft.resign(core.raft.term());
+            checks = 0;
+            sleep(RESIGNATION_PERIOD).await;
+        }
+    }
+}
+
+async fn cut_off_member(core: &Core) -> Option<String> {
+    core.raft.leadership()?;
+    let map = core.raft.map();
+    let reachable = core.gossip.reachable();
+    let member = reachable.iter().filter_map(|(node, _)| map.member(*node)).find(|it| !it.is_alive())?;
+    let voter =
+        core.raft.status().voters.into_iter().find(|node| *node != core.me.node && map.is_up(*node))?;
+    let through = core.target_of(voter, map.member(voter)?.http);
+    let (direct, relayed) = tokio::join!(
+        probe(core, member.node),
+        core.peers.ask(through, &Request::ProbeOther(member.node), CHECK_PERIOD)
+    );
+    (direct != Answer::Here && matches!(relayed, Ok(Answer::Here))).then(|| member.name.clone())
+}
+
+/// What a member answers to a probe from this node.
+pub(super) async fn probe(core: &Core, node: NodeId) -> Answer {
+    ask_member(core, node, &Request::Probe, CHECK_PERIOD).await
 }

@@ -1,5 +1,5 @@
 //! Two nodes cannot reach each other, but the third reaches both: clients of either can still use all keys.
-//! In every other round one of the two is the Raft leader, and the other is failed over.
+//! In every other round one of the two is the Raft leader, and the other is failed over until the third leads.
 //!
 //! A client at each of the two keeps writing keys that the other is primary of, and as many others. `nemesis`
 //! checks this fault for lost writes; this scenario checks how soon all writes succeed again, and keep doing
@@ -82,7 +82,9 @@ fn play_round(cluster: &Cluster, network: &Network, ends: [usize; 2]) -> Result<
         let cut = network.lose(&lost).map(|()| Instant::now());
         let written: Vec<Result<(Option<Instant>, u64)>> =
             writers.into_iter().map(|writer| writer.join().expect("a writer does not panic")).collect();
+        let healed = await_roles(cluster, NODES - one - other);
         network.lose(&[])?;
+        healed?;
         let cut = cut?;
         let seen = written.into_iter().map(|written| {
             let (failed_at, written) = written?;
@@ -91,6 +93,18 @@ fn play_round(cluster: &Cluster, network: &Network, ends: [usize; 2]) -> Result<
         });
         seen.collect()
     })
+}
+
+/// Waits until a node sees all members with partitions. A leader that has resigned lately may take a minute.
+fn await_roles(cluster: &Cluster, asked: usize) -> Result<()> {
+    let deadline = Instant::now() + Duration::from_secs(90);
+    while !cluster.nodes[asked].status()?.members.iter().all(|member| member.primaries > 0) {
+        if Instant::now() > deadline {
+            return Err("a node that the leader does not reach gets no partitions".into());
+        }
+        sleep(BEFORE);
+    }
+    Ok(())
 }
 
 /// Writes the keys in turn: when the last write failed, if any did, and how many succeeded.

@@ -105,8 +105,10 @@ fn election_timeout(config: &RaftConfig, map: &ClusterMap, vote: &Vote<u64>, vot
     if vote.is_committed() {
         timeout += config.election_min;
     }
-    if state(config.node.0) == Some(MemberState::Leaving) {
-        // It would have to resign at once.
+    if state(config.node.0) == Some(MemberState::Leaving)
+        || state(config.node.0) == Some(MemberState::Down) && vote.is_committed()
+    {
+        // It would have to resign at once, or may not reach the last leader.
         timeout += config.election_max * 2;
     }
     timeout
