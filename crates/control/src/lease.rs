@@ -22,6 +22,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(25);
 /// How long a lease may be missing before the quorum counts as lost: another leader takes half a second.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// While most voters answer, the next leader is awaited for so long.
+const ELECTION_MAX: Duration = Duration::from_secs(4);
+
 /// The lease as it is held.
 #[derive(Default)]
 struct Held {
@@ -163,6 +166,7 @@ async fn renew(core: &Arc<Core>, held: &Mutex<Held>) {
 async fn watch(core: &Arc<Core>) {
     let mut was_held: Option<bool> = None;
     let mut lost_at = Mono::default();
+    let mut voters_seen_at = Mono::default();
     let mut leader: Option<NodeId> = None;
     let mut is_cut_off = false;
     while !core.is_retired() {
@@ -182,7 +186,13 @@ async fn watch(core: &Arc<Core>) {
                 core.events
                     .warn("this node's lease has expired: it serves nothing until a leader grants a new one");
             }
-            (Some(false), false) if !is_cut_off && now.since(lost_at) >= QUORUM_TIMEOUT => {
+            (Some(false), false)
+                if !is_cut_off && now.since(lost_at.max(voters_seen_at)) >= QUORUM_TIMEOUT =>
+            {
+                if now.since(lost_at) < ELECTION_MAX && crate::stop::can_elect(core).await {
+                    voters_seen_at = now;
+                    continue;
+                }
                 is_cut_off = true;
                 core.plane.set_cut_off(true);
                 core.events.error(

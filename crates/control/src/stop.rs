@@ -103,7 +103,7 @@ async fn may_stop(core: &Arc<Core>) -> bool {
 }
 
 /// Whether a majority of the voters is still running.
-async fn can_elect(core: &Core) -> bool {
+pub(super) async fn can_elect(core: &Core) -> bool {
     let map = core.raft.map();
     let voters = core.raft.status().voters;
     let mut probes = JoinSet::new();
