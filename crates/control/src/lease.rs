@@ -86,21 +86,26 @@ async fn follow_map(core: &Arc<Core>, held: &Mutex<Held>) {
 fn extend(core: &Core, held: &Held) {
     // A long command may keep a newer map from taking effect, and its own slowness is what changes the map.
     let newest = core.raft.map();
-    let version = if differ_only_in_replicas(&held.map, &newest) { newest.version } else { held.map.version };
+    let version =
+        if takes_nothing_from(core.me.node, &held.map, &newest) { newest.version } else { held.map.version };
     if let Some(until) = held.holder.valid_until(version) {
         core.extend_lease(until);
     }
 }
 
-/// Whether a node may serve by the old map all that it may by the new one.
-fn differ_only_in_replicas(old: &ClusterMap, new: &ClusterMap) -> bool {
+/// Whether the new map still lets a node serve all that the old one does.
+fn takes_nothing_from(me: NodeId, old: &ClusterMap, new: &ClusterMap) -> bool {
     let primary = |assignment: &cluster::map::Assignment| (assignment.primary, assignment.primary_epoch());
     old.version < new.version
-        && (&old.members, &old.users, &old.libraries) == (&new.members, &new.users, &new.libraries)
+        && (old.member(me), &old.users, &old.libraries) == (new.member(me), &new.users, &new.libraries)
         && old.settings() == new.settings()
         && old.stores().version() == new.stores().version()
         && old.feature_level() == new.feature_level()
-        && old.assignments.iter().map(primary).eq(new.assignments.iter().map(primary))
+        && old
+            .assignments
+            .iter()
+            .zip(&new.assignments)
+            .all(|(old, new)| old.primary != Some(me) || primary(old) == primary(new))
 }
 
 async fn renew(core: &Arc<Core>, held: &Mutex<Held>) {
@@ -218,6 +223,16 @@ async fn watch(core: &Arc<Core>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_busy_node_keeps_its_lease_when_others_lose_partitions() {
+        let mut old = ClusterMap::default();
+        old.apply(&cluster::MapCommand::bootstrap(1, 2, 1));
+        (old.assignments[0].primary, old.assignments[1].primary) = (Some(NodeId(1)), Some(NodeId(2)));
+        let mut new = old.clone();
+        (new.version, new.assignments[1].primary) = (MapVersion(9), Some(NodeId(1)));
+        assert_eq!([1, 2].map(|me| takes_nothing_from(NodeId(me), &old, &new)), [true, false]);
+    }
 
     fn take_a_late_grant() {
         let (mut held, sent) = (Held::default(), Mono(5));
