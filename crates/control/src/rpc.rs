@@ -10,6 +10,7 @@
 //! peer ([`Peers`]); each direction has its own link, so that neither end waits for the other to dial.
 
 mod client;
+mod padding;
 mod server;
 #[cfg(test)]
 mod tests;
@@ -111,7 +112,7 @@ pub(super) enum Answer {
     /// A plain acknowledgement.
     Here,
     /// The node's metrics.
-    Stats(NodeStats),
+    Stats(Box<NodeStats>),
     /// The node may stop, and need not hand anything over: others have already ended the quorum by stopping.
     AllAreStopping,
     /// The number of keys in each of the node's complete copies.

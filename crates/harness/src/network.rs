@@ -119,6 +119,13 @@ impl Network {
         play().and(run("ip", &["-n", &name, "link", "delete", "eth1"]))
     }
 
+    /// Drops the large TCP packets that arrive at a host, until the next [`Network::lose`].
+    pub fn lose_large(&self, to: usize) -> Result<()> {
+        self.lose(&[])?;
+        let rule = "add rule ip faults arriving ip protocol tcp meta length > 1400 drop\n";
+        feed("ip", &["netns", "exec", &self.host(to).namespace, "nft", "-f", "-"], rule)
+    }
+
     /// Drops exactly these packets from now on.
     pub fn lose(&self, losses: &[Loss]) -> Result<()> {
         for to in 0..self.hosts {

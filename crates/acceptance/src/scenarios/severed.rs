@@ -55,7 +55,31 @@ fn play(context: &Context, network: &Network) -> Result<Report> {
         context.seed, p50
     ));
     report.at_most("the same, max", max, SERVED_AGAIN_LIMIT_S, "s");
+    for victim in 0..NODES {
+        report.at_most(
+            "a node that gets no large packets is failed over after",
+            lose_large(&cluster, network, victim)?,
+            SERVED_AGAIN_LIMIT_S,
+            "s",
+        );
+    }
     Ok(report)
+}
+
+/// Returns the seconds until the victim has no partitions.
+fn lose_large(cluster: &Cluster, network: &Network, victim: usize) -> Result<f64> {
+    network.lose_large(victim)?;
+    let (began, name) = (Instant::now(), &cluster.nodes[victim].address.name);
+    let other = &cluster.nodes[(victim + 1) % NODES];
+    while began.elapsed() < CUT
+        && other.status()?.members.iter().any(|it| it.name == *name && it.primaries > 0)
+    {
+        sleep(WRITE_PACE * 10);
+    }
+    let took = began.elapsed();
+    network.lose(&[])?;
+    cluster.wait_settled(NODES, FORM_TIMEOUT)?;
+    Ok(took.as_secs_f64())
 }
 
 /// What the client of one of the two has seen.

@@ -3,6 +3,7 @@
 //! After a failed dial there is a short backoff, during which requests to that peer fail at once. A link that
 //! is silent for too long while replies are due is closed: the peer may have vanished.
 
+use super::padding::Padding;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::future::Future;
@@ -186,7 +187,11 @@ struct Waiting {
 
 /// Uses a link until it breaks or is not wanted any more.
 async fn converse(link: Link, clock: &Clock, first: Outgoing, inbox: &mut mpsc::Receiver<Outgoing>) {
-    let (reader, writer) = split(link.carrier.into_stream());
+    let (mut reader, mut writer) = split(link.carrier.into_stream());
+    let checked = timeout(SILENCE_MAX, check_path(&mut reader, &mut writer)).await;
+    if let Err(error) = checked.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+        return fail(first, &error);
+    }
     let waiting = Mutex::new(Waiting { answers: HashMap::new(), heard: clock.mono() });
     let ended = tokio::select! {
         ended = ask(writer, link.version, first, inbox, &waiting, clock) => ended,
@@ -200,6 +205,16 @@ async fn converse(link: Link, clock: &Clock, first: Outgoing, inbox: &mut mpsc::
     }
 }
 
+/// Exchanges padded frames before any request. A node that gets no answers must not renew its lease.
+async fn check_path(
+    reader: &mut (impl AsyncRead + Unpin),
+    writer: &mut (impl AsyncWrite + Unpin),
+) -> io::Result<()> {
+    writer.write_all(&Padding::default().apply(Request::Probe.encode(u64::MAX)?)).await?;
+    writer.flush().await?;
+    read_frame(reader).await?.map(drop).ok_or_else(|| io::ErrorKind::ConnectionReset.into())
+}
+
 async fn ask(
     mut writer: impl AsyncWrite + Unpin,
     version: Version,
@@ -209,6 +224,7 @@ async fn ask(
     clock: &Clock,
 ) -> io::Result<()> {
     let mut next = Some(first);
+    let mut padding = Padding::default();
     while let Some(Outgoing { frame, id, version_min, answer }) = next {
         let too_new = || io::Error::new(io::ErrorKind::Unsupported, "the peer runs an older release");
         let frame = if version_min <= version { frame } else { Err(too_new()) };
@@ -232,7 +248,7 @@ async fn ask(
                 }
                 waiting.answers.insert(id, answer);
             }
-            writer.write_all(&frame).await?;
+            writer.write_all(&padding.apply(frame)).await?;
             writer.flush().await?;
         }
         next = inbox.recv().await;

@@ -1,5 +1,6 @@
 //! The RPC server of a control link.
 
+use super::padding::Padding;
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
@@ -55,8 +56,9 @@ async fn write(
     mut writer: impl AsyncWrite + Unpin,
     mut inbox: mpsc::Receiver<io::Result<Vec<u8>>>,
 ) -> io::Result<()> {
+    let mut padding = Padding::default();
     while let Some(frame) = inbox.recv().await {
-        writer.write_all(&frame?).await?;
+        writer.write_all(&padding.apply(frame?)).await?;
         writer.flush().await?;
     }
     Ok(())
