@@ -290,6 +290,12 @@ impl ClusterMap {
         holders
     }
 
+    /// The partitions of `together` stores, once all members keep those apart.
+    pub(crate) fn store_homes(&self) -> Vec<usize> {
+        let homes = self.stores().iter().filter_map(|store| Some(usize::from(store.home?.0)));
+        homes.filter(|_| self.feature_level >= FeatureLevel::V0_2).collect()
+    }
+
     /// Whether the homes hold as they are, instead of being evened out by the ring.
     pub fn is_placed_by_bytes(&self) -> bool {
         !self.shares.is_empty()

@@ -62,6 +62,33 @@ pub fn desired_owners(map: &ClusterMap) -> Owners {
     if map.is_placed_by_bytes() {
         return Arc::new(crate::balance::owners_at_home(map));
     }
+    let mut owners = ring_owners(map);
+    let homes = map.store_homes();
+    if homes.len() > 1 {
+        spread_stores(&homes, Arc::<Vec<_>>::make_mut(&mut owners));
+    }
+    owners
+}
+
+/// Evens out the `together` stores over the primaries. Partitions swap owners, so every node keeps its share.
+fn spread_stores(homes: &[usize], owners: &mut [Vec<NodeId>]) {
+    for home in homes.iter().rev() {
+        let mut stores = BTreeMap::<_, usize>::new();
+        homes
+            .iter()
+            .filter(|other| *other != home)
+            .for_each(|other| *stores.entry(owners[*other].first()).or_default() += 1);
+        let beside = |at: &usize| stores.get(&owners[*at].first()).copied().unwrap_or(0);
+        let copies_to_move =
+            |at: &usize| owners[*at].iter().filter(|node| !owners[*home].contains(node)).count();
+        let better = (0..owners.len()).filter(|at| beside(at) < beside(home) && !homes.contains(at));
+        if let Some(at) = better.min_by_key(|at| (beside(at), copies_to_move(at))) {
+            owners.swap(*home, at);
+        }
+    }
+}
+
+fn ring_owners(map: &ClusterMap) -> Owners {
     let ring_member =
         |member: &Member| RingMember { node: member.node, zone: member.zone.clone(), weight: member.weight };
     let question = Question {

@@ -26,11 +26,15 @@ impl ClusterMap {
     pub fn apply(&mut self, command: &MapCommand) -> Applied {
         let mut effects = Effects::default();
         let before: Vec<_> = self.assignments.iter().map(|a| (a.primary, a.born)).collect();
+        let store_homes = self.store_homes();
         let refused = self.dispatch(command, &mut effects).err();
         if effects.changed {
             self.version = MapVersion(self.version.0 + 1);
             self.raise_primary_epochs(&before);
             self.open_confirmed_database();
+            if self.store_homes() != store_homes {
+                self.desired = DesiredCache::default();
+            }
         }
         Applied { version: self.version, refused, outcomes: effects.outcomes, data_lost: effects.data_lost }
     }

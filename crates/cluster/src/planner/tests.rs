@@ -253,3 +253,27 @@ fn random_histories_converge() {
         assert_even(&map);
     }
 }
+
+#[test]
+fn together_stores_move_apart_as_nodes_join() {
+    use crate::map::StoreCommand;
+    use stdx::stores::{Placement, StoreDefinition, StoreRequest, StoreRules};
+    let mut map = cluster(1..=1, 64, 2);
+    for ticket in 1..=6 {
+        while step(&mut map, PlanLimits::default()) > 0 {}
+        let rules = StoreRules { placement: Placement::Together, ..StoreRules::default() };
+        let request = StoreRequest::Create(StoreDefinition { name: format!("s{ticket}"), db: None, rules });
+        map.apply(&MapCommand::Stores(StoreCommand::Request { ticket, request, databases: 16 }));
+        let (since, empty) = (map.closed_database().unwrap().since, (0..64).map(PartitionId).collect());
+        map.apply(&MapCommand::Stores(StoreCommand::Confirm { since, node: NodeId(1), empty }));
+    }
+    for nodes in 2..=6 {
+        map.apply(&MapCommand::Register { member: member(nodes, 1) });
+        while step(&mut map, PlanLimits::default()) > 0 {}
+        map.apply(&MapCommand::Settle { expected: map.version });
+        assert!(is_settled(&map));
+        let primaries: BTreeSet<_> =
+            map.store_homes().iter().map(|at| map.assignments[*at].primary).collect();
+        assert_eq!(primaries.len() as u64, nodes);
+    }
+}
