@@ -353,14 +353,16 @@ impl State {
         };
         debug_assert_eq!(primary.primary_epoch(), self.primary_epoch, "a primary ends with its epoch");
 
+        let mut is_omitted = false;
         if let Some(kept) = &self.kept {
             let Kept { journal, partition, .. } = kept;
-            let confirms = journal.confirms();
+            let effects = self.unpersisted.for_journal(&self.store, record.bytes());
+            is_omitted = effects.is_empty() && !record.is_empty();
+            let confirms = journal.confirms() && !is_omitted;
             if confirms && self.awaited.is_empty() {
                 // Register first: once appended, the record may become durable at any time.
                 kept.awaits();
             }
-            let effects = self.unpersisted.for_journal(&self.store, record.bytes());
             let seq @ Seq { counter, .. } = primary.next_seq();
             let position = journal.record(*partition, seq, &effects);
             if confirms {
@@ -383,6 +385,13 @@ impl State {
             }
             _ => primary.append(for_replicas.unwrap_or(record.bytes()), now),
         };
+        if is_omitted {
+            // It waits only for the records before it.
+            match self.awaited.back_mut() {
+                Some(newest) => newest.1 = counter,
+                None => primary.durable(counter),
+            }
+        }
         record.clear();
         // A failover could still lose this write, so reads of its keys have to wait for its commit.
         if primary.committed() < counter {

@@ -27,6 +27,8 @@ pub(crate) struct Unpersisted {
     /// Those that the journal does not get: also former ones, until their backfill begins.
     omitted: DatabaseSet,
     backfills: BTreeMap<u8, Backfill>,
+    /// At a replica: the position that its last answer had to wait for, if the journal has got no effect since.
+    answered_at: Option<u64>,
 }
 
 /// A database whose existing keys are being logged. The journal has each key whole or not at all.
@@ -73,7 +75,11 @@ impl Unpersisted {
 
     #[inline(never)]
     fn filter<'e>(&mut self, store: &Partition, effects: &'e [u8]) -> Cow<'e, [u8]> {
+        let is_marker = effects.is_empty();
         let effects = without(self.omitted, effects);
+        if is_marker || !effects.is_empty() {
+            self.answered_at = None;
+        }
         if self.backfills.is_empty() {
             return effects;
         }
@@ -101,6 +107,7 @@ impl Unpersisted {
 
     /// Tells the journal whether its copy is partial.
     pub(super) fn mark(&mut self, kept: Option<&Kept>, born: Epoch) {
+        self.answered_at = None;
         self.is_filtering = !self.omitted.is_empty() || !self.backfills.is_empty();
         if let Some(Kept { journal, partition, .. }) = kept {
             journal.set_partial(*partition, born, self.is_filtering || self.is_partial);
@@ -180,6 +187,16 @@ impl State {
             self.unpersisted.mark(self.kept.as_ref(), self.born);
         }
         true
+    }
+
+    /// How far the journal must be durable before this replica answers; `None` if answers never wait for it.
+    #[inline]
+    pub(crate) fn position_to_confirm(&mut self) -> Option<u64> {
+        let journal = &self.kept.as_ref().filter(|kept| kept.journal.confirms())?.journal;
+        let position = self.unpersisted.answered_at.unwrap_or_else(|| journal.position());
+        self.unpersisted.answered_at =
+            (self.unpersisted.is_filtering && self.is_whole() == Some(true)).then_some(position);
+        Some(position)
     }
 
     /// Notes that the restored data lacks some databases.

@@ -104,8 +104,8 @@ impl Shared {
     /// Defers an answer until the journal is durable up to its position.
     pub(crate) fn hold_answer(&self, answer: HeldAnswer) {
         let mut held = self.durability.held_answers.lock();
-        let is_durable =
-            held.is_empty() && self.durability.durable_up_to.load(Ordering::Acquire) >= answer.position;
+        let is_durable = held.front().is_none_or(|first| first.position > answer.position)
+            && self.durability.durable_up_to.load(Ordering::Acquire) >= answer.position;
         if is_durable || planted("confirm-before-the-disk") {
             drop(held);
             let HeldAnswer { worker, link, partition, answer, .. } = answer;

@@ -304,3 +304,24 @@ fn planted_bugs_are_caught() {
         rule_10_a_replica_applies_a_persist_that_arrives_after_the_deadline
     ));
 }
+
+#[test]
+fn a_store_that_is_not_persisted_does_not_wait_for_the_disk() {
+    let cluster = Cluster::empty(Setup { keeps: true, ..Setup::default() });
+    for book in cluster.nodes.iter().flat_map(|node| &node.book) {
+        book.awaits_sync.store(true, std::sync::atomic::Ordering::Relaxed);
+    }
+    let mut cluster = cluster.settle();
+    let (client, key) = (cluster.connect(0), cluster.key_on(1, "k"));
+    cluster.check(client, "STORE CREATE pages PERSIST no", "OK");
+    cluster.check(client, "SELECT pages", "OK");
+    cluster.check(client, &format!("INCR {key}"), "(1)");
+    for book in cluster.nodes.iter().flat_map(|node| &node.book) {
+        book.is_stuck.store(true, std::sync::atomic::Ordering::Relaxed);
+    }
+    cluster.check(client, &format!("INCR {key}"), "(2)");
+    cluster.check(client, "SELECT 0", "OK");
+    cluster.send(client, &format!("INCR {key}"));
+    cluster.run(Duration::from_millis(100));
+    assert_eq!(cluster.reply(client), None);
+}

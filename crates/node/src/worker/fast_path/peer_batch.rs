@@ -303,10 +303,9 @@ impl FastPath<'_> {
                 garbage.push(state.store.take_garbage());
             }
             let Some(answer) = answer else { continue };
-            match state.kept.as_ref().map(|kept| &kept.journal).filter(|journal| journal.confirms()) {
+            match state.position_to_confirm() {
                 // What this node confirms has to survive its own restart.
-                Some(journal) => {
-                    let position = journal.position();
+                Some(position) => {
                     let worker = self.env.index;
                     deferred.push(HeldAnswer { position, worker, link: key, partition, answer });
                 }
