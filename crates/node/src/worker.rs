@@ -334,6 +334,7 @@ impl Worker {
             self.timers.idle_at = self.env.now + IDLE_PERIOD;
             if self.env.index == 0 {
                 self.env.shared.renew_idle_evictors(self.env.now);
+                self.sender().back_up_scripts();
             }
             maintain_watches(self);
             self.clients.close_idle(&self.env, &mut self.queues);

@@ -1,5 +1,6 @@
 //! A node's script cache, and the log output of scripts.
 
+use crate::base::Argv;
 use ::scripting::{Level, Script, ScriptError, Sha};
 use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, MutexGuard};
@@ -14,6 +15,11 @@ const SCRIPTS_MAX: usize = 10_000;
 
 /// A worker's copies are dropped when their texts have more bytes than this.
 const COPIED_BYTES_MAX: u64 = 1024 * 1024;
+
+/// After a flush, a node takes no backup copies for so many seconds: they may have been sent before it.
+const SECONDS_AFTER_FLUSH: u8 = 3;
+/// Most bytes of backup copies that a node sends in a second, beyond one script.
+const BACKUP_BYTES_MAX: usize = 256 * 1024;
 
 /// The node's scripts. Each of several workers has copies of those that it runs, so that finding one touches
 /// no lock or reference count of another's.
@@ -66,8 +72,33 @@ impl ScriptCache {
     /// Caches a script. Fails when its shebang line is invalid.
     pub(crate) fn add(&self, body: &[u8]) -> Result<(), ScriptError> {
         let script = Script::new(body)?;
-        self.with_room().insert(&script);
+        let mut all = self.with_room();
+        all.insert(&script);
+        all.without_backup.push(script);
         Ok(())
+    }
+
+    /// Once a second: the texts of new scripts, for another node to keep in case this one is lost.
+    pub(crate) fn take_for_backup(&self) -> Argv {
+        let (mut all, mut texts) = (self.all.lock(), Argv::default());
+        all.backup_pause_seconds = all.backup_pause_seconds.saturating_sub(1);
+        while all.backup_pause_seconds == 0
+            && texts.bytes.len() < BACKUP_BYTES_MAX
+            && let Some(script) = all.without_backup.pop()
+        {
+            texts.push(script.body());
+        }
+        texts
+    }
+
+    /// Keeps the scripts of another node, unless they would crowd out its own.
+    pub(crate) fn keep_backup(&self, texts: &Argv) {
+        for script in texts.iter().flat_map(Script::new) {
+            let mut all = self.all.lock();
+            if all.backup_pause_seconds <= SECONDS_AFTER_FLUSH && all.len() < SCRIPTS_MAX / 2 {
+                all.insert(&script);
+            }
+        }
     }
 
     /// Caches a script that every node has.
@@ -80,7 +111,9 @@ impl ScriptCache {
     }
 
     pub(crate) fn flush(&self) {
-        self.clear(&mut self.all.lock());
+        let mut all = self.all.lock();
+        self.clear(&mut all);
+        all.backup_pause_seconds = 2 * SECONDS_AFTER_FLUSH;
     }
 
     fn with_room(&self) -> MutexGuard<'_, Scripts> {
@@ -108,6 +141,10 @@ pub(crate) struct Scripts {
     by_text: BytesMap<u64, Sha>,
     /// Digests of those that `SCRIPT LOAD` brought, which are on every node.
     loaded: HashSet<Sha>,
+    /// Those that no other node may have.
+    without_backup: Vec<Script>,
+    /// None is sent for so long, and none taken in the first half of that.
+    backup_pause_seconds: u8,
     /// Fast hashes of the scripts and function names whose last run needed a transaction.
     transactional: HashSet<u64>,
     /// Bytes of all texts.

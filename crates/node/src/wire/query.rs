@@ -26,6 +26,7 @@ const PAUSE: u8 = 12;
 const AT_RISK: u8 = 13;
 const WATCHES: u8 = 14;
 const RELAYED_SUBSCRIPTIONS: u8 = 15;
+const KEEP_SCRIPTS: u8 = 16;
 
 const RENEWAL_BYTES: usize = 11;
 
@@ -41,6 +42,10 @@ pub(crate) enum Query {
     /// Answered with the texts of the scripts that are known.
     Scripts {
         digests: Argv,
+    },
+    /// Scripts that are to outlive the sender. From feature level 8 on.
+    KeepScripts {
+        texts: Argv,
     },
     /// The subscriptions of the sending worker follow on this link, and replace earlier ones.
     Subscriber {
@@ -141,6 +146,10 @@ impl Query {
                 begin(SCRIPTS, &[]);
                 out.append(digests);
             }
+            Query::KeepScripts { texts } => {
+                begin(KEEP_SCRIPTS, &[]);
+                out.append(texts);
+            }
             Query::Subscriber { worker } => begin(SUBSCRIBER, &[&worker.to_le_bytes()]),
             Query::Subscriptions(changes) => {
                 begin(SUBSCRIPTIONS, &[]);
@@ -180,6 +189,7 @@ impl Query {
         Some(match (*topic, fields) {
             (CLIENT, [_, ..]) => Query::Client { arguments: Argv::copy_of(fields) },
             (KEY_COUNTS, []) => Query::KeyCounts,
+            (KEEP_SCRIPTS, texts) => Query::KeepScripts { texts: Argv::copy_of(texts) },
             (SCRIPTS, digests) => Query::Scripts { digests: Argv::copy_of(digests) },
             (SUBSCRIBER, [worker]) => Query::Subscriber { worker: u16_of(worker)? },
             (SUBSCRIPTIONS, changes) => Query::Subscriptions(SubscriptionChange::decode_all(changes)?),

@@ -92,7 +92,7 @@ impl Sender<'_> {
             self.order_with_reads(conn_id, key, tag);
             if relay.is_some() && self.notify.is_tracking(conn_id) {
                 // No invalidation comes from that node, so the client must not keep the reply.
-                self.notify.trackers.untold.push((conn_id, None));
+                self.notify.flush_cache_of(conn_id);
             }
         }
         self.peers.send_request(self.env, key, tag);
@@ -120,6 +120,20 @@ impl Sender<'_> {
         for script in loaded {
             let argv = Argv::copy_of(&[&b"SCRIPT"[..], b"LOAD", script.body()]);
             self.tell(link, Request::internal(Scope::Node, argv).into());
+        }
+    }
+
+    /// Once a second: gives the scripts that `EVAL` has brought to the next member.
+    pub(crate) fn back_up_scripts(&mut self) {
+        let (map, me) = (&self.env.routing.map, self.env.routing.me);
+        let next = map.partners_of(me).map(|member| member.node).min_by_key(|node| (*node < me, *node));
+        if map.feature_level() >= cluster::FeatureLevel::V0_2
+            && let Some(link) = next.and_then(|node| self.peers.link_to(node))
+        {
+            let texts = self.env.shared.scripts.take_for_backup();
+            if !texts.bytes.is_empty() {
+                self.tell(link, Message::Query(Query::KeepScripts { texts }));
+            }
         }
     }
 

@@ -112,3 +112,23 @@ fn records_are_gone_soon_after_their_answers() {
     cluster.run(4 * MOMENT);
     assert_eq!(kept(&cluster), [0; 3]);
 }
+
+#[test]
+fn a_cached_script_outlives_its_node_but_not_a_flush() {
+    let mut cluster = settled();
+    let (first, second) = (cluster.connect(2), cluster.connect(1));
+    let by_digest = "EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0";
+    let eval = |cluster: &mut Cluster| {
+        cluster.send_words(first, &[b"EVAL", b"return 1", b"0"]);
+        assert_eq!(text(&cluster.wait(first)), "(1)");
+    };
+    eval(&mut cluster);
+    cluster.check(second, "SCRIPT FLUSH", "OK");
+    cluster.run(Duration::from_secs(7));
+    assert_eq!(code(&cluster.call(second, by_digest)), "NOSCRIPT");
+    eval(&mut cluster);
+    cluster.run(Duration::from_secs(2));
+    cluster.nodes[2].paused = true;
+    cluster.fail_over(2);
+    cluster.check(second, by_digest, "(1)");
+}

@@ -41,6 +41,10 @@ pub(super) fn serve_query(worker: &mut Worker, query: &Query, reply_to: ReplyTo)
             None => reply.error(UNKNOWN),
         },
         Query::StoreFigures { db } => reply.bulk(&shared.count_store(*db)),
+        Query::KeepScripts { texts } => {
+            shared.scripts.keep_backup(texts);
+            reply.integer(1);
+        }
         Query::Scripts { digests } => {
             let scripts = shared.scripts.lock();
             let found: BTreeSet<_> = digests.iter().filter_map(|it| Some(scripts.get(it)?.body())).collect();
