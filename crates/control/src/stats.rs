@@ -148,7 +148,7 @@ async fn fetch(core: &Arc<Core>) {
     }
     while let Some(answered) = asked.join_next().await {
         if let Ok((node, Ok(Answer::Stats(stats)))) = answered {
-            core.board.0.lock().others.insert(node, (core.clock.mono(), stats));
+            core.board.0.lock().others.insert(node, (core.clock.mono(), *stats));
         }
     }
 }

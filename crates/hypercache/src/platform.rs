@@ -520,7 +520,7 @@ impl Platform for ServerPlatform {
         self.allocator.purge();
     }
 
-    fn release_block(&self, block: Box<[u8]>) {
+    fn release_block(&self, block: Vec<u8>) {
         process::allocator::release_block(block);
     }
 

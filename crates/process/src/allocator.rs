@@ -169,7 +169,7 @@ unsafe fn release(block: *mut u8, size: usize) -> std::ops::Range<usize> {
 }
 
 /// Frees a block of any size, and gives its whole pages back to the system at once.
-pub fn release_block(mut block: Box<[u8]>) {
+pub fn release_block(mut block: Vec<u8>) {
     // SAFETY: the block is owned here, and is freed without being read.
     unsafe { release(block.as_mut_ptr(), block.len()) };
 }

@@ -89,7 +89,7 @@ impl ExactlyOnce {
             self.add(&["GET", &key], self.value_of(&key));
         }
         (0..QUEUES).for_each(|queue| {
-            self.add(&["LRANGE", &format!("once:queue:{queue}"), "0", "-1"], Expected::Jobs)
+            self.add(&["LRANGE", &format!("once:queue:{queue}"), "0", "-1"], Expected::Jobs);
         });
         self.send(client)
     }

@@ -122,7 +122,7 @@ pub trait Platform: Send + Sync {
     /// Hands the calling thread's free pages to the allocator, where any thread can purge them. It is quick.
     fn release_thread_memory(&self) {}
     /// Frees a block, and gives its pages back to the system without waiting for a purge.
-    fn release_block(&self, _block: Box<[u8]>) {}
+    fn release_block(&self, _block: Vec<u8>) {}
     /// The allocator's own statistics, if it has any.
     fn memory_report(&self) -> Option<String> {
         None

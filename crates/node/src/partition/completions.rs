@@ -144,7 +144,7 @@ impl State {
         self.log(now);
         if let Role::Primary(primary) = &mut self.role {
             primary.extend_last(effect::transaction_len(&all), |log| {
-                write_transaction(log, &COMPLETIONS_ID, &all)
+                write_transaction(log, &COMPLETIONS_ID, &all);
             });
         }
     }
@@ -158,7 +158,7 @@ impl State {
             && !planted("complete-without-replicas")
         {
             primary.extend_last(effect::transaction_len(new), |log| {
-                write_transaction(log, &COMPLETIONS_ID, new)
+                write_transaction(log, &COMPLETIONS_ID, new);
             });
         }
     }

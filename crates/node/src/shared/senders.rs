@@ -126,6 +126,13 @@ mod tests {
             senders.note_open(&set(open), Mono(0));
             assert_eq!(runnable(), [2, 4, 6], "{open:?}");
         }
-        assert!(stdx::planted::fails_with("run-what-was-given-up", || assert_eq!(runnable(), [2, 4, 6])));
+    }
+
+    #[test]
+    fn the_planted_bug_is_caught() {
+        assert!(stdx::planted::fails_with(
+            "run-what-was-given-up",
+            what_was_asked_for_or_is_done_never_runs_again
+        ));
     }
 }

@@ -35,7 +35,7 @@ impl Executor<'_> {
                 {
                     out.extend_from_slice(&effects);
                     // The staged value may grow on this node faster than free pages are purged.
-                    executor.shared.platform.release_block(effects);
+                    executor.shared.platform.release_block(effects.into());
                     let is_last = workspace.result.is_empty();
                     append_tail(if is_last { b"" } else { b"more" }, out);
                     if is_last {
