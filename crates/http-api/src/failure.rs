@@ -46,7 +46,9 @@ impl Failure {
         let status = match code {
             "OOM" => StatusCode::INSUFFICIENT_STORAGE,
             // Not executed, and safe to send again (rule 9 of the design).
-            "CLUSTERDOWN" | "TRYAGAIN" | "NOREPLICAS" | "BUSY" | "LOADING" => StatusCode::SERVICE_UNAVAILABLE,
+            "CLUSTERDOWN" | "TRYAGAIN" | "NOREPLICAS" | "MISCONF" | "BUSY" | "LOADING" => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
             // Executed, but unconfirmed.
             "INDOUBT" => StatusCode::GATEWAY_TIMEOUT,
             "NOPERM" => StatusCode::FORBIDDEN,
@@ -102,6 +104,7 @@ mod tests {
             ("CLUSTERDOWN no lease", 503, "CLUSTERDOWN", "no lease"),
             ("TRYAGAIN moving", 503, "TRYAGAIN", "moving"),
             ("NOREPLICAS too few", 503, "NOREPLICAS", "too few"),
+            ("MISCONF disk", 503, "MISCONF", "disk"),
             ("INDOUBT unconfirmed", 504, "INDOUBT", "unconfirmed"),
             ("WRONGTYPE a list", 409, "WRONGTYPE", "a list"),
             ("WITNESS ask another", 421, "WITNESS", "ask another"),

@@ -17,7 +17,7 @@ static SCRIPT_SHA1: LazyLock<String> =
     LazyLock::new(|| Sha1::digest(SCRIPT).iter().map(|byte| format!("{byte:02x}")).collect());
 
 /// Errors that promise that nothing was written.
-const REFUSALS: &[&str] = &["TRYAGAIN", "CLUSTERDOWN", "OOM", "BUSY", "NOREPLICAS", "LOADING"];
+const REFUSALS: &[&str] = &["TRYAGAIN", "CLUSTERDOWN", "OOM", "BUSY", "NOREPLICAS", "MISCONF", "LOADING"];
 const EXEC_REFUSED: &str = commands::transaction::EXEC_REFUSED;
 
 /// The command that loads the workloads' functions. It must succeed before the first operation.

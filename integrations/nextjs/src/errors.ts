@@ -2,7 +2,7 @@
 import { ErrorReply } from "@redis/client";
 
 const OF_THE_NODE = /^(CLUSTERDOWN|TRYAGAIN|INDOUBT|LOADING|ERR max number of clients)|no such store/;
-const WRITE_REFUSED = /^(NOREPLICAS|OOM|BUSY)\b/;
+const WRITE_REFUSED = /^(NOREPLICAS|MISCONF|OOM|BUSY)\b/;
 
 /** Whether another node may serve the command. */
 export const isNodeFailure = (error: unknown): boolean =>

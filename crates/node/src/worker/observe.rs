@@ -216,8 +216,9 @@ fn refusal(env: &Env, command: &Command, reply: &[u8]) -> bool {
         // A script has run, and passes on the refusal of one of its calls.
         run => run.is_keyed().then_some(text),
     };
-    let is_refusal =
-        cause.is_some_and(|cause| cause.starts_with(b"OOM ") || cause.starts_with(b"NOREPLICAS "));
+    let is_refusal = cause.is_some_and(|cause| {
+        ["OOM ", "NOREPLICAS ", "MISCONF "].iter().any(|code| cause.starts_with(code.as_bytes()))
+    });
     if is_refusal {
         stats_of(env).refused(command.index());
     }

@@ -38,7 +38,8 @@ const SHOWN_BYTES_MAX: usize = 200;
 const NO_CONNECTION: &str = "there is no connection to the target";
 
 /// Temporary errors: the command may be retried.
-const TEMPORARY_ERRORS: &[&str] = &["TRYAGAIN", "CLUSTERDOWN", "INDOUBT", "LOADING", "NOREPLICAS", "BUSY "];
+const TEMPORARY_ERRORS: &[&str] =
+    &["TRYAGAIN", "CLUSTERDOWN", "INDOUBT", "LOADING", "NOREPLICAS", "MISCONF", "BUSY "];
 /// Errors that every further command would get as well, and advice for each.
 const FATAL_ERRORS: &[(&str, &str)] = &[
     ("OOM", "it has too little memory: raise its maxmemory"),

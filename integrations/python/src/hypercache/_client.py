@@ -53,7 +53,9 @@ def write_options(ttl: float | None, tags: Iterable[str], stale: float = 0) -> l
 
 def is_outage(error: redis.RedisError) -> bool:
     """Whether an error comes from the state of the cluster, and not from a mistake of the caller."""
-    is_write_refused = isinstance(error, exceptions.OutOfMemoryError) or str(error).startswith("NOREPLICAS")
+    is_write_refused = isinstance(error, exceptions.OutOfMemoryError) or str(error).startswith(
+        ("NOREPLICAS", "MISCONF")
+    )
     return is_write_refused or _is_node_failure(error) or _is_refusal(error) or _is_in_doubt(error)
 
 

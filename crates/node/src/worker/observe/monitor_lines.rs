@@ -211,5 +211,7 @@ pub(crate) fn may_be_refused(command: &Command) -> bool {
 
 /// Whether a reply says that its request was refused.
 pub(crate) fn is_refusal(reply: &[u8]) -> bool {
-    ["-OOM ", "-NOREPLICAS ", "-EXECABORT "].iter().any(|code| reply.starts_with(code.as_bytes()))
+    ["-OOM ", "-NOREPLICAS ", "-MISCONF ", "-EXECABORT "]
+        .iter()
+        .any(|code| reply.starts_with(code.as_bytes()))
 }
