@@ -118,7 +118,7 @@ spec:
                   - /usr/bin/hypercache
                   - cluster
                   - leave
-                  - --delay={{ int .Values.preStopDelaySeconds }}
+                  - --delay={{ ternary (int .Values.preStopDelaySeconds) 5 (hasKey .Values "preStopDelaySeconds") }}
                   - --if-scaled-down=/etc/hypercache/size/replicas
                   {{- if $rbac }}
                   - --stateful-set={{ $name }}
