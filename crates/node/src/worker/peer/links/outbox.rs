@@ -127,7 +127,11 @@ impl Link {
     pub(crate) fn takes(&mut self, env: &Env, partition: PartitionId, message: &Message<'_>) -> bool {
         let unsent_max = match message {
             Message::Records { .. } => CONGESTED_BYTES,
-            Message::RecordPart { .. } => PIECES_UNSENT_MAX * env.limits.piece_bytes,
+            Message::RecordPart { .. } if self.outbox.is_empty() => {
+                PIECES_UNSENT_MAX * env.limits.piece_bytes
+            }
+            // Long requests and replies are fed first, and would leave no room for as long as they keep coming.
+            Message::RecordPart { .. } => 2 * PIECES_UNSENT_MAX * env.limits.piece_bytes,
             Message::SyncBegin { .. } => {
                 return self.outbox.begin_sync(env.shared.transit_budget(), partition);
             }
