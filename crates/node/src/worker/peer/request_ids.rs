@@ -49,8 +49,8 @@ pub(crate) struct RequestIds {
     reads: Vec<VecDeque<Read>>,
     /// The forwards whose outcome is unknown, by their sequences.
     pub(crate) in_doubt: BTreeMap<u64, Doubt>,
-    /// Their primaries are being asked.
-    pub(crate) is_asking: bool,
+    /// Since when their primaries are being asked.
+    pub(crate) asked_at: Option<Mono>,
     /// When a pass of an invalidation was last lost.
     pub(crate) lost_pass_at: Option<Mono>,
     /// The open requests as the other nodes know them, when to tell them next, and the long replies since.

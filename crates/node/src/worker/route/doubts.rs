@@ -26,7 +26,7 @@ pub(crate) fn ask_about_doubts(worker: &mut Worker) {
         }
         return;
     }
-    if peers.ids.in_doubt.is_empty() || peers.ids.is_asking {
+    if peers.ids.in_doubt.is_empty() || peers.ids.asked_at.is_some() {
         return;
     }
     let me = worker.env.routing.me;
@@ -55,7 +55,7 @@ pub(crate) fn ask_about_doubts(worker: &mut Worker) {
     if !asked.is_empty() {
         partitions.extend(reachable.into_iter().filter(|_| needs_all));
         let ids = &mut worker.peers.ids;
-        ids.is_asking = true;
+        ids.asked_at = Some(worker.env.now);
         // All are fenced, so that none overtakes one that is sent again.
         let requests = RequestSet { sender: ids.sender, sequences: ids.in_doubt.keys().copied().collect() };
         worker.transaction_runner().ask_for_completions(&requests, partitions, asked);
@@ -64,7 +64,7 @@ pub(crate) fn ask_about_doubts(worker: &mut Worker) {
 
 /// Answers the requests that were `asked` about, or routes them again. Without all responses it asks again.
 pub(crate) fn resolve_doubts(worker: &mut Worker, asked: &[u64], responses: &[Vec<u8>]) {
-    worker.peers.ids.is_asking = false;
+    let asked_at = worker.peers.ids.asked_at.take().unwrap_or(worker.env.now);
     let mut found = Vec::new();
     let mut complete_for = Duration::MAX;
     for response in responses {
@@ -75,13 +75,21 @@ pub(crate) fn resolve_doubts(worker: &mut Worker, asked: &[u64], responses: &[Ve
     found.sort_by_key(|it| (it.id.sequence, it.attempt));
     let now = worker.env.shared.clock.mono();
     for sequence in asked {
-        let doubt = worker.peers.ids.in_doubt.remove(sequence);
-        let Some(forward) = doubt.and_then(|it| worker.peers.take_forward(it.forward)) else { continue };
+        let Some(key) = worker.peers.ids.in_doubt.get(sequence).map(|it| it.forward) else { continue };
+        let Some(&Forward { tracking: Tracking::Own { sent_at, .. }, .. }) = worker.peers.forwards.get(key)
+        else {
+            continue;
+        };
         let later = &found[found.partition_point(|it| it.id.sequence < *sequence)..];
         let verdict = Verdict::of(&later[..later.partition_point(|it| it.id.sequence == *sequence)]);
-        let is_known =
-            matches!(forward.tracking, Tracking::Own { sent_at, .. } if now.since(sent_at) <= complete_for);
-        if matches!(verdict, Verdict::Executed(_)) || is_known || planted("trust-a-restarted-copy") {
+        let is_known = matches!(verdict, Verdict::Executed(_)) || now.since(sent_at) <= complete_for;
+        if !is_known && asked_at.since(sent_at) <= complete_for {
+            // A quicker answer may show that the copies are old enough.
+            continue;
+        }
+        worker.peers.ids.in_doubt.remove(sequence);
+        let Some(forward) = worker.peers.take_forward(key) else { continue };
+        if is_known || planted("trust-a-restarted-copy") {
             worker.env.stat(Counter::DoubtsResolved, 1);
             carry_out(worker, forward, verdict);
         } else {
