@@ -361,6 +361,10 @@ impl Worker {
                 env.shared.survey_memory(env.now);
             }
             env.shared.survey_victims(&env.routing, &env.limits, env.now);
+            if !env.routing.is_primary_of_any() {
+                // Its clock would stand still, and take all keys of its next partitions for equally new.
+                env.shared.renew_idle_evictors(env.now);
+            }
             self.peers.ask_for_credit(env, &mut self.queues);
         }
         self.cron.send_accesses(env, &mut self.peers, &mut self.queues);

@@ -87,6 +87,10 @@ impl Routing {
         }
     }
 
+    pub(crate) fn is_primary_of_any(&self) -> bool {
+        self.own.iter().any(Option::is_some)
+    }
+
     /// Partitions in which this node has no role yet, although the ring may want it there.
     pub(crate) fn awaited(&self) -> &[PartitionId] {
         let Some(desired) = self.map.known_desired() else { return &self.unheld };
