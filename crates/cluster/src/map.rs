@@ -276,18 +276,34 @@ impl ClusterMap {
         self.member(node).is_some_and(|member| !member.is_witness() && can(member))
     }
 
-    /// The members that the ring spreads the partitions over: those that may hold any. Drained ones, and then
-    /// those with a full disk, count only if no other is left.
+    /// The members that the ring spreads the partitions over: those that may hold any. Drained ones count
+    /// only if no other is left, and those with a full disk only if [too many](ClusterMap::has_too_many_full_disks) are.
     pub fn holders(&self) -> Vec<&Member> {
+        let mut holders = self.undrained_holders();
+        if !self.has_too_many_full_disks() {
+            holders.retain(|member| !self.has_full_disk(member.node));
+        }
+        holders
+    }
+
+    fn undrained_holders(&self) -> Vec<&Member> {
         let mut holders: Vec<&Member> =
             self.members.values().filter(|member| self.may_hold(member.node)).collect();
         if holders.iter().any(|member| !self.draining.contains(&member.node)) {
             holders.retain(|member| !self.draining.contains(&member.node));
         }
-        if holders.iter().any(|member| !self.has_full_disk(member.node)) {
-            holders.retain(|member| !self.has_full_disk(member.node));
-        }
         holders
+    }
+
+    /// Whether the cluster stops writes rather than do without the members whose disks are full. It does without
+    /// one, as after a failure, and without more only while the rest can hold all copies.
+    pub fn has_too_many_full_disks(&self) -> bool {
+        if !self.has_full_disks() {
+            return false;
+        }
+        let holders = self.undrained_holders();
+        let full = holders.iter().filter(|member| self.has_full_disk(member.node)).count();
+        holders.len() - full < if full > 1 { usize::from(self.replication_factor) } else { full }
     }
 
     /// The partitions of `together` stores, once all members keep those apart.

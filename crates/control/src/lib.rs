@@ -250,6 +250,12 @@ impl Control {
         settings::differing(&self.core.raft.map())
     }
 
+    /// The names of the members whose disks are full.
+    pub fn full_disks(&self) -> Vec<String> {
+        let map = self.core.raft.map();
+        map.members.values().filter(|it| map.has_full_disk(it.node)).map(|it| it.name.clone()).collect()
+    }
+
     /// The owners of each partition.
     pub fn ring(&self) -> Vec<RingEntry> {
         status::ring(&self.core)

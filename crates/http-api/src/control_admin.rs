@@ -21,6 +21,8 @@ struct StatusAnswer {
     /// The highest level that this node supports.
     feature_level_supported: FeatureLevel,
     differing_settings: DifferingSettings,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    full_disks: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     memory: Option<cluster::balance::Capacity>,
 }
@@ -36,6 +38,7 @@ impl Admin for Control {
             feature_level: self.feature_level(),
             feature_level_supported: FeatureLevel::LATEST,
             differing_settings: self.differing_settings(),
+            full_disks: self.full_disks(),
             memory: self.capacity(),
         })
     }

@@ -39,8 +39,11 @@ fn play(mut cluster: Cluster, policy: &str, report: &mut Report) -> Result<()> {
     machine(first)?.free_disk()?;
     cluster.wait_settled(NODES, FORM_TIMEOUT)?;
 
-    cluster.nodes.iter().try_for_each(|node| machine(node)?.fill_disk())?;
-    write(first, &mut counts)?;
+    for node in &cluster.nodes {
+        machine(node)?.fill_disk()?;
+        write(first, &mut counts)?;
+    }
+    check("all are full: partitions that lack a copy", first.status()?.under_replicated);
     check("all are full: writes accepted", WRITES as u64 - write(first, &mut counts)?);
     check("wrong reads meanwhile", wrong_reads(&cluster, &counts)?);
     cluster.nodes.iter().try_for_each(|node| machine(node)?.free_disk())?;

@@ -67,6 +67,7 @@ pub(crate) fn status() -> Value {
         "partitions": "integer", "settled": "boolean", "misplaced": "integer", "leader": ["string", "null"],
         "node": "string", "id": "string", "quorum": "boolean", "failure?": "string", "members": member_list(),
         "feature_level": "integer", "feature_level_supported": "integer", "differing_settings": "object",
+        "full_disks?": "array",
         "memory?": object(&json!({"used_bytes": "integer", "free_bytes": "integer", "fits_after_node_loss": "boolean"})),
     }))
 }

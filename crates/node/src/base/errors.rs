@@ -40,4 +40,4 @@ pub(crate) const TRY_AGAIN: &[u8] = b"-TRYAGAIN The node that owns the key could
 
 /// The code is that of Redis.
 pub(crate) const CANNOT_PERSIST: &str = "MISCONF Errors writing to disk: it is full, or the last save has failed. \
-    Writes resume once that is mended; see the log of the key's primary.";
+    Writes resume once that is mended; see the logs of the nodes.";

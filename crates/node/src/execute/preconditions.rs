@@ -138,7 +138,9 @@ impl Executor<'_> {
             map.assignment(id)
                 .is_some_and(|it| it.replicas().any(|node| map.may_hold(node) && !map.has_full_disk(node)))
         };
-        self.shared.is_disk_full() && states.iter().all(|(id, _)| has_heir(*id))
+        self.shared.is_disk_full()
+            && !map.has_too_many_full_disks()
+            && states.iter().all(|(id, _)| has_heir(*id))
     }
 
     /// Whether no transaction has locked the key of this hash, in one database or in any.

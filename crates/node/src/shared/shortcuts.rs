@@ -26,6 +26,8 @@ pub(crate) enum Reason {
     MissingReplicas,
     /// The log lacks space.
     FullDisk,
+    /// That of too many members does.
+    FullDisks,
     /// The last save has failed, and that stops writes.
     FailedSave,
     /// A client has run MONITOR.
@@ -71,7 +73,9 @@ impl Shortcuts {
     /// Whether writes are refused because they could not be persisted.
     #[inline]
     pub(crate) fn cannot_persist(&self) -> bool {
-        self.reasons.load(Ordering::Acquire) & (Reason::FullDisk.bit() | Reason::FailedSave.bit()) != 0
+        self.reasons.load(Ordering::Acquire)
+            & (Reason::FullDisk.bit() | Reason::FullDisks.bit() | Reason::FailedSave.bit())
+            != 0
     }
 
     /// Sets or clears a reason; returns whether it was set.
@@ -91,6 +95,7 @@ impl Shortcuts {
     pub(super) fn follow(&self, limits: &Limits, map: &ClusterMap) {
         let is_short = |it: &Assignment| it.slow.is_some() || it.replicas().count() < limits.replicas_min;
         self.set(Reason::MissingReplicas, limits.replicas_min > 0 && map.assignments.iter().any(is_short));
+        self.set(Reason::FullDisks, map.has_too_many_full_disks());
         let logs_brief = (0..BATCH_TIME_US).contains(&limits.slowlog_slower_than_us);
         let logs_small = limits.large_request_bytes.min(limits.large_reply_bytes) <= BATCHED_BYTES_MAX;
         self.set(Reason::CommandLog, logs_brief || logs_small);

@@ -84,6 +84,9 @@ fn render(status: &Value) -> String {
         out += cells.join("  ").trim_end();
         out.push('\n');
     }
+    for name in status["full_disks"].as_array().into_iter().flatten() {
+        out += &format!("\nThe disk of {name} is full.\n");
+    }
     out + &memory(&status["memory"]) + &differing_settings(status)
 }
 
