@@ -304,6 +304,7 @@ impl Worker {
         }
         if self.env.now >= self.timers.timeout_at {
             self.timers.timeout_at = self.env.now + TIMEOUT_PERIOD;
+            self.env.note_outage();
             self.env.refresh_limits();
             self.peers.send_settings(&self.env, &mut self.queues);
             self.peers.send_to_primaries(&mut self.queues, true);

@@ -34,6 +34,8 @@ pub(crate) struct Routing {
     pub(crate) followers: BTreeSet<NodeId>,
     /// Some member is down.
     pub(crate) has_absent: bool,
+    /// Some partition has no live primary.
+    pub(crate) has_unavailable: bool,
     /// Some partition has fewer copies than the members allow.
     pub(crate) is_under_replicated: bool,
     primaries: Vec<Option<NodeId>>,
@@ -69,6 +71,7 @@ impl Routing {
         let followed =
             |a: &Assignment| a.primary.filter(|_| reads && a.role_of(me) == Role::InSync).filter(alive);
         let copies = map.holders().len().min(map.replication_factor.into());
+        let has_unavailable = map.unavailable().next().is_some();
         let led = map.assignments.iter().filter(|a| a.primary == Some(me));
         Routing {
             unheld: map.iter().filter(|(_, a)| a.role_of(me) == Role::None).map(|(id, _)| id).collect(),
@@ -76,6 +79,7 @@ impl Routing {
             held: map.partitions_of(me).map(|(id, _)| id).collect(),
             followers: led.flat_map(|a| a.replicas().chain(a.learners.iter().copied())).collect(),
             has_absent: map.members.values().any(|member| !member.is_alive()) || map.has_full_disks(),
+            has_unavailable,
             is_under_replicated: map.assignments.iter().any(|a| a.in_sync.len() < copies),
             own: map.assignments.iter().map(own).collect(),
             followed: map.assignments.iter().map(followed).collect(),

@@ -43,6 +43,8 @@ pub(crate) struct Env {
     pub(super) awaits_messages_until: Mono,
     /// Commands on keys wait for the stores of this node's configuration.
     pub(super) is_configuring: bool,
+    /// Since when some partition has had no primary.
+    pub(super) outage_since: Option<Mono>,
     /// By a connection's index: whether the node is one shard to it, where `redirect` does not decide that.
     /// Kept here because a command is routed while its connection is taken out of `Clients`.
     pub(super) shard_views: Vec<Option<bool>>,
@@ -65,6 +67,7 @@ impl Env {
             pressure_due_at: 0,
             reads_replicas: false,
             awaits_messages_until: Mono::default(),
+            outage_since: None,
             is_configuring: shared.shortcuts.has(Reason::ConfiguringStores),
             shard_views: Vec::new(),
             shared,
@@ -101,6 +104,16 @@ impl Env {
         self.limits = self.shared.reload_limits();
         self.shared.set_eviction_policy(self.limits.eviction);
         self.shared.set_memory_limits(&self.limits);
+    }
+
+    /// Whether no command waits for a partition without a primary any more: the others of its connection would too.
+    pub(crate) fn is_long_outage(&self) -> bool {
+        self.outage_since.is_some_and(|since| self.now.since(since) >= self.shared.config.forward_timeout)
+    }
+
+    /// Twenty times a second.
+    pub(super) fn note_outage(&mut self) {
+        self.outage_since = self.outage_since.or(Some(self.now)).filter(|_| self.routing.has_unavailable);
     }
 
     /// When a command that arrives now times out.

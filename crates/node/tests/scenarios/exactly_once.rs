@@ -132,3 +132,19 @@ fn a_cached_script_outlives_its_node_but_not_a_flush() {
     cluster.fail_over(2);
     cluster.check(second, by_digest, "(1)");
 }
+
+#[test]
+fn lost_partitions_do_not_hold_up_a_connection_for_ever() {
+    let mut cluster = Cluster::settled(Setup { copies: 1, ..Setup::default() });
+    let (client, lost, kept) = (cluster.connect(0), cluster.key_on(2, "k"), cluster.key_on(1, "k"));
+    cluster.nodes[2].paused = true;
+    cluster.fail_over(2);
+    cluster.run(Duration::from_secs(6));
+    for command in ["GET @", "SET @ 1", "MGET @ %", "MSET @ 1 % 1", "EVAL return 1 @"] {
+        let began = cluster.now();
+        cluster.send(client, &command.replace('@', &lost).replace('%', &kept));
+        cluster.send(client, &format!("GET {kept}"));
+        assert_eq!([(); 2].map(|()| code(&cluster.wait(client))), ["CLUSTERDOWN", ""], "{command}");
+        assert!(cluster.now().since(began) < 2 * MOMENT, "{command}");
+    }
+}

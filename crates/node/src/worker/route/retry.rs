@@ -130,6 +130,11 @@ fn retry(worker: &mut Worker, deferred: Deferred, reply_bytes: &mut usize) -> Op
         None if worker.env.shared.serving.is_cut_off() => {
             worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(NO_QUORUM.to_vec())));
         }
+        None if worker.env.is_long_outage()
+            && primaries_of(&worker.env, &message).is_some_and(|all| all.contains(&None)) =>
+        {
+            worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(CLUSTER_DOWN.to_vec())));
+        }
         None => {
             return Some(Deferred { message, reply_to, deadline, blocker: worker.queues.blocker.take() });
         }
@@ -254,11 +259,19 @@ fn order_of(peers: &PeerLinks, env: &Env, request: &Request) -> (bool, Path) {
 
 /// The primary of a command's keys, if there is no link to it.
 fn unreachable_primary(worker: &Worker, message: &Message) -> Option<NodeId> {
+    primaries_of(&worker.env, message)?
+        .into_iter()
+        .flatten()
+        .find(|node| *node != worker.env.routing.me && worker.peers.link_to(*node).is_none())
+}
+
+/// The live primary, if any, of each partition of a command.
+fn primaries_of(env: &Env, message: &Message) -> Option<SmallVec<[Option<NodeId>; 2]>> {
     let request = message.as_command()?;
     let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
     let args = Args::new(&argv);
-    let env = &worker.env;
     let partitions = partitions_of(env, request.scope.command(args)?, args, &meta_of(request, env.now))?;
-    let mut primaries = partitions.iter().filter_map(|partition| env.routing.primary(*partition));
-    primaries.find(|node| *node != env.routing.me && worker.peers.link_to(*node).is_none())
+    // That of a closed database does not exist.
+    let existing = partitions.iter().filter(|partition| partition.0 < env.routing.partitions());
+    Some(existing.map(|partition| env.routing.primary(*partition)).collect())
 }

@@ -417,6 +417,12 @@ impl TransactionRunner<'_> {
         let has_run_long = self.env.now.since(group.attempt.began_at)
             >= self.env.shared.config.forward_timeout / 2
             && (!group.attempt.script_time.is_zero() || group.attempt.rounds.commands_in_parts > 0);
+        if group.attempt.rounds.is_unavailable
+            && self.env.is_long_outage()
+            && let [member] = &mut group.members[..]
+        {
+            member.deadline = self.env.now;
+        }
         self.abort(group, Kind::Abort);
         group.members.iter_mut().for_each(|member| member.calls = None);
         self.env.stat(Counter::TransactionRetries, 1);
