@@ -120,7 +120,11 @@ pub(crate) fn invalidation_answered(
     }
     progress.digest = report.digest;
     let argv: Vec<&[u8]> = state.request.argv.iter().collect();
-    let meta = meta_of(&state.request, state.deadline);
+    // Each pass may meet a failover or a hand-over of its own.
+    let meta = meta_of(
+        &state.request,
+        if report.left_out.is_empty() { worker.env.deadline() } else { state.deadline },
+    );
     let call = Invocation { command: state.command, args: Args::new(&argv), meta: &meta, reply_to };
     if report.has_found {
         return start_pass(worker, &call, Progress::default());
