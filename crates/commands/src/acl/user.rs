@@ -100,7 +100,7 @@ impl User {
     }
 
     /// The one store that its rules name, in which its connections begin.
-    pub(crate) fn bound_store(&self) -> Option<&str> {
+    pub fn bound_store(&self) -> Option<&str> {
         self.root.databases.as_ref()?.only_store()
     }
 

@@ -168,6 +168,14 @@ impl Clients {
             if matches!(session.selection, Selection::Store(id) if is_gone(session.db, id)) {
                 session.selection = Selection::Dropped;
             }
+            // A client library that has only logged in will never send SELECT.
+            if let Some(store) = session.user.bound_store().and_then(|name| stores.named(name.as_bytes()))
+                && former.of_db(store.db).is_none_or(|it| it.id != store.id)
+                && (session.selection == Selection::Dropped || !session.user.may_use_database(session.db))
+                && transaction.is_none()
+            {
+                (session.db, session.selection) = (store.db, Selection::Store(store.id));
+            }
             if let Some(multi) = transaction {
                 multi.spoiled |=
                     dropped.contains(multi.db) || multi.queue.iter().any(|it| dropped.contains(it.db));

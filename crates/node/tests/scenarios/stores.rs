@@ -167,6 +167,11 @@ fn users_are_limited_to_stores_by_name() {
     [named, numbered].into_iter().for_each(|client| converse(&mut cluster, client, &lines));
     converse(&mut cluster, admin, "STORE DROP Mine -> OK\n STORE CREATE later DB 3 -> OK");
     converse(&mut cluster, named, "GET k -> -NOPERM");
+    let early = cluster.connect(0);
+    converse(&mut cluster, early, "AUTH n x -> OK\n GET k -> -NOPERM");
+    converse(&mut cluster, admin, "STORE CREATE Mine -> OK");
+    converse(&mut cluster, named, "INCR k -> (1)");
+    converse(&mut cluster, early, "INCR k -> (2)");
 }
 
 #[test]
