@@ -45,7 +45,7 @@ pub enum ClientError {
     #[error("no answer over HTTP: {0}")]
     Io(#[from] io::Error),
     /// What came is not HTTP/1.1 as this client understands it.
-    #[error("the answer is not HTTP/1.1: {0}")]
+    #[error("the answer is not HTTP/1.1 (a port for TLS needs https://): {0}")]
     Malformed(&'static str),
 }
 

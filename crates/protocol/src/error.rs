@@ -100,6 +100,9 @@ pub enum DecodeError {
 impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            DecodeError::UnknownType { byte: 0x15 } => {
+                f.write_str("the reply is a TLS alert: this port needs rediss://")
+            }
             DecodeError::UnknownType { byte } => write!(f, "no reply type starts with byte {byte:#04x}"),
             DecodeError::InvalidLength => f.write_str("reply with an invalid length"),
             DecodeError::MissingTerminator => f.write_str("reply without its terminator"),
