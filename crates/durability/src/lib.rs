@@ -171,6 +171,8 @@ pub struct Persistence {
     progress: Arc<Progress>,
     loading_since: Mutex<Option<Wall>>,
     keys_loaded: AtomicU64,
+    /// The last attempt to turn the log on has failed.
+    lacks_log: AtomicBool,
     without_log: OnceLock<Running>,
     with_log: OnceLock<Running>,
     on_failure: OnceLock<OnFailure>,
@@ -223,6 +225,7 @@ impl Persistence {
             progress: Arc::default(),
             loading_since: Mutex::new(None),
             keys_loaded: AtomicU64::new(0),
+            lacks_log: AtomicBool::new(false),
             without_log: OnceLock::new(),
             with_log: OnceLock::new(),
             log_dir: config.dir.join(&config.appenddirname),
@@ -399,6 +402,7 @@ impl Persistence {
         info.keys_loaded = self.keys_loaded.load(Ordering::Relaxed);
         let Some(running) = self.running() else { return };
         (info.saving, info.last_save) = running.saver.info(&info.record_counters);
+        info.saving.failed |= self.lacks_log.load(Ordering::Relaxed) && self.directives.appendonly();
         let Some(journal) = &running.journal else { return };
         let (bytes, base_bytes) = running.saver.log_bytes();
         info.log = Some(LogInfo {

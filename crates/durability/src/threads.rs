@@ -10,6 +10,7 @@ use persistence::{Log, Options, Plan, RealDisk, SyncPolicy};
 use process::critical_thread;
 use process::logging::RateLimit;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
 
 const STARTED_TWICE: &str = "persistence was started twice";
@@ -37,7 +38,9 @@ impl Persistence {
         let saving = critical_thread::spawn("aof-saver", move || {
             let mut errors = RateLimit::default();
             while saving.run() {
-                match persistence.turn_log_on() {
+                let outcome = persistence.turn_log_on();
+                persistence.lacks_log.store(outcome.is_err(), Relaxed);
+                match outcome {
                     Ok(()) => saving.stop(),
                     Err(error) if errors.allows(persistence.shared.clock().mono()) => {
                         tracing::error!(dir = %persistence.log_dir.display(), %error, "the log cannot be turned on yet");
