@@ -49,7 +49,9 @@ async fn node_two(listener: TcpListener) {
 }
 
 async fn answer(asker: Asker, request: Request, close: tokio::sync::mpsc::UnboundedSender<()>) -> Answer {
-    assert_eq!(asker, Asker { node: NodeId(1), incarnation: 10, version: Version::LATEST });
+    // Every link begins with a probe, an older one too.
+    let version = if request == Request::Probe { asker.version } else { Version::LATEST };
+    assert_eq!(asker, Asker { node: NodeId(1), incarnation: 10, version });
     match request {
         Request::Raft(bytes) => Answer::Raft(bytes),
         Request::Probe => Answer::Here,

@@ -28,10 +28,11 @@ fn health_liveness_and_readiness() {
     expected["reason"] = answer.json()["reason"].clone();
     assert_eq!((answer.status, answer.json()), (503, expected));
     assert!(answer.text().contains("lost contact with the quorum"), "{}", answer.text());
+    assert_eq!(client.get("/livez").status, 200, "alive, whatever the cluster does");
     server.cluster.failure.set("the disk is \"full\"".to_owned()).expect("once");
     let answer = client.get("/health");
     assert_eq!((answer.status, &answer.json()["reason"]), (503, &json!("the disk is \"full\"")));
-    assert_eq!(client.get("/livez").status, 200, "alive, whatever the cluster does");
+    assert_eq!(client.get("/livez").status, 503, "only a restart helps it");
 }
 
 #[test]

@@ -501,6 +501,7 @@ fn reset_users_ends_a_lockout() {
     node.kill();
     node.flags = &["--reset-users", "yes"];
     node.restart();
-    let refused = node.client().ask(&["CONFIG", "SET", "requirepass", "x"]);
-    assert!(refused.contains("use ACL SETUSER default"), "{refused}");
+    node.client().check(&[("CONFIG SET requirepass x", "OK")]);
+    assert!(node.client().ask(&["GET", "k"]).starts_with("-NOAUTH"));
+    node.client().check(&[("AUTH x", "OK"), ("DBSIZE", "0")]);
 }

@@ -20,7 +20,10 @@ fn secrets_come_from_files_for_the_server_and_for_commands() {
         ("GET k", "-NOAUTH Authentication required."),
         ("AUTH sesame", "OK"),
         ("AUTH app pw", "OK"),
-        ("CONFIG GET cluster-secret*", "cluster-secret *** cluster-secret-also ***"),
+        (
+            "CONFIG GET cluster-secret*",
+            "cluster-secret *** cluster-secret-also *** cluster-secret-optional no",
+        ),
     ]);
     assert!(node.command(&["cluster", "status"]).contains("seen by a"));
     node.environment.clear();
