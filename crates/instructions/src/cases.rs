@@ -70,6 +70,13 @@ pub(crate) const CASES: &[Case] = &[
     },
     Case { name: "replicated-set", nodes: 3, ..SET },
     Case {
+        name: "forwarded-set",
+        nodes: 3,
+        placements: &[NO_COPY_HERE],
+        path: &[(Counter::Forwarded, 1), (Counter::Transactions, 0)],
+        ..SET
+    },
+    Case {
         name: "transaction",
         nodes: 3,
         pipeline: 1,
