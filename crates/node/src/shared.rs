@@ -245,7 +245,7 @@ impl Shared {
             transacting: (0..config.workers).map(|_| transactions::no_partitions()).collect(),
             eviction: Eviction::new(),
             credits: credit::Credits::default(),
-            senders: senders::Senders::default(),
+            senders: senders::Senders::new(config.workers),
             store_rules: store_rules::AppliedRules::default(),
             store_limits: store_limits::StoreLimits::new(),
             store_figures: Mutex::default(),

@@ -378,7 +378,7 @@ impl Worker {
         if is_new_second {
             self.timers.aged_at = env.now;
             self.peers.trim_reads();
-            env.shared.senders.forget_silent(env.now);
+            env.shared.senders.forget_silent(env.worker(), env.now);
         }
         let version = env.shared.senders.version.load(Ordering::Relaxed);
         if std::mem::replace(&mut self.timers.swept_version, version) != version || is_new_second {

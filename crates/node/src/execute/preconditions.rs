@@ -13,7 +13,7 @@ impl Executor<'_> {
     /// Whether these partitions may run a command: primary in the right epoch, no hand-over, a lease.
     pub(crate) fn admit(&self, routes: &[Route], states: &[LockedState<'_>]) -> Result<(), Refusal> {
         self.is_primary(routes, states)?;
-        if self.request_id.is_some_and(|id| !self.shared.senders.may_run(id)) {
+        if self.request_id.is_some_and(|id| !self.shared.senders.may_run(self.reply_to.worker, id)) {
             return Err(Refusal::Stale);
         }
         let is_handing_over = states.iter().any(|(_, state)| state.is_handing_over);

@@ -3,6 +3,7 @@
 //! A request must not run once its sender has asked what became of it, or is done with it. That is checked under
 //! the lock of a partition, and a question is noted here before it takes that lock.
 
+use crossbeam_utils::CachePadded;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -16,9 +17,12 @@ use crate::base::{RequestId, RequestSet};
 /// How long a silent sender is remembered: no request stays in flight longer to a primary that keeps its lease.
 const SILENCE_MAX: Duration = Duration::from_secs(3_600);
 
-#[derive(Default)]
+type Table = BTreeMap<u64, Arc<KnownSender>>;
+
 pub(crate) struct Senders {
-    all: RwLock<BTreeMap<u64, Arc<KnownSender>>>,
+    all: RwLock<Table>,
+    /// The entries that each worker uses, so that a request takes no lock that workers share.
+    of_workers: Box<[CachePadded<Mutex<Table>>]>,
     /// Rises whenever a sender is done with more requests.
     pub(crate) version: AtomicU64,
 }
@@ -26,7 +30,7 @@ pub(crate) struct Senders {
 #[derive(Default)]
 pub(crate) struct KnownSender {
     /// All requests from this one on may run.
-    free_from: AtomicU64,
+    free_from: CachePadded<AtomicU64>,
     said: Mutex<Said>,
 }
 
@@ -63,13 +67,27 @@ impl KnownSender {
 }
 
 impl Senders {
-    pub(crate) fn get(&self, sender: u64) -> Arc<KnownSender> {
+    pub(crate) fn new(workers: usize) -> Senders {
+        Senders {
+            all: RwLock::default(),
+            of_workers: (0..workers).map(|_| CachePadded::default()).collect(),
+            version: AtomicU64::new(0),
+        }
+    }
+
+    pub(crate) fn get(&self, worker: u16, sender: u64) -> Arc<KnownSender> {
+        Arc::clone(
+            self.of_workers[usize::from(worker)].lock().entry(sender).or_insert_with(|| self.entry(sender)),
+        )
+    }
+
+    fn entry(&self, sender: u64) -> Arc<KnownSender> {
         let known = self.all.read().get(&sender).cloned();
         known.unwrap_or_else(|| Arc::clone(self.all.write().entry(sender).or_default()))
     }
 
-    pub(crate) fn may_run(&self, id: RequestId) -> bool {
-        self.all.read().get(&id.sender).is_none_or(|sender| sender.may_run(id.sequence))
+    pub(crate) fn may_run(&self, worker: u16, id: RequestId) -> bool {
+        self.get(worker, id.sender).may_run(id.sequence)
     }
 
     /// None of these requests may run from now on.
@@ -89,7 +107,7 @@ impl Senders {
     }
 
     fn change(&self, requests: &RequestSet, now: Mono, change: impl FnOnce(&mut Said)) {
-        let sender = self.get(requests.sender);
+        let sender = self.entry(requests.sender);
         let said = &mut *sender.said.lock();
         change(said);
         said.at = now;
@@ -102,10 +120,12 @@ impl Senders {
         self.all.read().iter().map(|(id, sender)| (*id, sender.said.lock().open.clone())).collect()
     }
 
-    pub(crate) fn forget_silent(&self, now: Mono) {
-        self.all
-            .write()
-            .retain(|_, it| Arc::strong_count(it) > 1 || now.since(it.said.lock().at) < SILENCE_MAX);
+    pub(crate) fn forget_silent(&self, worker: u16, now: Mono) {
+        let is_recent = |sender: &KnownSender| now.since(sender.said.lock().at) < SILENCE_MAX;
+        self.of_workers[usize::from(worker)].lock().retain(|_, it| is_recent(it));
+        if worker == 0 {
+            self.all.write().retain(|_, it| Arc::strong_count(it) > 1 || is_recent(it));
+        }
     }
 }
 
@@ -115,10 +135,12 @@ mod tests {
 
     #[test]
     fn what_was_asked_for_or_is_done_never_runs_again() {
-        let senders = Senders::default();
+        let senders = Senders::new(1);
         let set = |sequences: &[u64]| RequestSet { sender: 1, sequences: sequences.to_vec() };
         let runnable = || {
-            (0..7).filter(|&sequence| senders.may_run(RequestId { sender: 1, sequence })).collect::<Vec<_>>()
+            (0..7)
+                .filter(|&sequence| senders.may_run(0, RequestId { sender: 1, sequence }))
+                .collect::<Vec<_>>()
         };
         senders.fence(&set(&[1, 5]), Mono(0));
         assert_eq!(runnable(), [0, 2, 3, 4, 6]);

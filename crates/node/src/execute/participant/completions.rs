@@ -16,7 +16,7 @@ impl Executor<'_> {
     /// Whether no sender has given up what the step would complete.
     pub(super) fn may_complete(&self, step: &Step) -> bool {
         let mut ids = Completion::all_in(&step.completions).map(|it| it.id).chain(step.request_id);
-        ids.all(|id| self.shared.senders.may_run(id))
+        ids.all(|id| self.shared.senders.may_run(self.reply_to.worker, id))
     }
 }
 

@@ -367,7 +367,9 @@ fn run_peer_request<'a>(
     };
     if let Some(id) = request.request_id {
         sender.take_if(|(other, _)| *other != id.sender);
-        let (_, sender) = sender.get_or_insert_with(|| (id.sender, runner.env.shared.senders.get(id.sender)));
+        let (_, sender) = sender.get_or_insert_with(|| {
+            (id.sender, runner.env.shared.senders.get(runner.env.worker(), id.sender))
+        });
         // The fence counts only under the lock.
         runner.lock.switch_to(runner.partition_locks, location.partition)?;
         (command.flags.has(commands::Flags::WRITE) && sender.may_run(id.sequence)).then_some(())?;

@@ -15,7 +15,7 @@ use crate::worker::transaction::member::Member;
 /// partitions move; from then on, any node may be asked in its place.
 pub(super) fn is_given_up(member: &Member, env: &Env) -> bool {
     member.forwarded.as_deref().is_some_and(|(id, routes)| {
-        !env.shared.senders.may_run(*id)
+        !env.shared.senders.may_run(env.worker(), *id)
             || routes.iter().any(|it| env.routing.route(it.partition).primary_epoch > it.primary_epoch)
     })
 }
