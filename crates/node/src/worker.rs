@@ -114,9 +114,7 @@ struct Timers {
     timeout_at: Mono,
     idle_at: Mono,
     attach_at: Mono,
-    /// The version of the senders at the last sweep of completion records.
-    swept_version: u64,
-    /// When those last became a second older.
+    /// When the completion records last became a second older.
     aged_at: Mono,
 }
 
@@ -380,9 +378,9 @@ impl Worker {
             self.peers.trim_reads();
             env.shared.senders.forget_silent(env.worker(), env.now);
         }
-        let version = env.shared.senders.version.load(Ordering::Relaxed);
-        if std::mem::replace(&mut self.timers.swept_version, version) != version || is_new_second {
-            sweep_completions(env, env.index, is_new_second.into());
+        let news = env.shared.senders.take_news(env.worker());
+        if let Some(open) = news.or_else(|| is_new_second.then(|| env.shared.senders.open())) {
+            sweep_completions(env, env.index, &open, is_new_second.into());
         }
     }
 

@@ -6,7 +6,7 @@
 use crossbeam_utils::CachePadded;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
@@ -21,11 +21,21 @@ type Table = BTreeMap<u64, Arc<KnownSender>>;
 
 pub(crate) struct Senders {
     all: RwLock<Table>,
-    /// The entries that each worker uses, so that a request takes no lock that workers share.
-    of_workers: Box<[CachePadded<Mutex<Table>>]>,
-    /// Rises whenever a sender is done with more requests.
-    pub(crate) version: AtomicU64,
+    of_workers: Box<[CachePadded<OfWorker>]>,
 }
+
+/// What a worker needs, so that it takes no lock that all workers share.
+#[derive(Default)]
+struct OfWorker {
+    used: CachePadded<Mutex<Table>>,
+    /// It has heard that a sender is done with more requests.
+    has_news: AtomicBool,
+    /// The open requests for its next sweep.
+    to_sweep: CachePadded<Mutex<Option<AllOpen>>>,
+}
+
+/// Ascending by sender.
+pub(crate) type AllOpen = Vec<(u64, Open)>;
 
 #[derive(Default)]
 pub(crate) struct KnownSender {
@@ -43,7 +53,7 @@ struct Said {
 
 /// The requests that a sender still waits for, ascending. All beyond the last count as open too.
 #[derive(Clone, Default)]
-pub(crate) struct Open(Arc<[u64]>);
+pub(crate) struct Open(Vec<u64>);
 
 impl Open {
     #[inline]
@@ -59,6 +69,14 @@ impl KnownSender {
         sequence >= self.free_from.load(SeqCst) || self.is_awaited(sequence)
     }
 
+    fn change(&self, now: Mono, change: impl FnOnce(&mut Said)) {
+        let said = &mut *self.said.lock();
+        change(said);
+        said.at = now;
+        let after_fenced = said.fenced.last().map(|last| last.saturating_add(1));
+        self.free_from.store(after_fenced.max(said.open.0.last().copied()).unwrap_or(0), SeqCst);
+    }
+
     #[cold]
     fn is_awaited(&self, sequence: u64) -> bool {
         let said = self.said.lock();
@@ -68,16 +86,16 @@ impl KnownSender {
 
 impl Senders {
     pub(crate) fn new(workers: usize) -> Senders {
-        Senders {
-            all: RwLock::default(),
-            of_workers: (0..workers).map(|_| CachePadded::default()).collect(),
-            version: AtomicU64::new(0),
-        }
+        Senders { all: RwLock::default(), of_workers: (0..workers).map(|_| CachePadded::default()).collect() }
     }
 
     pub(crate) fn get(&self, worker: u16, sender: u64) -> Arc<KnownSender> {
         Arc::clone(
-            self.of_workers[usize::from(worker)].lock().entry(sender).or_insert_with(|| self.entry(sender)),
+            self.of_workers[usize::from(worker)]
+                .used
+                .lock()
+                .entry(sender)
+                .or_insert_with(|| self.entry(sender)),
         )
     }
 
@@ -92,37 +110,38 @@ impl Senders {
 
     /// None of these requests may run from now on.
     pub(crate) fn fence(&self, requests: &RequestSet, now: Mono) {
-        self.change(requests, now, |said| said.fenced.extend(&requests.sequences));
+        self.entry(requests.sender).change(now, |said| said.fenced.extend(&requests.sequences));
     }
 
     /// Takes the [`Open`] requests of a sender. An older list, which another link may still bring, opens none again.
-    pub(crate) fn note_open(&self, requests: &RequestSet, now: Mono) {
-        self.change(requests, now, |Said { open, fenced, .. }| {
+    pub(crate) fn note_open(&self, worker: u16, requests: &RequestSet, now: Mono) {
+        self.get(worker, requests.sender).change(now, |Said { open, fenced, .. }| {
             if requests.sequences.last() >= open.0.last() {
                 *open = Open(requests.sequences.iter().copied().filter(|it| open.has(*it)).collect());
                 fenced.retain(|sequence| open.has(*sequence));
             }
         });
-        self.version.fetch_add(1, SeqCst);
+        self.of_workers[usize::from(worker)].has_news.store(true, SeqCst);
     }
 
-    fn change(&self, requests: &RequestSet, now: Mono, change: impl FnOnce(&mut Said)) {
-        let sender = self.entry(requests.sender);
-        let said = &mut *sender.said.lock();
-        change(said);
-        said.at = now;
-        let after_fenced = said.fenced.last().map(|last| last.saturating_add(1));
-        sender.free_from.store(after_fenced.max(said.open.0.last().copied()).unwrap_or(0), SeqCst);
+    /// The open requests, if they have changed since this worker's last sweep. The first worker collects them for all.
+    pub(crate) fn take_news(&self, worker: u16) -> Option<AllOpen> {
+        let has_news =
+            |it: &&CachePadded<OfWorker>| it.has_news.load(SeqCst) && it.has_news.swap(false, SeqCst);
+        if worker == 0 && self.of_workers.iter().filter(has_news).count() > 0 {
+            let open = self.open();
+            self.of_workers.iter().for_each(|it| *it.to_sweep.lock() = Some(open.clone()));
+        }
+        self.of_workers[usize::from(worker)].to_sweep.lock().take()
     }
 
-    /// The open requests, ascending by sender.
-    pub(crate) fn open(&self) -> Vec<(u64, Open)> {
+    pub(crate) fn open(&self) -> AllOpen {
         self.all.read().iter().map(|(id, sender)| (*id, sender.said.lock().open.clone())).collect()
     }
 
     pub(crate) fn forget_silent(&self, worker: u16, now: Mono) {
         let is_recent = |sender: &KnownSender| now.since(sender.said.lock().at) < SILENCE_MAX;
-        self.of_workers[usize::from(worker)].lock().retain(|_, it| is_recent(it));
+        self.of_workers[usize::from(worker)].used.lock().retain(|_, it| is_recent(it));
         if worker == 0 {
             self.all.write().retain(|_, it| Arc::strong_count(it) > 1 || is_recent(it));
         }
@@ -145,7 +164,7 @@ mod tests {
         senders.fence(&set(&[1, 5]), Mono(0));
         assert_eq!(runnable(), [0, 2, 3, 4, 6]);
         for open in [&[1, 2, 4][..], &[2, 4], &[1, 2, 4], &[0, 3]] {
-            senders.note_open(&set(open), Mono(0));
+            senders.note_open(0, &set(open), Mono(0));
             assert_eq!(runnable(), [2, 4, 6], "{open:?}");
         }
     }

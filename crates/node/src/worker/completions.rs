@@ -3,6 +3,7 @@
 use crate::base::completion::REPLY_BYTES_MAX;
 use crate::base::{Completion, IN_DOUBT, RequestId, TRY_AGAIN};
 use crate::partition::completions::Retention;
+use crate::shared::senders::AllOpen;
 use crate::wire::Route;
 use crate::worker::env::Env;
 
@@ -29,7 +30,7 @@ pub(crate) fn record_read(env: &Env, id: RequestId, routes: &[Route], reply: &[u
 }
 
 /// Drops the records that are no longer needed, in the partitions that fall to one worker.
-pub(crate) fn sweep_completions(env: &Env, worker: usize, passed_seconds: u16) {
+pub(crate) fn sweep_completions(env: &Env, worker: usize, open: &AllOpen, passed_seconds: u16) {
     let config = &env.shared.config;
     let retention = Retention {
         passed_seconds,
@@ -37,7 +38,7 @@ pub(crate) fn sweep_completions(env: &Env, worker: usize, passed_seconds: u16) {
             .unwrap_or(u16::MAX - 1),
         bytes_max: env.shared.transit_ceiling().clamp(2 * REPLY_BYTES_MAX as u64, BYTES_MAX) as usize,
     };
-    let open = env.shared.senders.open();
+
     let is_done = |id: RequestId| {
         open.binary_search_by_key(&id.sender, |it| it.0).is_ok_and(|at| !open[at].1.has(id.sequence))
     };

@@ -81,9 +81,11 @@ impl TransactionRunner<'_> {
                 .local()
                 .executor(&meta, reply_to, |executor| executor.find_completions(&requests, routes));
         }
-        self.env.shared.senders.note_open(&requests, self.env.now);
+        self.env.shared.senders.note_open(self.env.worker(), &requests, self.env.now);
         if header.is_awaited {
-            (0..self.env.shared.config.workers).for_each(|worker| sweep_completions(self.env, worker, 0));
+            let open = self.env.shared.senders.open();
+            (0..self.env.shared.config.workers)
+                .for_each(|worker| sweep_completions(self.env, worker, &open, 0));
         }
         Some((Vec::new(), 0))
     }
