@@ -65,6 +65,10 @@ pub trait Plane: Send + Sync + 'static {
     fn is_disk_full(&self) -> bool {
         false
     }
+    /// Whether too much of it waits in memory meanwhile.
+    fn is_log_overflowing(&self) -> bool {
+        false
+    }
     /// Whether only an operator ends a rolling upgrade.
     fn holds_upgrade(&self) -> bool {
         false
@@ -249,6 +253,10 @@ impl Plane for NodePlane {
 
     fn is_disk_full(&self) -> bool {
         self.shared.is_disk_full()
+    }
+
+    fn is_log_overflowing(&self) -> bool {
+        self.shared.is_journal_overflowing()
     }
 
     fn holds_upgrade(&self) -> bool {

@@ -283,6 +283,12 @@ impl Journal for LogJournal {
         self.appender.appended().map_or(u64::MAX, |position| position.0)
     }
 
+    fn is_overflowing(&self) -> bool {
+        self.space.is_full()
+            && self.position_bytes().saturating_sub(self.appender.written().0)
+                > self.unwritten_bytes_max.load(Ordering::Relaxed)
+    }
+
     fn confirms(&self) -> bool {
         self.policy == SyncPolicy::Always
     }

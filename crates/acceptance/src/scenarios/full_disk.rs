@@ -24,6 +24,13 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
                 Options::on_hosts(network.nodes()).flag("--appendonly", "yes").flag("--appendfsync", policy);
             options.machines = true;
             play(Cluster::formed(&context.binary, &options)?, policy, &mut report)?;
+            let mut options = Options::on_hosts(network.nodes()[..2].to_vec())
+                .flag("--appendonly", "yes")
+                .flag("--appendfsync", policy)
+                .flag("--maxmemory", "40mb")
+                .flag("--auto-aof-rewrite-min-size", "4mb");
+            options.machines = true;
+            play_without_a_replacement(&Cluster::formed(&context.binary, &options)?, policy, &mut report)?;
         }
         Ok(report)
     })
@@ -58,6 +65,19 @@ fn play(mut cluster: Cluster, policy: &str, report: &mut Report) -> Result<()> {
     cluster.wait_settled(NODES, FORM_TIMEOUT)?;
     check("wrong reads from the logs", wrong_reads(&cluster, &counts)?);
     report.note(format!("{policy}: settled {took:.1?} after the disks were freed"));
+    Ok(())
+}
+
+/// Twice `maxmemory` is written, while no other node can take the full one's copies.
+fn play_without_a_replacement(cluster: &Cluster, policy: &str, report: &mut Report) -> Result<()> {
+    machine(&cluster.nodes[1])?.fill_disk()?;
+    let mut refused = 0;
+    for _ in 0..10 {
+        refused += write(&cluster.nodes[0], &mut [0; COUNTERS])?;
+        // The other disk is small too, and needs its snapshots.
+        std::thread::sleep(Duration::from_millis(500));
+    }
+    report.exactly(&format!("{policy}: one of two is full: writes refused"), refused, 0);
     Ok(())
 }
 

@@ -76,6 +76,9 @@ pub struct MemberConfig {
     /// Its log lacks space, so it is to hold only what no other can. From feature level 8 on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_full_disk: bool,
+    /// It has no memory for more of its log either, so its replicas cannot wait to be replaced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_log_overflowing: bool,
 }
 
 impl ClusterMap {

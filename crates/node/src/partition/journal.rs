@@ -35,6 +35,10 @@ pub trait Journal: Send + Sync {
     fn position(&self) -> u64;
     /// Whether a record must be durable before it is acknowledged (`appendfsync always`).
     fn confirms(&self) -> bool;
+    /// Whether its disk is full, and more waits in memory than the budget allows.
+    fn is_overflowing(&self) -> bool {
+        false
+    }
 }
 
 /// An answer to a primary, deferred until the journal is durable up to a position.

@@ -37,8 +37,6 @@ const _: () = assert!(
 const SLOW_MAX: Duration = Duration::from_secs(10);
 /// A worker that has been in one turn for longer reads no acknowledgements.
 const LONG_TURN: Duration = Duration::from_millis(500);
-/// A replica with a full disk stays for so long unless it is replaced: the next disk may be about to fill too.
-const FULL_DISK_MAX: Duration = Duration::from_secs(10);
 /// How often the map is looked through for promotions and lagging replicas.
 const LOOK_PERIOD: Duration = Duration::from_millis(20);
 
@@ -73,8 +71,6 @@ pub struct Coordinator {
     drop_from: Mono,
     /// Replicas that the map calls slow: since when, and what they had confirmed then.
     slow: BTreeMap<PartitionId, (Mono, u64)>,
-    /// Since when this node has taken writes although the disk of another is full.
-    full_disk_since: Option<Mono>,
 }
 
 impl Coordinator {
@@ -92,7 +88,6 @@ impl Coordinator {
             hand_over_from: now + HAND_OVER_PERIOD,
             drop_from: now,
             slow: BTreeMap::new(),
-            full_disk_since: None,
         }
     }
 
@@ -186,7 +181,6 @@ impl Coordinator {
     /// Looks for learners to promote and replicas that hold writes up.
     fn look(&mut self, map: &ClusterMap, now: Mono) {
         let me = self.shared.me();
-        let gives_up_full_disks = self.gives_up_full_disks(map, now);
         self.slow.retain(|id, _| {
             map.assignment(*id).is_some_and(|it| it.slow.is_some() && it.primary == Some(me))
         });
@@ -207,12 +201,7 @@ impl Coordinator {
             let Some(primary) = state.primary() else { continue };
             // Stalled replicas first: a promotion waits for them too, and would time out and retry forever.
             let relief = diverged(primary)
-                .or_else(|| {
-                    assignment.replicas().find(|node| {
-                        (gives_up_full_disks || assignment.slow.is_some() && self.full_disk_since.is_some())
-                            && map.has_full_disk(*node)
-                    })
-                })
+                .or_else(|| self.out_of_space(map, assignment, now))
                 .map(PartitionOp::DropInSync)
                 .or_else(|| self.relief(handle.id, assignment, primary, now));
             let op = relief
@@ -238,12 +227,17 @@ impl Coordinator {
         }
     }
 
-    /// Whether replicas with a full disk are dropped now, with or without a replacement.
-    fn gives_up_full_disks(&mut self, map: &ClusterMap, now: Mono) -> bool {
-        let takes_writes = !self.shared.shortcuts.cannot_persist() && self.shared.may_serve(now);
-        let is_any_full = map.partners_of(self.shared.me()).any(|it| map.has_full_disk(it.node));
-        self.full_disk_since = self.full_disk_since.or(Some(now)).filter(|_| takes_writes && is_any_full);
-        self.full_disk_since.is_some_and(|since| now.since(since) > FULL_DISK_MAX)
+    /// A replica with a full disk that can take no more writes. Until then it stays unless it is replaced, since the
+    /// next disk may be about to fill too.
+    fn out_of_space(&self, map: &ClusterMap, assignment: &Assignment, now: Mono) -> Option<NodeId> {
+        let is_out = |node: &NodeId| {
+            map.config_of(*node)
+                .is_some_and(|it| it.is_log_overflowing || it.has_full_disk && assignment.slow.is_some())
+        };
+        assignment
+            .replicas()
+            .find(is_out)
+            .filter(|_| !self.shared.shortcuts.cannot_persist() && self.shared.may_serve(now))
     }
 
     /// Hands a stopped partition over to a replica, which has all that was acknowledged.

@@ -74,6 +74,11 @@ impl Shared {
         self.shortcuts.has(Reason::FullDisk)
     }
 
+    /// See [`Journal::is_overflowing`].
+    pub fn is_journal_overflowing(&self) -> bool {
+        self.durability.journal.read().as_ref().is_some_and(|it| it.is_overflowing())
+    }
+
     /// Whether writes are refused because of `stop-writes-on-bgsave-error`.
     pub fn set_save_failed(&self, has_failed: bool) {
         self.shortcuts.set(Reason::FailedSave, has_failed);
