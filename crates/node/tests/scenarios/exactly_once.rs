@@ -148,3 +148,42 @@ fn lost_partitions_do_not_hold_up_a_connection_for_ever() {
         assert!(cluster.now().since(began) < 2 * MOMENT, "{command}");
     }
 }
+
+#[test]
+fn a_lost_read_of_any_kind_does_not_see_the_write_behind_it() {
+    for read in [
+        "SCAN 0 COUNT 1000",
+        "WATCH @",
+        "CACHE.GET @",
+        "SORT_RO @",
+        "XREAD STREAMS @ 0",
+        "EVAL_RO return(redis.call('GET',KEYS[1])) 1 @",
+    ] {
+        let mut healthy = settled();
+        let ([key, _], client) = (keys(&healthy), healthy.connect(0));
+        let expected = text(&healthy.call(client, &read.replace('@', &key)));
+        for is_replicated in [true, false] {
+            let replies = through_a_failover(&mut settled(), &format!("{read};INCR @"), is_replicated);
+            // The cursor of SCAN depends on the number of nodes.
+            let expected = expected.trim_start_matches("[\"0\"");
+            assert!(replies.ends_with(&format!("{expected} (1)")), "{read}: {replies}");
+        }
+    }
+}
+
+#[test]
+fn a_push_does_not_survive_without_the_write_before_it() {
+    let mut cluster = settled();
+    let [payload, _] = keys(&cluster);
+    let mut all = (0..1_000).map(|number| format!("q{number}"));
+    let queue = all.find(|key| cluster.primary_of(key) == 2 && cluster.replicas_of(key) == [0]).unwrap();
+    let (producer, consumer) = (cluster.connect(0), cluster.connect(0));
+    cluster.net.stall(2, 1, true);
+    cluster.send(producer, &format!("SET {payload} v"));
+    cluster.send(producer, &format!("LPUSH {queue} job"));
+    cluster.run(MOMENT);
+    cluster.check(consumer, &format!("LLEN {queue}"), "(0)");
+    cluster.nodes[2].paused = true;
+    cluster.fail_over(2);
+    assert_eq!([(); 2].map(|()| text(&cluster.wait(producer))), ["OK", "(1)"]);
+}

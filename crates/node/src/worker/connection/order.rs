@@ -2,14 +2,18 @@
 
 use crate::partition::read_lease::bucket;
 use crate::worker::connection::Connection;
+use crate::worker::request::only_reads;
+use commands::{Command, Flags, Run};
 use stdx::Mono;
-use stdx::{NodeId, planted};
+use stdx::{PartitionId, planted};
 
 /// Where a command goes, as far as its order is concerned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Path {
-    /// Over the link to this node, which keeps the order.
-    Link(NodeId),
+    /// Over a link to this partition. Partitions fail over apart, so only one keeps the order of what runs again.
+    Link(PartitionId),
+    /// Over a link to several partitions of one node.
+    Partitions,
     /// Over the links to all nodes.
     Broadcast,
     /// Any other path, or several.
@@ -23,8 +27,22 @@ pub(crate) struct Pending {
     path: Option<Path>,
     /// Whether it includes a script.
     has_script: bool,
+    /// Whether it includes a [`Sent::UnrecordedRead`].
+    has_unrecorded_read: bool,
     /// The buckets of its keys, as far as this node has replicas of them.
     keys: u64,
+}
+
+/// What a command in flight means for later ones.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sent {
+    Plain,
+    /// It may touch any key.
+    Script,
+    /// Its reply gets no completion record. Writes wait for it, so that it can run again if it is lost.
+    UnrecordedRead,
+    /// Both of these.
+    ReadOnlyScript,
 }
 
 /// Whether the commands of a connection share a transaction for the sake of their order (`route::pipeline`).
@@ -41,6 +59,17 @@ pub(crate) enum Grouping {
     Undone,
 }
 
+impl Sent {
+    pub(crate) fn of(command: &Command) -> Sent {
+        match command.run {
+            Run::Script(it) if it.is_read_only() => Sent::ReadOnlyScript,
+            Run::Script(_) => Sent::Script,
+            _ if command.flags.has(Flags::READONLY) && !only_reads(command) => Sent::UnrecordedRead,
+            _ => Sent::Plain,
+        }
+    }
+}
+
 impl Pending {
     #[inline(always)]
     pub(crate) fn is_empty(&self) -> bool {
@@ -48,9 +77,15 @@ impl Pending {
     }
 
     #[inline(always)]
-    pub(crate) fn add(&mut self, path: Path, is_script: bool) {
+    pub(crate) fn add(&mut self, path: Path, sent: Sent) {
         self.path = Some(if self.path.is_none_or(|others| others == path) { path } else { Path::Other });
-        self.has_script |= is_script;
+        self.has_script |= matches!(sent, Sent::Script | Sent::ReadOnlyScript);
+        self.has_unrecorded_read |= matches!(sent, Sent::UnrecordedRead | Sent::ReadOnlyScript);
+    }
+
+    #[inline(always)]
+    pub(crate) fn holds_writes_back(&self) -> bool {
+        self.has_unrecorded_read
     }
 
     /// Notes the key of a command that was forwarded past this node's replica.
@@ -69,7 +104,8 @@ impl Pending {
     #[inline(always)]
     pub(crate) fn admits(&self, is_ordered: bool, path: impl FnOnce() -> Path) -> bool {
         self.path.is_none_or(|pending| {
-            !(is_ordered || self.has_script) || (pending != Path::Other && pending == path())
+            !(is_ordered || self.has_script)
+                || (matches!(pending, Path::Link(_) | Path::Broadcast) && pending == path())
         })
     }
 }
@@ -89,9 +125,9 @@ impl Connection {
     }
 
     /// Records a command that is about to be sent.
-    pub(crate) fn note_sent(&mut self, path: Path, is_script: bool) {
+    pub(crate) fn note_sent(&mut self, path: Path, sent: Sent) {
         self.sent = self.pending();
-        self.sent.add(path, is_script);
+        self.sent.add(path, sent);
         self.sent.keys = u64::MAX;
     }
 }

@@ -14,6 +14,7 @@ use crate::worker::clients::back_pressure::{expect_input, keeps_reply};
 use crate::worker::clients::limits::yields;
 use crate::worker::connection::answers::{answer_error, limit_output, limit_query};
 use crate::worker::connection::order::Grouping;
+use crate::worker::connection::order::Sent;
 use crate::worker::connection::{Connection, end_transaction, refresh_record, slot_map_of};
 use crate::worker::env::Env;
 use crate::worker::notify::tracking::await_reads;
@@ -401,7 +402,7 @@ fn run_routed(
         false => submit_next(worker, connection, &call, &mut buffer.out),
     };
     if outcome == Outcome::Elsewhere {
-        connection.note_sent(path_of(&worker.peers, &worker.env, meta.db, command, args), is_script);
+        connection.note_sent(path_of(&worker.peers, &worker.env, meta.db, command, args), Sent::of(command));
     }
     let may_wait = matches!(outcome, Outcome::Ready | Outcome::Gated(_))
         && buffer.out.len() - buffer.mark > LARGE_BYTES

@@ -27,6 +27,7 @@ use crate::shared::shortcuts::BATCHED_BYTES_MAX;
 use crate::shared::store_limits::grown_database;
 use crate::shared::{Routing, Shared};
 use crate::wire::frame::ClientOptions;
+use crate::worker::connection::order::Sent;
 use crate::worker::connection::order::{Path, Pending};
 use crate::worker::connection::{Connection, RepliesToCome, knows_cluster};
 use crate::worker::env::Env;
@@ -200,15 +201,10 @@ impl FastPath<'_> {
         while let Some((step, rest)) = steps.split_first().filter(|(step, _)| step.joins_batch()) {
             let is_unconfirmed =
                 replies.gated | u64::from(connection.gated) != 0 && orders_by_commit(self.env);
-            if is_unconfirmed || !pending.is_empty() {
-                let is_ordered = is_strict
-                    || step.shortcut == Shortcut::GetMany
-                    || step.command.is_some_and(Command::notifies);
-                if is_ordered && is_unconfirmed
-                    || !pending.admits(is_ordered, || path_of(&self.env.routing, batch.locations(step)))
-                {
-                    break;
-                }
+            if (is_unconfirmed || !pending.is_empty())
+                && would_overtake(&pending, batch, step, is_strict, is_unconfirmed)
+            {
+                break;
             }
             let start = out.len();
             if step.shortcut == Shortcut::Get && replies.all_known() {
@@ -240,7 +236,7 @@ impl FastPath<'_> {
                     });
                     read.flatten().or_else(|| {
                         let sent = runner.forward(&mut forwarder, batch, step, location, input)?;
-                        pending.add(path_of(&self.env.routing, &[*location]), false);
+                        pending.add(Path::Link(location.partition), sent_as(step));
                         if has_replica {
                             pending.add_key(location.locator.hash());
                         }
@@ -535,9 +531,29 @@ impl CommitContext<'_> {
 
 /// Where a fast-path command goes.
 #[inline(always)]
-fn path_of(routing: &Routing, locations: &[KeyLocation]) -> Path {
+fn path_of(locations: &[KeyLocation]) -> Path {
     match locations {
-        [location] if !location.here => routing.primary(location.partition).map_or(Path::Other, Path::Link),
+        [location] if !location.here => Path::Link(location.partition),
         _ => Path::Other,
     }
+}
+
+#[inline(always)]
+fn would_overtake(
+    pending: &Pending,
+    batch: &ParsedBatch,
+    step: &Step,
+    is_strict: bool,
+    is_unconfirmed: bool,
+) -> bool {
+    let is_ordered =
+        is_strict || step.shortcut == Shortcut::GetMany || step.command.is_some_and(Command::notifies);
+    is_ordered && is_unconfirmed
+        || pending.holds_writes_back() && step.command.is_some_and(|it| it.flags.has(commands::Flags::WRITE))
+        || !pending.admits(is_ordered, || path_of(batch.locations(step)))
+}
+
+#[inline(always)]
+fn sent_as(step: &Step) -> Sent {
+    step.command.filter(|_| step.shortcut == Shortcut::Batch).map_or(Sent::Plain, Sent::of)
 }

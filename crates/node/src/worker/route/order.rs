@@ -1,13 +1,15 @@
 //! The order of one connection's pipeline.
 //!
-//! Commands for the same node take effect there in order. Commands for different nodes run concurrently,
+//! Commands for the same partition take effect there in order. Those for different ones run concurrently,
 //! which another client can notice only by reading their keys. A command waits for all requests in flight to
-//! other nodes if it can wake or notify another client, if it has several keys, or under `pipeline-order
+//! other partitions if it can wake or notify another client, if it has several keys, or under `pipeline-order
 //! strict`. Since a script may touch any key, every later command waits for it in the same way.
 //!
 //! While replicas answer reads, such a command also waits until the earlier ones are confirmed.
 //!
 //! Many such waits in a row give way to one transaction: see [`super::pipeline`].
+
+use crate::admit::script_flags::may_write;
 
 use crate::base::{Counter, Queued, SlabId};
 use crate::shared::Destination;
@@ -78,14 +80,20 @@ pub(crate) fn would_overtake(
     if connection.gated > 0
         && env.now < env.awaits_messages_until
         && (is_exec || is_routed && matches!(command.run, Run::Script(_)))
-        && matches!(path(), Path::Link(_))
+        && matches!(path(), Path::Link(_) | Path::Partitions)
     {
         return true;
     }
     if connection.in_flight == 0 || !(is_exec || is_routed || command.is(ConnectionOp::Watch)) {
         return false;
     }
-    !connection.pending().admits(is_exec || is_ordered(env, command, args), path)
+    let pending = connection.pending();
+    pending.holds_writes_back() && (is_exec || writes(command))
+        || !pending.admits(is_exec || is_ordered(env, command, args), path)
+}
+
+pub(super) fn writes(command: &Command) -> bool {
+    command.flags.has(commands::Flags::WRITE) || may_write(command)
 }
 
 pub(crate) fn path_of(peers: &PeerLinks, env: &Env, db: u8, command: &Command, args: Args<'_>) -> Path {
@@ -100,7 +108,10 @@ pub(crate) fn path_of(peers: &PeerLinks, env: &Env, db: u8, command: &Command, a
 /// The path of a request on these partitions.
 pub(crate) fn path_to(peers: &PeerLinks, env: &Env, partitions: &[PartitionId]) -> Path {
     match env.routing.destination(partitions) {
-        Destination::There(node) if peers.link_to(node).is_some() => Path::Link(node),
+        Destination::There(node) if peers.link_to(node).is_some() => match partitions {
+            [first, rest @ ..] if rest.iter().all(|it| it == first) => Path::Link(*first),
+            _ => Path::Partitions,
+        },
         _ => Path::Other,
     }
 }

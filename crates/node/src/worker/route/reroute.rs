@@ -3,12 +3,14 @@
 use crate::admit::script_flags::may_write;
 use crate::base::{Cause, Counter, Delivery, IN_DOUBT, NO_QUORUM, Owner, ReplyTo, SlabId, TRY_AGAIN};
 use crate::wire::{Message, Scope, Status};
+use crate::worker::connection::order::Sent;
 use crate::worker::deferred::Deferred;
 use crate::worker::execute::stale_reads::needs_quorum;
 use crate::worker::observe::Note;
 use crate::worker::peer::Forward;
 use crate::worker::peer::forwards::is_for_client;
 use crate::worker::peer::request_ids::Tracking;
+use crate::worker::peer::request_ids::is_exactly_once;
 use crate::worker::route::notes::charge_wait;
 use crate::worker::{Worker, observe};
 use commands::Flags;
@@ -41,7 +43,7 @@ pub(crate) fn is_unanswered(worker: &mut Worker, key: SlabId, reply: &[u8]) -> b
             let is_lost_step = reply.is_empty() && matches!(forward.message, Message::Transaction(_));
             (reply == IN_DOUBT || reply == TRY_AGAIN || is_lost_step) && worker.peers.begin_doubt(key)
         }
-        Tracking::Read if reply == TRY_AGAIN => {
+        Tracking::Read | Tracking::None if reply == TRY_AGAIN && may_repeat(&worker.env, forward) => {
             if let Some(forward) = worker.peers.take_forward(key) {
                 handle_lost(worker, forward, false);
             }
@@ -49,6 +51,17 @@ pub(crate) fn is_unanswered(worker: &mut Worker, key: SlabId, reply: &[u8]) -> b
         }
         _ => false,
     }
+}
+
+/// Whether it is a read that no write of its client has followed.
+fn may_repeat(env: &crate::worker::env::Env, forward: &Forward) -> bool {
+    let command = forward.message.as_command().and_then(|request| request.command());
+    forward.tracking == Tracking::Read
+        || is_exactly_once(env)
+            && command.is_some_and(|it| {
+                it.is(commands::ConnectionOp::Watch)
+                    || matches!(Sent::of(it), Sent::UnrecordedRead | Sent::ReadOnlyScript)
+            })
 }
 
 /// The response to a forwarded command.

@@ -1,5 +1,6 @@
 //! Deferred commands: each is retried, in order, when something has changed, until its deadline.
 
+use super::order::writes;
 use crate::base::{CLUSTER_DOWN, Cause, Delivery, FENCED, NO_QUORUM, Owner, ReplyTo};
 use crate::execute::ReplyRoom;
 use crate::partition::key_locks::Blocker;
@@ -12,6 +13,7 @@ use crate::worker::admit::is_held_by_pause;
 use crate::worker::admit::stores::route_again;
 use crate::worker::clients::Clients;
 use crate::worker::connection::order::Path;
+use crate::worker::connection::order::Sent;
 use crate::worker::deferred::Deferred;
 use crate::worker::env::Env;
 use crate::worker::peer::PeerLinks;
@@ -24,7 +26,7 @@ use crate::worker::route::notes::charge_wait;
 use crate::worker::route::order::{path_of, path_to};
 use crate::worker::route::outcome::deliver_gated;
 use crate::worker::route::peer_requests::retry_for_link;
-use commands::{Args, Run};
+use commands::Args;
 use smallvec::SmallVec;
 use std::collections::{HashMap, HashSet};
 use stdx::{Mono, NodeId, planted};
@@ -155,12 +157,14 @@ fn retry(worker: &mut Worker, deferred: Deferred, reply_bytes: &mut usize) -> Op
             let request = message.as_command().expect("only a command is routed");
             let version = worker.peers.hop_version(&worker.env);
             let (_, path) = order_of(&worker.peers, &worker.env, request);
-            let may_be_script = request.scope == Scope::Multi
-                || request.command().is_some_and(|it| matches!(it.run, Run::Script(_)));
+            let sent = match request.scope {
+                Scope::Multi => Sent::Script,
+                _ => request.command().map_or(Sent::Plain, Sent::of),
+            };
             if let Owner::Connection(key) = reply_to.owner
                 && let Some(connection) = worker.clients.get_mut(key)
             {
-                connection.note_sent(path, may_be_script);
+                connection.note_sent(path, sent);
                 connection.set_deferred(reply_to.slot, false);
                 connection.in_flight_version = version;
             }
@@ -234,7 +238,10 @@ fn would_overtake_again(clients: &Clients, env: &Env, peers: &PeerLinks, deferre
     }
     let Message::Command(request) = &deferred.message else { return false };
     let (is_ordered, path) = order_of(peers, env, request);
-    is_ordered && is_unconfirmed || !connection.pending().admits(is_ordered, || path)
+    is_ordered && is_unconfirmed
+        || connection.pending().holds_writes_back()
+            && (request.scope == Scope::Multi || request.command().is_some_and(writes))
+        || !connection.pending().admits(is_ordered, || path)
 }
 
 /// Whether a connection has nothing in flight. A returned command waits for those sent after it: they are

@@ -16,6 +16,7 @@ use crate::worker::clients::monitor::begin_monitoring;
 use crate::worker::connection::answers::answer;
 use crate::worker::connection::order::Grouping;
 use crate::worker::connection::order::Path;
+use crate::worker::connection::order::Sent;
 use crate::worker::connection::{Connection, Fetch, Transaction, end_transaction};
 use crate::worker::env::Env;
 use crate::worker::exec_plan::{Entry, ExecPlan, Keyed, entries_of};
@@ -208,7 +209,10 @@ fn exec_keyed(
         &mut buffer.out,
     );
     if outcome == Outcome::Elsewhere {
-        connection.note_sent(path_to(&worker.peers, &worker.env, partitions), keyed.has_scripts);
+        connection.note_sent(
+            path_to(&worker.peers, &worker.env, partitions),
+            if keyed.has_scripts { Sent::Script } else { Sent::Plain },
+        );
     }
     take_outcome(worker, conn_id, connection, command, outcome, buffer, mode)
 }
@@ -235,7 +239,7 @@ fn exec_in_parts(
     if has_rest {
         connection.note_order_wait(worker.env.now);
     }
-    connection.note_sent(Path::Other, true);
+    connection.note_sent(Path::Other, Sent::Script);
     connection.await_reply(has_rest || coordinates, discard);
     let Keyed { argv, partitions, pauses, .. } = keyed;
     let version = connection.session.version;

@@ -11,6 +11,7 @@ use crate::worker::clients::Clients;
 use crate::worker::connection::Connection;
 use crate::worker::connection::answers::answer;
 use crate::worker::connection::order::Path;
+use crate::worker::connection::order::Sent;
 use crate::worker::execute::watch::renew_watches;
 use crate::worker::fan_out::then::Then;
 use crate::worker::fan_out::{FanOut, Parts};
@@ -111,7 +112,7 @@ pub(super) fn watch(
     connection.in_flight_version = worker.peers.in_flight_version(&worker.env, connection);
     connection.watches_to_come += 1;
     let discard = connection.discards(mode);
-    connection.note_sent(Path::Other, false);
+    connection.note_sent(Path::Other, Sent::UnrecordedRead);
     connection.await_reply(false, discard);
     let command = lookup(b"watch").expect("WATCH is in the table");
     let request =

@@ -37,9 +37,9 @@ pub(super) enum Kind {
 /// How many commands would wait for the one before.
 #[derive(Default)]
 pub(super) struct Waits {
-    /// That is at another node.
+    /// That is at another node, or in another partition there.
     pub(super) for_nodes: usize,
-    /// It is at the same node, whose replicas answer reads.
+    /// It is in the same place, whose replicas answer reads.
     pub(super) for_replicas: usize,
 }
 
@@ -108,8 +108,8 @@ impl Upcoming<'_> {
             return Waits { for_nodes: kinds.filter(|kind| *kind == first).count(), for_replicas: 0 };
         }
         let mut waits = Waits::default();
-        let mut last_primary = None;
-        let mut has_changed_node = false;
+        let mut last_place = None;
+        let mut has_moved = false;
         let mut is_queued = false;
         for step in &self.steps[..kinds.count()] {
             let Some(command) = step.command.filter(|_| !is_never_located(step)) else {
@@ -117,11 +117,12 @@ impl Upcoming<'_> {
                 continue;
             };
             let locations = self.batch.locations(step);
-            for primary in locations.iter().map(|location| env.routing.primary(location.partition)) {
-                has_changed_node |= last_primary.replace(primary).is_some_and(|last| last != primary);
+            // Only this node keeps the order between its partitions.
+            for place in locations.iter().map(|location| (!location.here).then_some(location.partition)) {
+                has_moved |= last_place.replace(place).is_some_and(|last| last != place);
             }
             // A message goes to all nodes.
-            has_changed_node |= is_publish(command) && last_primary.take().is_some();
+            has_moved |= is_publish(command) && last_place.take().is_some();
             let is_exec = command.is(ConnectionOp::Exec);
             is_queued = command.is(ConnectionOp::Multi) || is_queued && !is_exec;
             let is_ordered = is_exec
@@ -132,7 +133,7 @@ impl Upcoming<'_> {
                 || command.flags.has(Flags::WRITE) && env.wanted_events().tells_commands()
                 || locations.len() > 1;
             if is_ordered && !is_queued {
-                if std::mem::take(&mut has_changed_node) {
+                if std::mem::take(&mut has_moved) {
                     waits.for_nodes += 1;
                 } else {
                     waits.for_replicas += usize::from(env.shared.read_leases.are_in_use(env.now));
