@@ -12,6 +12,7 @@
 
 mod attributes;
 mod batch;
+mod coalesce;
 mod codec;
 mod corrupt;
 mod effect;
@@ -26,6 +27,7 @@ mod varint;
 
 pub use attributes::{Attributes, INVALIDATED, OwnedAttributes, TAGS_MAX};
 pub use batch::{BATCH_HEADER_BYTES, Batch, Records, batch_length, decode_batch, encode_batch};
+pub use coalesce::coalesce;
 pub use codec::{Decoder, decode, transaction_len, write_transaction};
 pub use corrupt::Corrupt;
 pub use effect::{Cause, Effect, Hashes};

@@ -5,6 +5,7 @@
 
 pub(crate) mod blocked_clients;
 pub(crate) mod branch;
+mod branch_size;
 mod cache_leases;
 mod change_times;
 mod commit_gate;

@@ -43,6 +43,10 @@ impl Published {
         self.channels.bytes.is_empty() && self.shards.bytes.is_empty()
     }
 
+    pub(crate) fn len_bytes(&self) -> usize {
+        self.channels.len_bytes() + self.shards.len_bytes()
+    }
+
     /// The channel of each message.
     pub(crate) fn names(&self) -> impl Iterator<Item = (ChannelKind, &[u8])> {
         let channels = self.channels.iter().step_by(2).map(|name| (ChannelKind::Channel, name));

@@ -373,7 +373,7 @@ impl Executor<'_> {
                     foreign: &foreign,
                 };
                 let ran = executor.run_with_copies(call, states, &mut BTreeMap::new(), out);
-                refused = ran.map_or(Some(Refused::Unavailable), |()| executor.count_copied(id, states));
+                refused = ran.map_or(Some(Refused::Unavailable), |()| executor.count_effects(id, states));
                 return;
             }
             let reply = &mut Reply::new(out, operation.version);
@@ -386,8 +386,10 @@ impl Executor<'_> {
                 Run::Blocking(it) if executor.finds_nothing(it, args, states) => {}
                 _ => executor.run_on(command, &run, states, &[], args, reply),
             }
-            if executor.origin.unwrap_or(command).value_from != ValueFrom::Arguments {
-                refused = executor.count_copied(id, states);
+            if !operation.has_no_script
+                || executor.origin.unwrap_or(command).value_from != ValueFrom::Arguments
+            {
+                refused = executor.count_effects(id, states);
             }
         })?;
         refused.map_or(Ok(()), |refused| Err(Stop::Refused(refused)))

@@ -6,6 +6,7 @@
 //! Prepare and outcome records are replicated with the partition ([`effect::TransactionRecord`]). A new
 //! primary opens a branch for each prepare record, and locks the whole partition until they are decided.
 
+use super::branch_size::BranchSize;
 use super::history::History;
 use super::key_locks::{LockTable, Requester};
 use super::replica_data::apply_all;
@@ -26,6 +27,8 @@ use store::Undo;
 
 /// How long a fence is kept: no step stays in flight longer to a primary that keeps its lease.
 const FENCE_LIFE: Duration = Duration::from_secs(3_600);
+/// Shorter effects are not coalesced.
+const COALESCED_BYTES_MIN: usize = 64 * 1024;
 
 /// One transaction in one partition.
 pub(crate) struct Branch {
@@ -50,8 +53,9 @@ pub(crate) struct Branch {
     has_invalidated: bool,
     /// How many of its commands have drawn at random.
     draws: u64,
-    /// The effects of those that copy values.
-    pub(crate) copied_bytes: u64,
+    size: BranchSize,
+    /// The length at which its effects are coalesced next.
+    coalesce_at: usize,
     pub(super) workspaces: Vec<Workspace>,
 }
 
@@ -112,9 +116,20 @@ impl Branch {
             lookups: HeldLookups::default(),
             has_invalidated: false,
             draws: 0,
-            copied_bytes: 0,
+            size: BranchSize::default(),
+            coalesce_at: COALESCED_BYTES_MIN,
             workspaces: Vec::new(),
         }
+    }
+
+    /// Drops what later changes have replaced, so that a loop over a few keys takes little memory.
+    #[cold]
+    fn coalesce(&mut self) -> Result<(), effect::Corrupt> {
+        self.effects = effect::coalesce(&self.effects)?;
+        self.coalesce_at = COALESCED_BYTES_MIN.max(2 * self.effects.len());
+        let mut seen = std::collections::HashSet::new();
+        self.touched.retain(|it| seen.insert((it.place, it.ends_watches, it.wakes_clients)));
+        Ok(())
     }
 
     /// Whether it has changed such a database.
@@ -217,6 +232,20 @@ impl State {
         self.check_effects()?;
         self.record.clear();
         Ok(())
+    }
+
+    /// Counts a branch that has been entered, with its latest command: see [`BranchSize::report`].
+    #[inline]
+    pub(crate) fn measure_branch(&mut self, id: TransactionId) -> Option<u64> {
+        let branch = self.branches.get_mut(id)?;
+        if branch.effects.len() >= branch.coalesce_at && branch.touched.len() > 1 && !self.record.is_empty() {
+            branch.coalesce().unwrap_or_else(|_| self.record.mark_corrupt());
+        }
+        let bytes = branch.effects.len()
+            + self.record.bytes().len()
+            + size_of_val(&branch.touched[..])
+            + size_of_val(&branch.events[..]);
+        branch.size.report(id, bytes as u64, &self.meter)
     }
 
     /// Takes the changes of all branches out of the store.

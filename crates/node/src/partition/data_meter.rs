@@ -1,7 +1,11 @@
 //! Counts the bytes of all partitions as they change, and those of each store with an eviction policy.
 
+use super::branch_size::Total;
+use crate::base::transaction_id::TransactionId;
 use crate::partition::{Role, State};
 use crossbeam_utils::CachePadded;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -80,6 +84,8 @@ pub(crate) struct DataMeter {
     pub(crate) evicts: AtomicBool,
     /// What transactions have reserved for their workspaces.
     pub(crate) workspace_bytes: AtomicU64,
+    /// The sizes of the large ones.
+    pub(super) transactions: Mutex<BTreeMap<TransactionId, Total>>,
     /// Staged bytes that are not among `bytes`.
     pub(crate) uncounted_bytes: AtomicU64,
     /// A partition reports once its size has changed by this much, so that workers rarely write here.
@@ -105,6 +111,7 @@ impl DataMeter {
             limit: AtomicU64::new(0),
             evicts: AtomicBool::new(false),
             workspace_bytes: AtomicU64::new(0),
+            transactions: Mutex::default(),
             uncounted_bytes: AtomicU64::new(0),
             step_bytes: AtomicU64::new(0),
             bytes: CachePadded::default(),

@@ -66,6 +66,8 @@ pub(crate) struct Transaction {
     pub(crate) bytes: usize,
     /// A command was refused while queueing: EXEC aborts.
     pub(crate) spoiled: bool,
+    /// The length of its longest command.
+    pub(crate) largest_bytes: usize,
     pub(crate) fetch: Fetch,
     /// Database after the SELECTs queued so far.
     pub(crate) db: u8,

@@ -218,15 +218,15 @@ fn limited(policy: &str) -> Cluster {
 }
 
 #[test]
-fn a_loop_of_copies_is_refused_before_it_evicts() {
-    for bytes in [500_000, 1_200_000] {
+fn a_loop_of_copies_evicts_nothing() {
+    for (bytes, error) in [(500_000, ""), (1_200_000, "OOM")] {
         let cluster = &mut limited("allkeys-lru");
         let (from, to, client) = (cluster.key_on(0, "from"), cluster.key_on(1, "to"), cluster.connect(0));
         run(cluster, client, &format!("{}|SETRANGE {from} {bytes} x", fill("SET k# v", "", 0..100)));
         let script =
             b"for i=1,50 do redis.call('rename',KEYS[1],KEYS[2]) redis.call('rename',KEYS[2],KEYS[1]) end";
         cluster.send_words(client, &[b"EVAL", script, b"2", from.as_bytes(), to.as_bytes()]);
-        assert_eq!(code(&cluster.wait(client)), "OOM");
+        assert_eq!(code(&cluster.wait(client)), error);
         cluster.check(client, "DBSIZE", "(101)");
     }
 }

@@ -260,3 +260,36 @@ fn memory_that_another_primary_has_freed_is_used_at_once() {
         cluster.run(Duration::from_millis(200));
     }
 }
+
+#[test]
+fn a_script_keeps_only_what_fits_until_it_commits() {
+    let mut cluster = unequal(2, 100, "noeviction");
+    let (client, subscriber) = (cluster.connect(0), cluster.connect(1));
+    cluster.call(subscriber, "SUBSCRIBE news");
+    let mut repeat = |calls: &str| {
+        let script = format!("local v = string.rep('x', 20000) for i = 1, 400 do {calls} end return 1");
+        cluster.send_words(client, &[b"EVAL", script.as_bytes(), b"0"]);
+        crate::harness::client::text(&cluster.wait(client))
+    };
+    assert_eq!(repeat("redis.call('SET', i % 2, v .. i)"), "(1)");
+    for calls in ["redis.call('SET', i, v)", "redis.call('APPEND', 0, v)", "redis.call('PUBLISH', 'news', v)"]
+    {
+        assert!(repeat(calls).starts_with("-OOM"), "{calls}");
+    }
+    cluster.nodes[1].paused = true;
+    cluster.fail_over(1);
+    cluster.check(client, "DBSIZE", "(2)");
+    cluster.check(client, "GETRANGE 0 20000 -1", "\"400\"");
+    cluster.check(client, "GETRANGE 1 20000 -1", "\"399\"");
+}
+
+#[test]
+fn a_multi_queues_only_what_fits() {
+    let mut cluster = unequal(2, 100, "allkeys-lru");
+    let (client, set) = (cluster.connect(0), format!("SET key {}", "v".repeat(20_000)));
+    cluster.check(client, "MULTI", "OK");
+    let mut code = |line: &str| crate::harness::client::code(&cluster.call(client, line));
+    assert!((0..200).any(|_| code(&set) == "OOM"));
+    assert_eq!(code("EXEC"), "EXECABORT");
+    cluster.check(client, "DBSIZE", "(0)");
+}

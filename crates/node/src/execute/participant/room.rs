@@ -24,6 +24,7 @@ const COMMIT_DELAY_MAX: Duration = Duration::from_millis(50);
 
 /// Effects are in the branch, its undo log, the prepare record and the logs. The node may replicate as many more.
 const EFFECT_COPIES: u64 = 8;
+const UNLOGGED_COPIES: u64 = 2;
 
 /// A step's wait for memory.
 #[derive(Default)]
@@ -94,19 +95,12 @@ impl Executor<'_> {
         Ok(())
     }
 
-    /// Counts what a command has copied in one step. A loop of those would fill the memory with effects.
-    #[cold]
-    pub(super) fn count_copied(&self, id: TransactionId, states: &mut [LockedState<'_>]) -> Option<Refused> {
-        let mut copied = 0;
-        for (_, state) in states {
-            let bytes = state.record.bytes().len() as u64;
-            let branch = state.branches.get_mut(id)?;
-            branch.copied_bytes += bytes;
-            copied += branch.copied_bytes;
-        }
-        let is_much = copied / 2 > self.shared.whole_bytes_max().max(LARGE_BYTES as u64);
-        (is_much && copied * EFFECT_COPIES > self.shared.room_up_to(self.shared.excess_bytes_max()))
-            .then_some(Refused::NoRoom)
+    /// Counts what a script has written, or a command has copied. A loop would fill the memory with effects.
+    pub(super) fn count_effects(&self, id: TransactionId, states: &mut [LockedState<'_>]) -> Option<Refused> {
+        let bytes = states.iter_mut().filter_map(|(_, state)| state.measure_branch(id)).max()?;
+        let copies =
+            if states.iter().any(|(_, state)| state.is_logged()) { EFFECT_COPIES } else { UNLOGGED_COPIES };
+        (!self.shared.may_keep_for_commit(bytes, copies)).then_some(Refused::NoRoom)
     }
 
     /// What a workspace may take without any eviction.

@@ -23,6 +23,8 @@ use stdx::{DatabaseSet, Mono, PartitionId};
 const TICK_TIME: Duration = Duration::from_millis(1);
 /// Most declared keys that are searched for the key of a call; hashing it again is cheaper than more.
 const SEARCHED_KEYS_MAX: usize = 4;
+/// With more effects beside its largest write, a script becomes a transaction, whose memory has a limit.
+const EFFECT_BYTES_MAX: usize = 1024 * 1024;
 /// The error of every call once the script is abandoned; no client sees the result.
 const GIVEN_UP: &str = "ERR the script starts again as a transaction";
 
@@ -35,6 +37,9 @@ pub(super) struct ScriptHost<'h, 'a> {
     pub(super) declared: (u8, &'h [&'h [u8]], &'h [KeyLocation]),
     started: Mono,
     ticked_at: Mono,
+    /// Its effects so far, and the most of one command.
+    effect_bytes: usize,
+    largest_bytes: usize,
     last_error: LastError,
     ran: Ran,
 }
@@ -104,6 +109,8 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
             declared: (0, &[], &[]),
             started: now,
             ticked_at: now,
+            effect_bytes: 0,
+            largest_bytes: 0,
             last_error: LastError::default(),
             ran,
         }
@@ -190,8 +197,12 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         }
         self.executor.check_locks(&mut states, command, args, Mode::of(command)).ok()?;
         self.rules.has_written |= command.flags.has(Flags::WRITE);
+        let before = effect_bytes(&states);
         self.executor.run_on(command, &run, &mut states, placed.as_slice(), args, reply);
-        Some(())
+        let added = effect_bytes(&states).saturating_sub(before);
+        self.effect_bytes += added;
+        self.largest_bytes = self.largest_bytes.max(added);
+        (self.effect_bytes - self.largest_bytes <= EFFECT_BYTES_MAX).then_some(())
     }
 
     /// The location of a command's only key, if the script has declared it: its partition is locked then.
@@ -239,4 +250,8 @@ impl<'h, 'a> ScriptHost<'h, 'a> {
         self.rules.ask_node(&mut host, db, published, command, args, reply);
         self.ran.databases.insert(*db);
     }
+}
+
+fn effect_bytes(states: &[crate::partition::LockedState<'_>]) -> usize {
+    states.iter().map(|(_, state)| state.record.bytes().len()).sum()
 }

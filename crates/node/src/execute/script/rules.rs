@@ -11,6 +11,9 @@ use protocol::Reply;
 use scripting::Refusal;
 use std::sync::Arc;
 
+/// A message waits for the commit, and then passes through links and the outputs of subscribers.
+const MESSAGE_COPIES: u64 = 8;
+
 /// The limits of one run.
 pub(crate) struct Rules {
     /// The user that it runs as; `None` if unrestricted.
@@ -94,6 +97,11 @@ impl Rules {
                 (session.db, session.version) = (*db, reply.version());
                 run(&mut SessionCtx { session: &mut session, host }, args, reply);
                 *db = session.db;
+            }
+            Run::Nodes { .. }
+                if !host.shared.may_keep_for_commit(published.len_bytes() as u64, MESSAGE_COPIES) =>
+            {
+                reply.error(commands::error::NO_ROOM)
             }
             Run::Nodes { .. } => host.run_for_all_nodes(command, args, published, reply),
             // A script can neither wait nor ask other nodes.

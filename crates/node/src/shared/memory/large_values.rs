@@ -1,5 +1,6 @@
 //! Which values move in parts, and how much memory they may take on their way.
 
+use super::LARGE_BYTES;
 use crate::shared::Shared;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -36,6 +37,14 @@ impl Shared {
 
     pub(crate) fn workspace_bytes(&self) -> u64 {
         self.memory.data.workspace_bytes.load(Relaxed)
+    }
+
+    /// Whether a script or MULTI may keep so much until its end, where it needs so many copies of it.
+    #[inline]
+    pub(crate) fn may_keep_for_commit(&self, bytes: u64, copies: u64) -> bool {
+        bytes <= 2 * LARGE_BYTES as u64
+            || bytes / 2 <= self.whole_bytes_max()
+            || bytes * copies <= self.room_up_to(self.excess_bytes_max())
     }
 
     /// What a command may allocate now, until the node is `excess` bytes above its limit.

@@ -3,11 +3,14 @@
 use crate::base::Queued;
 use crate::wire::frame::Argv;
 use crate::worker::connection::Connection;
-use crate::worker::connection::answers::limit_query;
+use crate::worker::connection::answers::{answer_error, limit_query};
 use crate::worker::driver::serve::Next;
 use crate::worker::env::Env;
 use commands::session::ReplyMode;
 use commands::{Args, Command, Properties, Run};
+
+/// At EXEC the commands are also in its request, in the operations and on the links, and their effects in the records.
+const QUEUE_COPIES: u64 = 8;
 
 pub(super) fn queue_in_multi(
     env: &Env,
@@ -23,6 +26,13 @@ pub(super) fn queue_in_multi(
         transaction.db = chosen.or_else(|| Some(env.shared.stores().named(args.at(1))?.db)).unwrap_or(db);
     }
     let argv = Argv::copy_of(args.as_slice());
+    transaction.largest_bytes = transaction.largest_bytes.max(argv.len_bytes());
+    let beside_largest = (transaction.bytes + argv.len_bytes()).saturating_sub(transaction.largest_bytes);
+    if !env.shared.may_keep_for_commit(beside_largest as u64, QUEUE_COPIES) {
+        transaction.spoiled = true;
+        answer_error(env, connection, commands::error::NO_ROOM, mode);
+        return Next::Continue;
+    }
     transaction.bytes += argv.len_bytes();
     if let Run::Script(scripted) = command.run
         && scripted.is_by_digest()
