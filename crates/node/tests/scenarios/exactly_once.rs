@@ -164,9 +164,9 @@ fn a_lost_read_of_any_kind_does_not_see_the_write_behind_it() {
         let expected = text(&healthy.call(client, &read.replace('@', &key)));
         for is_replicated in [true, false] {
             let replies = through_a_failover(&mut settled(), &format!("{read};INCR @"), is_replicated);
-            // The cursor of SCAN depends on the number of nodes.
-            let expected = expected.trim_start_matches("[\"0\"");
-            assert!(replies.ends_with(&format!("{expected} (1)")), "{read}: {replies}");
+            // A cursor and a token differ after a failover.
+            let expected = expected.trim_start_matches("[\"0\"").split("\"t").next().unwrap();
+            assert!(replies.contains(expected) && replies.ends_with(" (1)"), "{read}: {replies}");
         }
     }
 }
