@@ -16,6 +16,7 @@ mod agreed;
 mod anew;
 mod apply;
 mod command;
+mod cuts;
 mod feature_level;
 mod last_copy;
 mod settings;
@@ -33,6 +34,7 @@ use stdx::{Epoch, MapVersion, NodeId, PartitionId, Slot};
 
 pub use agreed::{AgreedTable, AgreedUpdate, LIBRARIES_BYTES_MAX, USERS_BYTES_MAX};
 pub(crate) use anew::LEAP;
+pub use cuts::{LogEnd, VoidCuts};
 
 pub use command::{Applied, ChangeOutcome, MapCommand, PartitionChange, PartitionOp, Refusal};
 pub use feature_level::FeatureLevel;
@@ -234,6 +236,8 @@ pub struct ClusterMap {
     member_configs: BTreeMap<NodeId, MemberConfig>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     hash_key: Option<u64>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    void_cuts: Vec<VoidCuts>,
     #[serde(default, skip_serializing_if = "stores::StoreTable::is_untouched")]
     store_table: stores::StoreTable,
     /// Left out at the base level, so that such a map is encoded exactly as by the first release.

@@ -143,10 +143,14 @@ pub(super) async fn older_copies(core: &Core, version: MapVersion) -> Answer {
     if !settings::await_map(core, version).await {
         return Answer::Busy;
     }
-    let copies = core.off_thread(|plane| plane.older_copies()).await.into_iter();
+    let (copies, log_end) = core.off_thread(|plane| (plane.older_copies(), plane.log_end())).await;
+    let map = core.raft.map();
+    let is_in_sync = |id| map.assignment(id).is_some_and(|it| it.in_sync.contains(&core.me.node));
+    let copies =
+        copies.into_iter().filter(|(id, ..)| is_in_sync(*id) || !core.plane.begins_in_void_cut(*id, &map));
     let copies =
         copies.map(|(partition, born, last)| OlderCopy { partition, born, last: (last.epoch, last.counter) });
-    Answer::OlderCopies { incarnation: core.me.incarnation, copies: copies.collect() }
+    Answer::OlderCopies { incarnation: core.me.incarnation, copies: copies.collect(), log_end }
 }
 
 /// Asks a member, which may be this node.
@@ -163,7 +167,7 @@ pub(super) async fn survey_copies(core: &Arc<Core>, map: &ClusterMap) -> Survey 
     let request = Request::OlderCopies(map.version);
     for member in map.members.values().filter(|member| member.is_alive() && !member.is_witness()) {
         let (incarnation, copies) = match ask_member(core, member, &request).await {
-            Ok(Answer::OlderCopies { incarnation, copies }) => (incarnation, copies),
+            Ok(Answer::OlderCopies { incarnation, copies, .. }) => (incarnation, copies),
             Ok(_) => {
                 survey.obstacle = Some(RoundError::MapLags(member.name.clone()));
                 continue;

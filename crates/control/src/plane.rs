@@ -3,6 +3,7 @@
 //! A trait, so that a cluster of control planes can be tested in one process without keys and workers.
 
 use cluster::balance::MemoryReport;
+use cluster::map::LogEnd;
 use cluster::{Applied, ClusterMap, ClusterSettings, LastCopyPolicy, PartitionChange};
 use commands::latency::RequestsInfo;
 use net::io::{self, Connection};
@@ -100,6 +101,14 @@ pub trait Plane: Send + Sync + 'static {
     /// Complete copies that are not in sync: partition, the epoch in which it began, and the last record.
     fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
         Vec::new()
+    }
+    /// How the log ends that this process has loaded.
+    fn log_end(&self) -> Option<LogEnd> {
+        None
+    }
+    /// Whether a loaded copy cannot go back as far as the cluster has.
+    fn begins_in_void_cut(&self, _partition: PartitionId, _map: &ClusterMap) -> bool {
+        false
     }
     /// The number of keys in each complete copy, with or without a role.
     fn key_counts(&self) -> Vec<(PartitionId, u64)> {
@@ -270,6 +279,14 @@ impl Plane for NodePlane {
 
     fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
         self.shared.older_copies()
+    }
+
+    fn log_end(&self) -> Option<LogEnd> {
+        self.shared.log_end()
+    }
+
+    fn begins_in_void_cut(&self, partition: PartitionId, map: &ClusterMap) -> bool {
+        self.shared.begins_in_void_cut(partition, map)
     }
 
     fn key_counts(&self) -> Vec<(PartitionId, u64)> {

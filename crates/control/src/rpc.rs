@@ -120,7 +120,12 @@ pub(super) enum Answer {
     /// The highest feature level supported.
     FeatureLevel(FeatureLevel),
     /// The complete copies that this process has without being in sync.
-    OlderCopies { incarnation: u64, copies: Vec<OlderCopy> },
+    OlderCopies {
+        incarnation: u64,
+        copies: Vec<OlderCopy>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        log_end: Option<cluster::map::LogEnd>,
+    },
     /// The password, if the node has it.
     Password(Option<super::password::Password>),
     /// `None` if the node has no limit.

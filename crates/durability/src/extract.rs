@@ -9,6 +9,7 @@
 mod tags_fixture;
 mod transactions;
 
+use crate::cuts::CutFilter;
 use commands::attributes::options_for;
 use commands::generic::payload::{dump_collection, dump_filter};
 use effect::{Effect, Elements, Kind};
@@ -84,7 +85,12 @@ fn replay(plan: &Plan, rebuilt: &mut Rebuilt) -> Result<Vec<Partial>, RecoveryEr
     for (&partition, damage) in plan.refused() {
         partial.insert(partition, Partial { partition, keys: 0, left_out: 0, damage: Some(damage.clone()) });
     }
-    let recovered = plan.replay(Share::ALL, rebuilt)?;
+    let mut filter = CutFilter::new(rebuilt, None);
+    let recovered = plan.replay(Share::ALL, &mut filter)?;
+    let voids = filter.found.voids;
+    if !voids.is_empty() {
+        plan.replay(Share::ALL, &mut CutFilter::new(rebuilt, Some(&voids)))?;
+    }
     let salvaged = plan.salvage(rebuilt)?;
     for one in recovered.into_iter().chain(salvaged) {
         let partition = one.partition.partition;

@@ -60,6 +60,7 @@ pub(crate) struct LogJournal {
     writer: OnceLock<Thread>,
     writer_sleeps: AtomicBool,
     stopping: AtomicBool,
+    wants_sync: AtomicBool,
     /// The first frame that the log has refused, and why.
     refused: OnceLock<String>,
 }
@@ -82,6 +83,7 @@ impl LogJournal {
             writer: OnceLock::new(),
             writer_sleeps: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
+            wants_sync: AtomicBool::new(false),
             refused: OnceLock::new(),
         }
     }
@@ -131,7 +133,7 @@ impl LogJournal {
         self.writer.get_or_init(std::thread::current);
         std::thread::scope(|scope| {
             let (to_sync, syncs) = mpsc::channel();
-            if self.policy == SyncPolicy::EverySecond {
+            if !self.confirms() {
                 let syncer = std::thread::Builder::new().name("aof-sync".into());
                 syncer.spawn_scoped(scope, || self.sync(flusher, syncs)).map_err(WriterError::Spawn)?;
             }
@@ -164,7 +166,7 @@ impl LogJournal {
             let unwritten_bytes_max =
                 (shared.transit_budget() / UNWRITTEN_SHARE).clamp(UNWRITTEN_BYTES_MIN, UNWRITTEN_BYTES_MAX);
             self.unwritten_bytes_max.store(unwritten_bytes_max, Ordering::Relaxed);
-            let turn = flusher.lock().turn(self.policy, shared.clock().mono())?;
+            let turn = self.turn(&mut flusher.lock(), shared.clock().mono())?;
             if let Some(sync) = turn.sync {
                 to_sync.send(sync).map_err(|_| WriterError::SyncerEnded)?;
             }
@@ -181,6 +183,20 @@ impl LogJournal {
                 std::thread::park_timeout(WRITE_PERIOD);
             }
         }
+    }
+
+    /// One turn of the flusher, with a sync if one was asked for.
+    pub(crate) fn turn(
+        &self,
+        flusher: &mut Flusher,
+        now: stdx::Mono,
+    ) -> Result<persistence::Turn, persistence::Failure> {
+        let wants_sync = self.wants_sync.swap(false, Ordering::Relaxed);
+        let mut turn = flusher.turn(self.policy, now)?;
+        if wants_sync && turn.sync.is_none() {
+            turn.sync = flusher.begin_sync();
+        }
+        Ok(turn)
     }
 
     /// Sleeps until there is something to write. An appending thread wakes it.
@@ -287,6 +303,11 @@ impl Journal for LogJournal {
         self.space.is_full()
             && self.position_bytes().saturating_sub(self.appender.written().0)
                 > self.unwritten_bytes_max.load(Ordering::Relaxed)
+    }
+
+    fn sync_soon(&self) {
+        self.wants_sync.store(true, Ordering::Relaxed);
+        self.call_writer();
     }
 
     fn confirms(&self) -> bool {

@@ -13,6 +13,7 @@
 //!
 //! Must not know sockets or Raft.
 
+mod cuts;
 pub mod extract;
 mod journal;
 mod load;
@@ -257,6 +258,7 @@ impl Persistence {
             }
             let (plan, loaded) = self.load(is_only_here, no_cluster)?;
             let log = plan.begin(&loaded.lost, self.log_options()).map_err(|error| error.to_string())?;
+            load::allow_rewind(plan, &self.shared, self.threads, loaded.cuts);
             self.run_with_log(log, loaded.read, None)?;
             loaded.whole
         } else {

@@ -1,5 +1,6 @@
 //! Loading: what the log and the newest snapshot hold goes back into the partitions, by several threads.
 
+use crate::cuts::{CutFilter, Found, Voids};
 use node::Shared;
 use persistence::{Damage, Plan, Recovered, RecoverySink, Share};
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ pub(super) struct Loaded {
     /// Partitions that are not taken over.
     pub(super) lost: Vec<PartitionId>,
     pub(super) read: Read,
+    pub(super) cuts: Found,
 }
 
 /// Bytes of effects that were read.
@@ -110,25 +112,10 @@ pub(super) fn load(
     {
         return Err(last_copy_damaged(dir, damage));
     }
-    let of = u16::try_from(threads.max(1)).unwrap_or(u16::MAX);
-    let results = std::thread::scope(|scope| {
-        let loaders: Vec<_> = (0..of)
-            .map(|index| {
-                scope.spawn(move || {
-                    let mut loader = Loader::new(shared);
-                    let recovered = plan.replay(Share { index, of }, &mut loader);
-                    recovered.map(|recovered| (recovered, loader.states, loader.read))
-                })
-            })
-            .collect();
-        loaders
-            .into_iter()
-            .map(|loader| loader.join().map_err(|_| AnyError::from("a loader panicked")))
-            .collect::<Vec<_>>()
-    });
-    let mut loaded = Loaded { whole: Vec::new(), lost: Vec::new(), read: Read::default() };
-    for result in results {
-        let (recovered, states, read) = result?.map_err(|error| error.to_string())?;
+    let mut loaded =
+        Loaded { whole: Vec::new(), lost: Vec::new(), cuts: Found::default(), read: Read::default() };
+    for (recovered, states, read, found) in replay(plan, shared, threads, None)? {
+        loaded.cuts.absorb(found);
         loaded.read.from_snapshot += read.from_snapshot;
         loaded.read.from_log += read.from_log;
         for partition in &recovered {
@@ -141,6 +128,10 @@ pub(super) fn load(
         }
     }
     loaded.lost.extend(plan.refused().keys());
+    loaded.cuts.voids.retain(|id, _| !loaded.lost.contains(id));
+    if !loaded.cuts.voids.is_empty() {
+        reload(plan, shared, threads, &loaded.cuts.voids)?;
+    }
     Ok(loaded)
 }
 
@@ -181,4 +172,54 @@ impl Loaded {
             }
         }
     }
+}
+
+type Replayed = (Vec<Recovered>, BTreeMap<PartitionId, PartitionState>, Read, Found);
+
+fn replay(
+    plan: &Plan,
+    shared: &Shared,
+    threads: usize,
+    only: Option<&Voids>,
+) -> Result<Vec<Replayed>, AnyError> {
+    let of = u16::try_from(threads.max(1)).unwrap_or(u16::MAX);
+    let results = std::thread::scope(|scope| {
+        let loaders: Vec<_> = (0..of)
+            .map(|index| {
+                scope.spawn(move || {
+                    let mut loader = Loader::new(shared);
+                    let mut filter = CutFilter::new(&mut loader, only);
+                    let recovered = plan.replay(Share { index, of }, &mut filter);
+                    let found = filter.found;
+                    recovered.map(|recovered| (recovered, loader.states, loader.read, found))
+                })
+            })
+            .collect();
+        loaders
+            .into_iter()
+            .map(|loader| loader.join().map_err(|_| AnyError::from("a loader panicked")))
+            .collect::<Vec<_>>()
+    });
+    results.into_iter().map(|result| Ok(result?.map_err(|error| error.to_string())?)).collect()
+}
+
+/// Loads partitions again, without their void cuts.
+fn reload(plan: &Plan, shared: &Shared, threads: usize, voids: &Voids) -> Result<(), AnyError> {
+    let recovered = replay(plan, shared, threads, Some(voids))?.into_iter().flat_map(|it| it.0);
+    let damage = recovered.filter(|it| voids.contains_key(&it.partition.partition)).find_map(|it| it.damage);
+    damage.map_or(Ok(()), |damage| Err(damage.to_string().into()))
+}
+
+/// Lets the node go back to an earlier cut, should its cluster decide so.
+pub(super) fn allow_rewind(plan: Plan, shared: &Shared, threads: usize, found: Found) {
+    let Found { seal, bases, mut voids } = found;
+    shared.recovered(node::Recovery {
+        seal,
+        bases,
+        reload: Box::new(move |shared, more| {
+            voids.retain(|id, _| more.contains_key(id));
+            more.iter().for_each(|(id, void)| voids.entry(*id).or_default().push(*void));
+            reload(&plan, shared, threads, &voids).map_err(|error| error.to_string())
+        }),
+    });
 }

@@ -28,6 +28,8 @@ const PARTITION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause between tries on such a partition, and after a save that failed.
 const PARTITION_PAUSE: Duration = Duration::from_millis(50);
 const FAILURE_PAUSE: Duration = Duration::from_secs(5);
+/// How often a save looks whether the other nodes are as far.
+const CLUSTER_PERIOD: Duration = Duration::from_millis(5);
 /// Disk space that a save leaves free for the log, or this share of a small disk.
 const FREE_BYTES_MIN: u64 = 64 * 1024 * 1024;
 const FREE_SHARE: u64 = 8;
@@ -74,6 +76,10 @@ pub(crate) trait Destination: Send + Sync {
     fn has_files(&self) -> bool {
         true
     }
+    /// Whether other nodes are saving, and wait for this one.
+    fn is_awaited(&self, _saver: &Saver) -> bool {
+        false
+    }
     /// Runs a few times a second between saves. Returns whether this is still where snapshots go.
     fn maintain(&self, saver: &Saver) -> bool;
     /// Writes one snapshot, by [`Saver::write_partitions`].
@@ -104,6 +110,9 @@ pub(crate) struct Saver {
     has_saved: AtomicBool,
 }
 
+/// The callback for the outcome of a save, if its client waits.
+type Request = Option<Ended>;
+
 /// Save requests and their outcomes.
 #[derive(Default)]
 struct SaverState {
@@ -116,6 +125,9 @@ struct SaverState {
     running: Option<Mono>,
     /// The callback for the outcome of the requested save.
     tell: Option<Ended>,
+    /// The running save was begun by another node, and a client has asked for one more.
+    is_joined: bool,
+    next: Option<Request>,
     saves: u64,
     failure: Option<SaveFailure>,
     took: Option<Duration>,
@@ -160,6 +172,10 @@ impl Saver {
     /// Requests a save. The saver thread calls `ended` with its outcome.
     pub(crate) fn request(&self, ended: Option<Ended>) -> Result<(), SaveError> {
         let mut desk = self.desk.lock();
+        if desk.is_joined && desk.next.is_none() {
+            desk.next = Some(ended);
+            return Ok(());
+        }
         if desk.requested || desk.running.is_some() {
             return Err(SaveError::InProgress);
         }
@@ -230,8 +246,9 @@ impl Saver {
             if !self.directives.save().0.is_empty() {
                 self.destination.refresh();
             }
+            let is_awaited = self.destination.is_awaited(self);
             let mut desk = self.desk.lock();
-            if !desk.requested && !desk.stopping {
+            if !desk.requested && !desk.stopping && !is_awaited {
                 self.changed.wait_for(&mut desk, LOOK_PERIOD);
             }
             if desk.stopping {
@@ -242,7 +259,8 @@ impl Saver {
                 }
                 return false;
             }
-            if !desk.requested && !self.is_due(&desk, started) {
+            desk.is_joined = is_awaited && !desk.requested;
+            if !desk.requested && !is_awaited && (self.shared.may_rewind() || !self.is_due(&desk, started)) {
                 continue;
             }
             desk.requested = true;
@@ -300,7 +318,9 @@ impl Saver {
     fn ended(&self, outcome: Result<SnapshotSummary, SaveFailure>, records: u64, bytes: u64) {
         let mut desk = self.desk.lock();
         let took = desk.running.take().map(|began| self.now().since(began));
-        (desk.requested, desk.cancelled) = (false, false);
+        let next = desk.next.take();
+        (desk.requested, desk.cancelled, desk.is_joined) = (next.is_some(), false, false);
+        let tell = std::mem::replace(&mut desk.tell, next.flatten());
         desk.took = took;
         match outcome {
             Ok(summary) => {
@@ -331,7 +351,6 @@ impl Saver {
             None => Some((self.now(), self.shared.clock().wall())),
             Some(_) => desk.saved_at,
         };
-        let tell = desk.tell.take();
         let failure = desk.failure.as_ref().map(ToString::to_string);
         self.shared.set_save_failed(self.stops_writes(&desk));
         drop(desk);
@@ -368,6 +387,16 @@ impl Saver {
         let all = disk.f_blocks * disk.f_frsize;
         let free = disk.f_bavail * disk.f_frsize;
         free < FREE_BYTES_MIN.min(all / FREE_SHARE)
+    }
+
+    /// Waits until the other nodes are as far, unless this one is cut off from them.
+    fn await_cluster(&self, log: &mut dyn MarkedLog, is_done: impl Fn() -> bool) -> Result<(), SaveFailure> {
+        while !is_done() && !self.desk.lock().is_final && self.shared.may_serve(self.now()) {
+            self.check_can_continue()?;
+            log.after_step()?;
+            self.pause(self.now() + CLUSTER_PERIOD);
+        }
+        Ok(())
     }
 
     /// Waits until then, or until the save is cancelled or the server stops.

@@ -1,5 +1,5 @@
 //! A node's log without threads, for the simulator's disk. Files, journal and recovery are those of
-//! [`Persistence`](super::Persistence); it uses `appendfsync always` and takes no snapshots.
+//! [`Persistence`](super::Persistence); it takes no snapshots.
 
 use node::Shared;
 use persistence::{Disk, Flusher, Options, Plan, Progress, SyncPolicy};
@@ -14,6 +14,7 @@ use super::{AnyError, SNAPSHOTS_KEPT, load};
 pub struct SimulatedLog {
     shared: Arc<Shared>,
     flusher: Flusher,
+    journal: Arc<LogJournal>,
     /// The position up to which durability was reported to the node.
     reported: u64,
 }
@@ -26,6 +27,7 @@ impl SimulatedLog {
         disk: Arc<dyn Disk>,
         shared: &Arc<Shared>,
         new_log_id: u64,
+        policy: SyncPolicy,
     ) -> Result<(SimulatedLog, Vec<(PartitionId, Epoch)>), AnyError> {
         let plan = Plan::read(disk, Arc::<Progress>::default()).map_err(|error| error.to_string())?;
         let loaded = load::load(&plan, shared, Path::new("simulated"), 1, &|_| false)?;
@@ -38,19 +40,22 @@ impl SimulatedLog {
             new_log_id,
         };
         let log = plan.begin(&loaded.lost, options).map_err(|error| error.to_string())?;
-        shared.set_journal(Arc::new(LogJournal::new(
-            log.appender,
-            std::sync::Weak::new(),
-            SyncPolicy::Always,
-            Arc::default(),
-        )));
-        Ok((SimulatedLog { shared: Arc::clone(shared), flusher: log.flusher, reported: 0 }, loaded.whole))
+        load::allow_rewind(plan, shared, 1, loaded.cuts);
+        let journal = Arc::new(LogJournal::new(log.appender, std::sync::Weak::new(), policy, Arc::default()));
+        shared.set_journal(Arc::clone(&journal) as _);
+        Ok((
+            SimulatedLog { shared: Arc::clone(shared), flusher: log.flusher, journal, reported: 0 },
+            loaded.whole,
+        ))
     }
 
-    /// One round of the writer thread: makes everything appended durable, and notifies the node.
+    /// One round of the writer thread: writes, syncs if that is due, and notifies the node.
     pub fn turn(&mut self) -> Result<(), AnyError> {
         let now = self.shared.clock().mono();
-        let turn = self.flusher.turn(SyncPolicy::Always, now).map_err(|failure| failure.to_string())?;
+        let turn = self.journal.turn(&mut self.flusher, now).map_err(|failure| failure.to_string())?;
+        if let Some(sync) = turn.sync {
+            sync.run().and_then(|it| self.flusher.synced(it)).map_err(|failure| failure.to_string())?;
+        }
         if turn.durable.0 > self.reported {
             self.reported = turn.durable.0;
             self.shared.journal_is_durable(self.reported);

@@ -133,6 +133,7 @@ impl Persistence {
         }
         while self.shared.backfill() {}
         self.shared.journal_accesses();
+        self.shared.end_seals();
         journal.stop();
         join(writing);
     }

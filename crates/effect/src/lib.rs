@@ -15,6 +15,7 @@ mod batch;
 mod coalesce;
 mod codec;
 mod corrupt;
+mod cuts;
 mod effect;
 mod elements;
 mod items;
@@ -30,6 +31,7 @@ pub use batch::{BATCH_HEADER_BYTES, Batch, Records, batch_length, decode_batch, 
 pub use coalesce::coalesce;
 pub use codec::{Decoder, decode, transaction_len, write_transaction};
 pub use corrupt::Corrupt;
+pub use cuts::{CUT_ID, SEAL_ID, Seal, VOID_ID, cut_in, note, words};
 pub use effect::{Cause, Effect, Hashes};
 pub use elements::{ElementIter, Elements, ElementsBuilder, Kind};
 pub use items::Items;
@@ -49,3 +51,8 @@ pub const SCRIPT_TIME_ID: [u8; 16] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 
 pub const USES_ID: [u8; 16] = *b"hypercache:usage";
 /// Nor this. Its record has the replies of forwarded requests. It comes last, and only on links.
 pub const COMPLETIONS_ID: [u8; 16] = *b"hypercache:reply";
+
+/// Whether the id of an [`Effect::Transaction`] is that of a transaction, and none of the fixed ones.
+pub fn is_transaction(id: [u8; 16]) -> bool {
+    !(id.starts_with(b"hypercache:") || id == STORES_VERSION_ID || id == SCRIPT_TIME_ID)
+}

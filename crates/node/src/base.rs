@@ -4,6 +4,7 @@ pub(crate) mod argv;
 pub(crate) mod cause;
 pub(crate) mod channels;
 pub(crate) mod completion;
+pub(crate) mod cut_clock;
 pub(crate) mod errors;
 pub(crate) mod invalidation;
 pub(crate) mod key_location;

@@ -26,6 +26,7 @@ mod wire;
 mod worker;
 
 pub use base::argv::{Argv, Argv as Words};
+pub use base::cut_clock::CUT_PERIOD;
 pub use base::lease::Lease;
 pub use base::local_call::{CALLER, Call};
 pub use base::platform::{Ended, Fragmentation, Limits, Platform, SoftLimit, Unread};
@@ -35,6 +36,7 @@ pub use base::stats;
 pub use partition::journal::{Journal, Tail};
 pub use shared::backup::BackupStats;
 pub use shared::coordinator::Coordinator;
+pub use shared::cuts::Recovery;
 pub use shared::memory::{LARGE_BYTES, Reservation, STALL_MAX};
 pub use shared::pipe::{Pipe, PipeClosed};
 pub use shared::snapshot::{LiveCopy, NoCopy};

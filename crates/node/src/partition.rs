@@ -11,6 +11,7 @@ mod change_times;
 mod commit_gate;
 pub(crate) mod completions;
 pub(crate) mod credit;
+mod cuts;
 pub(crate) mod data_meter;
 mod emptied;
 mod eviction;
@@ -130,6 +131,7 @@ pub(crate) struct State {
     pub(crate) unpersisted: Box<Unpersisted>,
     /// Records that are not durable yet: the journal position after each, and its counter.
     awaited: VecDeque<(u64, u64)>,
+    open_cuts: cuts::OpenCuts,
     /// Clients blocked on its keys.
     pub(crate) blocked: BlockedClients,
     /// Invalidations of tags and prefixes that are between their passes.
@@ -208,6 +210,7 @@ impl State {
             watched: false,
             kept: None,
             awaited: VecDeque::new(),
+            open_cuts: VecDeque::new(),
             blocked: BlockedClients::default(),
             running_invalidations: Box::default(),
             invalidations: None,
@@ -347,6 +350,14 @@ impl State {
     /// Like [`State::log`]. Replicas get `for_replicas` in place of the effects.
     #[inline(always)]
     fn log_with(&mut self, for_replicas: Option<&[u8]>, now: Mono) -> u64 {
+        if self.meter.clock.get() > 0 {
+            self.mark_cut(!self.record.is_empty(), now);
+        }
+        self.log_marked(for_replicas, now)
+    }
+
+    #[inline(always)]
+    fn log_marked(&mut self, for_replicas: Option<&[u8]>, now: Mono) -> u64 {
         let record = &mut self.record;
         debug_assert!(!record.is_corrupt(), "the effects of a handler are checked first");
         let Role::Primary(primary) = &mut self.role else {
@@ -375,7 +386,7 @@ impl State {
             }
         }
         if let Some(copying) = &mut self.copying {
-            copying.note(primary.next_seq(), record.bytes());
+            copying.note(primary.next_seq(), self.store.cut(), record.bytes());
         }
         if let Some(invalidations) = &mut self.invalidations {
             invalidations.note(record.bytes(), &self.store);
@@ -542,7 +553,7 @@ impl State {
 fn note_uncommitted(primary: &Primary, store: &Partition, uncommitted: &mut VecDeque<(u64, u8, u64)>) {
     for (seq, effects) in primary.unconfirmed().iter() {
         let is_data = |it: &effect::Effect<'_>| {
-            !matches!(it, effect::Effect::Transaction { id: effect::COMPLETIONS_ID, .. })
+            !matches!(it, effect::Effect::Transaction { id: effect::COMPLETIONS_ID | effect::CUT_ID, .. })
         };
         for effect in effect::decode(effects).flatten().filter(is_data) {
             let hash = effect.key().map_or(commands::context::TOUCHED_ALL, |key| store.hash(key));

@@ -5,6 +5,7 @@ mod big_keys;
 pub(crate) mod clients;
 pub(crate) mod coordinator;
 pub(crate) mod credit;
+pub(crate) mod cuts;
 pub(crate) mod defrag;
 mod delays;
 mod durability;
@@ -181,6 +182,7 @@ pub struct Shared {
     pub(crate) durability: Durability,
     pub(crate) telemetry: Telemetry,
     pub(crate) backups: BackupState,
+    cuts: cuts::Cuts,
 }
 
 /// Where a key lives, as this node's map says.
@@ -216,6 +218,7 @@ impl Shared {
             this: std::sync::Weak::clone(this),
             telemetry: Telemetry::new(config.workers),
             backups: BackupState::default(),
+            cuts: cuts::Cuts::default(),
             durability: Durability::default(),
             events: KeyspaceEvents::default(),
             clients: ClientRegistry::new(config.node, clock.wall_us()),

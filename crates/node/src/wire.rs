@@ -5,6 +5,7 @@ mod caller;
 pub(crate) mod calls;
 pub(crate) mod changes;
 pub(crate) mod credit;
+pub(crate) mod cuts;
 pub(crate) mod frame;
 pub(crate) mod message;
 pub(crate) mod multi;

@@ -82,6 +82,7 @@ use self::session::watch::maintain_watches;
 use self::stores::StoreChanges;
 use self::transaction::{TransactionRunner, Transactions};
 use crate::base::Counter;
+use crate::base::cut_clock::CUT_PERIOD;
 use crate::shared::memory::LONG_TRANSACTION;
 use crate::shared::{Mail, Shared};
 use std::sync::Arc;
@@ -97,6 +98,8 @@ pub use self::queues::Flush;
 
 /// How often an unanswered Attach is resent to a peer.
 const ATTACH_PERIOD: Duration = Duration::from_millis(20);
+/// With more members, a node reports its cuts less often, since each report goes to all.
+const MEMBERS_PER_CUT: usize = 8;
 /// How often deferred commands are retried when no event triggers a retry.
 const RETRY_PERIOD: Duration = Duration::from_millis(5);
 /// How often to check for idle clients.
@@ -114,6 +117,7 @@ struct Timers {
     timeout_at: Mono,
     idle_at: Mono,
     attach_at: Mono,
+    cut_at: Mono,
     /// When the completion records last became a second older.
     aged_at: Mono,
 }
@@ -175,6 +179,7 @@ impl Worker {
         self.env.now = self.env.shared.clock.mono();
         self.env.turn_began = self.env.now;
         self.env.wall = self.env.shared.clock.wall();
+        self.env.shared.memory.data.clock.tick(self.env.now, self.env.wall);
         self.env.shared.turn_begun(self.env.index, self.env.now);
         self.queues.overdue.append(&mut self.queues.unfinished);
         if self.env.limits_version != self.env.shared.limits_version.load(Ordering::Acquire) {
@@ -272,7 +277,9 @@ impl Worker {
             timeout_at.min(attach_at)
         };
         let next = if self.eviction.has_work(&self.env) { next.min(self.env.now) } else { next };
-        let next = self.peers.next_tick(next);
+        let closes_cuts =
+            self.env.index == 0 && self.env.shared.memory.data.marks_cuts.load(Ordering::Relaxed);
+        let next = self.peers.next_tick(if closes_cuts { next.min(self.timers.cut_at) } else { next });
         self.clients.next_tick(self.blocking.next_tick(next.min(self.cron.next_tick(&self.env))))
     }
 
@@ -338,6 +345,11 @@ impl Worker {
             maintain_watches(self);
             self.clients.close_idle(&self.env, &mut self.queues);
             self.clients.close_slow(&self.env, &mut self.queues);
+        }
+        if self.env.index == 0 && self.env.now >= self.timers.cut_at {
+            let periods = self.env.routing.map.members.len().div_ceil(MEMBERS_PER_CUT).max(1);
+            self.timers.cut_at = self.env.now + CUT_PERIOD * periods as u32;
+            self.peers.report_cuts(&self.env, &mut self.queues);
         }
         time_out_blocked(self);
         if self.env.now >= self.timers.attach_at {

@@ -207,7 +207,7 @@ impl Run {
 }
 
 /// Whether the quorum would outlive any one node.
-fn has_voters(world: &World) -> bool {
+pub(crate) fn has_voters(world: &World) -> bool {
     world.machines.iter().flat_map(|it| &it.process).all(|it| it.control.raft_status().voters.len() >= 3)
 }
 

@@ -39,6 +39,7 @@ mod failover;
 mod machine;
 mod memory;
 mod platform;
+mod power_loss;
 mod raft_disk;
 mod run;
 mod scale;

@@ -13,6 +13,7 @@ use control::simulated::Surroundings;
 use control::{Addresses, Control};
 use durability::simulated::SimulatedLog;
 use node::{Limits, NodeConfig, Shared, Worker};
+use persistence::SyncPolicy;
 use persistence::sim::{Image, Replay, SimDisk};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -252,7 +253,8 @@ impl Machine {
         }
         self.disk_before = self.disk.copy();
         let (log, recovered) = if setup.is_persistent {
-            let started = SimulatedLog::start(Arc::new(self.disk.clone()), &shared, self.id.0);
+            let policy = if setup.loses_power { SyncPolicy::EverySecond } else { SyncPolicy::Always };
+            let started = SimulatedLog::start(Arc::new(self.disk.clone()), &shared, self.id.0, policy);
             let (log, recovered) = started.expect("a crash leaves nothing that cannot be read");
             (Some(log), recovered)
         } else {

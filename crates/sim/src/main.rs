@@ -18,7 +18,7 @@ use workload::{Anomaly, Figures};
 static ALLOCATOR: Mimalloc = Mimalloc;
 
 const USAGE: &str = "usage: simulate [--seeds N] [--seed S | --trace S] [--nodes N] [--bug NAME|all]  \
-     [--variation N] [--one-slot PERCENT] [--only outage|memory|failover] | --scale N [--seed S]";
+     [--variation N] [--one-slot PERCENT] [--only outage|memory|failover|power] | --scale N [--seed S]";
 /// Violations that are printed in full.
 const SHOWN_MAX: usize = 3;
 /// One in this many seeds runs twice, to check the determinism that debugging a violation depends on.
@@ -41,6 +41,7 @@ struct Arguments {
     is_outage_only: bool,
     fills_memory: bool,
     has_single_failures: bool,
+    loses_power: bool,
 }
 
 impl Arguments {
@@ -54,6 +55,7 @@ impl Arguments {
             traces: self.traces,
             fills_memory: self.fills_memory,
             has_single_failures: self.has_single_failures,
+            loses_power: self.loses_power,
             variation: self.variation,
             ..usual
         }
@@ -94,6 +96,7 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             "--only" if value == "outage" => arguments.is_outage_only = true,
             "--only" if value == "memory" => arguments.fills_memory = true,
             "--only" if value == "failover" => arguments.has_single_failures = true,
+            "--only" if value == "power" => arguments.loses_power = true,
             "--nodes" => arguments.nodes = number()?.clamp(3, 63) as usize,
             "--scale" => arguments.scale = Some(number()?.clamp(3, 1_000) as usize),
             "--bug" if value == "all" => arguments.bugs = BUGS.to_vec(),

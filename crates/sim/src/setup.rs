@@ -51,6 +51,8 @@ pub struct Setup {
     pub fills_memory: bool,
     /// One node fails at a time and no client may notice, in place of the usual clients and faults.
     pub has_single_failures: bool,
+    /// All machines lose power, with `appendfsync everysec`.
+    pub loses_power: bool,
     /// The event log lists every operation of every client too.
     pub traces: bool,
 }
@@ -84,6 +86,7 @@ impl Setup {
             one_slot_share: 0.1,
             fills_memory: false,
             has_single_failures: false,
+            loses_power: false,
             traces: false,
         }
     }

@@ -200,6 +200,8 @@ fn run_tests(root: &Path, options: Options, profile: &[&str], summary: &mut Summ
         summary.step(&format!("{seeds} simulated clusters"), simulate);
         let fail = || run(root, build.program("simulate")?, &["--seeds", seeds, "--only", "failover"]);
         summary.step(&format!("{seeds} clusters whose clients never retry"), fail);
+        let lose_power = || run(root, build.program("simulate")?, &["--seeds", SIMULATED, "--only", "power"]);
+        summary.step(&format!("{SIMULATED} clusters that lose power"), lose_power);
         if options.full {
             let fill = || run(root, build.program("simulate")?, &["--seeds", SIMULATED, "--only", "memory"]);
             summary.step(&format!("{SIMULATED} clusters with memory limits"), fill);

@@ -88,6 +88,10 @@ impl ClusterMap {
                 Ok(())
             }
             MapCommand::Settle { expected } if *expected != self.version => Err(Refusal::StaleMap),
+            MapCommand::Rewind { void, newest } => {
+                effects.changed |= self.rewind(*void, *newest);
+                Ok(())
+            }
             MapCommand::Place { homes, shares } => self.place(homes, shares, effects),
             MapCommand::Settle { .. } => {
                 self.shares.clear();

@@ -101,6 +101,13 @@ pub enum MapCommand {
     },
     /// Creates, changes or drops a store.
     Stores(StoreCommand),
+    /// After an outage of all nodes, they go back to one cut. From [`FeatureLevel::V0_2`] on.
+    Rewind {
+        /// What they give up.
+        void: super::VoidCuts,
+        /// The last cut that any has reported.
+        newest: u64,
+    },
     /// Sets homes that depart from the ring. From [`FeatureLevel::V0_2`] on.
     Place {
         /// The wanted owners of every partition, the primary first.

@@ -26,6 +26,11 @@ pub(crate) async fn admissible(core: &Core, member: Member) -> Option<Member> {
     let map = core.raft.map();
     match with_leader_term(core, leadership, |leader_term| leader_term.admission(&map, &member, now)) {
         Admission::Granted(recovered) => return Some(Member { recovered, ..member }),
+        Admission::After(command) => {
+            if let Err(error) = core.raft.propose(*command).await {
+                tracing::debug!(%error, "the cut to go back to is not agreed yet");
+            }
+        }
         Admission::Deferred { needs_positions, absent } => {
             if needs_positions {
                 ask_for_positions(core, leadership.term, &member).await;
@@ -49,10 +54,11 @@ async fn ask_for_positions(core: &Core, term: u64, member: &Member) {
             .await
     };
     match answer {
-        Ok(Answer::OlderCopies { incarnation, copies }) if incarnation == member.incarnation => {
+        Ok(Answer::OlderCopies { incarnation, copies, log_end }) if incarnation == member.incarnation => {
             let ends = copies.iter().map(|it| (it.partition, Seq { epoch: it.last.0, counter: it.last.1 }));
             report(core, term, |leader_term| {
                 leader_term.returning.note_positions(member, ends.collect());
+                leader_term.returning.note_log_end(member.node, log_end);
             });
         }
         other => tracing::debug!(name = member.name, ?other, "a returning node has not told its copies"),

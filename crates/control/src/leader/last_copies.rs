@@ -82,7 +82,7 @@ async fn survey_others(core: &Core, term: u64, map: &ClusterMap, except: NodeId)
     let mut survey = Survey::default();
     let mut is_complete = true;
     for (node, answer) in answers {
-        if let Ok(Answer::OlderCopies { incarnation, copies }) = &answer {
+        if let Ok(Answer::OlderCopies { incarnation, copies, .. }) = &answer {
             survey.add(map, node, *incarnation, copies);
             continue;
         }

@@ -222,7 +222,8 @@ impl LeaderTerm {
     /// Whether a process that asks to register may do so now.
     pub(super) fn admission(&mut self, map: &ClusterMap, member: &Member, now: Mono) -> Admission {
         let is_heard = |node| self.granter.has_heard(node, now, self.renew + PROBE_AFTER);
-        self.returning.ask(map, member, now, is_heard)
+        let admission = self.returning.ask(map, member, now, is_heard);
+        self.returning.await_rewind(map, member, now, is_heard).unwrap_or(admission)
     }
 
     /// The probe sent at `asked` was answered, or was not in time.

@@ -11,9 +11,11 @@
 //! It registers without the copies that another holder has newer. A copy that alone is in sync is first
 //! compared with those of all other members (`last_copies`).
 
+mod rewind;
 #[cfg(test)]
 mod tests;
 
+use cluster::map::{LogEnd, MapCommand};
 use cluster::raft::{LATE_START_MAX, LOADING_MAX};
 use cluster::{Assignment, ClusterMap, FeatureLevel, LastCopyPolicy, Member};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +41,8 @@ pub(super) struct Returning {
 pub(super) enum Admission {
     /// It may register now, with these of its copies.
     Granted(Vec<(PartitionId, Epoch)>),
+    /// It has to ask again, once this is agreed.
+    After(Box<MapCommand>),
     /// It has to ask again.
     Deferred {
         /// The leader has yet to learn its [`Positions`].
@@ -52,6 +56,8 @@ struct Asker {
     incarnation: u64,
     copies: BTreeSet<(PartitionId, Epoch)>,
     positions: Option<Positions>,
+    /// It comes with them.
+    log_end: Option<LogEnd>,
     /// The partitions that had no other in-sync copy when it first asked, until they have been compared.
     last_copies: Vec<PartitionId>,
     /// When it asked first, and last.
@@ -118,6 +124,10 @@ impl Returning {
         }
     }
 
+    pub(super) fn note_log_end(&mut self, node: NodeId, end: Option<LogEnd>) {
+        self.askers.entry(node).and_modify(|asker| asker.log_end = end);
+    }
+
     /// Where a node's last copies end, if they are still to be compared; and since when all nodes could have
     /// told theirs.
     pub(super) fn last_copies_of(&self, node: NodeId) -> Option<(Positions, Mono)> {
@@ -153,6 +163,7 @@ impl Returning {
             incarnation: member.incarnation,
             copies: member.recovered.iter().copied().collect(),
             positions: None,
+            log_end: None,
             last_copies: last_copies(map, member),
             since: now,
             at: now,

@@ -7,6 +7,9 @@ use parking_lot::Mutex;
 use persistence::{Flusher, SnapshotError, SnapshotSummary, Snapshots};
 use std::sync::Arc;
 
+/// Longest wait for the disks of the other nodes.
+const CLUSTER_SYNC_MAX: std::time::Duration = std::time::Duration::from_secs(3);
+
 /// The directory of the node's log.
 pub(crate) struct BesideLog {
     pub(crate) journal: Arc<LogJournal>,
@@ -61,6 +64,9 @@ impl BesideLog {
         self.flusher.lock().rotate()?;
         let mut writer = snapshots.begin()?;
         saver.write_partitions(&mut writer, &mut NodeLog)?;
+        // No recovery can go back beyond a snapshot.
+        let (cut, deadline) = (saver.shared.sync_cut(), saver.now() + CLUSTER_SYNC_MAX);
+        saver.await_cluster(&mut NodeLog, || saver.shared.is_cut_durable(cut) || saver.now() > deadline)?;
         // The marks have to be on the disk before the manifest relies on them.
         self.sync()?;
         loop {

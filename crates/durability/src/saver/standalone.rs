@@ -1,7 +1,7 @@
 //! Snapshots of a node without an append-only log.
 //!
 //! Each is a new directory in the format of the log's. Its short log has the records that a partition got
-//! between its last chunk and the end of the save, so all partitions are as of that one moment.
+//! between its last chunk and the end of the save, so all partitions are as of one cut, which all nodes share.
 
 use super::{Destination, MarkedLog, SaveFailure, Saver};
 use crate::snapshot_dir::SnapshotDir;
@@ -29,14 +29,16 @@ impl Standalone {
         Standalone { dir, shared: Arc::clone(shared), counters, records: AtomicU64::new(0) }
     }
 
-    fn write(&self, saver: &Saver, dir: &Path) -> Result<SnapshotSummary, SaveFailure> {
+    fn write(&self, saver: &Saver, dir: &Path, is_common: bool) -> Result<SnapshotSummary, SaveFailure> {
         let plan = Plan::read(Arc::new(RealDisk::open(dir)?), Arc::default())?;
         let log = plan.begin(&[], crate::log_options(saver.directives.rdbcompression(), 0))?;
         let mut own = OwnLog { log, refused: Arc::default() };
         // Recovery takes a partition from its mark only in a log whose first segment is gone.
         own.log.flusher.rotate()?;
         let mut writer = own.log.snapshots.begin()?;
-        let written = saver.write_partitions(&mut writer, &mut own);
+        let written = saver.write_partitions(&mut writer, &mut own).and_then(|()| {
+            saver.await_cluster(&mut own, || !is_common || self.shared.has_reached_common_cut())
+        });
         self.shared.end_copies();
         written?;
         if let Some(error) = own.refused.lock().take() {
@@ -54,6 +56,10 @@ impl Destination for Standalone {
 
     fn maintain(&self, saver: &Saver) -> bool {
         !saver.directives.appendonly()
+    }
+
+    fn is_awaited(&self, saver: &Saver) -> bool {
+        self.shared.offer_saves(self.has_files() || !saver.directives.save().0.is_empty())
     }
 
     fn has_files(&self) -> bool {
@@ -77,7 +83,10 @@ impl Destination for Standalone {
     }
 
     fn save(&self, saver: &Saver) -> Result<SnapshotSummary, SaveFailure> {
-        self.dir.replace(|dir| self.write(saver, dir))
+        let is_common = self.shared.begin_common_save();
+        let saved = self.dir.replace(|dir| self.write(saver, dir, is_common));
+        self.shared.end_common_save();
+        saved
     }
 }
 

@@ -1,6 +1,7 @@
 //! Counts the bytes of all partitions as they change, and those of each store with an eviction policy.
 
 use super::branch_size::Total;
+use crate::base::cut_clock::CutClock;
 use crate::base::transaction_id::TransactionId;
 use crate::partition::{Role, State};
 use crossbeam_utils::CachePadded;
@@ -79,6 +80,10 @@ pub(crate) struct DataMeter {
     pub(crate) copies_uses: AtomicBool,
     /// Whether all nodes know the effects of values in parts.
     pub(crate) knows_parts: AtomicBool,
+    /// The present cut, whether all partitions mark their records with it, and the latest mark.
+    pub(crate) clock: CutClock,
+    pub(crate) marks_cuts: AtomicBool,
+    pub(crate) last_mark: AtomicU64,
     /// `maxmemory`, and whether any policy evicts.
     pub(crate) limit: AtomicU64,
     pub(crate) evicts: AtomicBool,
@@ -108,6 +113,9 @@ impl DataMeter {
             lacks_credit: AtomicBool::new(false),
             copies_uses: AtomicBool::new(false),
             knows_parts: AtomicBool::new(false),
+            clock: CutClock::default(),
+            marks_cuts: AtomicBool::new(false),
+            last_mark: AtomicU64::new(0),
             limit: AtomicU64::new(0),
             evicts: AtomicBool::new(false),
             workspace_bytes: AtomicU64::new(0),

@@ -35,6 +35,8 @@ pub trait Journal: Send + Sync {
     fn position(&self) -> u64;
     /// Whether a record must be durable before it is acknowledged (`appendfsync always`).
     fn confirms(&self) -> bool;
+    /// Asks for a sync ahead of its time.
+    fn sync_soon(&self) {}
     /// Whether its disk is full, and more waits in memory than the budget allows.
     fn is_overflowing(&self) -> bool {
         false
@@ -106,15 +108,20 @@ pub(crate) struct Copying {
     pub(crate) is_outrun: bool,
     /// Set once the last chunk is taken, if later records belong to the snapshot too.
     pub(crate) tail: Option<Tail>,
+    /// The tail ends with this cut.
+    pub(crate) last_cut: Option<u64>,
+    pub(crate) has_ended: bool,
 }
 
 /// Takes a partition's records after the last chunk of its snapshot, under the partition's lock.
 pub type Tail = Box<dyn Fn(Seq, &[u8]) + Send>;
 
 impl Copying {
-    pub(crate) fn note(&mut self, seq: Seq, effects: &[u8]) {
+    pub(crate) fn note(&mut self, seq: Seq, cut: u64, effects: &[u8]) {
+        self.has_ended |= self.last_cut.is_some_and(|last| cut > last);
         let effects = &*super::unpersisted::without(self.omitted, effects);
         match &self.tail {
+            Some(_) if self.has_ended => {}
             Some(tail) => tail(seq, effects),
             None if self.written_bytes_max.is_some_and(|most| self.written.len() + effects.len() > most) => {
                 self.is_outrun = true;

@@ -79,7 +79,7 @@ impl Applier for Copy<'_> {
             journal.record(*partition, seq, &self.unpersisted.for_journal(self.store, effects));
         }
         if let Some(copying) = self.copying {
-            copying.note(seq, effects);
+            copying.note(seq, self.store.cut(), effects);
         }
         true
     }

@@ -157,6 +157,7 @@ impl State {
         self.wake_all_blocked(&mut change.woken);
         self.uncommitted.clear();
         self.awaited.clear();
+        self.open_cuts.clear();
         self.readers = Readers::default();
         self.copying = None;
         if void || next == MapRole::None {

@@ -51,7 +51,7 @@ pub(crate) fn without(databases: DatabaseSet, effects: &[u8]) -> Cow<'_, [u8]> {
     let mut kept = RecordBuilder::new();
     for effect in all().filter(|effect| !is_omitted(effect)) {
         if let Effect::Transaction { id, record } = effect
-            && ![effect::STORES_VERSION_ID, effect::SCRIPT_TIME_ID, effect::USES_ID].contains(&id)
+            && effect::is_transaction(id)
             && let Ok(TransactionRecord { participants, prepared: Some(inner) }) =
                 TransactionRecord::decode(record)
         {

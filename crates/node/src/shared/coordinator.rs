@@ -25,6 +25,8 @@ const HAND_OVERS_PER_BATCH: usize = 16;
 const HAND_OVER_PERIOD: Duration = Duration::from_millis(20);
 /// Longest a prepared change may wait to be proposed before it is abandoned.
 const DRAIN_MAX: Duration = Duration::from_millis(50);
+/// Longest that a promotion waits for the disks of the cluster.
+const DISKS_MAX: Duration = Duration::from_secs(1);
 /// Pause after an abandoned hand-over: its clients were delayed for nothing, and soon would be again.
 const GIVEN_UP_PERIOD: Duration = Duration::from_millis(500);
 /// An in-sync replica that confirms nothing for this long while records are unconfirmed is slow.
@@ -51,6 +53,8 @@ struct Pending {
     replaces: bool,
     proposed: bool,
     since: Mono,
+    /// Of a prepared promotion: the cut that all disks must have first.
+    cut: Option<u64>,
 }
 
 /// The proposals of one node for the partitions it is primary of.
@@ -132,6 +136,10 @@ impl Coordinator {
                     op: PartitionOp::Assert,
                 });
             } else if self.is_prepared(partition, &pending) {
+                if self.awaits_disks(&mut pending, now) {
+                    self.pending.insert(partition, pending);
+                    continue;
+                }
                 pending.proposed = true;
                 if matches!(pending.op, PartitionOp::HandOver { .. }) && planted("delete-the-source-early") {
                     self.shared.restore_nothing(partition);
@@ -221,7 +229,7 @@ impl Coordinator {
                 let replaces = assignment.slow.is_some();
                 self.pending.insert(
                     handle.id,
-                    Pending { expected, op, barrier, replaces, proposed: false, since: now },
+                    Pending { expected, op, barrier, replaces, proposed: false, since: now, cut: None },
                 );
             }
         }
@@ -248,7 +256,7 @@ impl Coordinator {
             let op = PartitionOp::HandOver { to };
             self.pending.insert(
                 id,
-                Pending { expected, op, barrier: 0, replaces: false, proposed: false, since: now },
+                Pending { expected, op, barrier: 0, replaces: false, proposed: false, since: now, cut: None },
             );
         }
     }
@@ -327,8 +335,15 @@ impl Coordinator {
             if is_ready && !state.log_latest_uses(now, self.shared.clock.wall()) {
                 state.set_handing_over(!planted("serve-during-a-hand-over"));
                 let op = PartitionOp::HandOver { to };
-                let pending =
-                    Pending { expected, op, barrier: 0, replaces: false, proposed: false, since: now };
+                let pending = Pending {
+                    expected,
+                    op,
+                    barrier: 0,
+                    replaces: false,
+                    proposed: false,
+                    since: now,
+                    cut: None,
+                };
                 self.pending.insert(partition, pending);
                 taken += 1;
             }
@@ -336,6 +351,14 @@ impl Coordinator {
         if taken > 0 {
             self.hand_over_from = now + HAND_OVER_PERIOD;
         }
+    }
+
+    /// A new copy cannot go back beyond its sync, so no power loss may need that once the old one is dropped.
+    fn awaits_disks(&self, pending: &mut Pending, now: Mono) -> bool {
+        matches!(pending.op, PartitionOp::Promote(_))
+            && !pending.replaces
+            && now.since(pending.since) < DISKS_MAX
+            && !self.shared.is_cut_durable(*pending.cut.get_or_insert_with(|| self.shared.sync_cut()))
     }
 
     /// A hand-over is ready once transactions have ended and all required replicas have confirmed all writes;

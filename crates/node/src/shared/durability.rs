@@ -53,6 +53,7 @@ impl Shared {
             let kept = Kept::new(journal, &self.durability.awaiting, handle.id, partition_locks.len());
             handle.state.lock().begin_journal(kept);
         }
+        self.follow_cuts(&self.map());
     }
 
     /// Whether changes go to a journal.

@@ -71,6 +71,8 @@ impl Shared {
         self.make_partitions(map.cluster_id, map.partitions);
         self.follow_stores(&map);
         let before = self.map();
+        self.rewind(&before, &map);
+        self.follow_cuts(&map);
         self.note_return(&before, &map);
         let mut mail: Vec<Vec<(ReplyTo, Delivery)>> = self.mailboxes.iter().map(|_| Vec::new()).collect();
         // A lease is needed as soon as there is another node that could take over.
@@ -148,6 +150,7 @@ impl Shared {
             let given_up: Vec<_> = if is_short { state.give_up_replies().collect() } else { Vec::new() };
             let is_discarded =
                 state.born() != assignment.born && state.is_whole().is_some() && !state.store.is_empty();
+            self.observe_cut(state.store.cut());
             let mut change = state.assign(self.me(), assignment, keep, is_alone, now, self.clock.wall());
             change.unconfirmed.extend(given_up);
             self.inherit_readers(&mut state, before.assignment(handle.id), assignment);

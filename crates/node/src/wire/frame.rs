@@ -208,6 +208,8 @@ pub(crate) enum Frame<'a> {
     ReplicaReads(replica_reads::Message<'a>),
     /// About latency.
     Timing(timing::Message),
+    /// A [`super::cuts::Message`]: its kind and its body.
+    Cuts(u8, &'a [u8]),
 }
 
 /// The bytes are not a frame of this version: the link is closed.

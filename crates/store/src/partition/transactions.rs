@@ -5,6 +5,7 @@
 
 use super::Partition;
 use crate::memory::allocation_bytes;
+use effect::CUT_ID;
 use effect::{SCRIPT_TIME_ID, STORES_VERSION_ID};
 use std::collections::BTreeMap;
 
@@ -21,18 +22,22 @@ pub(super) struct Transactions {
     stores_version: Option<[u8; 8]>,
     /// The record of [`SCRIPT_TIME_ID`].
     script_time: Option<[u8; 8]>,
+    /// The record of [`CUT_ID`].
+    cut: Option<[u8; 8]>,
 }
 
 impl Transactions {
     /// Sets a record; an empty one removes it.
     #[inline(never)]
     pub(super) fn set(&mut self, id: [u8; 16], record: &[u8]) {
-        if id == STORES_VERSION_ID {
-            self.stores_version = record.try_into().ok();
-            return;
-        }
-        if id == SCRIPT_TIME_ID {
-            self.script_time = record.try_into().ok();
+        if !effect::is_transaction(id) {
+            match id {
+                STORES_VERSION_ID => self.stores_version = record.try_into().ok(),
+                SCRIPT_TIME_ID => self.script_time = record.try_into().ok(),
+                CUT_ID => self.cut = record.try_into().ok(),
+                // The others are notes for the readers of logs.
+                _ => {}
+            }
             return;
         }
         let bytes_of = |record: &[u8]| ENTRY_BYTES + allocation_bytes(record.len());
@@ -53,16 +58,23 @@ impl Partition {
         self.transactions.records.iter().map(|(id, record)| (id.to_be_bytes(), &**record))
     }
 
-    /// The records that a copy of the partition needs: those of transactions, and the two of fixed ids.
+    /// The records that a copy of the partition needs: those of transactions, and those of fixed ids.
     pub fn records(&self) -> impl Iterator<Item = ([u8; 16], &[u8])> {
         let version = self.transactions.stores_version.iter().map(|it| (STORES_VERSION_ID, &it[..]));
         let time = self.transactions.script_time.iter().map(|it| (SCRIPT_TIME_ID, &it[..]));
-        version.chain(time).chain(self.transactions())
+        let cut = self.transactions.cut.iter().map(|it| (CUT_ID, &it[..]));
+        version.chain(time).chain(cut).chain(self.transactions())
     }
 
     /// See [`SCRIPT_TIME_ID`]; 0 if no script has.
     pub fn script_time_us(&self) -> u64 {
         self.transactions.script_time.map_or(0, u64::from_le_bytes)
+    }
+
+    /// The cut of the last record; 0 if it has none.
+    #[inline]
+    pub fn cut(&self) -> u64 {
+        self.transactions.cut.map_or(0, u64::from_le_bytes)
     }
 
     /// See [`STORES_VERSION_ID`].

@@ -4,6 +4,7 @@ use super::HAS_REQUEST_ID;
 use super::{KEYS, PIECE, REPLICATION, REQUEST, RESPONSE, SINGLE_KEY_HEADER_BYTES};
 use crate::base::ArgvIter;
 use crate::base::RequestId;
+use crate::wire::cuts;
 use crate::wire::timing;
 use crate::wire::{
     FRAME_BYTES_MAX, Frame, Malformed, RequestRef, Route, Scope, SingleKeyRequest, Status, changes, credit,
@@ -96,6 +97,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, Malform
             Frame::ReplicaReads(replica_reads::Message::decode(kind, reader.bytes)?)
         }
         kind @ timing::PING..=timing::SPENT => Frame::Timing(timing::Message::decode(kind, reader.bytes)?),
+        kind @ (cuts::CLOCK | cuts::REPORT) => Frame::Cuts(kind, reader.bytes),
         kind => Frame::Changes(changes::message(kind, reader.bytes)?),
     };
     Ok(Some((frame, len + 4)))

@@ -2,6 +2,7 @@
 
 use crate::base::{Counter, Delivery, KeyLocation, ReleasedBy, ReplyTo, SlabId};
 use crate::shared::{Reservation, remote_subscriptions};
+use crate::wire::cuts;
 use crate::wire::{Frame, RESPONSE_HEADER_BYTES, Received, SingleKeyRequest, Status, changes, frame};
 use crate::worker::Worker;
 use crate::worker::commit::attach_peers;
@@ -267,6 +268,13 @@ fn handle_frame<'a>(
                 worker.peers.refuse(link_id, peer);
             }
         }
+        Frame::Cuts(kind, body) => match cuts::Message::decode(kind, body) {
+            Ok(cuts::Message::Clock(cut)) => worker.env.shared.observe_cut(cut),
+            Ok(cuts::Message::Report(report)) => {
+                worker.env.shared.take_cut_report(peer.node, report, worker.env.now)
+            }
+            Err(_) => worker.peers.refuse(link_id, peer),
+        },
         Frame::Credit(message) => {
             handle_run(worker, link_id, peer, run, released);
             worker.peers.take_credit(&worker.env, link_id, message);

@@ -80,6 +80,8 @@ pub(crate) struct Link {
     pub(crate) reported_until: HashMap<u64, Mono>,
     /// A ping is unanswered.
     pub(crate) is_probed: bool,
+    /// The last cut that was said on it.
+    pub(crate) told_cut: u64,
     pub(crate) batching: LinkBatching,
     pub(crate) closing: bool,
     pub(crate) flush_queued: bool,
@@ -108,6 +110,7 @@ impl Link {
             has_subscriptions: false,
             reported_until: HashMap::new(),
             is_probed: false,
+            told_cut: 0,
             batching: LinkBatching::default(),
             closing: false,
             flush_queued: false,

@@ -195,6 +195,7 @@ impl PeerLinks {
         }
         if let Some(link) = self.links.get_mut(link_id) {
             link.refusals += u64::from(status.is_refusal());
+            link.tell_cut(env);
             frame::encode_response(&mut link.output, id, status, reply);
         }
         self.queue_link_flush(queues, link_id);
@@ -236,6 +237,7 @@ impl PeerLinks {
                 queues.should_retry |= std::mem::take(&mut link.unconfirmed.is_awaited);
                 link.inbox.answered(id);
                 if !reply.spilled() {
+                    link.tell_cut(env);
                     frame::encode_response(&mut link.output, id, Status::Done, &reply);
                     return self.queue_link_flush(queues, link_id);
                 }

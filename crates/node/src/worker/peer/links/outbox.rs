@@ -197,6 +197,7 @@ impl PeerLinks {
             return;
         };
         let Some(link) = self.links.get_mut(*link) else { return };
+        link.tell_cut(env);
         let envelope = Envelope {
             id: key.to_bits(),
             era: link.era | tag,
@@ -234,6 +235,7 @@ impl PeerLinks {
         let is_long =
             reply.len() > whole_bytes_max(env) && reply.len() <= FRAME_BYTES_MAX - RESPONSE_HEADER_BYTES;
         let Some(link) = self.links.get_mut(link_id) else { return };
+        link.tell_cut(env);
         if is_long {
             let head = frame::response_head(id, Status::Done, reply.len()).to_vec();
             link.outbox.frames.push_back(Queued {

@@ -1,0 +1,216 @@
+//! Finds the cuts that all nodes have closed, and seals them in the log (`docs/design/0031-cuts.md`).
+//!
+//! The mutex here is taken before those of partitions, never under one.
+
+mod rewind;
+mod saves;
+
+pub use self::rewind::Recovery;
+use super::Shared;
+use crate::wire::cuts::Report;
+use cluster::{ClusterMap, FeatureLevel};
+use effect::Seal;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::Ordering::{Acquire, Relaxed};
+use std::time::Duration;
+use stdx::{Mono, NodeId, PartitionId, planted};
+
+/// A cut is settled when all nodes have had it on disk for so long, in case a disk has claimed too much.
+const SETTLED_AFTER: Duration = Duration::from_secs(3);
+/// With `appendfsync no`, the kernel has written a seal by then.
+const WRITE_BACK_MAX: Duration = Duration::from_secs(35);
+/// A report is repeated so often, for links that were down.
+const REPEAT_PERIOD: Duration = Duration::from_secs(1);
+/// Longest wait for a partition's mutex.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(1);
+
+#[derive(Default)]
+pub(crate) struct Cuts {
+    progress: Mutex<Progress>,
+    /// Until the first map.
+    recovery: Mutex<Option<Recovery>>,
+}
+
+#[derive(Default)]
+struct Progress {
+    own: Report,
+    sent: (Report, Mono),
+    /// Those of the other living members with data.
+    peers: BTreeMap<NodeId, Report>,
+    /// The last in the log.
+    seal: Seal,
+    /// The partition that carries it. They take turns, since one that is dropped takes its seals along.
+    carrier: u16,
+    /// Seals that are not on disk yet: the log's position, the cut, and when.
+    unsynced: VecDeque<(u64, u64, Mono)>,
+    /// Since when all nodes have had a cut on disk.
+    unsettled: VecDeque<(Mono, u64)>,
+    settled: u64,
+}
+
+impl Progress {
+    fn reports(&self) -> impl Iterator<Item = &Report> {
+        self.peers.values().chain([&self.own])
+    }
+
+    fn closed(&self) -> u64 {
+        self.reports().map(|it| it.closed).min().unwrap_or(0)
+    }
+
+    fn durable(&self) -> u64 {
+        self.reports().map(|it| it.durable.unwrap_or(it.closed)).min().unwrap_or(0)
+    }
+
+    fn note_disk(&mut self, position: u64, now: Mono) {
+        while let Some((_, cut, _)) =
+            self.unsynced.pop_front_if(|it| it.0 <= position || now.since(it.2) > WRITE_BACK_MAX)
+        {
+            self.own.durable = self.own.durable.and(Some(cut));
+        }
+        let durable = self.durable();
+        if durable > self.unsettled.back().map_or(self.settled, |it| it.1) {
+            self.unsettled.push_back((now, durable));
+        }
+        while let Some((_, cut)) = self.unsettled.pop_front_if(|it| now.since(it.0) > SETTLED_AFTER) {
+            self.settled = cut;
+        }
+    }
+}
+
+impl Shared {
+    /// The present cut. This starts the clock, which needs feature level 8.
+    pub(crate) fn present_cut(&self) -> u64 {
+        self.memory.data.clock.advance(self.clock.mono(), self.clock.wall())
+    }
+
+    pub(crate) fn observe_cut(&self, cut: u64) {
+        self.memory.data.clock.observe(cut, self.clock.mono());
+    }
+
+    /// Before the roles of a new map, and when the log is turned on.
+    pub(super) fn follow_cuts(&self, map: &ClusterMap) {
+        let may_lose_writes = self.durability.journal.read().as_ref().is_some_and(|it| !it.confirms());
+        let others = || {
+            map.members.values().filter(|it| {
+                it.node != self.me() && !it.is_witness() && map.feature_level() >= FeatureLevel::V0_2
+            })
+        };
+        let mut progress = self.cuts.progress.lock();
+        let known = |node| (node, progress.peers.get(&node).copied().unwrap_or_default());
+        progress.peers = others().filter(|it| it.is_alive()).map(|it| known(it.node)).collect();
+        progress.own.save = progress.own.save.filter(|_| !self.has_journal());
+        if may_lose_writes && others().next().is_some() {
+            progress.own.wanted = self.present_cut();
+            if progress.own.durable.is_none() {
+                // Until then the log ends as the last process left it.
+                (progress.own.durable, progress.own.urgent) = (Some(0), progress.own.wanted);
+            }
+        } else {
+            progress.own.durable = None;
+        }
+        self.choose_marks(&progress);
+    }
+
+    fn choose_marks(&self, progress: &Progress) {
+        let marks = progress.own.durable.is_some() || progress.reports().any(|it| it.is_saving);
+        if self.memory.data.marks_cuts.load(Relaxed) != marks {
+            self.memory.data.marks_cuts.store(marks, Relaxed);
+        }
+    }
+
+    /// Runs about once in a cut. Returns the report for the other nodes, if one is due.
+    pub(crate) fn close_cuts(&self, now: Mono) -> Option<Report> {
+        let mut progress = self.cuts.progress.lock();
+        if progress.own.durable.is_some() {
+            progress.own.wanted = progress.own.wanted.max(self.memory.data.last_mark.load(Relaxed));
+            progress.note_disk(self.durability.durable_up_to.load(Acquire), now);
+        }
+        if progress.reports().any(|it| it.wanted > progress.own.closed) {
+            progress.own.closed = progress.own.closed.max(self.own_closed_cut().unwrap_or(0));
+        }
+        self.seal(&mut progress, now);
+        let (sent, at) = progress.sent;
+        let is_due = sent != progress.own || sent != Report::default() && now.since(at) > REPEAT_PERIOD;
+        (is_due && !progress.peers.is_empty()).then(|| {
+            progress.sent = (progress.own, now);
+            progress.own
+        })
+    }
+
+    fn own_closed_cut(&self) -> Option<u64> {
+        let present = self.present_cut();
+        self.partition_locks().iter().try_fold(present - 1, |closed, handle| {
+            Some(handle.state.try_lock_for(LOCK_TIMEOUT)?.closed_cut(present).min(closed))
+        })
+    }
+
+    pub(crate) fn take_cut_report(&self, node: NodeId, report: Report, now: Mono) {
+        self.observe_cut(report.wanted.max(report.closed));
+        let mut progress = self.cuts.progress.lock();
+        progress.peers.entry(node).and_modify(|known| *known = report);
+        self.choose_marks(&progress);
+        self.seal(&mut progress, now);
+    }
+
+    fn seal(&self, progress: &mut Progress, now: Mono) {
+        let Some(durable) = progress.own.durable else { return self.write_last_seal(progress) };
+        let cut = if planted("seal-what-is-not-closed") { self.present_cut() } else { progress.closed() };
+        if cut > progress.seal.cut
+            && let Some(position) =
+                self.write_seal(progress, Seal { cut, settled: progress.settled, is_last: false })
+        {
+            progress.unsynced.push_back((position, cut, now));
+        }
+        if progress.seal.cut > durable && progress.reports().any(|it| it.urgent > durable) {
+            self.durability.journal.read().iter().for_each(|journal| journal.sync_soon());
+        }
+    }
+
+    /// Returns the log's position behind it; `None` if the partitions are locked.
+    fn write_seal(&self, progress: &mut Progress, seal: Seal) -> Option<u64> {
+        let partition_locks = self.partition_locks();
+        let mut position = 0;
+        for _ in 0..partition_locks.len() {
+            progress.carrier = (progress.carrier + 1) % partition_locks.len();
+            let state =
+                partition_locks.get(PartitionId(progress.carrier))?.state.try_lock_for(LOCK_TIMEOUT)?;
+            if let Some(kept) = state.kept.as_ref().filter(|_| state.has_whole_copy()) {
+                kept.journal.amend(kept.partition, &seal.encode());
+                position = kept.journal.position();
+                break;
+            }
+        }
+        progress.seal = seal;
+        Some(position)
+    }
+
+    fn write_last_seal(&self, progress: &mut Progress) {
+        if progress.seal.cut > 0 && !progress.seal.is_last {
+            self.write_seal(progress, Seal { is_last: true, ..progress.seal });
+        }
+    }
+
+    /// Before a clean stop: says in the log that it lacks nothing.
+    pub fn end_seals(&self) {
+        let mut progress = self.cuts.progress.lock();
+        progress.own.durable = None;
+        self.write_last_seal(&mut progress);
+    }
+
+    /// Asks all nodes to put the present cut on disk, and returns it; 0 where no recovery goes back.
+    pub fn sync_cut(&self) -> u64 {
+        let mut progress = self.cuts.progress.lock();
+        if progress.own.durable.is_none() {
+            return 0;
+        }
+        let cut = self.present_cut();
+        (progress.own.wanted, progress.own.urgent) = (cut, cut);
+        cut
+    }
+
+    /// Whether all living nodes have this cut on disk.
+    pub fn is_cut_durable(&self, cut: u64) -> bool {
+        self.cuts.progress.lock().durable() >= cut
+    }
+}

@@ -1,0 +1,34 @@
+//! The clock and the reports of [cuts](crate::shared::cuts), on links.
+
+use crate::wire::cuts::Message;
+use crate::worker::env::Env;
+use crate::worker::peer::PeerLinks;
+use crate::worker::peer::links::Link;
+use crate::worker::queues::Queues;
+
+impl Link {
+    /// Before a message that the receiver may act on: what it then logs must not get an earlier cut.
+    #[inline(always)]
+    pub(crate) fn tell_cut(&mut self, env: &Env) {
+        let cut = env.shared.memory.data.clock.get();
+        if cut != self.told_cut && !stdx::planted("keep-the-cut-to-oneself") {
+            self.told_cut = cut;
+            Message::Clock(cut).encode(&mut self.output);
+        }
+    }
+}
+
+impl PeerLinks {
+    pub(crate) fn report_cuts(&mut self, env: &Env, queues: &mut Queues) {
+        let Some(report) = env.shared.close_cuts(env.now) else { return };
+        for node in env.routing.map.members.keys() {
+            if let Some(key) = self.link_to(*node)
+                && let Some(link) = self.link_mut(key)
+            {
+                link.tell_cut(env);
+                Message::Report(report).encode(&mut link.output);
+                self.queue_link_flush(queues, key);
+            }
+        }
+    }
+}
