@@ -18,17 +18,19 @@ pub struct Seal {
     pub settled: u64,
     /// The node has stopped cleanly, or writes no seals any more.
     pub is_last: bool,
+    /// What tells this run of the operating system from others; 0 if that is not known.
+    pub boot: u64,
 }
 
 impl Seal {
     /// As an effect.
     pub fn encode(self) -> Vec<u8> {
-        note(SEAL_ID, &[self.cut, self.settled, self.is_last.into()])
+        note(SEAL_ID, &[self.cut, self.settled, self.is_last.into(), self.boot])
     }
 
     /// From the record of that effect.
     pub fn decode(record: &[u8]) -> Option<Seal> {
-        words(record).map(|[cut, settled, is_last]| Seal { cut, settled, is_last: is_last > 0 })
+        words(record).map(|[cut, settled, is_last, boot]| Seal { boot, cut, settled, is_last: is_last > 0 })
     }
 }
 

@@ -47,3 +47,17 @@ fn every_multi_key_command_succeeds() {
     }
     assert!(figures.successes.contains_key("sunionstore") && figures.multi_key > 100, "{figures:?}");
 }
+
+#[test]
+fn a_wrong_recovery_from_a_power_loss_is_found() {
+    let fails_with = |name| {
+        let bug = sim::Bug { name, what: "" };
+        (0..COVERAGE_SEEDS_MAX).any(|seed| {
+            !sim::run_with(Setup { loses_power: true, ..Setup::of_seed(seed, NODES) }, Some(&bug))
+                .violations
+                .is_empty()
+        })
+    };
+    assert!(fails_with("keep-what-is-beyond-the-cut"));
+    assert!(fails_with("seal-what-is-not-closed"));
+}

@@ -26,6 +26,10 @@ pub struct LogEnd {
     pub newest: u64,
     /// It has lost nothing.
     pub is_whole: bool,
+    /// The last in which it has a part of a transaction.
+    pub last_transaction: u64,
+    /// Only its process has ended, which loses a few milliseconds.
+    pub has_kept_power: bool,
 }
 
 impl VoidCuts {

@@ -1,4 +1,4 @@
-//! A log and a snapshot with attributes and invalidations, kept forever: every later version has to read
+//! A log and a snapshot with attributes, invalidations and cuts, kept forever: every later version has to read
 //! them.
 
 use super::extract;
@@ -45,7 +45,7 @@ fn write_default_ttl_fixture() {
         record.push(&Effect::SetAttributes { db, key, attributes: attributes.borrowed() });
         record
     };
-    write("default-ttl", &record(0, b"saved"), &record(1, b"logged"));
+    write("default-ttl", &record(0, b"saved"), &record(1, b"logged"), &[]);
 }
 
 #[test]
@@ -69,11 +69,33 @@ fn write_fixture() {
     later.push(&Effect::InvalidateTag { db, tag: b"stale", stale_until: Some(Wall(300)) });
     later.push(&Effect::RemovePrefix { db, prefix: b"pre" });
     later.push(&Effect::Remove { db, key: b"removed", cause: Cause::Invalidated });
-    write("tags", &keys, &later);
+    write("tags", &keys, &later, &[]);
 }
 
 /// Writes a snapshot of `keys`, and a log that goes on with `later`.
-fn write(name: &str, keys: &RecordBuilder, later: &RecordBuilder) {
+#[test]
+fn stored_void_cuts_are_left_out() {
+    assert_eq!(read("cuts"), (1, 0, "SET saved v".to_owned()));
+}
+
+#[test]
+#[ignore = "writes the fixture, once"]
+fn write_cuts_fixture() {
+    let record = |cut, key: &[u8]| {
+        let mut record = RecordBuilder::new();
+        record.push(&Effect::SetString { db: 0, key, value: b"v", expire_at: None });
+        record.push(&Effect::Transaction { id: effect::POSITION_ID, record: b"1 1 ff 7 0" });
+        record.extend(&effect::note(effect::CUT_ID, &[cut]));
+        record
+    };
+    let notes = [
+        effect::Seal { cut: 5, settled: 1, is_last: false, boot: 7 }.encode(),
+        effect::note(effect::VOID_ID, &[5, 9]),
+    ];
+    write("cuts", &record(5, b"saved"), &record(6, b"void"), &notes);
+}
+
+fn write(name: &str, keys: &RecordBuilder, later: &RecordBuilder, notes: &[Vec<u8>]) {
     std::fs::create_dir_all(fixture(name)).expect("room");
     let disk = Arc::new(RealDisk::open(&fixture(name)).expect("a disk that works"));
     let options = Options {
@@ -96,5 +118,6 @@ fn write(name: &str, keys: &RecordBuilder, later: &RecordBuilder) {
     log.flusher.write().and_then(|_| log.flusher.sync()).expect("room");
     log.snapshots.commit(&mut writer).expect("all is durable");
     log.appender.append(partition, seq(2), later.bytes()).expect("it follows");
+    notes.iter().for_each(|note| _ = log.appender.amend(partition, note).expect("it is held"));
     log.flusher.close().expect("room");
 }

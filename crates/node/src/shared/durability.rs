@@ -134,6 +134,9 @@ impl Shared {
         let Some(handle) = partition_locks.get(partition) else { return false };
         let mut state = handle.state.lock();
         let applied = state.apply_all(effects, now);
+        if state.store.transaction_bytes() > 0 {
+            self.cuts.last_transaction.fetch_max(state.store.cut(), Ordering::Relaxed);
+        }
         let garbage = state.store.take_garbage();
         drop(state);
         self.free(garbage);

@@ -49,7 +49,7 @@ impl Book {
         let pages = self.pages.lock();
         let effects = pages.get(&partition)?.effects.iter().flat_map(|it| effect::decode(it));
         let ids = effects.filter_map(|effect| match effect.expect("no node logs a corrupt effect") {
-            effect::Effect::Transaction { id, .. } => Some(id),
+            effect::Effect::Transaction { id, .. } if effect::is_transaction(id) => Some(id),
             _ => None,
         });
         ids.last()

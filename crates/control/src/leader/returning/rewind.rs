@@ -9,6 +9,8 @@ use stdx::{Mono, NodeId};
 
 /// A node that is not back may have so many more cuts than those that are: five seconds.
 const UNSEEN_CUTS_MAX: u64 = 250;
+/// The last seals of processes that have ended together are at most so many cuts apart.
+const SEAL_SPREAD_MAX: u64 = 5;
 
 impl Returning {
     /// What has to happen first for a member that has just asked, if anything.
@@ -71,5 +73,9 @@ fn choose_cut(map: &ClusterMap, back: &BTreeMap<NodeId, &Asker>) -> Option<MapCo
     // A partition that ends before that was down earlier, or comes from an old disk.
     let settled = ends().map(|it| it.settled).max()?;
     let after = complete.filter(|cut| *cut >= settled).min()?;
+    // Going back would then lose more than the crash has, and make no transaction whole.
+    let is_sound = ends()
+        .all(|it| it.has_kept_power && it.last_transaction <= after && it.sealed <= after + SEAL_SPREAD_MAX);
+    let after = if is_sound { newest } else { after };
     Some(MapCommand::Rewind { void: VoidCuts { after, through: newest + UNSEEN_CUTS_MAX }, newest })
 }

@@ -41,6 +41,7 @@ impl Outage {
             // No member that is out of sync has a copy.
             self.returning.accept_last_copies(node);
             match self.returning.ask(&self.map, &back, self.now, |node| Some(node) == heard) {
+                Admission::After(_) => unreachable!("`ask` proposes nothing"),
                 Admission::Granted(recovered) => {
                     self.map.apply(&MapCommand::Register { member: Member { recovered, ..back } });
                     return true;

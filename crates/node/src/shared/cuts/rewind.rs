@@ -36,9 +36,16 @@ impl Shared {
 
     /// For the leader, before this node registers.
     pub fn log_end(&self) -> Option<LogEnd> {
-        let Seal { cut, settled, is_last } = self.cuts.recovery.try_lock()?.as_ref()?.seal;
+        let Seal { cut, settled, is_last, boot } = self.cuts.recovery.try_lock()?.as_ref()?.seal;
         let newest = self.partition_locks().iter().map(|it| it.state.lock().store.cut()).fold(cut, u64::max);
-        (cut > 0).then_some(LogEnd { sealed: cut, settled, newest, is_whole: is_last })
+        (cut > 0).then_some(LogEnd {
+            sealed: cut,
+            settled,
+            newest,
+            is_whole: is_last,
+            last_transaction: self.cuts.last_transaction.load(std::sync::atomic::Ordering::Relaxed),
+            has_kept_power: boot != 0 && boot == self.platform.boot_id(),
+        })
     }
 
     /// Whether a restored copy has void writes that it cannot shed.
