@@ -6,6 +6,10 @@ use std::fmt;
 pub trait Room: Send + Sync {
     /// Whether a value may grow from so many bytes to so many.
     fn allows(&self, from: u64, to: u64) -> bool;
+    /// Whether the node is far above its limit, as one script or MULTI could take it.
+    fn is_overdrawn(&self) -> bool {
+        false
+    }
 }
 
 impl fmt::Debug for dyn Room {

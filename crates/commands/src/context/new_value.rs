@@ -12,6 +12,8 @@ const MEMBER_BYTES: usize = 12;
 
 /// As in Redis, a write may take a node above `maxmemory`, but not by more than this and its own size.
 const UNCHECKED_BYTES_MAX: u64 = 1024 * 1024;
+/// Less growth than this is allowed even to a node that is overdrawn.
+const SMALL_GROWTH_BYTES: u64 = 1024;
 
 /// A result as the effects that stage it.
 #[derive(Debug, Default)]
@@ -102,11 +104,12 @@ impl WriteCtx<'_> {
     /// Refuses to make the key's value so large if that cannot fit.
     #[inline]
     pub(crate) fn check_room(&self, key: &[u8], bytes: u64) -> Outcome<()> {
-        if bytes > UNCHECKED_BYTES_MAX
+        if bytes > SMALL_GROWTH_BYTES
             && let Some(room) = &self.set.of_ref(key).0.store.room
+            && (bytes > UNCHECKED_BYTES_MAX || room.is_overdrawn())
             && let held = self.peek(key).map_or(0, |entry| entry.memory_bytes())
-            && bytes > held + UNCHECKED_BYTES_MAX
-            && !room.allows(held, bytes)
+            && bytes > held + SMALL_GROWTH_BYTES
+            && (room.is_overdrawn() || bytes > held + UNCHECKED_BYTES_MAX && !room.allows(held, bytes))
         {
             return Err(CommandError::Bare(NO_ROOM));
         }

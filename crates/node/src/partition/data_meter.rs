@@ -17,6 +17,8 @@ use store::eviction::{Policy, Scope};
 /// Shares of `maxmemory`: see [`DataMeter::excess_bytes_max`] and [`DataMeter::uncounted_bytes_max`].
 const EXCESS_SHARE: u64 = 4;
 const UNEVICTED_SHARE: u64 = 16;
+/// A script or MULTI may exceed any limit by so much.
+const OVERDRAFT_BYTES_MIN: u64 = 4 * 1024 * 1024;
 
 /// Keys that one evictor chooses among.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -164,6 +166,11 @@ impl DataMeter {
 }
 
 impl store::Room for DataMeter {
+    fn is_overdrawn(&self) -> bool {
+        let limit = self.limit.load(Relaxed);
+        limit > 0 && self.bytes.load(Relaxed) > limit + self.excess_bytes_max().max(OVERDRAFT_BYTES_MIN)
+    }
+
     fn allows(&self, from: u64, to: u64) -> bool {
         let others =
             if self.evicts.load(Relaxed) { 0 } else { self.bytes.load(Relaxed).saturating_sub(from) };

@@ -284,6 +284,20 @@ fn a_script_keeps_only_what_fits_until_it_commits() {
 }
 
 #[test]
+fn short_commands_of_a_multi_allocate_only_so_much() {
+    for tag in ["", "{one}"] {
+        let mut cluster = unequal(2, 100, "noeviction");
+        let client = cluster.connect(0);
+        cluster.check(client, "MULTI", "OK");
+        (0..100).for_each(|key| cluster.check(client, &format!("SETRANGE {tag}{key} 500000 x"), "QUEUED"));
+        assert!(
+            crate::harness::client::text(&cluster.call(client, "EXEC")).matches("OOM").count() > 70,
+            "{tag}"
+        );
+    }
+}
+
+#[test]
 fn a_multi_queues_only_what_fits() {
     let mut cluster = unequal(2, 100, "allkeys-lru");
     let (client, set) = (cluster.connect(0), format!("SET key {}", "v".repeat(20_000)));
@@ -292,4 +306,31 @@ fn a_multi_queues_only_what_fits() {
     assert!((0..200).any(|_| code(&set) == "OOM"));
     assert_eq!(code("EXEC"), "EXECABORT");
     cluster.check(client, "DBSIZE", "(0)");
+}
+
+#[test]
+fn a_node_that_returns_from_a_hang_evicts_no_key_in_use() {
+    let test = || {
+        let cluster = &mut unequal(2, 100, "allkeys-lru");
+        let (client, touch): (_, String) =
+            (cluster.connect(0), (0..60).map(|number| format!(" hot{number}")).collect());
+        write(cluster, "hot", 60, "");
+        for turn in 0..90 {
+            if turn == 30 {
+                cluster.nodes[1].paused = true;
+                cluster.fail_over(1);
+            } else if turn == 60 {
+                cluster.nodes[1].paused = false;
+                cluster.run_worker(1, 0);
+                cluster.run(Duration::from_millis(150));
+                (cluster.control.plans, cluster.control.coordinates) = (true, true);
+                cluster.take_back(1);
+                cluster.until_settled();
+            }
+            write(cluster, &format!("cold{turn}:"), 30, "");
+            cluster.check(client, &format!("TOUCH{touch}"), "(60)");
+        }
+    };
+    test();
+    assert!(fails_with("keep-the-evictor-through-a-hang", test));
 }

@@ -97,6 +97,9 @@ impl Executor<'_> {
 
     /// Counts what a script has written, or a command has copied. A loop would fill the memory with effects.
     pub(super) fn count_effects(&self, id: TransactionId, states: &mut [LockedState<'_>]) -> Option<Refused> {
+        for (_, state) in states.iter_mut().filter(|(_, state)| state.store.has_garbage()) {
+            self.shared.free(state.store.take_garbage());
+        }
         let bytes = states.iter_mut().filter_map(|(_, state)| state.measure_branch(id)).max()?;
         let copies =
             if states.iter().any(|(_, state)| state.is_logged()) { EFFECT_COPIES } else { UNLOGGED_COPIES };
