@@ -227,6 +227,9 @@ pub struct ClusterMap {
     /// Libraries of functions.
     #[serde(default, skip_serializing_if = "AgreedTable::is_untouched")]
     pub libraries: AgreedTable,
+    /// Whom the cluster follows, and its scheduled backups.
+    #[serde(default, skip_serializing_if = "AgreedTable::is_untouched")]
+    pub site: AgreedTable,
     /// What members have set as `on-last-copy-lost`, where that is not the default.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     last_copy_policies: BTreeMap<NodeId, LastCopyPolicy>,

@@ -15,6 +15,8 @@ pub enum Subject {
     Libraries,
     /// Stores. They have no entries: see [`Plan::store`].
     Stores,
+    /// The [site](crate::site).
+    Site,
 }
 
 /// Names with their new texts, or `None` to delete.

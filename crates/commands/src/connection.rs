@@ -199,7 +199,7 @@ fn hello_reply(ctx: &SessionCtx<'_>, reply: &mut Reply<'_>) {
     reply.bulk(b"mode");
     reply.bulk(if ctx.host.cluster_enabled() { b"cluster" } else { b"standalone" });
     reply.bulk(b"role");
-    reply.bulk(b"master");
+    reply.bulk(if ctx.host.site().source.is_some() { b"replica" } else { b"master" });
     reply.bulk(b"modules");
     reply.array(0);
 }

@@ -136,6 +136,8 @@ pub struct WriteCtx<'a> {
     pub touch: bool,
     /// The limits that a new stream gets.
     pub idempotence: IdempotenceLimits,
+    /// The command comes from the source of a standby.
+    pub(crate) is_standby: bool,
     /// If the caller has put this here, a large result is left in it instead of being stored.
     pub parts: Option<Box<Parts>>,
     set: AccessSet<'a>,
@@ -304,7 +306,7 @@ macro_rules! reads {
 }
 
 reads!(ReadCtx, policy: Policy::NoEviction);
-reads!(WriteCtx, idempotence: IdempotenceLimits::INITIAL, parts: None);
+reads!(WriteCtx, idempotence: IdempotenceLimits::INITIAL, is_standby: false, parts: None);
 
 impl ReadCtx<'_> {
     /// The entry of `key`, if there is one that has not expired; counts as an access, and as a hit or miss.

@@ -193,6 +193,7 @@ pub(crate) const FAMILIES: &[&[Command]] = &[
     crate::server::COMMANDS,
     crate::server::refused::COMMANDS,
     crate::server::sync::COMMANDS,
+    crate::server::standby::COMMANDS,
     crate::config_commands::COMMANDS,
     crate::stores::COMMANDS,
     crate::slowlog::COMMANDS,

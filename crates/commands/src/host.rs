@@ -67,6 +67,14 @@ pub trait Host {
     fn store_figures(&self, _db: u8) -> crate::info::StoreFigures {
         crate::info::StoreFigures::default()
     }
+    /// Whom the cluster follows.
+    fn site(&self) -> Arc<crate::site::Site> {
+        Arc::default()
+    }
+    /// Whether a node of this cluster is known to take clients there.
+    fn is_own_address(&self, _host: &str, _port: u16) -> bool {
+        false
+    }
     /// The replication part of [`Host::info`].
     fn replication(&self) -> ReplicationInfo {
         self.info().replication
@@ -287,6 +295,8 @@ pub enum ClientKind {
     Normal,
     /// Subscribed to at least one channel or pattern.
     Pubsub,
+    /// A Redis replica or a standby.
+    Replica,
 }
 
 /// The letters of `flags=` in `CLIENT LIST`.

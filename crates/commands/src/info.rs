@@ -386,6 +386,8 @@ pub struct StatsInfo {
 /// clients each is a `master`.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicationInfo {
+    /// Replication to and from the outside.
+    pub site: SiteInfo,
     /// Forty hex digits: the history this node continues.
     pub replid: String,
     /// Bytes or records written in all partitions this node is primary of.
@@ -542,4 +544,30 @@ impl CommandStats {
     pub fn is_used_here(&self) -> bool {
         self.calls + self.rejected_calls > 0
     }
+}
+
+/// The cluster as a standby and as a source.
+#[derive(Clone, Debug, Default)]
+pub struct SiteInfo {
+    /// For how long a scheduled backup has been due.
+    pub backup_overdue_seconds: u64,
+    /// What tells it from other clusters.
+    pub cluster_id: u64,
+    /// What it has agreed on.
+    pub site: std::sync::Arc<crate::site::Site>,
+    /// The age of a standby's data, if that is known.
+    pub lag_ms: Option<u64>,
+    /// Those that this node feeds.
+    pub followers: Vec<FollowerInfo>,
+    /// The changes that this node keeps for all followers.
+    pub backlog_bytes: u64,
+}
+
+/// A Redis replica or a standby.
+#[derive(Clone, Debug)]
+pub struct FollowerInfo {
+    /// Its host and port.
+    pub address: String,
+    /// The age of what it has acknowledged; `None` during a full sync.
+    pub lag_ms: Option<u64>,
 }

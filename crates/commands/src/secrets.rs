@@ -11,14 +11,16 @@ pub const REDACTED: &[u8] = b"(redacted)";
 /// The directives whose values are secrets. This crate cannot see the table of directives, so the crate
 /// `config` fails to compile unless all that it marks are here.
 pub const DIRECTIVES: &[&str] = &[
+    "backup-s3-access-key",
+    "backup-s3-secret-key",
+    "masterauth",
+    "masteruser",
     "cluster-secret",
     "cluster-secret-also",
     "rename-command",
     "requirepass",
     "user",
     // Those of Redis and Valkey, which clients may send although they have no effect.
-    "masterauth",
-    "masteruser",
     "primaryauth",
     "primaryuser",
     "tls-client-key-file-pass",

@@ -9,6 +9,7 @@ pub mod monitor;
 mod persistence;
 pub(crate) mod refused;
 pub(crate) mod rows;
+pub mod standby;
 pub mod sync;
 
 use crate::host::{ClusterView, NodeHealth, ShutdownMode};
@@ -97,9 +98,24 @@ pub fn reply_time(time_us: u64, reply: &mut Reply<'_>) {
     reply.bulk((time_us % 1_000_000).to_string().as_bytes());
 }
 
-/// `ROLE`: to clients every node is a master; its replicas are the nodes that replicate its partitions.
+/// `ROLE`: outside a standby every node is a master; its replicas are the nodes that replicate its partitions.
 fn role(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
     let replication = ctx.host.replication();
+    let site = &replication.site.site;
+    if let Some((host, port)) = &site.source {
+        reply.array(5);
+        reply.bulk(b"slave");
+        reply.bulk(host.as_bytes());
+        reply.integer((*port).into());
+        reply.bulk(if site.is_syncing {
+            b"sync"
+        } else if site.is_linked() {
+            b"connected"
+        } else {
+            b"connect"
+        });
+        return reply.integer(replication.offset as i64);
+    }
     reply.array(3);
     reply.bulk(b"master");
     reply.integer(replication.offset as i64);

@@ -248,7 +248,13 @@ impl Session {
             name: self.name.clone(),
             age_seconds: now.since(self.created).as_secs(),
             idle_seconds: now.since(self.last_interaction).as_secs(),
-            kind: if subscribed { ClientKind::Pubsub } else { ClientKind::Normal },
+            kind: if subscribed {
+                ClientKind::Pubsub
+            } else if self.sync.listening_port.is_some() || self.sync.standby.is_some() {
+                ClientKind::Replica
+            } else {
+                ClientKind::Normal
+            },
             flags: ClientFlags {
                 blocked: self.blocked,
                 broadcast: tracking.is_some_and(|tracking| tracking.prefixes().is_some()),

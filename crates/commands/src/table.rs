@@ -184,6 +184,8 @@ pub enum ConnectionOp {
     WaitAof,
     Monitor,
     Sync,
+    /// PSYNC.
+    Psync,
 }
 
 /// How a script is given.

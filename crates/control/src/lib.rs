@@ -245,6 +245,11 @@ impl Control {
         balance::capacity(&self.core)
     }
 
+    /// The cluster as a standby and as a source.
+    pub fn site_info(&self) -> commands::info::SiteInfo {
+        self.core.plane.site_info()
+    }
+
     /// The directives on which live data nodes differ.
     pub fn differing_settings(&self) -> DifferingSettings {
         settings::differing(&self.core.raft.map())

@@ -20,8 +20,10 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Proposes a change of users, function libraries, settings or stores.
 pub(super) async fn propose_change(core: &Arc<Core>, command: MapCommand) -> ProposalOutcome {
-    let awaits_members =
-        matches!(command, MapCommand::SetConfig(_) | MapCommand::Stores(StoreCommand::Request { .. }));
+    let awaits_members = matches!(
+        command,
+        MapCommand::SetConfig(_) | MapCommand::SetSite(_) | MapCommand::Stores(StoreCommand::Request { .. })
+    );
     match relay::ask_leader(core, Request::Propose(command), PATIENCE).await {
         Ok(Answer::Applied(applied)) => match applied.refused {
             None if awaits_members => {

@@ -102,6 +102,10 @@ pub trait Plane: Send + Sync + 'static {
     fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
         Vec::new()
     }
+    /// The cluster as a standby and as a source.
+    fn site_info(&self) -> commands::info::SiteInfo {
+        commands::info::SiteInfo::default()
+    }
     /// How the log ends that this process has loaded.
     fn log_end(&self) -> Option<LogEnd> {
         None
@@ -283,6 +287,10 @@ impl Plane for NodePlane {
 
     fn log_end(&self) -> Option<LogEnd> {
         self.shared.log_end()
+    }
+
+    fn site_info(&self) -> commands::info::SiteInfo {
+        self.shared.site_info()
     }
 
     fn begins_in_void_cut(&self, partition: PartitionId, map: &ClusterMap) -> bool {

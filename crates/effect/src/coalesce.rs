@@ -1,18 +1,15 @@
 //! Shortens the effects of one atomic write.
 
-use crate::{Cause, Corrupt, Effect, RecordBuilder, decode};
+use crate::{Corrupt, Effect, RecordBuilder, decode};
 use std::collections::HashMap;
 
 /// The effects without those on a key that a later one replaces or deletes.
 pub fn coalesce(effects: &[u8]) -> Result<Vec<u8>, Corrupt> {
     let mut replaced_at = HashMap::new();
     for (at, effect) in decode(effects).enumerate() {
-        if let Effect::SetString { db, key, .. }
-        | Effect::SetCollection { db, key, .. }
-        | Effect::Remove { db, key, cause: Cause::Deleted } = effect?
-        {
-            replaced_at.insert((db, key), at);
-        }
+        let effect = effect?;
+        replaced_at
+            .extend(effect.key().filter(|_| effect.replaces_key()).map(|key| ((effect.db(), key), at)));
     }
     let mut kept = RecordBuilder::new();
     for (at, effect) in decode(effects).enumerate() {

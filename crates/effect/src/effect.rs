@@ -323,6 +323,16 @@ impl<'a> Effect<'a> {
         }
     }
 
+    /// Whether all earlier changes of its key are void, also for WATCH.
+    pub fn replaces_key(&self) -> bool {
+        matches!(
+            self,
+            Effect::SetString { .. }
+                | Effect::SetCollection { .. }
+                | Effect::Remove { cause: Cause::Deleted, .. }
+        )
+    }
+
     /// Whether it only removes data.
     pub fn takes_away(&self) -> bool {
         match self {

@@ -51,6 +51,8 @@ pub const SCRIPT_TIME_ID: [u8; 16] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 
 pub const USES_ID: [u8; 16] = *b"hypercache:usage";
 /// Nor this. Its record has the replies of forwarded requests. It comes last, and only on links.
 pub const COMPLETIONS_ID: [u8; 16] = *b"hypercache:reply";
+/// Nor this. Its record says how far a standby has followed its source.
+pub const POSITION_ID: [u8; 16] = *b"hypercache:place";
 
 /// Whether the id of an [`Effect::Transaction`] is that of a transaction, and none of the fixed ones.
 pub fn is_transaction(id: [u8; 16]) -> bool {

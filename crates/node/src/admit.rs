@@ -12,6 +12,7 @@ mod login;
 pub(crate) mod pause;
 mod replicas;
 pub(crate) mod script_flags;
+mod standby;
 mod stores;
 
 use crate::base::{Limits, OUT_OF_MEMORY, Queued, SlabId};
@@ -130,6 +131,9 @@ pub(crate) fn check(
     check_mode(node, source, command, args)?;
     if is_new && node.shared.is_loading() && !command.flags.has(Flags::LOADING) && !is_loader {
         return reject(LOADING);
+    }
+    if is_loader || node.shared.is_standby() {
+        standby::check(node, source, command)?;
     }
     if node.shared.topology.is_too_new(command, args) {
         return reject(crate::base::errors::TOO_NEW);

@@ -31,6 +31,7 @@ use commands::acl::Refused;
 use commands::error::TOO_MUCH;
 use commands::events::Event;
 use commands::generic::scan;
+use commands::server::standby;
 use commands::{Access, Args, Command, Gather, Placed, ReadCtx, Run, WriteCtx};
 use protocol::Reply;
 use smallvec::SmallVec;
@@ -367,7 +368,11 @@ impl<'a> Executor<'a> {
         };
         let encodes = self.encodes;
         match states {
-            [(id, state)] => self.run(command, run, &mut [access(*id, state, encodes)], placed, args, reply),
+            [(id, state)] => {
+                self.run(command, run, &mut [access(*id, state, encodes)], placed, args, reply);
+                // The next command of a script or MULTI has to see what this one has allocated.
+                state.count_data();
+            }
             several => {
                 let mut all: Vec<Access<'_>> =
                     several.iter_mut().map(|(id, state)| access(*id, state, encodes)).collect();
@@ -408,6 +413,9 @@ impl<'a> Executor<'a> {
             Run::Write(write) => {
                 let mut context = WriteCtx::new(self.db, self.wall, self.layout.width(self.db), accesses);
                 context.idempotence = self.idempotence;
+                if self.shared.is_standby() {
+                    standby::adapt(&mut context, command);
+                }
                 std::mem::swap(&mut context.parts, &mut self.parts);
                 context.touch = self.touch;
                 context.place(placed);
@@ -422,6 +430,7 @@ impl<'a> Executor<'a> {
                 self.track(command, args, mark, reply);
             }
             Run::Fanout { local, .. } => self.run(command, local, accesses, placed, args, reply),
+            Run::Blocking(_) if self.is_blocked_write_on_standby(command) => reply.error(standby::READ_ONLY),
             Run::Blocking(blocking) => {
                 // Validate the timeout even where the command cannot block.
                 if !self.scope.is_attempt()

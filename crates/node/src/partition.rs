@@ -3,6 +3,7 @@
 //! One lock guards all of a partition's state, so that a command, its effect record, its place in the log and
 //! the registration of the waiting reply are one step. Methods here assume that the lock is held.
 
+pub(crate) mod backlog;
 pub(crate) mod blocked_clients;
 pub(crate) mod branch;
 mod branch_size;
@@ -132,6 +133,8 @@ pub(crate) struct State {
     /// Records that are not durable yet: the journal position after each, and its counter.
     awaited: VecDeque<(u64, u64)>,
     open_cuts: cuts::OpenCuts,
+    /// `Some` while the cluster has followers.
+    pub(crate) backlog: Option<Box<backlog::Backlog>>,
     /// Clients blocked on its keys.
     pub(crate) blocked: BlockedClients,
     /// Invalidations of tags and prefixes that are between their passes.
@@ -211,6 +214,7 @@ impl State {
             kept: None,
             awaited: VecDeque::new(),
             open_cuts: VecDeque::new(),
+            backlog: None,
             blocked: BlockedClients::default(),
             running_invalidations: Box::default(),
             invalidations: None,
@@ -300,15 +304,17 @@ impl State {
         self.access_state = if is_guarded { AccessState::Guarded } else { AccessState::Open };
     }
 
-    /// Whether a replica or a disk keeps what is logged here.
+    /// Whether a replica, a disk or a follower keeps what is logged here.
     pub(crate) fn is_kept(&self) -> bool {
-        self.kept.is_some() || matches!(&self.role, Role::Primary(primary) if primary.has_peers())
+        self.kept.is_some()
+            || self.backlog.is_some()
+            || matches!(&self.role, Role::Primary(primary) if primary.has_peers())
     }
 
     /// Whether effects have to be encoded: for the journal, a snapshot, replicas or invalidations.
     #[inline]
     pub(crate) fn is_logged(&self) -> bool {
-        self.kept.is_some() || self.copying.is_some() || self.has_peers()
+        self.kept.is_some() || self.backlog.is_some() || self.copying.is_some() || self.has_peers()
     }
 
     /// Whether changes have to be sent on: to replicas, or to tracking clients.
@@ -352,6 +358,9 @@ impl State {
     fn log_with(&mut self, for_replicas: Option<&[u8]>, now: Mono) -> u64 {
         if self.meter.clock.get() > 0 {
             self.mark_cut(!self.record.is_empty(), now);
+            if let Some(backlog) = &mut self.backlog {
+                backlog.note(self.record.bytes(), &self.store);
+            }
         }
         self.log_marked(for_replicas, now)
     }
@@ -432,7 +441,17 @@ impl State {
             return Some(Message::Behind { primary_epoch: self.primary_epoch, stream });
         }
         let State {
-            store, role, primary_epoch, born, kept, copying, unpersisted, watches, completions, ..
+            store,
+            role,
+            primary_epoch,
+            born,
+            kept,
+            copying,
+            unpersisted,
+            watches,
+            completions,
+            backlog,
+            ..
         } = self;
         match role {
             Role::Follower { follower, .. } => {
@@ -447,6 +466,7 @@ impl State {
                         unpersisted,
                         watches,
                         completions,
+                        backlog,
                     },
                 );
                 if let Some(Message::Position { usable, .. }) = &mut answer {
@@ -472,6 +492,7 @@ impl State {
             unpersisted,
             watches,
             completions,
+            backlog,
             ..
         } = self
         else {
@@ -486,6 +507,7 @@ impl State {
             unpersisted,
             watches,
             completions,
+            backlog,
         })
     }
 

@@ -10,6 +10,7 @@ pub(crate) mod defrag;
 mod delays;
 mod durability;
 pub(crate) mod eviction;
+pub(crate) mod followers;
 mod hot_key_tracking;
 mod hot_keys;
 mod info;
@@ -21,6 +22,7 @@ pub(crate) mod listeners;
 pub(crate) mod mail;
 pub(crate) mod memory;
 pub(crate) mod senders;
+mod site;
 
 mod notifications;
 pub(crate) mod pipe;
@@ -183,6 +185,11 @@ pub struct Shared {
     pub(crate) telemetry: Telemetry,
     pub(crate) backups: BackupState,
     cuts: cuts::Cuts,
+    followers: followers::Followers,
+    /// On a standby: the source's time up to which it has all changes, in Unix milliseconds.
+    followed_up_to: AtomicU64,
+    /// See [`Shared::replace_gaps`].
+    has_gaps: std::sync::atomic::AtomicBool,
 }
 
 /// Where a key lives, as this node's map says.
@@ -219,6 +226,9 @@ impl Shared {
             telemetry: Telemetry::new(config.workers),
             backups: BackupState::default(),
             cuts: cuts::Cuts::default(),
+            followers: followers::Followers::default(),
+            followed_up_to: AtomicU64::new(0),
+            has_gaps: false.into(),
             durability: Durability::default(),
             events: KeyspaceEvents::default(),
             clients: ClientRegistry::new(config.node, clock.wall_us()),
@@ -299,7 +309,8 @@ impl Shared {
 
     /// The limits that this node is configured with now.
     pub fn limits(&self) -> Limits {
-        self.platform.limits()
+        let limits = self.platform.limits();
+        if self.is_standby() { limits.of_standby() } else { limits }
     }
 
     /// Runs GET on the caller's thread. `None` if this node cannot answer by itself now (not the primary, no

@@ -6,6 +6,7 @@ pub(crate) mod calls;
 pub(crate) mod changes;
 pub(crate) mod credit;
 pub(crate) mod cuts;
+pub(crate) mod feed;
 pub(crate) mod frame;
 pub(crate) mod message;
 pub(crate) mod multi;

@@ -30,6 +30,7 @@ mod exec_plan;
 mod execute;
 mod fan_out;
 mod fast_path;
+mod feed;
 mod notify;
 mod observe;
 mod parse;
@@ -141,6 +142,7 @@ pub struct Worker {
     cron: Cron,
     timers: Timers,
     backups: Backups,
+    feeds: feed::Feeds,
     stores: StoreChanges,
 }
 
@@ -169,6 +171,7 @@ impl Worker {
             timers: Timers::default(),
 
             backups: Backups::default(),
+            feeds: feed::Feeds::default(),
             stores: StoreChanges::new(&env),
             env,
         }
@@ -209,6 +212,9 @@ impl Worker {
         settle(self);
         if !self.backups.is_empty() {
             advance_backups(self);
+        }
+        if !self.feeds.is_empty() {
+            feed::advance_feeds(self);
         }
         if self.env.shared.store_limits.exist() {
             self.eviction.keep_store_limits(&self.env, &mut self.queues);
@@ -277,6 +283,7 @@ impl Worker {
             timeout_at.min(attach_at)
         };
         let next = if self.eviction.has_work(&self.env) { next.min(self.env.now) } else { next };
+        let next = self.feeds.next_tick(self.env.now, next);
         let closes_cuts =
             self.env.index == 0 && self.env.shared.memory.data.marks_cuts.load(Ordering::Relaxed);
         let next = self.peers.next_tick(if closes_cuts { next.min(self.timers.cut_at) } else { next });
@@ -367,12 +374,13 @@ impl Worker {
         self.survey_buffers();
         let env = &self.env;
         if env.index == 0 {
+            env.shared.trim_backlogs(env.now >= self.timers.idle_at, env.now);
             env.shared.limit_backups(env.limits.memory_bytes_max, env.now);
             if env.limits.has_budget() || env.now >= self.timers.idle_at {
                 env.shared.survey_memory(env.now);
             }
             env.shared.survey_victims(&env.routing, &env.limits, env.now);
-            if !env.routing.is_primary_of_any() {
+            if !env.routing.is_primary_of_any() && !stdx::planted("keep-the-evictor-through-a-hang") {
                 // Its clock would stand still, and take all keys of its next partitions for equally new.
                 env.shared.renew_idle_evictors(env.now);
             }
@@ -468,6 +476,10 @@ impl Worker {
             report_lost_events(&self.env, &before);
             self.eviction.note_down(&self.env, &before.map);
             follow_stores(self, &before);
+            let (was, site) = (&before.site, &self.env.routing.site);
+            if site.source.is_some() && was.source.is_none() || site.is_syncing && !was.is_syncing {
+                self.clients.unblock_all(&self.env);
+            }
         }
     }
 
@@ -497,7 +509,8 @@ impl Worker {
             .memory
             .of_worker(self.env.index)
             .note_interpreters(runners.map(crate::execute::Runner::engine));
-        let is_unknown = self.transactions.has_any_since(self.env.now - LONG_TRANSACTION);
+        let is_unknown =
+            !self.backups.is_empty() || self.transactions.has_any_since(self.env.now - LONG_TRANSACTION);
         self.env
             .shared
             .memory

@@ -12,6 +12,7 @@ mod checkpoint;
 mod databases;
 mod due;
 mod eviction_hooks;
+mod export;
 mod hash_range;
 mod invalidation;
 mod loading;
@@ -501,8 +502,9 @@ impl Partition {
         self.databases.get(db)
     }
 
+    /// Whether a backup has yet to read it.
     #[inline]
-    pub(crate) fn has_checkpoints(&self) -> bool {
+    pub fn has_checkpoints(&self) -> bool {
         !self.checkpoints.is_empty()
     }
 

@@ -62,6 +62,8 @@ pub(crate) enum Inverse {
     Key(Option<KeyRecord>),
     /// The key's value was staged under this name.
     Installed(Box<[u8]>),
+    /// A standby's position.
+    Position(Box<[u8]>),
     Deadline(Option<Wall>),
     Splice(SpliceUndo),
     Collection(CollectionUndo),
@@ -120,6 +122,7 @@ impl Undo {
                 | Inverse::Attributes(_)
                 | Inverse::Retired(..)
                 | Inverse::Tombstone
+                | Inverse::Position(_)
                 | Inverse::Installed(_)
                 | Inverse::Written(_)
                 | Inverse::Splice(_) => {}

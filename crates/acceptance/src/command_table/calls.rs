@@ -36,11 +36,8 @@ const REFUSED: &[(&str, &str)] = &[
     ("module|load", "COMMAND LIST"),
     ("module|loadex", "COMMAND LIST"),
     ("module|unload", "COMMAND LIST"),
-    ("psync", "'join'"),
-    ("replconf", "'join'"),
-    ("replicaof", "'replication-factor'"),
-    ("slaveof", "'replication-factor'"),
-    ("sync", "'join'"),
+    ("psync", "REPLCONF capa eof"),
+    ("sync", "REPLCONF capa eof"),
     ("trimslots", "'hypercache cluster status'"),
 ];
 
@@ -54,6 +51,8 @@ const WORDS: &[(&str, &[&str])] = &[
     ("bgrewriteaof", &[]),
     ("bgsave", &["schedule"]),
     ("clusterscan", &["0"]),
+    ("replicaof", &["no", "one"]),
+    ("slaveof", &["no", "one"]),
     ("save", &[]),
     ("shutdown", &["abort"]),
 ];

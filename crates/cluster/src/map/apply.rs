@@ -76,6 +76,9 @@ impl ClusterMap {
             MapCommand::SetUsers(update) => {
                 self.users.change(update, USERS_BYTES_MAX).map(|it| effects.changed |= it)
             }
+            MapCommand::SetSite(update) => {
+                self.site.change(update, USERS_BYTES_MAX).map(|it| effects.changed |= it)
+            }
             MapCommand::SetLibraries(update) => {
                 self.libraries.change(update, LIBRARIES_BYTES_MAX).map(|it| effects.changed |= it)
             }

@@ -66,6 +66,8 @@ pub enum MapCommand {
     SetUsers(AgreedUpdate),
     /// Changes function libraries; refused if they have changed since the proposer looked.
     SetLibraries(AgreedUpdate),
+    /// The same for the site. From [`FeatureLevel::V0_2`] on.
+    SetSite(AgreedUpdate),
     /// Changes of single partitions, each applied or refused by itself.
     Changes(Vec<PartitionChange>),
     /// Everything is where it should be: the present owners of every partition are its home from now on.

@@ -177,12 +177,13 @@ fn integer(name: &str, value: &[u8]) -> Result<i64, String> {
     parse_i64(value).ok_or_else(|| format!("ERR {name} is not an integer or out of range"))
 }
 
-/// A class by name; `None` for Redis's classes of replication links, which are not client connections here.
+/// A class by name; `None` for the link to a source, which is no client connection here.
 fn kind(arg: &[u8]) -> Result<Option<ClientKind>, String> {
     match arg.to_ascii_lowercase().as_slice() {
         b"normal" => Ok(Some(ClientKind::Normal)),
         b"pubsub" => Ok(Some(ClientKind::Pubsub)),
-        b"master" | b"primary" | b"slave" | b"replica" => Ok(None),
+        b"slave" | b"replica" => Ok(Some(ClientKind::Replica)),
+        b"master" | b"primary" => Ok(None),
         _ => Err(format!("ERR Unknown client type '{}'", String::from_utf8_lossy(arg))),
     }
 }

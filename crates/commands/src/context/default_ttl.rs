@@ -87,6 +87,10 @@ impl WriteCtx<'_> {
         self.emit_keeping_ttl(key, Effect::SetString { db: self.db, key, value, expire_at });
     }
 
+    pub(crate) fn partition_of(&mut self, key: &[u8]) -> &store::Partition {
+        self.set.of(key).0.store
+    }
+
     /// As [`WriteCtx::emit`] for an effect on `key` whose expiry time is final, even if it has none.
     pub(crate) fn emit_exactly(&mut self, key: &[u8], effect: Effect<'_>) {
         let (access, at) = self.set.of(key);

@@ -386,9 +386,39 @@ fn stats(out: &mut Text, data: &InfoData) {
     out.field("acl_access_denied_channel", stats.acl_access_denied_channel);
 }
 
+fn site(out: &mut Text, info: &crate::info::SiteInfo) {
+    let site = &info.site;
+    let source = site.source.as_ref().filter(|_| !site.is_promoting);
+    out.field("role", if source.is_some() { "slave" } else { "master" });
+    if let Some((host, port)) = source {
+        out.field("master_host", host);
+        out.field("master_port", port);
+        out.field("master_link_status", if site.is_linked() { "up" } else { "down" });
+        out.field("master_sync_in_progress", u8::from(site.is_syncing));
+        out.field("master_lag_ms", info.lag_ms.map_or(-1, i128::from));
+        out.field("master_link_error", site.error.as_deref().unwrap_or_default());
+        out.field("slave_read_only", 1);
+    }
+    out.field("hypercache_cluster_id", format_args!("{:016x}", info.cluster_id));
+    out.field("connected_followers", info.followers.len());
+    for (number, it) in info.followers.iter().enumerate() {
+        let (state, lag) = it.lag_ms.map_or(("sync", -1), |lag| ("online", i128::from(lag)));
+        out.field(
+            &format!("follower{number}"),
+            format_args!("addr={},state={state},lag_ms={lag}", it.address),
+        );
+    }
+    out.field("follower_backlog_bytes", info.backlog_bytes);
+    if let Some((_, due)) = site.backup_due {
+        out.field("scheduled_backup_due", due);
+        out.field("scheduled_backup_last_time", site.backup_done_at);
+        out.field("scheduled_backup_error", site.backup_error.as_deref().unwrap_or_default());
+    }
+}
+
 fn replication(out: &mut Text, data: &InfoData) {
     let replication = &data.replication;
-    out.field("role", "master");
+    site(out, &replication.site);
     // Clients pass this number to WAIT. Each listed node replicates only some partitions, so it can be lower.
     out.field("connected_slaves", replication.replicas_per_write.min(replication.replicas.len()));
     if let Some(count) = replication.good_replicas {

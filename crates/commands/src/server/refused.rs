@@ -1,10 +1,9 @@
 //! Redis commands whose job is done differently here. Their errors say what to do instead.
 //!
-//! That helps a client or operator more than "unknown command". Primaries and replicas follow from the
-//! cluster's membership, so commands that name a master or a replica have no meaning.
+//! That helps a client or operator more than "unknown command".
 
 use super::rows::{EMPTY, reply_help};
-use super::sync::NO_SYNC;
+
 use crate::table::Categories;
 use crate::{Command, Flags, Run};
 
@@ -15,8 +14,7 @@ const LOADS: Flags = Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_ASYNC_LOA
 
 const NO_FAILOVER: &str = "ERR FAILOVER is not supported: a node hands its partitions over to others when it is told \
     to leave, see 'hypercache cluster leave'.";
-const NO_REPLICAOF: &str = "ERR REPLICAOF is not supported: nodes that join the cluster hold copies of each other's \
-    partitions, see the directives 'join' and 'replication-factor'.";
+
 const NO_MODULES: &str = "ERR MODULE command not allowed. This server loads no modules; see COMMAND LIST for what it has \
     built in.";
 
@@ -52,33 +50,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         since: "6.2.0",
         summary: "Starts a coordinated failover from a server to one of its replicas.",
         run: Run::Session(|_, _, reply| reply.error(NO_FAILOVER)),
-        ..EMPTY
-    },
-    Command {
-        name: "psync",
-        arity: -3,
-        flags: SYNCS,
-        since: "2.8.0",
-        summary: "An internal command used in replication.",
-        run: Run::Session(|_, _, reply| reply.error(NO_SYNC)),
-        ..EMPTY
-    },
-    Command {
-        name: "replicaof",
-        arity: 3,
-        flags: CONFIGURES.with(Flags::NO_ASYNC_LOADING),
-        since: "5.0.0",
-        summary: "Configures a server as replica of another, or promotes it to a master.",
-        run: Run::Session(|_, _, reply| reply.error(NO_REPLICAOF)),
-        ..EMPTY
-    },
-    Command {
-        name: "slaveof",
-        arity: 3,
-        flags: CONFIGURES.with(Flags::NO_ASYNC_LOADING),
-        since: "1.0.0",
-        summary: "Sets a Redis server as a replica of another, or promotes it to being a master.",
-        run: Run::Session(|_, _, reply| reply.error(NO_REPLICAOF)),
         ..EMPTY
     },
     Command {

@@ -227,7 +227,7 @@ impl TestHost {
                 }
                 self.users = Arc::new(users);
             }
-            Subject::Stores => {}
+            Subject::Stores | Subject::Site => {}
             Subject::Libraries => {
                 if change.replaces {
                     self.libraries.clear();

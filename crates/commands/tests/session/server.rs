@@ -452,10 +452,6 @@ fn debug_sleeps_and_is_for_those_who_may() {
 fn what_is_done_in_another_way_says_so() {
     let mut client = Client::new();
     for (command, says) in [
-        ("REPLICAOF NO ONE", "'replication-factor'"),
-        ("SLAVEOF 10.0.0.1 6379", "'replication-factor'"),
-        ("PSYNC ? -1", "replication protocol"),
-        ("REPLCONF listening-port 1", "replication protocol"),
         ("FAILOVER", "hypercache cluster leave"),
         ("MIGRATE 127.0.0.1 6379 key 0 100", "DUMP and RESTORE"),
         ("MODULE LOAD /tmp/module.so", "MODULE command not allowed"),

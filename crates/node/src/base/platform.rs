@@ -80,6 +80,10 @@ pub trait Platform: Send + Sync {
     fn propose(&self, command: MapCommand, answer: ProposalAnswer);
     /// The limits in force now.
     fn limits(&self) -> Limits;
+    /// What tells this run of the operating system from others; 0 if that is not known.
+    fn boot_id(&self) -> u64 {
+        0
+    }
     /// Bytes allocated beyond what the process began with; `None` if it does not count them.
     fn memory_used(&self) -> Option<u64> {
         None
@@ -223,6 +227,14 @@ pub struct Limits {
     pub holds_upgrade: bool,
     /// How long a node near its memory limit waits for a down member before replacing its replicas.
     pub copy_delay: Duration,
+    /// `repl-backlog-size`.
+    pub backlog_bytes_max: u64,
+    /// `repl-backlog-ttl`.
+    pub backlog_ttl: Option<Duration>,
+    /// `repl-redis-databases`.
+    pub redis_databases: u16,
+    /// `repl-redis-json`.
+    pub redis_has_json: bool,
     /// Longest that frames for other nodes wait for the answers to the batch before them.
     pub batch_delay: Duration,
     /// Idle clients are closed after this many seconds; 0: never.
@@ -248,6 +260,15 @@ pub struct Limits {
 }
 
 impl Limits {
+    /// A standby evicts nothing. It may take an eighth more, so that it holds a full source of its own size.
+    pub(crate) fn of_standby(self) -> Limits {
+        Limits {
+            memory_bytes_max: self.memory_bytes_max.saturating_add(self.memory_bytes_max / 8),
+            eviction: Policy::NoEviction,
+            ..self
+        }
+    }
+
     /// Whether a command that took this long belongs in the slow log.
     #[inline(always)]
     pub(crate) fn is_for_slow_log(&self, nanos: u64) -> bool {
@@ -289,6 +310,10 @@ impl Default for Limits {
             on_last_copy_lost: LastCopyPolicy::Empty,
             holds_upgrade: false,
             copy_delay: Duration::from_secs(60),
+            backlog_bytes_max: 256 << 20,
+            backlog_ttl: Some(Duration::from_secs(3_600)),
+            redis_databases: 16,
+            redis_has_json: false,
             batch_delay: Duration::from_millis(4),
             idle_seconds_max: 0,
             acl_log_len_max: 128,

@@ -3,6 +3,7 @@
 use cluster::{AgreedTable, AgreedUpdate, MapCommand};
 use commands::acl::{User, Users};
 use commands::agree::{Change, Entries, Subject};
+use commands::site::{self, Site};
 use std::sync::Arc;
 
 /// What became of a proposal.
@@ -25,6 +26,7 @@ pub(crate) fn command_of(change: &Change, expected: u64) -> MapCommand {
     let entries = change.entries.iter().map(own).collect();
     match change.subject {
         Subject::Users => MapCommand::SetUsers(AgreedUpdate { expected, replaces: change.replaces, entries }),
+        Subject::Site => MapCommand::SetSite(AgreedUpdate { expected, replaces: false, entries }),
         Subject::Stores => unreachable!("stores have no entries"),
         Subject::Libraries => {
             // No node has libraries of its own, so the first change can replace the whole table.
@@ -51,6 +53,14 @@ pub(crate) fn difference(before: &AgreedTable, table: &AgreedTable) -> (bool, En
     let new = table.entries.iter().filter(|(name, _)| is_new(name));
     let new = new.map(|(name, text)| (decode(name), text.as_deref().map(decode)));
     (is_whole, gone.chain(new).collect())
+}
+
+pub(crate) fn site_of(map: &cluster::ClusterMap) -> Site {
+    map.site
+        .entries
+        .get(site::ENTRY)
+        .and_then(|text| Site::decode(&decode(text.as_ref()?)))
+        .unwrap_or_default()
 }
 
 /// Names and texts are bytes, the map is text: one character for each byte.

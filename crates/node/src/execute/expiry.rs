@@ -56,8 +56,9 @@ impl Executor<'_> {
         wall: Wall,
         remove: impl FnOnce(&mut State, &mut Removal<'_>),
     ) {
-        // Nothing changes during CLIENT PAUSE.
-        if self.shared.is_paused() || planted("keep-a-key-that-was-seen-expired") {
+        // Nothing changes during CLIENT PAUSE, and the source of a standby may yet extend the TTL.
+        if self.shared.is_paused() || self.shared.is_standby() || planted("keep-a-key-that-was-seen-expired")
+        {
             return;
         }
         let is_alone = state.touched.is_empty() && !state.store.is_recording();

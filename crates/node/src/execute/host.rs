@@ -277,6 +277,14 @@ impl Host for NodeHost<'_> {
         self.shared.cluster_store_figures(db, &self.figures())
     }
 
+    fn site(&self) -> std::sync::Arc<commands::site::Site> {
+        self.shared.site()
+    }
+
+    fn is_own_address(&self, host: &str, port: u16) -> bool {
+        self.shared.is_own_address(host, port)
+    }
+
     fn replication(&self) -> ReplicationInfo {
         self.shared.replication(&self.figures())
     }

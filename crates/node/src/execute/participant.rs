@@ -488,7 +488,22 @@ impl Executor<'_> {
         let id = step.header.id;
         let partitions = locks.iter().map(|it| it.lock.0).collect();
         let keys = self.shared.begin_checkpoints(backup, id, partitions, self.now, self.wall);
-        Begun { node: self.shared.me(), id, keys }.encode(&mut Reply::new(&mut step.out, operation.version));
+        let (wishes, mut cuts) = (crate::wire::backup::Wishes::of(backup), Vec::new());
+        if let Some(follower) = wishes.follower {
+            // No write comes between, so the checkpoints hold exactly this cut.
+            let cut = self.shared.present_cut();
+            self.shared.keep_changes_for(follower, cut);
+            let bytes_max = self.shared.backlog_bytes_max();
+            for handle in step.routes.iter().filter_map(|route| self.partition_locks.get(route.partition)) {
+                let mut state = handle.state.lock();
+                state.begin_backlog(cut, wishes.whole_json, bytes_max, self.now);
+                self.queue_replication(handle.id, &mut state);
+                cuts.push((handle.id, cut));
+            }
+            self.shared.observe_cut(cut + 1);
+        }
+        Begun { node: self.shared.me(), id, keys, cuts }
+            .encode(&mut Reply::new(&mut step.out, operation.version));
         Ok(())
     }
 }

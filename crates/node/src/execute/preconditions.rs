@@ -93,6 +93,11 @@ impl Executor<'_> {
         Ok(())
     }
 
+    /// Its client has blocked before the cluster became a standby.
+    pub(super) fn is_blocked_write_on_standby(&self, command: &Command) -> bool {
+        self.scope.is_attempt() && self.shared.is_standby() && command.flags.has(commands::Flags::WRITE)
+    }
+
     /// Whether a command would copy more than one step may.
     #[inline]
     pub(super) fn needs_parts(&self, states: &[LockedState<'_>], command: &Command, args: Args<'_>) -> bool {

@@ -18,7 +18,7 @@ impl State {
             self.first_unconfirmed();
             self.open_cuts.push_back((self.last().counter + 1, cut));
         }
-        let mark = self.meter.marks_cuts.load(Relaxed).then_some(cut);
+        let mark = (self.backlog.is_some() || self.meter.marks_cuts.load(Relaxed)).then_some(cut);
         if !has_effects || mark.unwrap_or(0) == self.store.cut() {
             return;
         }

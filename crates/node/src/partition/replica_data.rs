@@ -6,6 +6,7 @@
 //!
 //! Transaction records are not compared: a sync drops the follower's, and its last chunk has the primary's.
 
+use super::backlog::Backlog;
 use crate::partition::completions::Completions;
 use crate::partition::data_meter::DataMeter;
 use crate::partition::unpersisted::Unpersisted;
@@ -39,6 +40,7 @@ pub(crate) struct Copy<'a> {
     pub(crate) unpersisted: &'a mut Unpersisted,
     pub(crate) watches: &'a mut Watches,
     pub(crate) completions: &'a mut Completions,
+    pub(crate) backlog: &'a mut Option<Box<Backlog>>,
 }
 
 impl Applier for Copy<'_> {
@@ -54,6 +56,7 @@ impl Applier for Copy<'_> {
         }
         *self.copying = None;
         self.watches.clear();
+        *self.backlog = None;
         *self.completions = Completions::default();
         if let Some(Kept { journal, partition, .. }) = self.kept {
             journal.copy_begun(*partition, self.born, at);
@@ -62,7 +65,13 @@ impl Applier for Copy<'_> {
     }
 
     fn record(&mut self, seq: Seq, effects: &[u8]) -> bool {
-        let effects = self.watches.follow(seq, effects, self.store);
+        let effects = match Backlog::sent_in(effects) {
+            Some(backlog) => {
+                *self.backlog = Some(backlog);
+                &[]
+            }
+            None => self.watches.follow(seq, effects, self.store),
+        };
         let Some((effects, completions)) = apply_until_completions(self.store, effects, self.now) else {
             tracing::error!(
                 ?seq,
@@ -72,6 +81,13 @@ impl Applier for Copy<'_> {
             *self.copying = None;
             return false;
         };
+        if let Some(backlog) = self.backlog.as_mut().filter(|_| !effects.is_empty()) {
+            match self.store.cut() {
+                // The primary has no backlog any more.
+                0 => *self.backlog = None,
+                _ => backlog.note(effects, self.store),
+            }
+        }
         if !completions.is_empty() {
             self.completions.follow(completions);
         }

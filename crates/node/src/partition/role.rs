@@ -89,6 +89,7 @@ impl State {
     fn log_for_new_replica(&mut self, now: Mono) {
         self.log_all_watches(now);
         self.log_all_completions(now);
+        self.log_backlog(now);
     }
 
     /// Starts a journal for data that is already here, as if that were empty. A snapshot has to follow.
@@ -162,6 +163,7 @@ impl State {
         self.copying = None;
         if void || next == MapRole::None {
             self.watches.clear();
+            self.backlog = None;
         }
         if void || (next == MapRole::None && stage == FollowerStage::Syncing) {
             self.store.clear();

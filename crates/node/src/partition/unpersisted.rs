@@ -21,7 +21,7 @@ pub(crate) struct Unpersisted {
     /// Whether `omitted` or `backfills` has anything.
     is_filtering: bool,
     /// The data in memory was restored from a partial copy.
-    pub(super) is_partial: bool,
+    pub(crate) is_partial: bool,
     /// The databases of stores with `PERSIST no`.
     pub(crate) databases: DatabaseSet,
     /// Those that the journal does not get: also former ones, until their backfill begins.

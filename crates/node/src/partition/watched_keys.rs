@@ -20,7 +20,7 @@ use store::Partition;
 /// The id of the [`Effect::Transaction`] that carries changes of the table. It is alone in its record.
 const RECORD_ID: [u8; 16] = *b"hypercache:watch";
 /// Where the id is in such a record.
-const RECORD_ID_BYTES: std::ops::Range<usize> = 2..18;
+pub(super) const RECORD_ID_BYTES: std::ops::Range<usize> = 2..18;
 const CHANGE_BYTES: usize = 26;
 const RECORD_CHANGES_MAX: usize = 1_024;
 /// Sweeps, one a second, that a key outlives without a renewal. That covers a late worker, a broken link and

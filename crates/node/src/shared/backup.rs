@@ -6,9 +6,12 @@
 use crate::base::TransactionId;
 use crate::partition::PartitionLocks;
 use crate::shared::Shared;
+use crate::wire::backup::Wishes;
 use crate::wire::backup::{Chunk, Order};
 use commands::generic::payload::backup::RECORDS;
+use commands::generic::payload::backup::VALKEY_RECORDS;
 use parking_lot::Mutex;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use stdx::{Mono, PartitionId, Wall};
@@ -30,7 +33,8 @@ const UNLIMITED_BYTES_MIN: u64 = 256 * 1024 * 1024;
 /// Longest wait for a partition when memory is counted.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(1);
 
-const TOO_MANY: &str = "too many backups are running";
+/// The reason that a backup beyond the limit is given.
+pub const TOO_MANY_BACKUPS: &str = "too many backups are running";
 const UNKNOWN: &str = "it has restarted, or was cut off for too long";
 const DROPPED: &str = "data that was not read yet was flushed, or has moved to another node";
 const TOO_SLOW: &str =
@@ -55,6 +59,8 @@ pub(crate) struct BackupState {
     /// Memory of all shares at the last count.
     pub(super) bytes: AtomicU64,
     shares: Mutex<Vec<Share>>,
+    /// Whether a partition that has moved away may have been kept for one.
+    may_keep_data: AtomicBool,
 }
 
 struct Share {
@@ -106,15 +112,21 @@ impl Shared {
             backlog: Vec::new(),
             sent: 0,
             largest_bytes: 0,
-            failure: is_full.then_some(TOO_MANY),
+            failure: is_full.then_some(TOO_MANY_BACKUPS),
         };
         let mut keys = 0;
+        let encoding = match Wishes::of(backup) {
+            Wishes { is_census: true, .. } => commands::follower::CENSUS,
+            Wishes { is_for_valkey: true, .. } => VALKEY_RECORDS,
+            _ => RECORDS,
+        };
         for handle in share.partitions.iter().filter_map(|partition| partition_locks.get(*partition)) {
             let store = &mut handle.state.lock().store;
-            store.begin_checkpoint(share.checkpoint(), RECORDS, wall);
+            store.begin_checkpoint(share.checkpoint(), encoding, wall);
             keys += store.lens().map(|(_, keys, _)| keys).sum::<u64>();
         }
         shares.push(share);
+        self.backups.may_keep_data.store(true, Relaxed);
         keys
     }
 
@@ -154,6 +166,12 @@ impl Shared {
             total += bytes + share.backlog.len();
         }
         self.backups.bytes.store(total as u64, Relaxed);
+        if self.backups.may_keep_data.swap(!shares.is_empty(), Relaxed) {
+            drop(shares);
+            if !self.drop_unwanted_now() {
+                self.backups.may_keep_data.store(true, Relaxed);
+            }
+        }
     }
 }
 

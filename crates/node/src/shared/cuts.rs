@@ -30,6 +30,8 @@ pub(crate) struct Cuts {
     progress: Mutex<Progress>,
     /// Until the first map.
     recovery: Mutex<Option<Recovery>>,
+    /// The last cut in which a restored partition had a record of a transaction.
+    pub(super) last_transaction: std::sync::atomic::AtomicU64,
 }
 
 #[derive(Default)]
@@ -124,12 +126,17 @@ impl Shared {
         let mut progress = self.cuts.progress.lock();
         if progress.own.durable.is_some() {
             progress.own.wanted = progress.own.wanted.max(self.memory.data.last_mark.load(Relaxed));
-            progress.note_disk(self.durability.durable_up_to.load(Acquire), now);
+            // The snapshots of other nodes must not wait for a full disk, or theirs would fill too.
+            let position =
+                if self.is_disk_full() { u64::MAX } else { self.durability.durable_up_to.load(Acquire) };
+            progress.note_disk(position, now);
         }
         if progress.reports().any(|it| it.wanted > progress.own.closed) {
             progress.own.closed = progress.own.closed.max(self.own_closed_cut().unwrap_or(0));
         }
         self.seal(&mut progress, now);
+        let follows = self.is_standby() && self.runs_site_tasks();
+        progress.own.followed_up_to = if follows { self.followed_up_to.load(Relaxed) } else { 0 };
         let (sent, at) = progress.sent;
         let is_due = sent != progress.own || sent != Report::default() && now.since(at) > REPEAT_PERIOD;
         (is_due && !progress.peers.is_empty()).then(|| {
@@ -146,6 +153,9 @@ impl Shared {
     }
 
     pub(crate) fn take_cut_report(&self, node: NodeId, report: Report, now: Mono) {
+        if report.followed_up_to > 0 {
+            self.followed_up_to.store(report.followed_up_to, Relaxed);
+        }
         self.observe_cut(report.wanted.max(report.closed));
         let mut progress = self.cuts.progress.lock();
         progress.peers.entry(node).and_modify(|known| *known = report);
@@ -157,8 +167,10 @@ impl Shared {
         let Some(durable) = progress.own.durable else { return self.write_last_seal(progress) };
         let cut = if planted("seal-what-is-not-closed") { self.present_cut() } else { progress.closed() };
         if cut > progress.seal.cut
-            && let Some(position) =
-                self.write_seal(progress, Seal { cut, settled: progress.settled, is_last: false })
+            && let Some(position) = self.write_seal(
+                progress,
+                Seal { cut, settled: progress.settled, is_last: false, boot: self.platform.boot_id() },
+            )
         {
             progress.unsynced.push_back((position, cut, now));
         }

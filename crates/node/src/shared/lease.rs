@@ -19,7 +19,7 @@ pub(crate) struct Serving {
     /// Loads in progress.
     loads: parking_lot::Mutex<u32>,
     /// The socket of the next connection through which the process loads data.
-    pub(crate) loader_socket: parking_lot::Mutex<Option<i32>>,
+    pub(crate) loader_sockets: parking_lot::Mutex<std::collections::BTreeSet<i32>>,
 }
 
 impl Serving {
@@ -110,6 +110,6 @@ impl Shared {
     /// Exempts the connection that is about to be accepted with this socket from LOADING, ACLs, `maxclients`
     /// and `rename-command`. The process itself must hold the other end.
     pub fn expect_loader(&self, fd: i32) {
-        *self.serving.loader_socket.lock() = Some(fd);
+        self.serving.loader_sockets.lock().insert(fd);
     }
 }

@@ -155,11 +155,14 @@ impl Shared {
         self.memory.data_and_evictor_bytes() + self.memory.overhead_bytes.load(Relaxed)
     }
 
-    /// What is allocated and neither about to be freed nor staged beside the data.
+    /// What is allocated and not about to be freed, staged beside the data, or kept for followers.
     fn memory_allocated(&self) -> u64 {
         // In this order: what is freed in between must not be missed by both.
         let discarded = self.platform.discarded_bytes();
-        self.platform.memory_used().unwrap_or(0).saturating_sub(discarded + self.uncounted_bytes())
+        self.platform
+            .memory_used()
+            .unwrap_or(0)
+            .saturating_sub(discarded + self.uncounted_bytes() + self.followers.bytes.load(Relaxed))
     }
 
     /// Memory in transit now, if there is a budget for it.
@@ -246,8 +249,12 @@ impl Shared {
         self.choose_counting_step();
         let is_short = self.transit_bytes() > self.transit_budget();
         let workers = self.memory.buffered_bytes.iter().map(|bytes| bytes.load(Relaxed));
-        let mut buffered = workers
-            .fold(self.memory.reserved_bytes() + self.backups.bytes.load(Relaxed), u64::saturating_add);
+        let mut buffered = workers.fold(
+            self.memory.reserved_bytes()
+                + self.backups.bytes.load(Relaxed)
+                + self.followers.idle_bytes.load(Relaxed),
+            u64::saturating_add,
+        );
         for handle in self.partition_locks().iter() {
             // A long command holds the lock, and may use any amount of memory.
             let Some(mut state) = handle.state.try_lock_for(Duration::from_millis(1)) else {

@@ -24,6 +24,7 @@ pub(crate) enum Destination {
 /// One version of the map, made quick to look up.
 #[derive(Debug)]
 pub(crate) struct Routing {
+    pub(crate) site: Arc<commands::site::Site>,
     pub(crate) map: Arc<ClusterMap>,
     pub(crate) me: NodeId,
     /// Partitions in which this node has a role.
@@ -74,6 +75,7 @@ impl Routing {
         let has_unavailable = map.unavailable().next().is_some();
         let led = map.assignments.iter().filter(|a| a.primary == Some(me));
         Routing {
+            site: Arc::new(crate::base::proposal::site_of(&map)),
             unheld: map.iter().filter(|(_, a)| a.role_of(me) == Role::None).map(|(id, _)| id).collect(),
             awaited: OnceLock::new(),
             held: map.partitions_of(me).map(|(id, _)| id).collect(),

@@ -180,7 +180,7 @@ impl Shared {
     /// published and whether shortcuts are open.
     pub(crate) fn reload_limits(&self) -> Limits {
         let _deriving = self.deriving.lock();
-        let limits = self.platform.limits();
+        let limits = self.limits();
         // Shortcuts raise no events, so they close first.
         self.shortcuts.follow(&limits, &self.map());
         self.events.enable(limits.events);

@@ -30,6 +30,8 @@ pub(crate) enum Reason {
     FullDisks,
     /// The last save has failed, and that stops writes.
     FailedSave,
+    /// A standby is syncing in full, or being promoted.
+    StandbyBusy,
     /// A client has run MONITOR.
     Monitored,
     /// `HOTKEYS START` times every command.
@@ -38,8 +40,10 @@ pub(crate) enum Reason {
     CommandLog,
     /// Reads raise `keymiss` events.
     KeyMissEvents,
-    /// Writes raise keyspace events. This alone leaves the shortcuts open to reads.
+    /// Writes raise keyspace events. This and the next leave the shortcuts open to reads.
     WriteEvents,
+    /// The cluster follows a source.
+    Standby,
 }
 
 impl Reason {
@@ -57,7 +61,7 @@ pub(crate) struct Shortcuts {
 impl Shortcuts {
     #[inline]
     pub(crate) fn are_open_to_reads(&self) -> bool {
-        self.reasons.load(Ordering::Acquire) & !Reason::WriteEvents.bit() == 0
+        self.reasons.load(Ordering::Acquire) & !(Reason::WriteEvents.bit() | Reason::Standby.bit()) == 0
     }
 
     #[inline]

@@ -217,7 +217,11 @@ impl Shared {
             map.assignments.iter().filter_map(|it| it.primary.filter(is_alive)).collect();
         let words =
             map.assignments.iter().map(|it| it.primary_epoch().0).chain(primaries.iter().map(|node| node.0));
-        let view = Some(words.fold(mix64(stores.version()), |view, word| mix64(view ^ word)) | 1);
+        let view = Some(
+            words.fold(mix64(stores.version()) ^ u64::from(self.is_standby()), |view, word| {
+                mix64(view ^ word)
+            }) | 1,
+        );
         let mut quotas = limits.quotas.lock();
         if quotas.view == view {
             drop(quotas);
@@ -232,7 +236,7 @@ impl Shared {
         apply();
         let mut quotas = limits.quotas.lock();
         quotas.by_database.clear();
-        for store in stores.iter().filter(|store| store.rules.maxmemory > 0) {
+        for store in stores.iter().filter(|store| store.rules.maxmemory > 0 && !self.is_standby()) {
             let own = self.store_usage(store.db);
             let count = if store.rules.placement == Placement::Together { 1 } else { primaries.len().max(1) };
             // Until the others report, assume that data has only moved.

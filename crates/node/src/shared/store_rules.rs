@@ -15,6 +15,7 @@ pub(crate) struct AppliedRules {
     stores: Mutex<Option<Arc<Stores>>>,
     /// Whether they mark default TTLs, which follows the feature level.
     marks_ttls: AtomicBool,
+    is_standby: AtomicBool,
     /// Partitions whose journal may lack keys of a store that is persisted again.
     backfills: Mutex<Vec<PartitionId>>,
     /// Whether the last step of a backfill has found work.
@@ -40,7 +41,11 @@ impl Shared {
         let before = self.store_rules.stores.lock().replace(Arc::clone(stores));
         let marks_ttls = marks_default_ttls(map);
         let is_same_level = self.store_rules.marks_ttls.swap(marks_ttls, Relaxed) == marks_ttls;
-        if is_same_level && before.as_ref().is_some_and(|before| before.version() == stores.version()) {
+        let is_same_role = self.store_rules.is_standby.swap(self.is_standby(), Relaxed) == self.is_standby();
+        if is_same_level
+            && is_same_role
+            && before.as_ref().is_some_and(|before| before.version() == stores.version())
+        {
             return;
         }
         for store in stores.iter().filter(|store| store.db != 0) {
@@ -48,12 +53,14 @@ impl Shared {
                 self.reset_store_figures(store.db);
             }
         }
-        self.set_store_policies(stores);
+        // The source of a standby has applied their policies and TTLs.
+        let ruling = if self.is_standby() { &Arc::default() } else { stores };
+        self.set_store_policies(ruling);
         let mut backfills = Vec::new();
         let mut is_on_disk = false;
         for handle in partition_locks.iter() {
             let mut state = handle.state.lock();
-            state.store.set_default_ttls(stores, marks_ttls);
+            state.store.set_default_ttls(ruling, marks_ttls);
             is_on_disk |= state.set_unpersisted(map, before.is_none());
             backfills.extend(state.unpersisted.needs_backfill().then_some(handle.id));
             let garbage = state.store.take_garbage();

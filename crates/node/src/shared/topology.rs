@@ -1,5 +1,6 @@
 //! What a new version of the map means for the partitions of a node.
 
+use super::shortcuts::Reason;
 use crate::base::ReleasedBy;
 use crate::base::{Counter, Delivery, ReplyTo};
 use crate::partition::{Kept, PartitionLocks, RoleChange};
@@ -23,6 +24,8 @@ pub(crate) struct Topology {
     routing_version: AtomicU64,
     /// By partition: whether it was last told to keep its data if it has no role.
     keeps: Mutex<Vec<bool>>,
+    /// Held while a map is applied.
+    applying: Mutex<()>,
     /// Some member may run the previous release. False until this node knows its cluster.
     is_upgrading: AtomicBool,
 }
@@ -35,6 +38,7 @@ impl Topology {
             routing: RwLock::new(Arc::new(Routing::new(Arc::default(), config.node))),
             routing_version: AtomicU64::new(0),
             keeps: Mutex::default(),
+            applying: Mutex::default(),
             is_upgrading: AtomicBool::new(false),
         }
     }
@@ -59,6 +63,7 @@ impl Shared {
     /// Applies a newer map: every partition whose epoch changed takes its new role, then routing follows.
     /// This does not compute the ring. Apply the map again when that is known, to drop unwanted data.
     pub fn apply_map(&self, map: Arc<ClusterMap>) {
+        let _applying = self.topology.applying.lock();
         if map.version.0 <= self.topology.routing_version.load(Ordering::Acquire) {
             return self.drop_unwanted(&self.map());
         }
@@ -83,6 +88,7 @@ impl Shared {
         let is_upgrading = map.is_bootstrapped() && map.feature_level() < FeatureLevel::LATEST;
         self.topology.is_upgrading.store(is_upgrading, Ordering::Relaxed);
         self.count(self.config.workers, Counter::LastCopiesLost, map.lost_since(&before) as u64);
+        self.follow_site(&map);
         self.with_store_limits(&map, || {
             self.apply_store_rules(&map);
             self.take_roles(&before, &map, is_sole, &mut mail);
@@ -121,6 +127,19 @@ impl Shared {
         }
     }
 
+    fn follow_site(&self, map: &ClusterMap) {
+        let site = crate::base::proposal::site_of(map);
+        if site.is_syncing {
+            // Its own followers must not see it half loaded.
+            self.drop_backlogs();
+        }
+        self.shortcuts.set(Reason::StandbyBusy, site.is_syncing || site.is_promoting);
+        if self.shortcuts.set(Reason::Standby, site.source.is_some()) != site.source.is_some() {
+            self.followed_up_to.store(0, Ordering::Relaxed);
+            self.limits_version.fetch_add(1, Ordering::Release);
+        }
+    }
+
     /// Gives every partition its role by `map`, which follows on `before`.
     fn take_roles(&self, before: &ClusterMap, map: &ClusterMap, is_alone: bool, mail: &mut Deliveries) {
         let partition_locks = self.partition_locks();
@@ -143,7 +162,7 @@ impl Shared {
             if state.epoch == assignment.epoch {
                 continue;
             }
-            let keep = may_be_wanted(map, self.me(), handle.id);
+            let keep = may_be_wanted(map, self.me(), handle.id) || state.store.has_checkpoints();
             keeps[usize::from(handle.id.0)] = keep;
             // They would be acknowledged with fewer replicas than they were accepted for.
             let is_short = assignment.replicas().count() < replicas_min;
@@ -151,6 +170,7 @@ impl Shared {
             let is_discarded =
                 state.born() != assignment.born && state.is_whole().is_some() && !state.store.is_empty();
             self.observe_cut(state.store.cut());
+            self.note_gaps(&mut state, before.assignment(handle.id), assignment);
             let mut change = state.assign(self.me(), assignment, keep, is_alone, now, self.clock.wall());
             change.unconfirmed.extend(given_up);
             self.inherit_readers(&mut state, before.assignment(handle.id), assignment);
@@ -184,14 +204,23 @@ impl Shared {
                 && map.role_of(self.me(), handle.id) == cluster::Role::None
                 && !may_be_wanted(map, self.me(), handle.id)
             {
-                *keeps = false;
                 let mut state = handle.state.lock();
+                // A backup has yet to read it.
+                if state.store.has_checkpoints() {
+                    continue;
+                }
+                *keeps = false;
                 let garbage = state.drop_unowned();
                 state.count_data();
                 drop(state);
                 garbage.into_iter().for_each(|garbage| self.free(garbage));
             }
         }
+    }
+
+    /// The same between two maps; false if one is being applied.
+    pub(super) fn drop_unwanted_now(&self) -> bool {
+        self.topology.applying.try_lock().map(|_applying| self.drop_unwanted(&self.map())).is_some()
     }
 
     /// Complete data that this node has without being in sync: partition, epoch of birth, and last record.

@@ -59,7 +59,14 @@ impl Shared {
             |it: &cluster::Assignment| it.replicas().count().saturating_sub(usize::from(it.slow.is_some()));
         let fewest = || routing.map.assignments.iter().map(good).min().unwrap_or(0);
         let good_replicas = (self.limits().replicas_min > 0).then(fewest);
-        ReplicationInfo { offset, replicas, good_replicas, syncs: self.syncs(), ..ReplicationInfo::default() }
+        ReplicationInfo {
+            offset,
+            site: self.site_info(),
+            replicas,
+            good_replicas,
+            syncs: self.syncs(),
+            ..ReplicationInfo::default()
+        }
     }
 }
 

@@ -23,6 +23,7 @@ impl Shared {
     /// Whether a write to several partitions needs a transaction, lest a failure keep only part of it.
     pub(crate) fn needs_prepare(&self) -> bool {
         !self.serving.is_sole_member.load(Ordering::Acquire)
+            || self.followers.exist.load(Ordering::Relaxed)
             || self.durability.has_journal.load(Ordering::Acquire)
     }
 

@@ -28,6 +28,8 @@ pub(crate) struct Report {
     /// The cut in which that save had read all partitions; 0 until then.
     pub(crate) copied: u64,
     pub(crate) is_saving: bool,
+    /// From the node that follows a source: the time of the standby's data, in Unix milliseconds.
+    pub(crate) followed_up_to: u64,
 }
 
 impl Message {
@@ -36,9 +38,27 @@ impl Message {
         let optional = |value: Option<u64>| value.map_or(0, |it| it + 1);
         let (kind, words): (u8, &[u64]) = match self {
             Message::Clock(cut) => (CLOCK, &[cut]),
-            Message::Report(Report { closed, wanted, urgent, durable, save, copied, is_saving }) => (
+            Message::Report(Report {
+                closed,
+                wanted,
+                urgent,
+                durable,
+                save,
+                copied,
+                followed_up_to,
+                is_saving,
+            }) => (
                 REPORT,
-                &[closed, wanted, urgent, optional(durable), optional(save), copied, is_saving.into()],
+                &[
+                    closed,
+                    wanted,
+                    urgent,
+                    optional(durable),
+                    optional(save),
+                    copied,
+                    followed_up_to,
+                    is_saving.into(),
+                ],
             ),
         };
         let start = frame::begin(out, kind);
@@ -50,7 +70,7 @@ impl Message {
         if kind == CLOCK {
             return effect::words(body).map(|[cut]| Message::Clock(cut)).ok_or(Malformed);
         }
-        let [closed, wanted, urgent, durable, save, copied, is_saving] =
+        let [closed, wanted, urgent, durable, save, copied, followed_up_to, is_saving] =
             effect::words(body).ok_or(Malformed)?;
         let (durable, save) = (durable.checked_sub(1), save.checked_sub(1));
         Ok(Message::Report(Report {
@@ -60,6 +80,7 @@ impl Message {
             durable,
             save,
             copied,
+            followed_up_to,
             is_saving: is_saving > 0,
         }))
     }

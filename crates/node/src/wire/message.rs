@@ -47,6 +47,7 @@ pub(super) mod code {
     pub(super) const POLL: u8 = 36;
     pub(super) const CLAIM: u8 = 37;
     pub(super) const TAG_SEARCH: u8 = 38;
+    pub(super) const PULL: u8 = 39;
 }
 
 /// Stands for the time of a [`Notice::EventsWanted`] that has none.
@@ -75,6 +76,8 @@ pub(crate) enum Message {
     Correlation(Correlation),
     /// About the node itself.
     Query(Query),
+    /// From level 8: for the changes that a follower needs.
+    Pull(Box<super::feed::Pull>),
     /// Its reply is discarded.
     Notice(Notice),
 }
@@ -174,6 +177,7 @@ pub(crate) fn subject_name(subject: Subject) -> &'static str {
     match subject {
         Subject::Users => "users",
         Subject::Libraries => "libraries",
+        Subject::Site => "site",
         Subject::Stores => "stores",
     }
 }

@@ -4,7 +4,7 @@ pub(crate) mod batching;
 mod calls;
 mod cancel;
 mod credit;
-mod cuts;
+
 pub(crate) mod forwarder;
 pub(crate) mod forwards;
 pub(crate) mod inbox;

@@ -22,6 +22,8 @@ pub(crate) struct Client {
     incoming: Vec<u8>,
     replies: VecDeque<Value>,
     pub(crate) is_open: bool,
+    /// What it gets is not decoded.
+    is_raw: bool,
 }
 
 impl Client {
@@ -51,7 +53,9 @@ impl Client {
             self.incoming.append(output);
         }
         worker.trim(self.key);
-        while let Some((value, len)) = protocol::decode(&self.incoming).expect("nodes write valid replies") {
+        while !self.is_raw
+            && let Some((value, len)) = protocol::decode(&self.incoming).expect("nodes write valid replies")
+        {
             self.incoming.drain(..len);
             self.replies.push_back(value);
         }
@@ -81,6 +85,7 @@ impl Cluster {
             incoming: Vec::new(),
             replies: VecDeque::new(),
             is_open: true,
+            is_raw: false,
         });
         ClientId(self.clients.len() - 1)
     }
@@ -112,6 +117,12 @@ impl Cluster {
     /// Writes a command.
     pub(crate) fn send_words(&mut self, client: ClientId, words: &[&[u8]]) {
         protocol::encode_command(&mut self.clients[client.0].outgoing, words);
+    }
+
+    /// What a client has got since the last call. From the first on, that need not be replies.
+    pub(crate) fn take_bytes(&mut self, client: ClientId) -> Vec<u8> {
+        self.clients[client.0].is_raw = true;
+        std::mem::take(&mut self.clients[client.0].incoming)
     }
 
     /// The next reply, if there is one.

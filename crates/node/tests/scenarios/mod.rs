@@ -18,6 +18,7 @@ mod events;
 mod every_command;
 mod exactly_once;
 mod feature_level;
+mod feed;
 mod filters;
 mod flow;
 mod functions;

@@ -98,8 +98,12 @@ impl Partition {
     /// The keys that an invalidation, which was just applied, may have hidden. `None` if naming them would
     /// take long, or if the effect is no invalidation.
     pub fn keys_hit_by(&self, effect: &Effect<'_>) -> Option<Vec<&[u8]>> {
+        self.keys_hit_among(effect, EXAMINED_KEYS_MAX as u64)
+    }
+
+    pub(super) fn keys_hit_among(&self, effect: &Effect<'_>, keys_max: u64) -> Option<Vec<&[u8]>> {
         let database = self.database(effect.db())?;
-        let is_few = |keys: u64| keys <= EXAMINED_KEYS_MAX as u64;
+        let is_few = |keys: u64| keys <= keys_max;
         match *effect {
             Effect::InvalidateTag { db, tag, .. } if is_few(self.tag_len(db, tag)) => {
                 let Some(labels) = database.labels() else { return Some(Vec::new()) };

@@ -75,7 +75,7 @@ impl Partition {
             let notice = match inverse {
                 Inverse::Database(_) => Notice::Database { db },
                 // Pending invalidations are in no stored key.
-                Inverse::Retired(..) | Inverse::Tombstone | Inverse::Written(_) => {
+                Inverse::Retired(..) | Inverse::Tombstone | Inverse::Position(_) | Inverse::Written(_) => {
                     self.restore(db, key, at, inverse, now);
                     continue;
                 }
@@ -118,11 +118,8 @@ impl Partition {
     #[inline(never)]
     pub(super) fn apply_recorded(&mut self, effect: &Effect<'_>, at: Locator, moment: Moment) -> bool {
         let db = effect.db();
-        if self.is_recording
-            && let Effect::Flush { .. } = effect
-        {
-            let former = self.databases.take(db);
-            self.undo.push_barrier(db, Inverse::Database(former));
+        if self.is_recording {
+            self.record_keyless(effect);
         }
         if let Effect::Install { key, name, .. } = *effect {
             self.replacing(db, key, at, |partition| partition.apply_unrecorded(effect, at, moment));
@@ -184,6 +181,17 @@ impl Partition {
             self.undo.push(db, key, at.hash(), inverse);
         }
         self.apply_unrecorded(effect, at, moment)
+    }
+
+    #[inline]
+    fn record_keyless(&mut self, effect: &Effect<'_>) {
+        match *effect {
+            Effect::Flush { db } => self.undo.push_barrier(db, Inverse::Database(self.databases.take(db))),
+            Effect::Transaction { id: effect::POSITION_ID, .. } => {
+                self.undo.push(0, &[], 0, Inverse::Position(self.standby_position().into()));
+            }
+            _ => {}
+        }
     }
 
     /// Records a key's value before `replace` replaces or removes it. If `replace` returns false, it has
@@ -254,6 +262,7 @@ impl Partition {
                 let database = self.databases.get_or_create(db, self.hash_seed);
                 database.restore_attributes(at, key, &saved, &mut self.serial);
             }
+            Inverse::Position(former) => self.transactions.set(effect::POSITION_ID, &former),
             Inverse::Installed(name) => self.uninstall(db, key, at, &name),
             Inverse::Key(None) => self.remove(db, key, at.mark()),
             Inverse::Key(Some(record)) => self.set_record(db, key, at, self.moment(db, now), |_| record),

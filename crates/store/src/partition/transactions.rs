@@ -5,7 +5,7 @@
 
 use super::Partition;
 use crate::memory::allocation_bytes;
-use effect::CUT_ID;
+use effect::{CUT_ID, POSITION_ID};
 use effect::{SCRIPT_TIME_ID, STORES_VERSION_ID};
 use std::collections::BTreeMap;
 
@@ -24,6 +24,8 @@ pub(super) struct Transactions {
     script_time: Option<[u8; 8]>,
     /// The record of [`CUT_ID`].
     cut: Option<[u8; 8]>,
+    /// The record of [`POSITION_ID`].
+    position: Box<[u8]>,
 }
 
 impl Transactions {
@@ -34,6 +36,7 @@ impl Transactions {
             match id {
                 STORES_VERSION_ID => self.stores_version = record.try_into().ok(),
                 SCRIPT_TIME_ID => self.script_time = record.try_into().ok(),
+                POSITION_ID => self.position = record.into(),
                 CUT_ID => self.cut = record.try_into().ok(),
                 // The others are notes for the readers of logs.
                 _ => {}
@@ -63,7 +66,8 @@ impl Partition {
         let version = self.transactions.stores_version.iter().map(|it| (STORES_VERSION_ID, &it[..]));
         let time = self.transactions.script_time.iter().map(|it| (SCRIPT_TIME_ID, &it[..]));
         let cut = self.transactions.cut.iter().map(|it| (CUT_ID, &it[..]));
-        version.chain(time).chain(cut).chain(self.transactions())
+        let position = Some((POSITION_ID, self.standby_position())).filter(|it| !it.1.is_empty());
+        version.chain(time).chain(position).chain(cut).chain(self.transactions())
     }
 
     /// See [`SCRIPT_TIME_ID`]; 0 if no script has.
@@ -75,6 +79,11 @@ impl Partition {
     #[inline]
     pub fn cut(&self) -> u64 {
         self.transactions.cut.map_or(0, u64::from_le_bytes)
+    }
+
+    /// See [`POSITION_ID`].
+    pub fn standby_position(&self) -> &[u8] {
+        &self.transactions.position
     }
 
     /// See [`STORES_VERSION_ID`].

@@ -1,6 +1,6 @@
 //! Writes backups: RDB files with additions that Redis skips. See `docs/formats/backup.md`.
 
-use super::collections::{HASH, HASH_EXPIRING, LIST, SET, ZSET_2, string};
+use super::collections::{HASH, HASH_EXPIRING, HASH_OF_VALKEY, LIST, SET, ZSET_2, dump_for_valkey, string};
 use super::rdb::{AUX, DEADLINE_MS, END, LIBRARY, SELECT};
 use super::{TYPE_STRING, crc64_on, encode_length, rdb_value};
 use crate::generic::dump::dumped;
@@ -26,6 +26,27 @@ pub(super) const FILTER_FIELD: &str = "hypercache-filter";
 
 /// Keys as RDB records.
 pub const RECORDS: Encoding = Encoding { database, attributes, key };
+/// The same for Valkey 9, which has its own type for hashes with field TTLs, and reads that only behind [`VALKEY_MAGIC`].
+pub const VALKEY_RECORDS: Encoding = Encoding { key: valkey_key, ..RECORDS };
+/// It replaces the first bytes of the [`header`].
+pub const VALKEY_MAGIC: &[u8] = b"VALKEY080";
+
+fn valkey_key(
+    name: &[u8],
+    entry: EntryRef<'_>,
+    from: u64,
+    bytes_max: usize,
+    out: &mut Vec<u8>,
+) -> Option<u64> {
+    if !matches!(entry.value(), ValueRef::Hash(hash) if hash.has_deadlines() && hash.len() > 0) {
+        return key(name, entry, from, bytes_max, out);
+    }
+    let payload = entry.value().elements().and_then(|(kind, it)| dump_for_valkey(kind, it.elements()))?;
+    let (code, encoded) = rdb_value(&payload)?;
+    begin_key(name, entry, code, out);
+    out.extend_from_slice(encoded);
+    None
+}
 
 fn attributes(key: &[u8], attributes: Attributes<'_>, out: &mut Vec<u8>) {
     let mut value = (key.len() as u64).to_le_bytes().to_vec();
@@ -92,7 +113,7 @@ pub fn library(code: &[u8], out: &mut Vec<u8>) {
 
 /// Whether a value of this type is a hash that may expire with its last field.
 pub fn has_field_ttls(code: u8) -> bool {
-    code == HASH_EXPIRING
+    matches!(code, HASH_EXPIRING | HASH_OF_VALKEY)
 }
 
 fn key(key: &[u8], entry: EntryRef<'_>, from: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64> {
@@ -101,12 +122,7 @@ fn key(key: &[u8], entry: EntryRef<'_>, from: u64, bytes_max: usize, out: &mut V
         if from > 0 {
             return;
         }
-        if let Some(at) = entry.expire_at() {
-            out.push(DEADLINE_MS);
-            out.extend_from_slice(&at.0.to_le_bytes());
-        }
-        out.push(code);
-        string(key, out);
+        begin_key(key, entry, code, out);
         length.into_iter().for_each(|length| encode_length(length, out));
     };
     match entry.value() {
@@ -185,4 +201,13 @@ fn filter(key: &[u8], expire_at: u64, filter: &Filter, out: &mut Vec<u8>) {
     encode_length(head.len() + filter.encoded_len(), out);
     out.extend_from_slice(&head);
     filter.encode(out);
+}
+
+fn begin_key(key: &[u8], entry: EntryRef<'_>, code: u8, out: &mut Vec<u8>) {
+    if let Some(at) = entry.expire_at() {
+        out.push(DEADLINE_MS);
+        out.extend_from_slice(&at.0.to_le_bytes());
+    }
+    out.push(code);
+    string(key, out);
 }

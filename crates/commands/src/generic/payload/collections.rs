@@ -29,7 +29,7 @@ const HASH_LISTPACK: u8 = 16;
 const ZSET_LISTPACK: u8 = 17;
 const LIST_QUICKLIST_2: u8 = 18;
 const SET_LISTPACK: u8 = 20;
-const HASH_OF_VALKEY: u8 = 22;
+pub(super) const HASH_OF_VALKEY: u8 = 22;
 pub(super) const HASH_EXPIRING: u8 = 24;
 const HASH_EXPIRING_LISTPACK: u8 = 25;
 
@@ -64,6 +64,21 @@ pub fn dump_collection(kind: Kind, elements: Elements<'_>) -> Option<Vec<u8>> {
         // A list's elements are preceded by its revision.
         let strings = elements.iter().skip(usize::from(kind == Kind::List));
         strings.for_each(|element| string(element, &mut out));
+    }
+    Some(finish(out))
+}
+
+/// Like [`dump_collection`], for Valkey 9.
+pub(super) fn dump_for_valkey(kind: Kind, elements: Elements<'_>) -> Option<Vec<u8>> {
+    if kind != Kind::ExpiringHash {
+        return dump_collection(kind, elements);
+    }
+    let mut out = vec![HASH_OF_VALKEY];
+    encode_length(elements.len() / 3, &mut out);
+    for [deadline, field, value] in elements.triples() {
+        string(field, &mut out);
+        string(value, &mut out);
+        out.extend_from_slice(if deadline_of(deadline) > 0 { deadline } else { &[0xff; 8] });
     }
     Some(finish(out))
 }

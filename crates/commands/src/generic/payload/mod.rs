@@ -22,6 +22,7 @@ mod json;
 mod listpack;
 mod listpack_writer;
 mod rdb;
+mod replay_parts;
 mod streams;
 
 pub use cbor::parse_cbor;
@@ -29,6 +30,8 @@ pub use collections::{dump_collection, with_field_deadlines};
 pub use functions::{dump_libraries, restore_libraries};
 pub(crate) use json::dump as dump_json;
 pub use rdb::{Part, RdbError, RdbReader, Record, lacking_type, payload_of, rdb_value};
+pub use replay_parts::replay_parts;
+pub(crate) use streams::code_of as stream_type;
 pub use streams::dump_stream;
 
 use crc::{CRC_64_REDIS, Crc, Table};

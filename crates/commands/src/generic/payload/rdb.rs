@@ -160,7 +160,15 @@ pub struct RdbReader<R> {
 impl<R: BufRead> RdbReader<R> {
     /// A reader of the file that `input` begins with. What follows the file is left in it.
     pub fn new(input: R) -> RdbReader<R> {
-        let input = Recorder { input, offset: 0, record: Vec::new(), is_kept: true, crc: 0, failed: None };
+        let input = Recorder {
+            input,
+            offset: 0,
+            record: Vec::new(),
+            is_kept: true,
+            has_any_size: false,
+            crc: 0,
+            failed: None,
+        };
         RdbReader {
             input,
             version: None,
@@ -298,6 +306,12 @@ impl<R: BufRead> RdbReader<R> {
         Ok(Record::Key { db, key, expire_at, code, value })
     }
 
+    /// It then gives values that are too large for RESTORE too.
+    pub fn with_any_size(mut self) -> Self {
+        self.input.has_any_size = true;
+        self
+    }
+
     fn end(&mut self) -> Result<Record<'_>, RdbError> {
         self.input.begin();
         if self.is_backup || self.version.is_some_and(|version| version >= VERSION_WITH_CHECKSUM) {
@@ -354,6 +368,7 @@ struct Recorder<R> {
     /// The bytes since the record began.
     record: Vec<u8>,
     is_kept: bool,
+    has_any_size: bool,
     /// Checksum of all that is not in `record`.
     crc: u64,
     /// Why the source has ended.
@@ -371,8 +386,8 @@ impl<R: BufRead> Recorder<R> {
 }
 
 /// Counts bytes that have arrived, and keeps them.
-fn keep(bytes: &[u8], record: &mut Vec<u8>, is_kept: &mut bool, crc: &mut u64) {
-    if *is_kept && record.len() + bytes.len() > BULK_BYTES_MAX {
+fn keep(bytes: &[u8], record: &mut Vec<u8>, is_kept: &mut bool, crc: &mut u64, has_any_size: bool) {
+    if *is_kept && !has_any_size && record.len() + bytes.len() > BULK_BYTES_MAX {
         *crc = crc64_on(*crc, record);
         (*record, *is_kept) = (Vec::new(), false);
     }
@@ -380,7 +395,7 @@ fn keep(bytes: &[u8], record: &mut Vec<u8>, is_kept: &mut bool, crc: &mut u64) {
         if record.len() > RECORD_BYTES_GROWING_MAX {
             // Reserve the maximum at once: untouched pages take no memory, and growing would copy repeatedly.
             // If the reservation fails, the buffer just grows.
-            let _ = record.try_reserve_exact(BULK_BYTES_MAX - record.len());
+            let _ = record.try_reserve_exact(BULK_BYTES_MAX.saturating_sub(record.len()));
         }
         record.extend_from_slice(bytes);
     } else {
@@ -396,7 +411,7 @@ impl<R: BufRead> Source for Recorder<R> {
             return None;
         }
         self.offset += N as u64;
-        keep(&bytes, &mut self.record, &mut self.is_kept, &mut self.crc);
+        keep(&bytes, &mut self.record, &mut self.is_kept, &mut self.crc, self.has_any_size);
         Some(bytes)
     }
 }
@@ -417,7 +432,7 @@ impl<R: BufRead> Passing for Recorder<R> {
                     return None;
                 }
             };
-            keep(bytes, &mut self.record, &mut self.is_kept, &mut self.crc);
+            keep(bytes, &mut self.record, &mut self.is_kept, &mut self.crc, self.has_any_size);
             let passed = bytes.len();
             self.input.consume(passed);
             self.offset += passed as u64;

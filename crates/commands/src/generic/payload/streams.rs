@@ -53,7 +53,7 @@ pub(super) fn is_stream(code: u8) -> bool {
 }
 
 /// The type byte that a stream is written with.
-fn code_of(stream: &Stream) -> u8 {
+pub(crate) fn code_of(stream: &Stream) -> u8 {
     if stream.groups().any(|(_, group)| group.released().len() > 0) {
         STREAM_5
     } else if stream.producers().is_initial() {

@@ -101,7 +101,7 @@ impl Rules {
             Run::Nodes { .. }
                 if !host.shared.may_keep_for_commit(published.len_bytes() as u64, MESSAGE_COPIES) =>
             {
-                reply.error(commands::error::NO_ROOM)
+                reply.error(commands::error::NO_ROOM);
             }
             Run::Nodes { .. } => host.run_for_all_nodes(command, args, published, reply),
             // A script can neither wait nor ask other nodes.

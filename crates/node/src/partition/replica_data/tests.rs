@@ -91,6 +91,7 @@ fn check_sync(source: &Partition, mut store: Partition, is_by_difference: bool) 
             unpersisted: &mut Unpersisted::default(),
             watches: &mut Watches::default(),
             completions: &mut Completions::default(),
+            backlog: &mut None,
             now: NOW,
             born: PRIMARY_EPOCH,
             kept: Some(&kept),

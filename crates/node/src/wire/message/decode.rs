@@ -58,7 +58,7 @@ fn decode_fields<'a>(code: u8, whole: &RequestRef<'a>) -> Option<Received<'a>> {
             Message::Cancel { id: u64_of(id)?, original }
         }
         (code::FOLLOW, [version, name]) => {
-            let subjects = [Subject::Users, Subject::Libraries, Subject::Stores];
+            let subjects = [Subject::Users, Subject::Libraries, Subject::Stores, Subject::Site];
             let subject = subjects.into_iter().find(|subject| subject_name(*subject).as_bytes() == *name)?;
             Message::Follow { subject, version: str::from_utf8(version).ok()?.parse().ok()? }
         }
@@ -71,6 +71,7 @@ fn decode_fields<'a>(code: u8, whole: &RequestRef<'a>) -> Option<Received<'a>> {
             command: text_of(command)?,
             from: text_of(from)?,
         }),
+        (code::PULL, [pull]) => Message::Pull(Box::new(crate::wire::feed::Pull::decode(pull)?)),
         (code::QUERY, arguments) => Message::Query(Query::decode(arguments)?),
         (code::PUBLISHED | code::SHARD_PUBLISHED, pairs) if pairs.len().is_multiple_of(2) => {
             let messages = whole.to_request(&[]).argv;

@@ -109,6 +109,10 @@ impl Message {
                 [id, command, from].into_iter().for_each(|text| tail.push(text.as_bytes()));
                 code::CORRELATION
             }
+            Message::Pull(pull) => {
+                tail.push(&pull.encode());
+                code::PULL
+            }
             Message::Query(query) => {
                 query.encode(tail);
                 code::QUERY

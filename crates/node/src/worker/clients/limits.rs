@@ -27,6 +27,20 @@ impl Clients {
         }
     }
 
+    /// When the cluster becomes a standby, or its data is replaced: what blocked clients wait for will not come.
+    #[cold]
+    pub(crate) fn unblock_all(&self, env: &Env) {
+        for key in self
+            .connections
+            .keys()
+            .into_iter()
+            .filter(|key| self.get(*key).is_some_and(|it| it.session.blocked))
+        {
+            env.shared
+                .post(env.index, crate::shared::mail::Mail::Unblock(key, commands::host::Unblock::Error));
+        }
+    }
+
     /// Closes clients that were idle too long.
     pub(crate) fn close_idle(&mut self, env: &Env, queues: &mut Queues) {
         let now = env.now;

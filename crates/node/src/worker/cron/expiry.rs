@@ -102,7 +102,11 @@ impl Cron {
         let mine = usize::from(partition_locks.len()).saturating_sub(me).div_ceil(workers);
         let mut budget = self.expiry.budget(env.now);
         while budget > 0 {
-            if self.expiry.clean >= mine || !env.shared.may_serve(env.now) || env.shared.is_paused() {
+            if self.expiry.clean >= mine
+                || !env.shared.may_serve(env.now)
+                || env.shared.is_paused()
+                || env.shared.is_standby()
+            {
                 return self.expiry.end();
             }
             let index = self.expiry.next % mine;

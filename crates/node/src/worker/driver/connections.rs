@@ -23,8 +23,7 @@ impl Worker {
     pub fn accept(&mut self, addr: String, laddr: String, fd: i32) -> Result<SlabId, &'static [u8]> {
         let peer = addr.parse::<SocketAddr>();
         let mut clients = self.env.shared.clients.records.lock();
-        let is_loader = self.env.shared.is_loading()
-            && self.env.shared.serving.loader_socket.lock().take_if(|socket| *socket == fd).is_some();
+        let is_loader = self.env.shared.serving.loader_sockets.lock().remove(&fd);
         let refusal = match peer {
             _ if is_loader => None,
             Ok(peer) if self.env.shared.refuses(peer.ip()) => Some(PROTECTED),
@@ -50,6 +49,9 @@ impl Worker {
         let connection = self.clients.register(&self.env, &mut clients, Connection::new(session));
         drop(clients);
         self.env.note_local_port(connection, port);
+        if is_loader {
+            self.env.set_shard_view(connection, Some(false));
+        }
         self.env.stat(Counter::Connections, 1);
         Ok(connection)
     }

@@ -268,13 +268,9 @@ fn handle_frame<'a>(
                 worker.peers.refuse(link_id, peer);
             }
         }
-        Frame::Cuts(kind, body) => match cuts::Message::decode(kind, body) {
-            Ok(cuts::Message::Clock(cut)) => worker.env.shared.observe_cut(cut),
-            Ok(cuts::Message::Report(report)) => {
-                worker.env.shared.take_cut_report(peer.node, report, worker.env.now)
-            }
-            Err(_) => worker.peers.refuse(link_id, peer),
-        },
+        Frame::Cuts(kind, body) => {
+            worker.peers.take_cuts(&worker.env, link_id, peer, cuts::Message::decode(kind, body));
+        }
         Frame::Credit(message) => {
             handle_run(worker, link_id, peer, run, released);
             worker.peers.take_credit(&worker.env, link_id, message);

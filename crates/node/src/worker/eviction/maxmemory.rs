@@ -46,7 +46,7 @@ impl Eviction {
             }
             Room::None => {
                 // Before replying OOM, check whether CONFIG SET changed limit or policy since the last tick.
-                let limits = env.shared.platform.limits();
+                let limits = env.shared.limits();
                 env.shared.set_eviction_policy(limits.eviction);
                 env.shared.set_memory_limits(&limits);
                 env.shared.count_exactly();

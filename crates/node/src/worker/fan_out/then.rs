@@ -35,6 +35,8 @@ pub(crate) enum Then {
     Doubts(Vec<u64>),
     /// One reply for the backup of a connection: from a node, or from the transaction that begins it.
     Backup { connection: SlabId, from: Option<NodeId> },
+    /// They are changes for the follower on this connection.
+    Pull(SlabId),
     /// TAG.INVALIDATE or DELPREFIX ends, or goes into its next phase.
     Invalidation(Box<Invalidating>),
     /// An EXEC goes on, with the reply of its keyed commands or of one of the others.

@@ -171,7 +171,9 @@ impl Observer {
 fn record_duration(env: &Env, open: &mut Open, command: &Command) -> bool {
     let is_excused = matches!(
         command.run,
-        Run::Connection(ConnectionOp::Wait | ConnectionOp::WaitAof | ConnectionOp::Sync)
+        Run::Connection(
+            ConnectionOp::Wait | ConnectionOp::WaitAof | ConnectionOp::Sync | ConnectionOp::Psync
+        )
     );
     if is_excused {
         open.nanos = PhaseNanos::default();

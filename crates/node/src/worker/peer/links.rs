@@ -3,6 +3,7 @@
 //! A worker opens one link to every other member and accepts the links that others open to it. On an outbound
 //! link it sends requests and, as primary, replication messages; on an inbound link it answers them.
 
+mod cuts;
 pub(crate) mod outbox;
 pub(crate) mod unconfirmed;
 

@@ -58,6 +58,7 @@ fn finish_fan_out(worker: &mut Worker, key: SlabId) {
         Then::Backup { connection, from } => {
             return backup_answered(worker, connection, from, parts.pop().unwrap_or_default());
         }
+        Then::Pull(connection) => return crate::worker::feed::pull_answered(worker, connection, parts),
         Then::Invalidation(state) => return invalidation_answered(worker, &state, reply_to, &parts),
         Then::Exec(plan) => return finish_exec(worker, plan, reply_to, version, parts),
         Then::Answers(after) => {

@@ -158,6 +158,7 @@ fn serve_own_part(worker: &mut Worker, message: &Message, reply_to: ReplyTo, dea
                 );
             }
         }
+        Message::Pull(pull) => reply = worker.env.shared.serve_pull(pull),
         Message::Backup { order, checkpoint } => {
             reply = worker.env.shared.serve_backup(*order, *checkpoint, worker.env.now);
         }

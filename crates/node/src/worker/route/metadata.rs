@@ -36,8 +36,8 @@ pub(super) fn attempt_agreed(
 ) -> Option<Outcome> {
     let Invocation { args, meta, reply_to, .. } = *call;
     // Read the versions before planning, so that a concurrent change makes the plan stale.
-    let versions =
-        [Subject::Users, Subject::Libraries].map(|subject| (subject, version_of(&worker.env, subject)));
+    let versions = [Subject::Users, Subject::Libraries, Subject::Site]
+        .map(|subject| (subject, version_of(&worker.env, subject)));
     let client = connection_of(worker, reply_to);
     let planned = plan(&worker.queues.host(&worker.env, client), args);
     let plan = match planned {
@@ -131,6 +131,7 @@ fn version_of(env: &Env, subject: Subject) -> u64 {
     match subject {
         Subject::Users => env.shared.users.version(),
         Subject::Libraries => env.shared.libraries.version(),
+        Subject::Site => env.shared.map().site.version,
         Subject::Stores => env.shared.store_progress.obeyed(),
     }
 }

@@ -20,6 +20,9 @@ pub(super) fn serve_at_once(
 ) -> bool {
     let Worker { env, queues, peers, deferred, .. } = worker;
     match message {
+        Message::Pull(pull) => {
+            peers.send_reply(env, queues, link_id, reply_to.slot, env.shared.serve_pull(pull));
+        }
         Message::Query(query) => serve_query(worker, query, reply_to),
         Message::Backup { order, checkpoint } => {
             let reply = env.shared.serve_backup(*order, *checkpoint, env.now);
@@ -72,7 +75,7 @@ pub(super) fn try_message(
             worker.local().take_notice(notice);
             Ok(Outcome::Ready)
         }
-        Message::Transaction(_) | Message::Backup { .. } | Message::Query(_) => {
+        Message::Transaction(_) | Message::Backup { .. } | Message::Query(_) | Message::Pull(_) => {
             unreachable!("these are served as they arrive")
         }
     };

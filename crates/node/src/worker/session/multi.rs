@@ -80,6 +80,7 @@ pub(crate) fn run_connection(
             connection.in_flight_version = worker.peers.in_flight_version(&worker.env, connection);
             worker.clients.wait(&worker.env, &mut worker.queues, conn_id, connection, op, args)
         }
+        ConnectionOp::Psync => crate::worker::feed::begin_feed(worker, conn_id, connection, args, mode),
         ConnectionOp::Sync => begin_backup(worker, conn_id, connection, mode),
         // A second MONITOR gets no reply.
         ConnectionOp::Monitor if connection.session.monitoring => Some(false),

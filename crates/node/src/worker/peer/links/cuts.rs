@@ -1,9 +1,11 @@
 //! The clock and the reports of [cuts](crate::shared::cuts), on links.
 
+use crate::base::SlabId;
 use crate::wire::cuts::Message;
+use crate::wire::frame::Malformed;
 use crate::worker::env::Env;
 use crate::worker::peer::PeerLinks;
-use crate::worker::peer::links::Link;
+use crate::worker::peer::links::{Link, LinkPeer};
 use crate::worker::queues::Queues;
 
 impl Link {
@@ -11,7 +13,7 @@ impl Link {
     #[inline(always)]
     pub(crate) fn tell_cut(&mut self, env: &Env) {
         let cut = env.shared.memory.data.clock.get();
-        if cut != self.told_cut && !stdx::planted("keep-the-cut-to-oneself") {
+        if cut != self.told_cut {
             self.told_cut = cut;
             Message::Clock(cut).encode(&mut self.output);
         }
@@ -19,6 +21,20 @@ impl Link {
 }
 
 impl PeerLinks {
+    pub(crate) fn take_cuts(
+        &mut self,
+        env: &Env,
+        link_id: SlabId,
+        peer: LinkPeer,
+        message: Result<Message, Malformed>,
+    ) {
+        match message {
+            Ok(Message::Clock(cut)) => env.shared.observe_cut(cut),
+            Ok(Message::Report(report)) => env.shared.take_cut_report(peer.node, report, env.now),
+            Err(Malformed) => self.refuse(link_id, peer),
+        }
+    }
+
     pub(crate) fn report_cuts(&mut self, env: &Env, queues: &mut Queues) {
         let Some(report) = env.shared.close_cuts(env.now) else { return };
         for node in env.routing.map.members.keys() {

@@ -1,0 +1,210 @@
+//! What this node keeps for followers outside the cluster (`docs/design/0032-followers.md`).
+
+use super::Shared;
+use crate::base::cut_clock::CUT_PERIOD;
+use crate::wire::feed::{OVERRUN, Pull};
+use commands::info::FollowerInfo;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
+use stdx::Mono;
+
+/// The backlogs take what data leaves free below `maxmemory`, and this share of it on top.
+const EXCESS_SHARE: u64 = 8;
+/// What empty backlogs, and the buffers of connections and links, may keep without counting as overhead.
+const IDLE_BYTES: u64 = 1024 * 1024;
+/// A pull gets about so much from one node, but at least one cut.
+const PULL_BYTES: usize = 256 * 1024;
+/// And at most so many cuts from the first with a change.
+const PULL_CUTS_MAX: u64 = 100;
+/// Longest wait for a partition's mutex when backlogs are trimmed.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(1);
+
+#[derive(Default)]
+pub(crate) struct Followers {
+    /// By their ids. No other lock is taken under this one.
+    pub(crate) known: Mutex<BTreeMap<u64, Follower>>,
+    /// Whether a partition may have a backlog.
+    pub(super) exist: AtomicBool,
+    /// The memory of all backlogs, at the last count.
+    pub(super) bytes: AtomicU64,
+    pub(super) idle_bytes: AtomicU64,
+    /// Since when there are backlogs, but no known follower. An absent one is unknown to a new node.
+    unclaimed_since: Mutex<Option<Mono>>,
+}
+
+#[derive(Default)]
+pub(crate) struct Follower {
+    /// The cut behind which it needs the changes.
+    acknowledged: Option<u64>,
+    heard_at: Mono,
+    /// The rest is known only to the node that feeds it: the id of its client, and its address.
+    pub(crate) client: Option<(u64, String)>,
+    /// It is known to have all up to this cut; 0 during a full sync.
+    pub(crate) reached: u64,
+    /// Of a Redis: the id of its stream, and the offset at which each unacknowledged batch ends, with its cuts.
+    pub(crate) replid: String,
+    pub(crate) offsets: VecDeque<(u64, Vec<u64>)>,
+    /// What it cannot hold, and until when that stands without another look.
+    pub(crate) refusal: Option<(String, Mono)>,
+}
+
+/// The backlogs of all partitions.
+#[derive(Default)]
+struct Kept {
+    exist: bool,
+    bytes: usize,
+}
+
+impl Followers {
+    fn needed_cut(&self) -> Option<u64> {
+        self.known.lock().values().filter_map(|it| it.acknowledged).min()
+    }
+}
+
+impl Shared {
+    /// Changes what is known of a follower, which has just been heard of.
+    pub(crate) fn with_follower<T>(&self, id: u64, change: impl FnOnce(&mut Follower) -> T) -> T {
+        let mut known = self.followers.known.lock();
+        let follower = known.entry(id).or_default();
+        follower.heard_at = self.clock.mono();
+        change(follower)
+    }
+
+    pub(crate) fn keep_changes_for(&self, follower: u64, after: u64) {
+        self.with_follower(follower, |it| it.acknowledged = Some(after));
+        if !self.followers.exist.load(Relaxed) {
+            self.followers.exist.store(true, Relaxed);
+        }
+    }
+
+    pub(crate) fn backlog_bytes_max(&self) -> usize {
+        self.room_up_to(self.memory.limit() / EXCESS_SHARE).min(self.limits().backlog_bytes_max) as usize
+    }
+
+    /// The reply to a pull: see [`crate::wire::feed::Pulled`].
+    pub(crate) fn serve_pull(&self, pull: &Pull) -> Vec<u8> {
+        // Should this node become a primary, it writes in a later cut.
+        self.observe_cut(pull.through + 1);
+        self.keep_changes_for(pull.follower, pull.acknowledged);
+        let present = self.present_cut();
+        let (mut next, mut upcoming, mut out) = (present - 1, BTreeMap::<u64, usize>::new(), vec![0; 8]);
+        for handle in self.partition_locks().iter() {
+            let mut state = handle.state.lock();
+            if state.primary().is_none() || state.is_handing_over || !self.may_serve(self.clock.mono()) {
+                continue;
+            }
+            let (closed, after) = (state.closed_cut(present), pull.after(handle.id));
+            let Some(backlog) = state.backlog.as_ref().filter(|it| it.after <= after) else {
+                return OVERRUN.to_vec();
+            };
+            let complete = closed.min(backlog.decided_cut());
+            next = next.min(complete);
+            if complete < pull.through {
+                continue;
+            }
+            let start = out.len();
+            out.extend_from_slice(&[0; 4]);
+            out.extend_from_slice(&u64::from(handle.id.0).to_le_bytes());
+            backlog.entries_between(after, pull.through).for_each(|entry| entry.encode(&mut out));
+            let Ok(len) = u32::try_from(out.len() - start - 4) else { return OVERRUN.to_vec() };
+            out[start..start + 4].copy_from_slice(&len.to_le_bytes());
+            for entry in backlog.entries_after(pull.through) {
+                next = next.min(entry.cut + PULL_CUTS_MAX);
+                if entry.cut > next {
+                    break;
+                }
+                *upcoming.entry(entry.cut).or_default() += size_of_val(&entry) + entry.effects.len();
+            }
+        }
+        next = next.min(cut_that_exceeds(upcoming, PULL_BYTES));
+        out[..8].copy_from_slice(&next.to_le_bytes());
+        out
+    }
+
+    /// Drops what all followers have, and what exceeds the limits. Unless `is_thorough`, only if backlogs are known.
+    pub(crate) fn trim_backlogs(&self, is_thorough: bool, now: Mono) {
+        if !(self.followers.exist.load(Relaxed) || is_thorough && self.memory.data.clock.get() > 0) {
+            return;
+        }
+        let ttl = self.limits().backlog_ttl;
+        let is_over = |since| ttl.is_some_and(|ttl| now.since(since) > ttl);
+        let had_some = self.followers.needed_cut().is_some();
+        self.followers.known.lock().retain(|_, it| it.client.is_some() || !is_over(it.heard_at));
+        let (bytes_max, before) = (self.backlog_bytes_max(), self.followers.bytes.load(Relaxed) as usize);
+        let mut kept = self.trim_all(bytes_max);
+        // They will have grown as much again at the next look.
+        let growth = kept.bytes.saturating_sub(before).min(bytes_max / 2);
+        while kept.bytes + growth > bytes_max
+            && let Some(needed) = self.followers.needed_cut()
+        {
+            tracing::warn!(
+                bytes_max,
+                "a follower is too far behind, and will need a full sync: see repl-backlog-size"
+            );
+            self.followers
+                .known
+                .lock()
+                .values_mut()
+                .for_each(|it| _ = it.acknowledged.take_if(|cut| *cut == needed));
+            kept = self.trim_all(bytes_max);
+        }
+        let is_claimed = self.followers.needed_cut().is_some();
+        let mut unclaimed_since = self.followers.unclaimed_since.lock();
+        *unclaimed_since = unclaimed_since.or(Some(now)).filter(|_| kept.exist && !is_claimed);
+        if unclaimed_since.is_some_and(|since| had_some || kept.bytes > bytes_max || is_over(since)) {
+            return self.drop_backlogs();
+        }
+        self.followers.bytes.store(kept.bytes as u64, Relaxed);
+        self.followers.idle_bytes.store(if kept.exist { IDLE_BYTES } else { 0 }, Relaxed);
+        // Under the lock, so that a follower that has just come is not missed.
+        let known = self.followers.known.lock();
+        self.followers.exist.store(kept.exist || known.values().any(|it| it.acknowledged.is_some()), Relaxed);
+    }
+
+    fn trim_all(&self, bytes_max: usize) -> Kept {
+        let (needed, mut kept, mut timeout) =
+            (self.followers.needed_cut().unwrap_or(0), Kept::default(), LOCK_TIMEOUT);
+        for handle in self.partition_locks().iter() {
+            let Some(mut state) = handle.state.try_lock_for(timeout) else {
+                (kept.exist, timeout) = (kept.exist || self.followers.exist.load(Relaxed), Duration::ZERO);
+                continue;
+            };
+            if let Some(backlog) = &mut state.backlog {
+                backlog.trim(needed);
+                backlog.bytes_max = bytes_max;
+                kept = Kept { exist: true, bytes: kept.bytes + backlog.bytes() };
+            }
+        }
+        kept
+    }
+
+    /// All followers need a full sync from now on.
+    pub(super) fn drop_backlogs(&self) {
+        self.followers.known.lock().values_mut().for_each(|it| it.acknowledged = None);
+        self.partition_locks().iter().for_each(|handle| handle.state.lock().backlog = None);
+        self.followers.bytes.store(0, Relaxed);
+    }
+
+    /// The followers that this node feeds.
+    pub(crate) fn follower_infos(&self) -> Vec<FollowerInfo> {
+        let present = self.memory.data.clock.get();
+        let lag = |cut: u64| (cut > 0).then(|| present.saturating_sub(cut) * CUT_PERIOD.as_millis() as u64);
+        let known = self.followers.known.lock();
+        known
+            .values()
+            .filter_map(|it| Some(FollowerInfo { address: it.client.clone()?.1, lag_ms: lag(it.reached) }))
+            .collect()
+    }
+}
+
+fn cut_that_exceeds(bytes_by_cut: BTreeMap<u64, usize>, bytes_max: usize) -> u64 {
+    let mut total = 0;
+    let exceeds = |(_, bytes): &(u64, usize)| {
+        total += bytes;
+        total > bytes_max
+    };
+    bytes_by_cut.into_iter().find(exceeds).map_or(u64::MAX, |(cut, _)| cut)
+}

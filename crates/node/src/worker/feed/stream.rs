@@ -1,0 +1,69 @@
+//! What a follower gets after its snapshot (`docs/formats/replication.md`).
+
+use super::batch::Batch;
+use crate::base::cut_clock::CUT_PERIOD;
+
+use crate::worker::env::Env;
+use commands::follower::{Capabilities, Translator};
+
+use effect::RecordBuilder;
+use protocol::encode_command;
+
+/// Longest argument of REPLAY, which takes any number of them.
+const ARGUMENT_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// The versions of the libraries, users and stores.
+pub(super) fn metadata_versions(env: &Env) -> [u64; 3] {
+    [env.shared.libraries.version(), env.shared.users.generation(), env.shared.stores().version()]
+}
+
+pub(super) fn write_libraries(env: &Env, out: &mut Vec<u8>) {
+    encode_command(out, &["FUNCTION", "FLUSH"]);
+    for library in env.shared.libraries.current().iter() {
+        encode_command(out, &[&b"FUNCTION"[..], b"LOAD", &library.shared_source()]);
+    }
+}
+
+/// One transaction, or what the Redis cannot hold.
+pub(super) fn write_for_redis(
+    batch: &Batch,
+    capabilities: Capabilities,
+    out: &mut Vec<u8>,
+) -> Result<(), String> {
+    let mut translator = Translator::new(capabilities, out);
+    let flushes = batch.flushed.iter().map(|&db| effect::Effect::Flush { db });
+    flushes.chain(effect::decode(&batch.effects).flatten()).try_for_each(|effect| translator.add(&effect))
+}
+
+pub(super) fn write_for_standby(env: &Env, batch: &Batch, cut: u64, out: &mut Vec<u8>) {
+    let stores = env.shared.stores();
+    // The standby has been told of a dropped store already.
+    let exists = |db: u8| u16::from(db) < env.shared.dialect.databases() || stores.of_db(db).is_some();
+    let mut selected = None;
+    let mut select = |db: u8, out: &mut Vec<u8>| {
+        if selected.replace(db) != Some(db) {
+            encode_command(out, &["SELECT", &db.to_string()]);
+        }
+    };
+    for db in batch.flushed.iter().copied().filter(|db| exists(*db)) {
+        select(db, out);
+        encode_command(out, &["FLUSHDB"]);
+    }
+    let mut effects = effect::decode(&batch.effects).flatten().filter(|it| exists(it.db())).peekable();
+    let mut of_key = RecordBuilder::new();
+    while let Some(effect) = effects.next() {
+        of_key.push(&effect);
+        if effects.peek().is_none_or(|next| (next.db(), next.key()) != (effect.db(), effect.key())) {
+            select(effect.db(), out);
+            let mut words = vec![&b"REPLAY"[..], effect.key().unwrap_or_default(), b"EFFECTS"];
+            words.extend(of_key.bytes().chunks(ARGUMENT_BYTES_MAX));
+            encode_command(out, &words);
+            of_key.clear();
+        }
+    }
+    let age_ms = env.shared.present_cut().saturating_sub(cut + 1) * CUT_PERIOD.as_millis() as u64;
+    encode_command(
+        out,
+        &["REPLCONF", "CUT", &cut.to_string(), &env.wall.0.saturating_sub(age_ms).to_string()],
+    );
+}
