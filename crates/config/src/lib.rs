@@ -22,6 +22,7 @@ pub mod redis_only;
 mod relations;
 mod rewrite;
 mod save_points;
+pub mod schedule;
 mod source;
 mod stores;
 mod table;

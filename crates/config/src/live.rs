@@ -5,6 +5,7 @@
 //! original only when every name, every value and every relation between values is right.
 
 mod cluster_wide;
+mod site;
 mod startup;
 
 use commands::events::Events;
@@ -135,6 +136,14 @@ impl Directives {
         maxmemory: "maxmemory",
         /// Seconds that a node near `maxmemory` waits for a member that is down.
         maxmemory_copy_delay: "maxmemory-copy-delay",
+        /// The most that a node keeps for followers.
+        repl_backlog_size: "repl-backlog-size",
+        /// Seconds for which it keeps that for an absent one; 0 is for ever.
+        repl_backlog_ttl: "repl-backlog-ttl",
+        /// The `databases` of Redis replicas.
+        repl_redis_databases: "repl-redis-databases",
+        /// Scheduled backups that are kept; 0 is all.
+        backup_keep: "backup-keep",
         /// Nodes that create the cluster together; 0 if a node without seeds creates it.
         bootstrap_expect: "bootstrap-expect",
         /// Seconds after which a member that is down is removed; 0 is never.

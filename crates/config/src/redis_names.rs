@@ -11,10 +11,6 @@ const FIXED: &[(&str, &str)] = &[
     ("syslog-enabled", "no"),
     // Clients see one server, whose nodes replicate to each other by themselves.
     ("cluster-enabled", "no"),
-    ("masterauth", ""),
-    ("masteruser", ""),
-    ("replicaof", ""),
-    ("slaveof", ""),
     // Size limits of the compact encodings, as OBJECT ENCODING shows them.
     ("hash-max-listpack-entries", "512"),
     ("hash-max-listpack-value", "64"),

@@ -25,12 +25,12 @@ pub(crate) const IGNORED: &str = "
     lazyfree-lazy-eviction lazyfree-lazy-expire lazyfree-lazy-server-del lazyfree-lazy-user-del
     lazyfree-lazy-user-flush lfu-decay-time lfu-log-factor list-compress-depth list-max-listpack-size
     list-max-ziplist-entries list-max-ziplist-size list-max-ziplist-value locale-collate
-    log-timestamp-format lookahead lua-replicate-commands lua-time-limit masterauth masteruser
+    log-timestamp-format lookahead lua-replicate-commands lua-time-limit
     max-new-connections-per-cycle max-new-tls-connections-per-cycle maxmemory-eviction-tenacity mptcp
-    no-appendfsync-on-rewrite oom-score-adj oom-score-adj-values prefetch-batch-max-size primaryauth
-    primaryuser proc-title-template propagation-error-behavior rdb-del-sync-files rdb-save-incremental-fsync
-    rdb-version-check rdbchecksum rdma-bind rdma-completion-vector rdma-rx-size repl-backlog-size
-    repl-backlog-ttl repl-disable-tcp-nodelay repl-diskless-load repl-diskless-sync repl-diskless-sync-delay
+    no-appendfsync-on-rewrite oom-score-adj oom-score-adj-values prefetch-batch-max-size
+    proc-title-template propagation-error-behavior rdb-del-sync-files rdb-save-incremental-fsync
+    rdb-version-check rdbchecksum rdma-bind rdma-completion-vector rdma-rx-size
+    repl-disable-tcp-nodelay repl-diskless-load repl-diskless-sync repl-diskless-sync-delay
     repl-diskless-sync-max-replicas repl-mptcp repl-ping-replica-period repl-ping-slave-period repl-timeout
     replica-announce-ip replica-announce-port replica-announced replica-full-sync-buffer-limit
     replica-ignore-disk-write-errors replica-ignore-maxmemory replica-lazy-flush replica-priority
@@ -61,8 +61,6 @@ const fn row(names: &'static str, harmless: &'static [&'static str], advice: &'s
 
 #[rustfmt::skip]
 pub(crate) const UNSUPPORTED: &[Unsupported] = &[
-    row("replicaof slaveof", &["", "no one"],
-        "nodes replicate by themselves once they `join` a cluster; `hypercache import` follows a Redis"),
     row("cluster-enabled", &["no"], "form a cluster with `join`; cluster clients work without this"),
     row("sentinel", &[], "nodes fail over by themselves once they `join` a cluster"),
     row("loadmodule", &[], "remove it; modules cannot be loaded, and JSON and filters are built in"),
@@ -79,7 +77,6 @@ pub(crate) const UNSUPPORTED: &[Unsupported] = &[
     row("bind-source-addr socket-mark-id", &["", "0"], "use the system's routing rules"),
     row("rdma-port", &["0"], "use TCP, with `port`"),
     row("unixsocketgroup", &[""], "put the socket in a directory that has this group and the setgid bit"),
-    row("tls-replication", &["no"], "use `tls-cluster yes` with `cluster-secret`"),
     row("tls-ca-cert-dir", &[""], "put the certificates in one file, `tls-ca-cert-file`"),
     row("tls-key-file-pass", &[""], "decrypt the key with `openssl pkey`"),
     row("tls-auth-clients-user", &["off"], "let clients send AUTH"),

@@ -15,6 +15,33 @@ const SECRET_ALSO: usize = index_of("cluster-secret-also");
 const SECRET_OPTIONAL: usize = index_of("cluster-secret-optional");
 const TLS_CLUSTER: usize = index_of("tls-cluster");
 
+fn site(settings: &Settings, report: &mut impl FnMut(&[usize], String)) {
+    let indices @ [source, schedule, location] =
+        const { [index_of("replicaof"), index_of("backup-schedule"), index_of("backup-location")] };
+    let [address, times, place] = indices.map(|index| settings.value(index).to_string());
+    let (host, port) = address.split_once(' ').unwrap_or_default();
+    if !address.is_empty()
+        && commands::server::standby::parse_source(host.as_bytes(), port.as_bytes()).is_err()
+    {
+        report(&[source], format!("replicaof expects HOST PORT, got {address:?}"));
+    }
+    if times.is_empty() {
+        return;
+    }
+    if let Err(why) = crate::schedule::next(&times, 0) {
+        report(&[schedule], format!("backup-schedule {times:?} is not in the syntax of cron: {why}"));
+    }
+    let keys = const { [index_of("backup-s3-access-key"), index_of("backup-s3-secret-key")] };
+    if !place.starts_with("s3://") && !place.starts_with('/') {
+        report(
+            &[location, schedule],
+            "backup-schedule needs backup-location: an absolute path, or s3://BUCKET/PREFIX".to_owned(),
+        );
+    } else if place.starts_with("s3://") && keys.iter().any(|key| settings.secret(*key).is_empty()) {
+        report(&[location], "S3 needs backup-s3-access-key and backup-s3-secret-key".to_owned());
+    }
+}
+
 /// Every contradiction between the values of `settings`.
 pub(super) fn contradictions(settings: &Settings) -> Vec<Mistake> {
     let mut mistakes = Vec::new();
@@ -27,6 +54,7 @@ pub(super) fn contradictions(settings: &Settings) -> Vec<Mistake> {
     numbers(settings, &mut report);
     ports(settings, &mut report);
     tls(settings, &mut report);
+    site(settings, &mut report);
     if settings.value(TLS_CLUSTER) == &Value::Bool(true) && settings.secret(SECRET).is_empty() {
         let text = "tls-cluster needs cluster-secret, with which nodes authenticate each other";
         report(&[TLS_CLUSTER, SECRET], text.to_owned());

@@ -121,6 +121,7 @@ impl Directive {
     pub fn takes_several_words(&self) -> bool {
         matches!(self.kind, Kind::Address | Kind::HostPorts | Kind::BufferLimits | Kind::SavePoints)
             || self.name == crate::origins::NAME
+            || matches!(self.name, "replicaof" | "backup-schedule")
             || self.has_lines()
     }
 
@@ -189,6 +190,9 @@ pub(super) const fn same(left: &[u8], right: &[u8]) -> bool {
 
 /// Other names in Redis and Valkey, with the directives that they stand for.
 pub(super) const ALIASES: &[(&str, &str)] = &[
+    ("primaryauth", "masterauth"),
+    ("primaryuser", "masteruser"),
+    ("slaveof", "replicaof"),
     ("min-slaves-to-write", "min-replicas-to-write"),
     ("min-slaves-max-lag", "min-replicas-max-lag"),
     ("commandlog-execution-slower-than", "slowlog-log-slower-than"),
@@ -404,6 +408,25 @@ pub const DIRECTIVES: &[Directive] = &[
         "Whether a request for another node's key is forwarded or gets MOVED, as in Redis Cluster. `moved` \
          is only for cluster clients: it saves a hop after every change of the map, and INFO says \
          `cluster_enabled:1`.").live(),
+    Directive::new(Cluster, "replicaof", Kind::Text, "",
+        "`HOST PORT` of a HyperCache or Redis that the whole cluster follows as a standby. That replaces its keys. \
+         Each value is obeyed once, so a restart does not undo REPLICAOF NO ONE.").redis(),
+    Directive::new(Cluster, "masteruser", Kind::Secret, "",
+        "The user with which a standby logs in at its source. Empty means default.").live().redis(),
+    Directive::new(Cluster, "masterauth", Kind::Secret, "",
+        "The password for that. CONFIG SET stores it in the Raft log of every node.").live().redis(),
+    Directive::new(Cluster, "tls-replication", Kind::Bool, "no",
+        "Whether a standby reaches its source over TLS. It trusts tls-ca-cert-file, or else the system, and shows \
+         tls-cert-file. For traffic between the nodes of one cluster, see tls-cluster.").live().redis(),
+    Directive::new(Cluster, "repl-backlog-size", Kind::Bytes { min: 1, max: 1 << 40 }, "256mb",
+        "The most changes that a node keeps for Redis replicas and standbys that lag. It takes only what data leaves \
+         free below maxmemory, and an eighth of maxmemory on top.").unit("bytes").live().redis(),
+    Directive::new(Cluster, "repl-backlog-ttl", Kind::Number { min: 0, max: i32::MAX as i64 }, "3600",
+        "How long they are kept for one that is not connected. 0 means until they reach that size.").unit("seconds").live().redis(),
+    Directive::new(Cluster, "repl-redis-databases", Kind::Number { min: 1, max: 256 }, "16",
+        "The `databases` of Redis replicas. They are refused while a database beyond that has keys.").live(),
+    Directive::new(Cluster, "repl-redis-json", Kind::Bool, "no",
+        "Whether Redis replicas have the JSON module. Otherwise they are refused while there are documents.").live(),
     Directive::new(Cluster, "sentinel-master-name", Kind::Name, "mymaster",
         "The name that SENTINEL MASTERS lists, in which redis-py looks for its service. The other SENTINEL \
          commands accept any name.").live(),
@@ -538,6 +561,16 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Persistence, "save-bytes-per-second", Kind::Bytes { min: MB, max: u64::MAX / 2 }, "256mb",
         "Maximum rate at which a background save reads data.").unit("bytes per second").live(),
 
+    Directive::new(Persistence, "backup-schedule", Kind::Text, "",
+        "When the cluster takes a backup, in the syntax of cron and in UTC: `0 3 * * *`, `@hourly`. Empty means never.").live(),
+    Directive::new(Persistence, "backup-location", Kind::Text, "",
+        "Where those go: `s3://BUCKET/PREFIX`, or the absolute path of a directory that all nodes share."),
+    Directive::new(Persistence, "backup-keep", Kind::Number { min: 0, max: 100_000 }, "7",
+        "How many of them stay. Older ones of this cluster are deleted after a new one is complete. 0 keeps all.").live(),
+    Directive::new(Persistence, "backup-s3-endpoint", Kind::Text, "", "The URL of the S3 server. Empty means AWS."),
+    Directive::new(Persistence, "backup-s3-region", Kind::Name, "us-east-1", "The region of the bucket."),
+    Directive::new(Persistence, "backup-s3-access-key", Kind::Secret, "", "The id of the key for S3."),
+    Directive::new(Persistence, "backup-s3-secret-key", Kind::Secret, "", "That key. CONFIG GET never shows it."),
     Directive::new(Diagnostics, "loglevel", Kind::Enum(&["debug", "verbose", "notice", "warning"]), "notice",
         "Verbosity of the log.").live().redis(),
     Directive::new(Diagnostics, "logfile", Kind::Path, "",

@@ -56,6 +56,8 @@ pub enum Kind {
     Bool,
     /// A short name of letters, digits, dots, dashes and underscores; may be empty.
     Name,
+    /// One line.
+    Text,
     /// A path of the file system.
     Path,
     /// IP addresses to listen on; `localhost`, `*` and `::*` are understood.
@@ -265,6 +267,10 @@ impl Kind {
                 )),
             },
             Kind::Name => name(text),
+            Kind::Text if text.contains(char::is_control) => {
+                Err(Refusal::same("expects one line of text".to_owned()))
+            }
+            Kind::Text => Ok(Value::Name(text.to_owned())),
             Kind::Path => path(text).map(Value::Path),
             Kind::Address => bind::parse(text),
             Kind::AddressOrNone if text.is_empty() => Ok(Value::Address(None)),
@@ -302,6 +308,7 @@ impl Kind {
             Kind::Bool => "yes or no".into(),
             Kind::Events => "letters out of Ag$lshzxeKEtmdnocaSTIV".into(),
             Kind::Name => "name".into(),
+            Kind::Text => "text".into(),
             Kind::Path => "path".into(),
             Kind::Address => "IP addresses".into(),
             Kind::AddressOrNone => "IP address or empty".into(),
@@ -323,6 +330,7 @@ impl Kind {
             Kind::Enum(_) | Kind::Fixed { .. } => "WORD",
             Kind::Bool => "yes|no",
             Kind::Name => "NAME",
+            Kind::Text => "TEXT",
             Kind::Events => "LETTERS",
             Kind::Path => "PATH",
             Kind::Address | Kind::AddressOrNone => "ADDRESS",

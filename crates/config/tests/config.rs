@@ -36,7 +36,7 @@ fn every_directive_is_unique_documented_and_has_a_default_of_its_kind() {
         let name = directive.name;
         assert!(names.insert(name), "{name} is there twice");
         assert!(
-            name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-'),
+            name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-'),
             "{name} is not kebab case"
         );
         assert!(directive.doc.len() > 20 && directive.doc.ends_with('.'), "{name} needs sentences");
@@ -313,7 +313,7 @@ fn config_get_matches_globs_and_shows_canonical_text() {
         directives.get(["slowlog*", "slowlog-max-len", "nothing"]).iter().map(|pair| pair.0).collect();
     assert_eq!(names, ["slowlog-log-slower-than", "slowlog-max-len"]);
     assert_eq!(directives.get(["min-slaves-*"]).len(), 2);
-    assert_eq!(directives.get(["*"]).len(), DIRECTIVES.len() + 4);
+    assert_eq!(directives.get(["*"]).len(), DIRECTIVES.len() + 7);
     assert!(!format!("{:?}", Config::with(&[("requirepass", "hunter2")])).contains("hunter2"));
 }
 

@@ -78,7 +78,7 @@ fn mistakes_name_their_cause_and_no_secret() {
         (b"store a\nstore b\ndatabases 255", "too many stores"),
         (b"rename-command GET", "its new name"),
         (b"rename-command = ['GET hush hush']", "one new name"),
-        (b"replicaof primary 6379", "`join`"),
+        (b"cluster-enabled yes", "`join`"),
         (b"tls-protocols TLSv1.3", "not supported"),
         (b"databases 257", "1 to 256"),
         (b"databases 0", "1 to 256"),

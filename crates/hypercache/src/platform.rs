@@ -268,6 +268,13 @@ impl Platform for ServerPlatform {
         self.directives.is_cluster_wide(name)
     }
 
+    fn boot_id(&self) -> u64 {
+        static ID: OnceLock<u64> = OnceLock::new();
+        *ID.get_or_init(|| {
+            std::fs::read("/proc/sys/kernel/random/boot_id").map_or(0, |id| stdx::hash::hash64(0, &id))
+        })
+    }
+
     fn config_for_other_nodes(&self, name: &str, value: &[u8]) -> Option<(String, String)> {
         let (name, value) = self.directives.for_other_nodes(name, std::str::from_utf8(value).ok()?)?;
         Some((name.to_owned(), value))
@@ -368,6 +375,10 @@ impl Platform for ServerPlatform {
                 policy => policy,
             },
             copy_delay: Duration::from_secs(directives.maxmemory_copy_delay()),
+            backlog_bytes_max: directives.repl_backlog_size(),
+            backlog_ttl: Some(Duration::from_secs(directives.repl_backlog_ttl())).filter(|it| !it.is_zero()),
+            redis_databases: directives.repl_redis_databases() as u16,
+            redis_has_json: directives.repl_redis_json(),
             batch_delay: Duration::from_micros(directives.link_batch_delay_us()),
             idle_seconds_max: directives.timeout(),
             acl_log_len_max: size(directives.acllog_max_len()),

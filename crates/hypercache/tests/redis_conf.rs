@@ -74,7 +74,7 @@ fn a_daemon_starts_from_a_redis_conf() {
         let mut client = Client::connect(port).expect("it listens");
         client.check(&[("CONFIG SET repl-timeout 6 list-compress-depth 1", "OK"); 2]);
         client.check(&[("CONFIG GET list-compress-depth", "list-compress-depth 0"), ("SET a 1", "OK")]);
-        assert!(client.ask(&["CONFIG", "SET", "tls-replication", "yes"]).contains("tls-cluster"));
+        assert!(client.ask(&["CONFIG", "SET", "cluster-enabled", "yes"]).contains("join"));
         assert_eq!(read("log").matches("no effect here: list-compress-depth\n").count(), 1);
 
         daemon.signal(Signal::TERM).expect("the pidfile names it");

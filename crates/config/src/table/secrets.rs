@@ -44,7 +44,7 @@ mod tests {
         let names = UNSUPPORTED.iter().map(|row| row.names).chain([IGNORED]).flat_map(str::split_whitespace);
         let credentials: Vec<_> =
             names.filter(|name| name.ends_with("auth") || name.ends_with("pass")).collect();
-        assert_eq!(credentials.len(), 4, "{credentials:?}");
+        assert_eq!(credentials.len(), 2, "{credentials:?}");
         assert!(credentials.iter().all(|name| is_hidden_in_commands(name)), "{credentials:?}");
     }
 }

@@ -1,0 +1,10 @@
+//! Schedules in the syntax of cron, in UTC.
+
+use chrono::{DateTime, Utc};
+
+/// The first time after this one, in Unix seconds; or what is wrong with the schedule.
+pub fn next(schedule: &str, after: u64) -> Result<u64, String> {
+    let after = DateTime::<Utc>::from_timestamp(after as i64, 0).unwrap_or_default();
+    let found = schedule.parse::<croner::Cron>().and_then(|cron| cron.find_next_occurrence(&after, false));
+    found.map(|at| at.timestamp().unsigned_abs()).map_err(|error| error.to_string())
+}
