@@ -8,6 +8,8 @@
 //! aof-writer      writes and syncs the append-only log, if there is one                 (durability)
 //! aof-sync        syncs it once a second, with appendfsync everysec                     (durability)
 //! aof-saver       snapshots                                                             (durability)
+//! standby         follows the source of a standby, with standby-link                    (tools)
+//! backups         takes scheduled backups                                               (tools)
 //! ```
 //!
 //! Control has a thread of its own so that no load of clients delays a lease renewal or a heartbeat.
@@ -17,6 +19,7 @@ mod data;
 mod files;
 mod listeners;
 pub(crate) mod redis_data;
+mod site;
 pub(crate) mod systemd;
 
 use crate::open_files;
@@ -285,12 +288,14 @@ impl Server {
             net::accept::spawn(listener, threads.handle(), shared.clock().clone(), http_closes.clone())?;
         }
         let http_done = http_runtime.spawn(http_api::serve(http, secured, self.http_state(), http_closes));
+        let local = site::start(shared, config, threads.handle())?;
         announce(config, node.ports);
         // Not only once the cluster is ready: the first of several nodes would block its own start.
         systemd::notify("READY=1");
         crate::daemon::report_ready();
 
         http_runtime.block_on(self.drain_at_shutdown(&close_http, &http_done));
+        local.stop();
         self.stop(http_done)
     }
 

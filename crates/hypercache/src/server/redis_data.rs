@@ -11,8 +11,7 @@ use config::Config;
 use durability::Persistence;
 use node::Shared;
 use std::fs::{self, File};
-use std::net::TcpStream;
-use std::os::fd::AsRawFd;
+
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Duration;
@@ -116,11 +115,7 @@ impl Load {
             Some(path) => tracing::info!("loading {}", path.display()),
             None => tracing::warn!("Redis's files are gone: deleting the keys of their unfinished load"),
         }
-        let shared = Arc::clone(&self.shared);
-        let loaded = self.files.load(move |socket| {
-            shared.expect_loader(socket.as_raw_fd());
-            io.adopt_client(TcpStream::from(socket).into());
-        });
+        let loaded = self.files.load(super::site::adopter(&self.shared, io));
         let loaded = loaded.map_err(|error| refusal(self.path.as_ref().unwrap_or(&config.dir), error))?;
         if let Some(warning) = loaded.warning {
             tracing::warn!("{warning}");

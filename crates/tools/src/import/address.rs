@@ -4,6 +4,8 @@ use super::stream::Trust;
 use anyhow::{Context, Result, bail};
 use net::percent;
 use std::net::TcpStream;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::{fmt, io};
 
@@ -54,6 +56,24 @@ impl fmt::Display for Address {
 }
 
 impl Address {
+    /// The node of this process, which serves the sockets that `adopt` is given.
+    pub(crate) fn local(adopt: impl Fn(OwnedFd) + Send + Sync + 'static) -> Address {
+        let local = Local(Arc::new(move || {
+            let (ours, theirs) = UnixStream::pair()?;
+            theirs.set_nonblocking(true)?;
+            adopt(theirs.into());
+            Ok(OwnedFd::from(ours).into())
+        }));
+        Address { host: String::new(), port: 0, user: None, password: None, tls: None, local: Some(local) }
+    }
+
+    /// Another server, with the same credentials.
+    pub(crate) fn at(&self, host: &str, port: u16) -> Address {
+        let host =
+            if host.contains(':') && !host.starts_with('[') { format!("[{host}]") } else { host.to_owned() };
+        Address { host, port, ..self.clone() }
+    }
+
     /// Parses a URL; `None` if the text is something else, such as a file name.
     pub(crate) fn of_url(text: &str) -> Option<Result<Address>> {
         let (scheme, rest) = text.split_once("://")?;

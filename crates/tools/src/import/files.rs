@@ -3,7 +3,7 @@
 //! TTLs are suspended while commands are replayed, because a later one may renew a key that has expired.
 
 use super::Import;
-use super::address::{Address, Local};
+use super::address::Address;
 use super::aof::{AofReader, Next};
 use super::follow::{Route, database, in_missing_database};
 use super::link::arguments_of;
@@ -17,9 +17,9 @@ use commands::generic::payload::RdbReader;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::fd::OwnedFd;
-use std::os::unix::net::UnixStream;
+
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Bytes of a file that are read at once.
@@ -79,20 +79,7 @@ impl RedisFiles {
     /// Replaces the keys of this process's node, which serves the sockets that `adopt` is given.
     /// Fails unless every key and command has arrived.
     pub fn load(&self, adopt: impl Fn(OwnedFd) + Send + Sync + 'static) -> Result<Loaded> {
-        let local = Local(Arc::new(move || {
-            let (ours, theirs) = UnixStream::pair()?;
-            theirs.set_nonblocking(true)?;
-            adopt(theirs.into());
-            Ok(OwnedFd::from(ours).into())
-        }));
-        let address = Address {
-            host: String::new(),
-            port: 0,
-            user: None,
-            password: None,
-            tls: None,
-            local: Some(local),
-        };
+        let address = Address::local(adopt);
         // With two, the next batch is read while one is executed.
         let mut target = Target::connect(&address, 2)?;
         target.flush()?;

@@ -3,6 +3,7 @@
 //! Commands are encoded like replies, so both are frames. Complete frames are returned without a copy.
 
 use super::address::Address;
+use super::decompress::Decompressor;
 use super::stream::Stream;
 use anyhow::Context;
 use protocol::{FrameScanner, Value};
@@ -23,7 +24,7 @@ const GROWTH_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub(crate) enum LinkError {
     #[error("{0} has closed the connection")]
     Closed(String),
-    #[error("{0} has been silent for {SILENCE_MAX:?}")]
+    #[error("{0} has been silent for too long")]
     Silent(String),
     #[error("the connection to {0} is lost")]
     Lost(String, #[source] io::Error),
@@ -60,11 +61,17 @@ pub(crate) struct Link {
     end: usize,
     taken: usize,
     scanner: FrameScanner,
+    decompressor: Option<Decompressor>,
 }
 
 impl Link {
     /// Connects and authenticates.
     pub(crate) fn connect(address: &Address) -> anyhow::Result<Link> {
+        Link::connect_within(address, SILENCE_MAX)
+    }
+
+    /// The same with another limit on the wait for each reply.
+    pub(crate) fn connect_within(address: &Address, patience: Duration) -> anyhow::Result<Link> {
         let name = address.to_string();
         let refused = || format!("cannot connect to {name}");
         let stream = match &address.local {
@@ -74,15 +81,23 @@ impl Link {
                 crate::load::connect(&addresses).with_context(refused)?
             }
         };
-        stream.set_read_timeout(Some(SILENCE_MAX)).with_context(refused)?;
+        stream.set_read_timeout(Some(patience)).with_context(refused)?;
         stream.set_write_timeout(Some(SILENCE_MAX)).with_context(refused)?;
         let stream = match &address.tls {
             None => Stream::Plain(stream),
             Some(trust) => Stream::over_tls(stream, &address.host, trust)?,
         };
         let buffer = vec![0; BUFFER_BYTES];
-        let mut link =
-            Link { name, stream, buffer, start: 0, end: 0, taken: 0, scanner: FrameScanner::new() };
+        let mut link = Link {
+            name,
+            stream,
+            buffer,
+            start: 0,
+            end: 0,
+            taken: 0,
+            scanner: FrameScanner::new(),
+            decompressor: None,
+        };
         if let Some(password) = &address.password {
             link.authenticate(address.user.as_deref(), password)?;
         }
@@ -203,6 +218,17 @@ impl Link {
         }
     }
 
+    /// All that has not been consumed yet is compressed.
+    pub(crate) fn begin_decompressing(&mut self) {
+        self.decompressor = Some(Decompressor::new(self.buffer[self.start..self.end].to_vec()));
+        self.end = self.start;
+    }
+
+    /// Whether the last read has left nothing in the socket.
+    pub(crate) fn has_drained_socket(&self) -> bool {
+        self.end < self.buffer.len()
+    }
+
     /// Sets how long [`Link::wait`] waits.
     pub(crate) fn set_read_timeout(&mut self, timeout: Duration) -> Result<(), LinkError> {
         self.stream.socket().set_read_timeout(Some(timeout)).map_err(|error| self.lost(error))
@@ -228,7 +254,12 @@ impl Link {
             self.buffer.resize(grown, 0);
         }
         loop {
-            match self.stream.read(self.buffer.get_mut(self.end..).unwrap_or_default()) {
+            let room = self.buffer.get_mut(self.end..).unwrap_or_default();
+            let read = match &mut self.decompressor {
+                Some(decompressor) => decompressor.read(&mut self.stream, room),
+                None => self.stream.read(room),
+            };
+            match read {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
                 Ok(count) => {
                     self.end += count;

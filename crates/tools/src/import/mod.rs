@@ -17,14 +17,16 @@ mod aof;
 mod cluster;
 pub mod command;
 mod databases;
+mod decompress;
 pub mod files;
 mod follow;
 pub(crate) mod link;
 mod manifest;
 mod margin;
+pub(crate) mod members;
 pub(crate) mod primary;
 pub(crate) mod progress;
-mod replay;
+pub(crate) mod replay;
 mod restore_scan;
 mod rewrite;
 mod scan;
@@ -71,6 +73,8 @@ pub(crate) enum Existing {
     Refuse,
     /// The source's keys overwrite those with the same name.
     Replace,
+    /// They stay as they are.
+    Keep,
     /// All are deleted first.
     Flush,
 }
@@ -197,11 +201,17 @@ pub(crate) struct Import {
     replayed: u64,
     /// Set if commands will follow the snapshot.
     delay: Option<Delay>,
+    /// Set for a standby, which loads expired keys too. The flag ends the load.
+    standby: Option<Arc<AtomicBool>>,
 }
 
 impl Import {
     fn new(shared: &Arc<Shared>) -> Import {
         Import { shared: Arc::clone(shared), ..Import::default() }
+    }
+
+    pub(crate) fn of_standby(stop: Arc<AtomicBool>) -> Import {
+        Import { standby: Some(stop), ..Import::default() }
     }
 
     /// Imports all shards at once, because a primary drops a replica that keeps it waiting.
@@ -284,12 +294,15 @@ impl Import {
         target: &mut Target,
         progress: &mut Progress,
     ) -> Result<u64> {
-        let now = Clock::system().wall().0;
+        let now = if self.standby.is_some() { 0 } else { Clock::system().wall().0 };
         let mut next_attributes = Vec::new();
         loop {
             let record =
                 reader.next_record().map_err(|error| anyhow!("the snapshot cannot be read: {error}"))?;
             self.shared.check_can_continue()?;
+            if self.standby.as_ref().is_some_and(|stop| stop.load(std::sync::atomic::Ordering::Relaxed)) {
+                bail!("interrupted");
+            }
             self.shared.flush_once(target)?;
             let field = std::mem::take(&mut next_attributes);
             let attributes = |key: &[u8]| read_attributes(&field).filter(|it| it.0 == key).map(|it| it.1);
@@ -344,6 +357,10 @@ impl Import {
         }
         if self.expired > 0 {
             text += &format!("{} expired keys were skipped\n", self.expired);
+        }
+        if target.refusals.existing > 0 {
+            text +=
+                &format!("{} of them exist already, and were left as they are\n", target.refusals.existing);
         }
         text += &self.notes;
         let refusals = &target.refusals;

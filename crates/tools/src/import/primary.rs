@@ -14,7 +14,7 @@ use std::io::{BufRead, ErrorKind, Read};
 const LINE_BYTES_MAX: u64 = 1024;
 const MARK_BYTES: usize = 40;
 /// The newest Valkey whose snapshots we read. It disconnects replicas that seem too old for its data.
-const VALKEY_VERSION: &str = "9.1.0";
+pub(crate) const VALKEY_VERSION: &str = "9.1.0";
 
 const NO_REPLICATION: &str = "if it forbids replication, as most managed services do, try --scan";
 
@@ -37,20 +37,9 @@ impl Primary {
     /// Connects, requests a full sync, and waits until the snapshot begins.
     pub(crate) fn connect(address: &Address) -> Result<Primary> {
         let mut link = Link::connect(address)?;
-        link.ask(&["REPLCONF", "capa", "eof", "capa", "psync2"]).map_err(suggest_scan)?;
-        match link.ask(&["REPLCONF", "version", VALKEY_VERSION]) {
-            // Redis does not know this option.
-            Ok(_) | Err(LinkError::Rejected { .. }) => {}
-            Err(error) => return Err(error.into()),
-        }
-        let mut psync = Vec::new();
-        protocol::encode_command(&mut psync, &["PSYNC", "?", "-1"]);
-        link.send(&psync)?;
-        let text = line(&mut link).map_err(suggest_scan)?;
-        let mut words = text.split(' ');
-        let offset = match (words.next(), words.next(), words.next().map(str::parse)) {
-            (Some("+FULLRESYNC"), Some(_), Some(Ok(offset))) => offset,
-            _ => bail!("{} answers PSYNC with {text:?}; {NO_REPLICATION}", link.name()),
+        announce(&mut link).map_err(suggest_scan)?;
+        let Resync::Full(_, offset) = psync(&mut link, None).map_err(suggest_scan)? else {
+            bail!("{} offers no snapshot", link.name())
         };
         Primary::await_snapshot(link, offset)
     }
@@ -61,7 +50,7 @@ impl Primary {
         Primary::await_snapshot(link, 0)
     }
 
-    fn await_snapshot(mut link: Link, offset: u64) -> Result<Primary> {
+    pub(crate) fn await_snapshot(mut link: Link, offset: u64) -> Result<Primary> {
         let line = line(&mut link)?;
         let frame = match (line.strip_prefix("$EOF:"), line.strip_prefix('$').map(str::parse)) {
             (Some(mark), _) if mark.len() == MARK_BYTES => Frame::Mark(mark.to_owned()),
@@ -99,6 +88,37 @@ impl Primary {
         let mut command = Vec::new();
         protocol::encode_command(&mut command, &["REPLCONF", "ACK", &offset.to_string()]);
         Ok(self.link.send(&command)?)
+    }
+}
+
+/// The answer to PSYNC, with the id of the stream.
+pub(crate) enum Resync {
+    Full(String, u64),
+    Partial(Option<String>),
+}
+
+/// Says what this replica can read.
+pub(crate) fn announce(link: &mut Link) -> Result<(), LinkError> {
+    link.ask(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
+    match link.ask(&["REPLCONF", "version", VALKEY_VERSION]) {
+        // Redis does not know this option.
+        Ok(_) | Err(LinkError::Rejected { .. }) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Asks for what follows an offset of a stream, or for all.
+pub(crate) fn psync(link: &mut Link, known: Option<(&str, u64)>) -> Result<Resync> {
+    let (replid, next) = known.map_or(("?", -1), |(replid, offset)| (replid, i128::from(offset) + 1));
+    let mut command = Vec::new();
+    protocol::encode_command(&mut command, &["PSYNC", replid, &next.to_string()]);
+    link.send(&command)?;
+    let text = line(link)?;
+    let mut words = text.split(' ');
+    match (words.next(), words.next().map(str::to_owned), words.next().map(str::parse)) {
+        (Some("+FULLRESYNC"), Some(replid), Some(Ok(offset))) => Ok(Resync::Full(replid, offset)),
+        (Some("+CONTINUE"), replid, None) => Ok(Resync::Partial(replid)),
+        _ => bail!("{} answers PSYNC with {text:?}", link.name()),
     }
 }
 

@@ -16,7 +16,7 @@ end";
 
 /// What is known of one source, and what has been sent for it.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Replay {
+pub(crate) struct Replay {
     /// Whether the TTL of any key or hash field was postponed.
     pub(super) has_ttls: bool,
     /// Whether that of a hash field was.
@@ -32,7 +32,7 @@ impl Replay {
     }
 
     /// Notes a running source's `INFO modules`, which writes version 2.8.4 as 20804.
-    pub(super) fn note_modules(&mut self, info: &str) {
+    pub(crate) fn note_modules(&mut self, info: &str) {
         let rest = info.lines().find_map(|line| line.strip_prefix("module:name=ReJSON,ver="));
         let version = rest.and_then(|rest| rest.split(',').next()?.parse::<u32>().ok());
         self.deletes_empty_json = version.is_some_and(|it| it / 10_000 >= EMPTY_JSON_IS_DELETED_SINCE);
@@ -66,5 +66,21 @@ impl Replay {
             }),
             None => push(words, bytes),
         }
+    }
+}
+
+/// The commands that a standby runs in place of one of a Redis, if they differ.
+pub(crate) fn for_standby(words: &[&[u8]], replay: Replay) -> Option<Vec<Vec<Vec<u8>>>> {
+    let owned = |words: &[&[u8]]| words.iter().map(|it| it.to_vec()).collect();
+    match (&words.first()?.to_ascii_uppercase()[..], words) {
+        (b"JSON.DEL" | b"JSON.FORGET", &[_, key, _]) if replay.deletes_empty_json => {
+            Some(vec![owned(words), owned(&[b"REPLAY", key, b"PRUNE"])])
+        }
+        (name, _) => Some(
+            rewrite::replacements(name, words)?
+                .iter()
+                .map(|words| words.iter().map(|it| it.to_vec()).collect())
+                .collect(),
+        ),
     }
 }

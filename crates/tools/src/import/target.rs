@@ -9,6 +9,7 @@ use super::link::{Link, LinkError, arguments_of, error_in};
 use super::stores::{Census, database_in};
 use anyhow::{Context, Result, anyhow, bail};
 use commands::attributes::{Attributes, options_for};
+use commands::generic::payload::replay_parts;
 use commands::generic::payload::{Part, payload_of};
 use protocol::Value;
 use std::collections::BTreeMap;
@@ -60,6 +61,9 @@ pub(crate) struct Refusals {
     pub(crate) count: u64,
     /// The first rejections, as report lines.
     pub(crate) named: Vec<String>,
+    /// Keys that were left as they are. They are no rejections.
+    pub(crate) existing: u64,
+    pub(crate) keeps_existing: bool,
 }
 
 impl Refusals {
@@ -98,6 +102,10 @@ impl Failed {
     pub(crate) fn note(&self, server: &str, refusals: &mut Refusals) -> Result<()> {
         if let Some((_, advice)) = FATAL_ERRORS.iter().find(|(word, _)| self.error.starts_with(word)) {
             bail!("{server} answers {}: {advice}", self.error);
+        }
+        if self.error.starts_with("BUSYKEY") && refusals.keeps_existing {
+            refusals.existing += 1;
+            return Ok(());
         }
         let words = arguments_of(&self.command);
         refusals.add(words.get(..2).unwrap_or(&words), &self.error);
@@ -199,6 +207,36 @@ impl TargetConnection {
         }
     }
 
+    /// Before a value that comes in parts; false if the present one stays.
+    fn make_way(&mut self, key: &[u8], refusals: &mut Refusals) -> Result<bool> {
+        if !refusals.keeps_existing {
+            self.push(&encoded(&[b"UNLINK", key]));
+        }
+        self.finish(refusals)?;
+        let stays = refusals.keeps_existing && self.link.ask(&[b"EXISTS", key])?.as_integer() == Some(1);
+        refusals.existing += u64::from(stays);
+        Ok(!stays)
+    }
+
+    /// Writes a value that is too large for RESTORE.
+    fn restore_in_parts(
+        &mut self,
+        key: &[u8],
+        deadline: u64,
+        parts: Option<impl Iterator<Item = Vec<u8>>>,
+        refusals: &mut Refusals,
+    ) -> Result<()> {
+        let mut parts = parts.with_context(|| format!("the value of {} is damaged", key.escape_ascii()))?;
+        if self.make_way(key, refusals)? {
+            parts
+                .try_for_each(|part| self.run_once(&encoded(&[b"REPLAY", key, b"PART", &part]), refusals))?;
+            if deadline > 0 {
+                self.push(&encoded(&[b"PEXPIREAT", key, deadline.to_string().as_bytes()]));
+            }
+        }
+        Ok(())
+    }
+
     /// Selects the database for the following commands.
     fn select(&mut self, db: usize, refusals: &mut Refusals) -> Result<()> {
         if self.db != db {
@@ -231,6 +269,8 @@ pub(crate) struct Target {
     current: usize,
     /// The length that the value being written in parts should have.
     written_length: usize,
+    /// That value is left out.
+    skips_parts: bool,
 }
 
 impl Target {
@@ -251,6 +291,7 @@ impl Target {
             connections,
             current: 0,
             written_length: 0,
+            skips_parts: false,
         })
     }
 
@@ -322,7 +363,12 @@ impl Target {
 
     /// Loads a function library, replacing one with the same name.
     pub(crate) fn load_library(&mut self, code: &[u8]) {
-        if let Err(error) = self.ask(&[b"FUNCTION", b"LOAD", b"REPLACE", code]) {
+        let keeps = self.refusals.keeps_existing;
+        let words: &[&[u8]] =
+            if keeps { &[b"FUNCTION", b"LOAD", code] } else { &[b"FUNCTION", b"LOAD", b"REPLACE", code] };
+        if let Err(error) = self.ask(words)
+            && !(keeps && error.to_string().contains("already exists"))
+        {
             let name = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
             self.refusals.add(&[b"the library", name], &error);
         }
@@ -348,16 +394,26 @@ impl Target {
         let connection = self.connections.get_mut(self.current).context(NO_CONNECTION)?;
         connection.select(*self.store_databases.get(&db).unwrap_or(&db), &mut self.refusals)?;
         let (head, tail) = payload_of(code, value);
-        let deadline = deadline.to_string();
         let length = head.len() + value.len() + tail.len();
+        if length > stdx::limits::BULK_BYTES_MAX {
+            let parts = replay_parts(connection.db as u8, key, code, value, attributes);
+            return connection.restore_in_parts(key, deadline, parts, &mut self.refusals);
+        }
+        let deadline = deadline.to_string();
         let mut before =
             if value.len() > COPIED_BYTES_MAX { Vec::new() } else { std::mem::take(&mut connection.batch) };
         let options = attributes.map(options_for).unwrap_or_default();
-        let _ = write!(before, "*{}\r\n$7\r\nRESTORE\r\n${}\r\n", 6 + options.len(), key.len());
+        let _ = write!(
+            before,
+            "*{}\r\n$7\r\nRESTORE\r\n${}\r\n",
+            5 + usize::from(!self.refusals.keeps_existing) + options.len(),
+            key.len()
+        );
         before.extend_from_slice(key);
         let _ = write!(before, "\r\n${}\r\n{deadline}\r\n${length}\r\n", deadline.len());
         before.extend_from_slice(&head);
-        let mut after = [&tail[..], b"\r\n$7\r\nREPLACE\r\n$6\r\nABSTTL\r\n"].concat();
+        let replace = if self.refusals.keeps_existing { &b""[..] } else { b"\r\n$7\r\nREPLACE" };
+        let mut after = [&tail[..], replace, b"\r\n$6\r\nABSTTL\r\n"].concat();
         options.iter().for_each(|word| protocol::Reply::new(&mut after, protocol::Version::Resp2).bulk(word));
         if value.len() > COPIED_BYTES_MAX {
             return self.restore_large(key, [&before, value, &after]);
@@ -376,8 +432,10 @@ impl Target {
         if part.is_first {
             self.keys += 1;
             self.written_length = 0;
-            connection.push(&encoded(&[b"UNLINK", part.key]));
-            connection.finish(&mut self.refusals)?;
+            self.skips_parts = !connection.make_way(part.key, &mut self.refusals)?;
+        }
+        if self.skips_parts {
+            return Ok(());
         }
         let commands = match attributes {
             Some(attributes) => part.commands_with(attributes),
@@ -447,7 +505,7 @@ impl Target {
     }
 }
 
-pub(super) fn encoded<A: AsRef<[u8]>>(words: &[A]) -> Vec<u8> {
+pub(crate) fn encoded<A: AsRef<[u8]>>(words: &[A]) -> Vec<u8> {
     let mut command = Vec::new();
     protocol::encode_command(&mut command, words);
     command

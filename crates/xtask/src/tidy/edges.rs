@@ -37,7 +37,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("http-api", &["stdx", "protocol", "store", "commands", "cluster", "node", "process", "net", "control"]),
-    ("tools", &["stdx", "protocol", "commands", "process", "config", "net"]),
+    ("tools", &["stdx", "node", "protocol", "commands", "process", "config", "net"]),
     (
         "hypercache",
         &[
