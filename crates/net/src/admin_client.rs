@@ -148,17 +148,10 @@ impl AdminClient {
         body: Option<&[u8]>,
         authorization: Option<String>,
     ) -> Result<Response, ClientError> {
-        let config = Agent::config_builder()
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .proxy(None)
-            .timeout_connect(Some(self.timeout.min(CONNECT_TIMEOUT_MAX)))
-            .timeout_send_body(Some(self.timeout))
-            .timeout_recv_response(Some(self.timeout))
-            .timeout_recv_body(Some(self.timeout));
+        let config = config_with(self.timeout);
         let (scheme, agent) = match &self.https {
-            Some(https) => ("https", https.agent(config.build())),
-            None => ("http", Agent::from(config.build())),
+            Some(https) => ("https", https.agent(config)),
+            None => ("http", Agent::from(config)),
         };
         let mut request = Request::builder()
             .method(method)
@@ -201,6 +194,26 @@ impl AdminClient {
             other => ClientError::Connect(self.address.clone(), other.into_io()),
         }
     }
+}
+
+/// An agent for other servers, which speaks TLS if there is a `trust`.
+pub fn agent(timeout: Duration, trust: Option<&Trust>) -> Result<Agent, TrustError> {
+    Ok(match trust {
+        Some(trust) => Https { config: trust.config()?, name: None }.agent(config_with(timeout)),
+        None => config_with(timeout).into(),
+    })
+}
+
+fn config_with(timeout: Duration) -> ureq::config::Config {
+    Agent::config_builder()
+        .http_status_as_error(false)
+        .max_redirects(0)
+        .proxy(None)
+        .timeout_connect(Some(timeout.min(CONNECT_TIMEOUT_MAX)))
+        .timeout_send_body(Some(timeout))
+        .timeout_recv_response(Some(timeout))
+        .timeout_recv_body(Some(timeout))
+        .build()
 }
 
 #[cfg(test)]

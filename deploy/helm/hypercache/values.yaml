@@ -59,6 +59,18 @@ persistence:
   # Empty means the default class.
   storageClass: ""
 
+backup:
+  # In the syntax of cron, in UTC. Empty means no backups.
+  schedule: ""
+  # s3://BUCKET/PREFIX, or the path of a volume in extraVolumeMounts that all pods share.
+  location: ""
+  keep: 7
+  # Empty means AWS.
+  s3Endpoint: ""
+  s3Region: us-east-1
+  # A Secret with the keys `access-key` and `secret-key`.
+  s3Secret: ""
+
 zones:
   # What the copies of a partition are kept apart by: the Kubernetes `node`, its `zone`, or `none`.
   # `zone` needs the label topology.kubernetes.io/zone on the pod.

@@ -45,6 +45,11 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         SECRETS.map(|secret| Manifests::render(context, &json!({"auth": {"clusterSecret": secret}})));
     let restarts = old?.template() != new?.template();
     report.require("a changed secret restarts the pods", restarts, restarts);
+    let backup = json!({"schedule": "@daily", "location": "s3://bucket", "s3Secret": "keys"});
+    let has_backups = Manifests::render(context, &json!({"backup": backup}))?
+        .yaml
+        .contains("HYPERCACHE_BACKUP_S3_SECRET_KEY");
+    report.require("the pods get the keys for backups", has_backups, has_backups);
     let tls = Certificate::new(&format!("DNS:{SERVER_NAME}"))?;
     for (name, has_volumes, zones, certificate) in [
         ("tls", true, "none", Some(&tls)),

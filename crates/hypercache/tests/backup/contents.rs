@@ -180,7 +180,7 @@ fn redis_loads_what_redis_cli_fetches() {
     let nodes = cluster(3, &[]);
     let dir = tempfile::tempdir().expect("a temporary directory");
     fill(&nodes[0], &[FILTERS, PLAIN].concat());
-    assert!(nodes[0].client().ask(&["SYNC"]).contains("replication protocol is not supported"));
+    assert!(nodes[0].client().ask(&["SYNC"]).contains("needs REPLCONF capa eof"));
     for (option, cases, keys) in [("--rdb", PLAIN, "6"), ("--functions-rdb", &[][..], "0")] {
         let ours = nodes[1].ports[0].to_string();
         let port = free_ports()[0];

@@ -21,7 +21,12 @@ struct Stalled(Child, [u8; 1]);
 
 impl Stalled {
     fn begin(node: &Process) -> Stalled {
-        let child = backup("-", node).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        // Without a temporary file, it goes only as fast as it is read.
+        let child = backup("-", node)
+            .env("TMPDIR", "/nonexistent")
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn();
         let mut stalled = Stalled(child.expect("the binary runs"), [0]);
         stalled.0.stdout.as_mut().expect("a pipe").read_exact(&mut stalled.1).expect("it begins");
         stalled
@@ -135,4 +140,16 @@ fn backups_end_with_their_clients_and_at_their_limits() {
     node.client().check(&[("FLUSHALL", "OK")]);
     stalled.must_fail(node, "was flushed");
     assert!(succeeds(&mut backup(&file, node)).starts_with("keys: 0,"));
+}
+
+#[test]
+fn a_partition_that_moves_away_is_kept_until_it_is_read() {
+    let mut nodes = cluster(1, &["--replication-factor", "1"]);
+    write_values(&nodes[0], "a");
+    let stalled = Stalled::begin(&nodes[0]);
+    nodes.push(Process::start("server", "n1", nodes.first(), &["--replication-factor", "1"]));
+    wait_settled(&nodes);
+    let output = stalled.finish();
+    let report = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && report.contains("keys: 700,"), "{report}");
 }

@@ -14,31 +14,23 @@ use stdx::stores::StoreDefinition;
 
 /// What a sound backup holds.
 #[derive(Default)]
-pub(super) struct Contents {
-    pub(super) bytes: u64,
+pub(crate) struct Contents {
+    pub(crate) bytes: u64,
     keys: u64,
     /// Keys that cannot expire.
-    pub(super) lasting_keys: u64,
+    pub(crate) lasting_keys: u64,
     /// The databases that have keys.
-    pub(super) databases: BTreeSet<usize>,
+    pub(crate) databases: BTreeSet<usize>,
     /// The stores, by database.
-    pub(super) stores: BTreeMap<usize, StoreDefinition>,
-    libraries: u64,
+    pub(crate) stores: BTreeMap<usize, StoreDefinition>,
+    pub(crate) libraries: Vec<Vec<u8>>,
     /// Name and rules of each.
-    pub(super) users: Vec<Vec<u8>>,
-    /// Keys whose values are too large for RESTORE.
-    pub(super) oversized: Vec<String>,
+    pub(crate) users: Vec<Vec<u8>>,
 }
 
 impl Contents {
-    /// A line for each key that cannot be restored.
-    pub(super) fn oversized_report(&self) -> String {
-        let line = |key: &String| format!("{key} is in the file, but too large for `hypercache restore`\n");
-        self.oversized.iter().map(line).collect()
-    }
-
     /// Reads one backup, and leaves what follows it in `input`. `doing` begins the lines of progress.
-    pub(super) fn read(input: impl BufRead, doing: &str, progress: &mut Progress) -> Result<Contents> {
+    pub(crate) fn read(input: impl BufRead, doing: &str, progress: &mut Progress) -> Result<Contents> {
         let mut reader = RdbReader::of_backup(input);
         let mut contents = Contents::default();
         let mut expected = 0;
@@ -57,8 +49,9 @@ impl Contents {
                 }
                 Record::Part(part) if part.is_last => contents.count(part.db, part.expire_at.is_some()),
                 Record::Part(_) => {}
-                Record::Unreadable { key, .. } => contents.oversized.push(key.escape_ascii().to_string()),
-                Record::Library(_) => contents.libraries += 1,
+                // It is too large to keep for a check.
+                Record::Unreadable { db, .. } => contents.count(db, true),
+                Record::Library(code) => contents.libraries.push(code),
                 Record::Field(name, value) => match std::str::from_utf8(&name) {
                     Ok(USER_FIELD) => contents.users.push(value),
                     Ok(STORE_FIELD) => {
@@ -90,7 +83,7 @@ impl Contents {
 
 impl fmt::Display for Contents {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Contents { keys, libraries, users, .. } = self;
+        let (keys, libraries, users) = (self.keys, self.libraries.len(), &self.users);
         write!(
             f,
             "keys: {keys}, function libraries: {libraries}, users: {}, {}",

@@ -1,86 +1,123 @@
 //! Fetches a backup. The file gets its name only when it is complete, checked and on disk.
 
+use super::BUFFER_BYTES;
 use super::contents::Contents;
-use super::{BUFFER_BYTES, STANDARD_STREAM};
+use super::location::{Location, NoRoom};
+use crate::import::Outcome;
 use crate::import::address::Address;
 use crate::import::link::Link;
 use crate::import::primary::Primary;
 use crate::import::progress::Progress;
-use crate::import::{Outcome, stop_flag};
+use crate::import::{members, primary::VALKEY_VERSION};
 use anyhow::{Context, Result, anyhow, ensure};
 use commands::generic::payload::RdbError;
 use commands::generic::payload::backup::ERROR_FIELD;
-use std::fs::File;
+use std::time::Duration;
+
 use std::io::{self, BufRead, BufWriter, IsTerminal, Read, Write};
-use std::path::Path;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The last bytes of a failed backup, in which the node gives the reason.
 const TAIL_BYTES: usize = 512;
 
-pub(super) fn run(path: &Path, source: &Address, has_users: bool) -> Result<Outcome> {
+/// A backup that the cluster could not finish starts again so often, after a pause that grows by this much.
+const ATTEMPTS_MAX: u32 = 8;
+const PAUSE: Duration = Duration::from_millis(500);
+/// A node that is silent for longer is taken to hang. It gives up on another node well before.
+const SILENCE_MAX: Duration = Duration::from_secs(20);
+
+#[derive(Clone, Copy)]
+pub(super) struct Request<'a> {
+    pub(super) source: &'a Address,
+    pub(super) has_users: bool,
+    pub(super) is_for_valkey: bool,
+    pub(super) stop: &'a AtomicBool,
+}
+
+/// A failure that another attempt may not meet.
+#[derive(Debug, thiserror::Error)]
+#[error("{0:#}")]
+struct Unfinished(anyhow::Error);
+
+pub(super) fn run(location: &Location, request: &Request<'_>) -> Result<Outcome> {
     let mut progress = Progress::begin();
-    let is_piped = path == Path::new(STANDARD_STREAM);
+    let is_piped = matches!(location, Location::Standard);
     ensure!(
         !(is_piped && io::stdout().is_terminal()),
         "standard output is a terminal: redirect it to a file"
     );
-    let mut fetch_into = |out: &mut dyn Write| fetch(source, has_users, out, &mut progress);
-    let fetched =
-        if is_piped { fetch_into(&mut io::stdout().lock()) } else { replace_file(path, fetch_into) };
+    let fetched = match save(location, request, &mut progress) {
+        Err(error) if error.is::<NoRoom>() => save(&Location::Stream, request, &mut progress),
+        fetched => fetched,
+    };
     progress.end_line();
     let contents = fetched.context("no backup was made")?;
     let mut text = format!("{contents}, in {:.1} s\n", progress.elapsed().as_secs_f64());
-    text += &contents.oversized_report();
     if is_piped {
         progress.say(std::mem::take(&mut text).trim_end());
         progress.end_line();
     }
-    Ok(Outcome { text, is_complete: contents.oversized.is_empty() })
+    Ok(Outcome { text, is_complete: true })
 }
 
-/// Writes a file that only its owner can read, atomically.
-fn replace_file<T>(path: &Path, write: impl FnOnce(&mut dyn Write) -> Result<T>) -> Result<T> {
-    let cannot = || format!("cannot write {}", path.display());
-    // Renaming would replace a link itself, or a device.
-    let path = path.canonicalize().or_else(|_| std::path::absolute(path)).with_context(cannot)?;
-    ensure!(path.is_file() || !path.exists(), "{}: it is not a regular file; - is standard output", cannot());
-    let directory = path.parent().with_context(cannot)?;
-    let partial = tempfile::Builder::new().prefix("hypercache-").suffix(".partial").tempfile_in(directory);
-    let mut partial = partial.with_context(cannot)?;
-    let written = write(&mut partial)?;
-    partial.as_file().sync_all().with_context(cannot)?;
-    partial.persist(&path).map_err(|failed| failed.error).with_context(cannot)?;
-    File::open(directory).and_then(|directory| directory.sync_all()).with_context(cannot)?;
-    Ok(written)
+/// Starts again, through any node, if the cluster loses data that was not read yet.
+pub(super) fn save(location: &Location, request: &Request<'_>, progress: &mut Progress) -> Result<Contents> {
+    let mut link = Link::connect_within(request.source, SILENCE_MAX)?;
+    let nodes = members::of(&mut link)?;
+    let mut attempt = 1;
+    loop {
+        let error = match location.replace(|out| fetch(link, request, out, progress)) {
+            Err(error) if error.to_string().contains(node::TOO_MANY_BACKUPS) => return Err(error),
+            Err(error) if error.is::<Unfinished>() && attempt < ATTEMPTS_MAX => error,
+            outcome => return outcome,
+        };
+        progress.warn(&format!("starting again: {error:#}"));
+        std::thread::sleep(PAUSE * attempt);
+        attempt += 1;
+        let mut others =
+            nodes.iter().filter_map(|node| members::connect(&request.source.at(&node.host, node.port), node));
+        link = Link::connect_within(request.source, members::PATIENCE)
+            .ok()
+            .or_else(|| others.next())
+            .ok_or(error)?;
+        link.set_read_timeout(SILENCE_MAX)?;
+    }
 }
 
 fn fetch(
-    source: &Address,
-    has_users: bool,
+    mut link: Link,
+    request: &Request<'_>,
     out: &mut dyn Write,
     progress: &mut Progress,
 ) -> Result<Contents> {
-    let stop = stop_flag()?;
-    let mut link = Link::connect(source)?;
+    let (Request { has_users, stop, .. }, source) = (*request, link.name().to_owned());
+    if request.is_for_valkey {
+        link.ask(&["REPLCONF", "version", VALKEY_VERSION])?;
+    }
     link.ask(&["REPLCONF", "capa", "eof", "rdb-only", "1"])?;
     if has_users {
         link.ask(&["REPLCONF", "rdb-users", "1"]).map_err(|error| anyhow!("{error}; see --no-users"))?;
     }
-    let mut primary = Primary::sync(link)?;
+    let mut primary = Primary::sync(link).map_err(|error| {
+        let is_final = ["answers: ERR", "answers: NO"].iter().any(|it| error.to_string().contains(it));
+        if is_final { error } else { Unfinished(error).into() }
+    })?;
     let out = BufWriter::with_capacity(BUFFER_BYTES, out);
-    let mut tee = Tee { link: &mut primary.link, out, tail: Vec::new(), failure: None, stop: &stop };
+    let mut tee = Tee { link: &mut primary.link, out, tail: Vec::new(), failure: None, stop };
     let read = Contents::read(&mut tee, "saving", progress);
     let reason = read.as_ref().is_err_and(|error| error.is::<RdbError>()).then(|| tee.reason()).flatten();
     tee.failure.take().map_or_else(|| tee.out.flush(), Err).context("cannot write it")?;
     drop(tee);
     ensure!(!stop.load(Ordering::Relaxed), "interrupted");
-    let contents = read.map_err(|error| match error.downcast() {
-        Ok(_) if let Some(reason) = reason => anyhow!("{reason}"),
-        Ok(RdbError::Io(error)) => primary.link.lost(error).into(),
-        Ok(damage) => anyhow!("{source} did not send all of it ({damage}); see the log of that node"),
-        Err(other) => other,
-    })?;
+    let contents = read
+        .map_err(|error| match error.downcast() {
+            Ok(_) if let Some(reason) = reason => anyhow!("{reason}"),
+            Ok(RdbError::Io(error)) => primary.link.lost(error).into(),
+            Ok(damage) => anyhow!("{source} did not send all of it ({damage}); see the log of that node"),
+            Err(other) => other,
+        })
+        .map_err(Unfinished)?;
     primary.end_snapshot(contents.bytes)?;
     Ok(contents)
 }

@@ -4,12 +4,13 @@
 //! arrives, and again before a restore changes anything. Connections and loading are those of the import.
 
 pub mod command;
-mod contents;
+pub(crate) mod contents;
 mod fetch;
+mod location;
 mod restore;
+mod s3;
+pub mod schedule;
 mod stores;
 
-/// The file name that stands for standard output or input.
-const STANDARD_STREAM: &str = "-";
 /// Bytes of a file that are read or written at once.
 const BUFFER_BYTES: usize = 256 * 1024;

@@ -1,8 +1,9 @@
 //! Restores a backup: checks all of the file, then loads stores, functions and keys, and users last.
 
+use super::BUFFER_BYTES;
 use super::contents::Contents;
+use super::location::Location;
 use super::stores::Stores;
-use super::{BUFFER_BYTES, STANDARD_STREAM};
 use crate::import::address::Address;
 use crate::import::progress::Progress;
 use crate::import::target::Target;
@@ -11,8 +12,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use commands::generic::payload::RdbReader;
 use protocol::Value;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Seek};
-use std::path::Path;
+use std::io::{BufRead, BufReader, Seek};
 
 const DEFAULT_USER: &[u8] = b"default";
 const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
@@ -32,18 +32,20 @@ pub(super) struct Checked {
 }
 
 impl Checked {
-    pub(super) fn open(path: &Path) -> Result<Checked> {
+    pub(super) fn open(location: &Location) -> Result<Checked> {
         let mut progress = Progress::begin();
-        let checked = Checked::read(path, &mut progress);
+        let checked = Checked::read(location, &mut progress);
         progress.end_line();
-        checked.with_context(|| format!("{} cannot be restored, and nothing was changed", path.display()))
+        checked.with_context(|| format!("{location} cannot be restored, and nothing was changed"))
     }
 
-    fn read(path: &Path, progress: &mut Progress) -> Result<Checked> {
-        let file = match path == Path::new(STANDARD_STREAM) {
-            true => spool(io::stdin().lock())?,
-            false if path.is_file() || path.is_dir() => File::open(path)?,
-            false => spool(File::open(path)?)?,
+    fn read(location: &Location, progress: &mut Progress) -> Result<Checked> {
+        let file = match location.scheduled()?.last() {
+            Some(newest) => {
+                progress.warn(&format!("the newest backup is {newest}"));
+                location.join(newest).open()?
+            }
+            None => location.open()?,
         };
         let mut file = BufReader::with_capacity(BUFFER_BYTES, file);
         ensure!(!file.fill_buf()?.starts_with(GZIP_MAGIC), "it is compressed: run gunzip first");
@@ -57,11 +59,12 @@ impl Checked {
         let address = &options.target;
         let mut target = Target::connect(address, options.connections)?;
         target.must_serve_all_keys()?;
+        target.refusals.keeps_existing = options.existing == Existing::Keep;
         let stores = Stores::plan(&self.contents, &target, address)
             .map_err(|error| anyhow!("{error}; nothing was changed"))?;
         ensure!(
             options.existing != Existing::Refuse || target.keys_before == 0,
-            "{address} holds {} keys: --flush deletes them first; --replace keeps those that the backup does not have",
+            "{address} holds {} keys: --flush deletes them first; --replace keeps those that the backup does not have; --missing keeps all",
             target.keys_before
         );
         let kept = match options.has_users && !self.contents.users.is_empty() {
@@ -69,18 +72,17 @@ impl Checked {
             false => Vec::new(),
         };
         if options.existing == Existing::Flush {
-            ensure!(
-                target.keys_before == 0 || self.contents.oversized.is_empty(),
-                "{}nothing was changed: to restore the rest, use --replace or an empty cluster",
-                self.contents.oversized_report()
-            );
             target.flush()?;
             target.ask(&[b"FUNCTION", b"FLUSH"])?;
         }
         let mut progress = Progress::begin();
         let loaded = self.load(&mut target, &stores, options.has_users.then_some(&kept[..]), &mut progress);
         progress.end_line();
-        let flag = if options.existing == Existing::Replace { "--replace" } else { "--flush" };
+        let flag = match options.existing {
+            Existing::Replace => "--replace",
+            Existing::Keep => "--missing",
+            Existing::Refuse | Existing::Flush => "--flush",
+        };
         loaded.map_err(|error| {
             anyhow!("{error:#}\n{address} has only part of the backup: restore it again with {flag}")
         })
@@ -97,7 +99,12 @@ impl Checked {
         let Checked { file, contents } = self;
         let mut import = Import::default();
         stores.create(target)?;
-        import.snapshot(RdbReader::of_backup(file), Some(contents.bytes), target, progress)?;
+        import.snapshot(
+            RdbReader::of_backup(file).with_any_size(),
+            Some(contents.bytes),
+            target,
+            progress,
+        )?;
         let missing = contents.lasting_keys.saturating_sub(target.count_keys()? + target.refusals.count);
         let stores_report = stores.finish(target)?;
         ensure!(
@@ -113,16 +120,13 @@ impl Checked {
     }
 }
 
-/// Copies a pipe to a temporary file, which can be read twice.
-fn spool(mut input: impl Read) -> Result<File> {
-    let mut file = tempfile::tempfile().context("cannot create a temporary file in TMPDIR")?;
-    io::copy(&mut input, &mut file).context("cannot copy it to a temporary file in TMPDIR")?;
-    file.rewind()?;
-    Ok(file)
-}
-
 /// A restore must neither lock its operator out, nor open a cluster whose default user is closed.
 fn users_to_keep(target: &mut Target) -> Result<Vec<Vec<u8>>> {
+    if target.refusals.keeps_existing
+        && let Value::Array(names) = target.ask(&[b"ACL", b"USERS"])?
+    {
+        return Ok(names.iter().filter_map(Value::as_bytes).map(<[u8]>::to_vec).collect());
+    }
     let own = target.ask(&[b"ACL", b"WHOAMI"])?.as_bytes().unwrap_or_default().to_vec();
     let is_open = |line: &Value| line.as_bytes().is_some_and(|it| it.starts_with(b"user default on nopass "));
     let is_open = matches!(target.ask(&[b"ACL", b"LIST"])?, Value::Array(lines) if lines.iter().any(is_open));

@@ -72,7 +72,9 @@ impl Stores {
                 Destination::Same => format!("CREATE {name} DB {db}"),
                 Destination::Free => format!("CREATE {name}"),
             };
-            send(target, &command, &StoreRules { maxmemory: 0, ttl_seconds: 0, ..rules.clone() })?;
+            if !stays(*destination, target) {
+                send(target, &command, &StoreRules { maxmemory: 0, ttl_seconds: 0, ..rules.clone() })?;
+            }
             target.load_into_store(*db, name)?;
         }
         Ok(())
@@ -80,8 +82,10 @@ impl Stores {
 
     /// Gives the stores all their rules; returns the line of the report.
     pub(super) fn finish(&self, target: &mut Target) -> Result<String> {
-        for (_, _, store) in &self.0 {
-            send(target, &format!("SET {}", store.name), &store.rules)?;
+        for (destination, _, store) in &self.0 {
+            if !stays(*destination, target) {
+                send(target, &format!("SET {}", store.name), &store.rules)?;
+            }
         }
         Ok(if self.0.is_empty() { String::new() } else { format!("stores restored: {}\n", self.0.len()) })
     }
@@ -90,4 +94,9 @@ impl Stores {
 fn send(target: &mut Target, command: &str, rules: &StoreRules) -> Result<()> {
     let line = format!("STORE {command} {}", describe(rules));
     target.ask(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>()).map(drop).context(line)
+}
+
+/// Whether a store of the target keeps its rules.
+fn stays(destination: Destination, target: &Target) -> bool {
+    destination == Destination::Existing && target.refusals.keeps_existing
 }

@@ -89,6 +89,22 @@ spec:
             - name: HYPERCACHE_CLUSTER_SECRET_ALSO_FILE
               value: /etc/hypercache/secrets/cluster-secret-also
             {{- end }}
+            {{- with $backup := .Values.backup }}
+            {{- if .schedule }}
+            - {name: HYPERCACHE_BACKUP_SCHEDULE, value: {{ quote .schedule }}}
+            - {name: HYPERCACHE_BACKUP_LOCATION, value: {{ required "backup.schedule needs backup.location" .location | quote }}}
+            - {name: HYPERCACHE_BACKUP_KEEP, value: {{ int .keep | quote }}}
+            {{- if hasPrefix "s3://" .location }}
+            - {name: HYPERCACHE_BACKUP_S3_ENDPOINT, value: {{ quote .s3Endpoint }}}
+            - {name: HYPERCACHE_BACKUP_S3_REGION, value: {{ quote .s3Region }}}
+            {{- range list "access" "secret" }}
+            - name: HYPERCACHE_BACKUP_S3_{{ upper . }}_KEY
+              valueFrom:
+                secretKeyRef: {name: {{ required "S3 needs backup.s3Secret" $backup.s3Secret | quote }}, key: {{ . }}-key}
+            {{- end }}
+            {{- end }}
+            {{- end }}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
