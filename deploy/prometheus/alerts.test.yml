@@ -191,3 +191,33 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: hypercache}
             exp_annotations: {summary: "After the loss of a node, the others would have no room for its copies."}
+  - interval: 1m
+    input_series:
+      - {series: 'hypercache_scheduled_backup_overdue_seconds{job="hypercache",node="node-1"}', values: 1+0x9 4000+0x60}
+    alert_rule_test:
+      - {alertname: HyperCacheBackupOverdue, eval_time: 9m}
+      - alertname: HyperCacheBackupOverdue
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: hypercache}
+            exp_annotations: {summary: "A scheduled backup is more than an hour late."}
+  - interval: 1m
+    input_series:
+      - {series: 'hypercache_standby_lag_seconds{job="hypercache",node="node-1"}', values: 1+0x9 4000+0x60}
+    alert_rule_test:
+      - {alertname: HyperCacheStandbyBehind, eval_time: 14m}
+      - alertname: HyperCacheStandbyBehind
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: hypercache}
+            exp_annotations: {summary: "The standby lags, or its link is down."}
+  - interval: 1m
+    input_series:
+      - {series: 'hypercache_follower_lag_seconds{job="hypercache",node="node-1"}', values: 1+0x9 4000+0x60}
+    alert_rule_test:
+      - {alertname: HyperCacheFollowerBehind, eval_time: 14m}
+      - alertname: HyperCacheFollowerBehind
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: hypercache}
+            exp_annotations: {summary: "A Redis replica or a standby lags."}

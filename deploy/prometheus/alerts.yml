@@ -107,3 +107,20 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A backup has failed at {{ $labels.node }}."
+      - alert: HyperCacheBackupOverdue
+        expr: max by (job) (hypercache_scheduled_backup_overdue_seconds) > 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "A scheduled backup is more than an hour late."
+      - alert: HyperCacheStandbyBehind
+        expr: max by (job) (hypercache_standby > hypercache_standby_link_up or hypercache_standby_lag_seconds > 30)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby lags, or its link is down."
+      - alert: HyperCacheFollowerBehind
+        expr: max by (job) (hypercache_follower_lag_seconds) > 30
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A Redis replica or a standby lags."

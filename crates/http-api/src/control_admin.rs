@@ -5,11 +5,13 @@ use super::figures::{GossipFigures, RaftFigures};
 use bytes::Bytes;
 use cluster::FeatureLevel;
 use cluster::raft::RaftState;
+use commands::info::SiteInfo;
 use control::{Control, DifferingSettings, OlderCopies, Status};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::{Request, Response};
 use serde::Serialize;
+use serde_json::{Value, json};
 
 /// The answer of `/api/cluster/status`.
 #[derive(Serialize)]
@@ -25,6 +27,12 @@ struct StatusAnswer {
     full_disks: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     memory: Option<cluster::balance::Capacity>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    standby: Option<Value>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    followers: Vec<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backup_error: Option<String>,
 }
 
 fn json(value: &impl Serialize) -> String {
@@ -33,6 +41,8 @@ fn json(value: &impl Serialize) -> String {
 
 impl Admin for Control {
     fn status_json(&self) -> String {
+        let SiteInfo { site, lag_ms, followers, .. } = self.site_info();
+        let source = site.source.as_ref().map(|(host, port)| format!("{host}:{port}"));
         json(&StatusAnswer {
             status: self.status(),
             feature_level: self.feature_level(),
@@ -40,6 +50,14 @@ impl Admin for Control {
             differing_settings: self.differing_settings(),
             full_disks: self.full_disks(),
             memory: self.capacity(),
+            standby: source.map(
+                |it| json!({"source": it, "syncing": site.is_syncing, "error": site.error, "lag_ms": lag_ms}),
+            ),
+            followers: followers
+                .iter()
+                .map(|it| json!({"address": it.address, "lag_ms": it.lag_ms}))
+                .collect(),
+            backup_error: site.backup_error.clone(),
         })
     }
 

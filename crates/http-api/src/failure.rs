@@ -45,6 +45,7 @@ impl Failure {
         let (code, message) = text.split_once(' ').unwrap_or((text, text));
         let status = match code {
             "OOM" => StatusCode::INSUFFICIENT_STORAGE,
+            "READONLY" => StatusCode::FORBIDDEN,
             // Not executed, and safe to send again (rule 9 of the design).
             "CLUSTERDOWN" | "TRYAGAIN" | "NOREPLICAS" | "MISCONF" | "BUSY" | "LOADING" => {
                 StatusCode::SERVICE_UNAVAILABLE
@@ -104,6 +105,7 @@ mod tests {
             ("CLUSTERDOWN no lease", 503, "CLUSTERDOWN", "no lease"),
             ("TRYAGAIN moving", 503, "TRYAGAIN", "moving"),
             ("NOREPLICAS too few", 503, "NOREPLICAS", "too few"),
+            ("READONLY a standby", 403, "READONLY", "a standby"),
             ("MISCONF disk", 503, "MISCONF", "disk"),
             ("INDOUBT unconfirmed", 504, "INDOUBT", "unconfirmed"),
             ("WRONGTYPE a list", 409, "WRONGTYPE", "a list"),

@@ -212,6 +212,9 @@
     if (it.memory) text.push(Math.floor(it.memory.free_bytes / 2 ** 20) + ' MB more fits');
     if (it.memory && it.copies > 1 && !it.memory.fits_after_node_loss) text.push('too full to lose a node');
     text.push(it.settled ? 'settled' : it.misplaced ? 'moving ' + it.misplaced + ' partitions' : 'settling');
+    const behind = (one) => one.syncing ? ', syncing' : one.lag_ms === null ? '' : ', ' + (one.lag_ms / 1000).toFixed(1) + ' s behind';
+    if (it.standby) text.push('standby of ' + it.standby.source + behind(it.standby));
+    for (const one of it.followers || []) text.push('followed by ' + one.address + behind(one));
     $('summary').textContent = text.join(' \u00b7 ');
     document.title = 'HyperCache \u00b7 ' + words(it.node);
   }
@@ -364,6 +367,10 @@
         : 'All keys are served' + (state.status.under_replicated ? ', some with fewer copies.' : '.');
       warn(gone.join(', ') + (gone.length > 1 ? ' are down. ' : ' is down. ') + outcome);
       connection(lost ? 'bad' : 'wait', '\u25b2', 'Degraded');
+    } else if (state.status.standby?.error || state.status.backup_error) {
+      const { standby, backup_error: backup } = state.status;
+      warn(standby?.error ? 'The link to the source is down: ' + standby.error : 'The last scheduled backup has failed: ' + backup);
+      connection('wait', '\u25b2', 'Degraded');
     } else {
       connection('good', '\u25cf', 'Live');
       $('banner').hidden = true;

@@ -1,8 +1,8 @@
-//! The series of the memory budget, the append-only log, snapshots and backups.
+//! The series of the memory budget, the append-only log, snapshots, backups and followers.
 
 use super::text::{Kind, Text};
 use crate::figures::Figures;
-use commands::info::{MemoryInfo, PersistenceInfo};
+use commands::info::{MemoryInfo, PersistenceInfo, SiteInfo};
 use node::BackupStats;
 use stdx::Wall;
 
@@ -10,6 +10,7 @@ pub(super) fn write(text: &mut Text, figures: &Figures) {
     let info = &figures.info;
     write_memory(text, &info.memory, figures.transit_budget);
     write_log(text, &info.persistence);
+    write_site(text, &info.replication.site);
     write_saves(text, &info.persistence);
     write_backups(text, &figures.backups);
 }
@@ -64,6 +65,29 @@ fn write_backups(text: &mut Text, backups: &BackupStats) {
     text.one("hypercache_backups_failed_total", counter, "Backups that did not complete.", backups.failed);
     text.one("hypercache_backups_in_progress", gauge, "Backups running now.", backups.in_progress);
     text.one("hypercache_last_backup_timestamp_seconds", gauge, "When one last completed; 0: never.", last);
+}
+
+fn write_site(text: &mut Text, info: &SiteInfo) {
+    for (name, help, value) in [
+        ("hypercache_standby", "1: the cluster follows a source.", info.site.source.is_some().into()),
+        ("hypercache_standby_link_up", "1: changes of the source arrive.", info.site.is_linked().into()),
+        ("hypercache_followers", "Followers that this node feeds.", info.followers.len() as u64),
+        ("hypercache_follower_backlog_bytes", "Changes kept for followers.", info.backlog_bytes),
+        (
+            "hypercache_scheduled_backup_overdue_seconds",
+            "How late the next backup is.",
+            info.backup_overdue_seconds,
+        ),
+    ] {
+        text.one(name, Kind::Gauge, help, value);
+    }
+    let slowest = info.followers.iter().filter_map(|it| it.lag_ms).max();
+    for (name, help, ms) in [
+        ("hypercache_standby_lag_seconds", "The age of a standby's data.", info.lag_ms),
+        ("hypercache_follower_lag_seconds", "The lag of this node's slowest follower.", slowest),
+    ] {
+        text.real(name, Kind::Gauge, help, ms.unwrap_or(0) as f64 / 1e3);
+    }
 }
 
 fn unix_seconds(time: Option<Wall>) -> u64 {

@@ -84,10 +84,21 @@ fn render(status: &Value) -> String {
         out += cells.join("  ").trim_end();
         out.push('\n');
     }
+    out += &standby(&status["standby"]);
     for name in status["full_disks"].as_array().into_iter().flatten() {
         out += &format!("\nThe disk of {name} is full.\n");
     }
     out + &memory(&status["memory"]) + &differing_settings(status)
+}
+
+fn standby(standby: &Value) -> String {
+    let Some(source) = standby["source"].as_str() else { return String::new() };
+    let link = match (standby["error"].as_str(), standby["lag_ms"].as_u64()) {
+        (Some(error), _) => format!("The link is down: {error}"),
+        (None, Some(lag)) if standby["syncing"] == false => format!("It is {lag} ms behind."),
+        _ => "It is syncing.".to_owned(),
+    };
+    format!("\nThis is a standby of {source}. {link}\n")
 }
 
 /// A line on the cluster's capacity, if all nodes have a limit.
