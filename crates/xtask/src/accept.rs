@@ -13,8 +13,13 @@ const MEMCACHED: (&str, &str) = ("memcached", "/usr/bin/memcached");
 const REDIS_PACKAGES: &[(&str, &str)] = &[("redis-server", "/usr/bin/redis-server"), TASKSET];
 
 /// Benches by their short names, with the scenario that measures each.
-const BENCHES: &[(&str, &str)] =
-    &[("latency", "latency"), ("http", "http"), ("lua", "lua"), ("memory", "idle-memory")];
+const BENCHES: &[(&str, &str)] = &[
+    ("latency", "latency"),
+    ("http", "http"),
+    ("lua", "lua"),
+    ("standby", "standby-speed"),
+    ("memory", "idle-memory"),
+];
 
 /// The scenarios that search for bugs, and find more the longer they run.
 const CAMPAIGNS: &[&str] = &[
@@ -24,6 +29,9 @@ const CAMPAIGNS: &[&str] = &[
     "isolated",
     "severed",
     "full-disk",
+    "power-loss",
+    "followers",
+    "second-site",
     "slow",
     "memory-mixed",
     "nemesis",
@@ -68,7 +76,7 @@ fn simulate(root: &Path, arguments: &[String]) -> Result<()> {
 /// Runs one of the benches.
 pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
     let (name, rest) = arguments.split_first().ok_or(
-        "which bench: latency, http, lua, memory, peers, hitratio, durability, expiry, queues, \
+        "which bench: latency, http, lua, memory, standby, peers, hitratio, durability, expiry, queues, \
          transactions or backup?",
     )?;
     match name.as_str() {

@@ -6,7 +6,7 @@
 use crate::Result;
 use crate::command::run;
 use crate::tools::{
-    COMPOSE, CondaServer, HELM, REDIS, Stamp, VALKEY, install_debian_packages, install_from_conda,
+    COMPOSE, CondaServer, HELM, REDIS, SEAWEEDFS, Stamp, VALKEY, install_debian_packages, install_from_conda,
     install_schemathesis, note_missing, tools_dir,
 };
 use std::path::Path;
@@ -47,6 +47,7 @@ const FRAMEWORKS: &[(&str, Source)] = &[
     ("phpredis", Source::Debian("/usr/share/doc/php-redis", "php-redis")),
     ("Redis", Source::Conda(&REDIS)),
     ("Valkey", Source::Conda(&VALKEY)),
+    ("SeaweedFS", Source::Conda(&SEAWEEDFS)),
     ("Schemathesis", Source::Tool(install_schemathesis)),
     ("hiredis", Source::Debian("/usr/include/hiredis/hiredis.h", "libhiredis-dev")),
     ("redis-tests", Source::Tool(crate::redis_tests::install)),

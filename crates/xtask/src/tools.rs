@@ -40,6 +40,8 @@ pub(crate) struct CondaServer {
 
 /// The reference for its own commands, and what `bench peers` compares with.
 pub(crate) const VALKEY: CondaServer = CondaServer { dir: "valkey", package: "valkey-server=9.1.0" };
+/// An S3 server.
+pub(crate) const SEAWEEDFS: CondaServer = CondaServer { dir: "seaweedfs", package: "seaweedfs=4.18" };
 /// What every reply is compared with.
 pub(crate) const REDIS: CondaServer = CondaServer { dir: "redis-8", package: "redis-server=8.8.0" };
 /// Renders the chart.

@@ -157,3 +157,13 @@ impl Differential {
         report
     }
 }
+
+/// The commands of one random program.
+pub(crate) fn random_commands(seed: u64, families: &[String]) -> Vec<Vec<Vec<u8>>> {
+    generate(seed, families)
+        .lines
+        .into_iter()
+        .map(|line| line.words)
+        .filter(|words| !words.is_empty())
+        .collect()
+}

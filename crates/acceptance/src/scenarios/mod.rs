@@ -38,6 +38,7 @@ mod redis_tests;
 mod restart;
 mod severed;
 mod shared_lines;
+mod sites;
 mod slow;
 mod stampede;
 mod store_limits;
@@ -142,6 +143,31 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         name: "full-disk",
         what: "others take over from a node with a full disk, or reads go on until there is space",
         run: full_disk::run,
+    },
+    Scenario {
+        name: "power-loss",
+        what: "all nodes lose their last writes, and no transaction stays half",
+        run: sites::power_loss::run_all,
+    },
+    Scenario {
+        name: "followers",
+        what: "random programs reach Redis, Valkey and a standby",
+        run: sites::followers::run_all,
+    },
+    Scenario {
+        name: "second-site",
+        what: "transfers under faults at two sites, and a switch there and back",
+        run: sites::second_site::run_all,
+    },
+    Scenario {
+        name: "backups",
+        what: "backups beside faults, on a schedule, and in S3",
+        run: sites::backups::run_all,
+    },
+    Scenario {
+        name: "standby-speed",
+        what: "the time and memory of a first sync, and the lag of a standby",
+        run: sites::speed::run_all,
     },
     Scenario {
         name: "nemesis",
