@@ -248,6 +248,7 @@ impl FastPath<'_> {
                     out.drain(..start);
                     long.push((request.id, std::mem::take(&mut out)));
                 } else {
+                    link.tell_cut(self.env);
                     frame::encode_response(&mut link.output, request.id, Status::Done, reply);
                 }
                 start = *end;

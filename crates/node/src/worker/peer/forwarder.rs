@@ -100,6 +100,7 @@ impl Forwarder<'_> {
         let id = key.to_bits();
         let era = link.era | self.tag;
         let deadline = self.deadline;
+        link.tell_cut(self.env);
         let request = frame::encode_single_key(
             &mut link.output,
             id,
