@@ -101,6 +101,27 @@ fn the_first_format_is_restored_and_existing_keys_need_a_flag() {
 }
 
 #[test]
+fn keys_in_the_way_of_a_placement_are_named_before_anything_changes() {
+    let (source, target, file) = (&cluster(1, &[])[0], &cluster(1, &[])[0], scratch_file());
+    source.client().check(&[
+        ("STORE CREATE first DB 4", "OK"),
+        ("STORE CREATE jobs DB 5 PLACEMENT together", "OK"),
+        ("SELECT 5", "OK"),
+        ("SET job 1", "OK"),
+    ]);
+    succeeds(&mut backup(&file, source));
+    target.client().check(&[("SELECT 5", "OK"), ("SET own 1", "OK")]);
+    for flag in ["--missing", "--replace"] {
+        fails(restore(&file, target).arg(flag), "jobs needs PLACEMENT together, but database 5");
+        target.client().check(&[("STORES", "default")]);
+    }
+    for flag in ["--flush", "--replace", "--missing"] {
+        succeeds(restore(&file, target).arg(flag));
+        target.client().check(&[("SELECT jobs", "OK"), ("KEYS *", "job")]);
+    }
+}
+
+#[test]
 fn requirepass_works_after_a_restore_and_is_never_overridden_in_silence() {
     let node = &cluster(1, &[])[0];
     let file = scratch_file();

@@ -74,6 +74,8 @@ impl Checked {
         if options.existing == Existing::Flush {
             target.flush()?;
             target.ask(&[b"FUNCTION", b"FLUSH"])?;
+        } else {
+            stores.must_fit_existing_keys(&target, address)?;
         }
         let mut progress = Progress::begin();
         let loaded = self.load(&mut target, &stores, options.has_users.then_some(&kept[..]), &mut progress);

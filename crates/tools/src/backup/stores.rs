@@ -64,6 +64,20 @@ impl Stores {
         Ok(Stores(stores))
     }
 
+    /// Fails if a database with keys would have to change its placement, which only an empty one can.
+    pub(super) fn must_fit_existing_keys(&self, target: &Target, address: &Address) -> Result<()> {
+        for (destination, db, StoreDefinition { name, rules, .. }) in &self.0 {
+            let db = target.stores.get(name).unwrap_or(db);
+            let is_placed = *destination != Destination::Free && !stays(*destination, target);
+            ensure!(
+                !is_placed || target.filled.get(db).is_none_or(|it| *it == rules.placement),
+                "the store {name} needs PLACEMENT {}, but database {db} at {address} has keys: empty it, or use --flush; nothing was changed",
+                rules.placement.name()
+            );
+        }
+        Ok(())
+    }
+
     /// Defines the stores without the rules that would evict or expire the keys being loaded.
     pub(super) fn create(&self, target: &mut Target) -> Result<()> {
         for (destination, db, StoreDefinition { name, rules, .. }) in &self.0 {

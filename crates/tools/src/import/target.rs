@@ -254,6 +254,8 @@ pub(crate) struct Target {
     pub(crate) databases: usize,
     /// The database of each store that it had at first.
     pub(crate) stores: BTreeMap<String, usize>,
+    /// The databases that had keys at first.
+    pub(crate) filled: BTreeMap<usize, stdx::stores::Placement>,
     /// Its databases for those of the snapshot that are stores.
     store_databases: BTreeMap<usize, usize>,
     /// Keys in them before anything was written.
@@ -284,6 +286,7 @@ impl Target {
             databases: census.databases,
             store_databases: census.stores.values().map(|db| (*db, *db)).collect(),
             stores: census.stores,
+            filled: census.filled,
             keys_before: census.keys,
             keys: 0,
             bytes: 0,
