@@ -13,6 +13,8 @@ use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor}
 use serde_json::value::RawValue;
 use std::fmt;
 
+const JSON_WHITE_SPACE: &[u8] = b" \t\r\n";
+
 /// Most members of an object, or elements of a list, that are looked at. No field takes as many.
 const MEMBERS_MAX: usize = 2_048;
 /// Whole numbers below this are exact as doubles.
@@ -34,7 +36,7 @@ pub(crate) struct Input {
 }
 
 impl Input {
-    /// Reads a body with these fields, and a query with these parameters. An empty body has no fields.
+    /// Reads a body with these fields, and a query with these parameters. An empty or blank body has no fields.
     /// Only a write has `headers` that count.
     pub(crate) fn read(
         body: &[u8],
@@ -44,7 +46,7 @@ impl Input {
         headers: Option<&HeaderMap>,
     ) -> Result<Input, Failure> {
         let body = value::as_utf8(body)?;
-        let members = match body.trim_ascii_start().first() {
+        let members = match body.iter().find(|byte| !JSON_WHITE_SPACE.contains(byte)) {
             None => Members::default(),
             Some(b'{') => serde_json::from_slice(&body)
                 .map_err(|error| Failure::bad_request(format!("the body is not valid JSON: {error}")))?,

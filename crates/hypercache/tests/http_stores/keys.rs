@@ -45,6 +45,10 @@ fn keys_are_listed_and_removed_by_prefix_and_tag() {
     api.redis(&[("HSET h f v", "1")]);
     is_about(&api.ok("PATCH keys/h", r#"{"add_tags":["t"],"ttl":600}"#)["data"]["ttl"], 600.0);
     api.ok("PATCH keys/h?ttl=0", "");
+    api.ok("PATCH keys/h?ttl=0", " \t\r\n");
+    for body in ["\x0c", " \x0c\n", "\x0b", "\0", "\x0c{}"] {
+        api.expect(400, "PATCH keys/h?ttl=9", "", body);
+    }
     assert_eq!(
         api.ok("GET keys/h", "")["data"],
         json!({"key": "h", "type": "hash", "ttl": null, "tags": ["t"]})
