@@ -367,7 +367,7 @@
         : 'All keys are served' + (state.status.under_replicated ? ', some with fewer copies.' : '.');
       warn(gone.join(', ') + (gone.length > 1 ? ' are down. ' : ' is down. ') + outcome);
       connection(lost ? 'bad' : 'wait', '\u25b2', 'Degraded');
-    } else if (state.status.standby?.error || state.status.backup_error) {
+    } else if (state.status?.standby?.error || state.status?.backup_error) {
       const { standby, backup_error: backup } = state.status;
       warn(standby?.error ? 'The link to the source is down: ' + standby.error : 'The last scheduled backup has failed: ' + backup);
       connection('wait', '\u25b2', 'Degraded');
