@@ -531,6 +531,10 @@ impl Platform for ServerPlatform {
         self.allocator.purge();
     }
 
+    fn purge_before_burst(&self, limit: u64) {
+        process::memory_thread::purge_before_burst(self.allocator, limit);
+    }
+
     fn release_block(&self, block: Vec<u8>) {
         process::allocator::release_block(block);
     }

@@ -35,6 +35,15 @@ pub fn purge_soon() {
     IS_PURGE_WANTED.store(true, Ordering::Relaxed);
 }
 
+/// Purges on the calling thread, which is about to allocate faster than the memory thread could react, if the
+/// process is near `limit` and much of that is not in use.
+pub fn purge_before_burst(allocator: Allocator, limit: u64) {
+    let idle_max = limit / IDLE_SHARE;
+    if limit > 0 && resident_bytes() > (limit - idle_max).max(allocator.used_bytes() + idle_max) {
+        allocator.purge();
+    }
+}
+
 /// The thread, which ends soon after this is dropped.
 pub struct MemoryThread {
     _alive: mpsc::Sender<()>,
@@ -99,4 +108,31 @@ fn wait_a_period(
         }
         sleeps(PERIOD / LOOKS_PER_PERIOD)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_burst_is_preceded_by_a_purge_only_near_the_limit_with_idle_pages() {
+        static HAS_PURGED: AtomicBool = AtomicBool::new(false);
+        let purges = |held_bytes: fn() -> u64, limit| {
+            let allocator = Allocator {
+                name: "mock",
+                held_bytes,
+                own_place: || 0,
+                bytes_of: |_| 0,
+                collect: || HAS_PURGED.store(true, Ordering::Relaxed),
+                delay_purges: drop,
+                report: String::new,
+            };
+            purge_before_burst(allocator, limit);
+            HAS_PURGED.swap(false, Ordering::Relaxed)
+        };
+        assert!(purges(|| 0, 4_096));
+        assert!(!purges(|| 1 << 50, 4_096), "all is in use");
+        assert!(!purges(|| 0, 1 << 50), "the limit is far");
+        assert!(!purges(|| 0, 0), "there is no limit");
+    }
 }

@@ -93,6 +93,8 @@ impl Executor<'_> {
             append_tail(b"", &mut step.out);
             return Ok(());
         };
+        // The result is not in the data heap, so it cannot reuse the pages of a value that was just deleted.
+        self.shared.platform.purge_before_burst(self.shared.memory.limit());
         let mut ran = None;
         self.with_locks(step, &locks, operation.mode, |executor, states, out| {
             let Some(at) = states.iter().position(|(partition, _)| *partition == route.partition) else {
