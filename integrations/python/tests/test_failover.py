@@ -9,7 +9,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -38,6 +38,16 @@ def own_cluster(*flags: str) -> Iterator[list[dict[str, Any]]]:
     command = [*json.loads(os.environ["OWN_CLUSTER"]), *flags]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         yield json.loads(process.stdout.readline())
+
+
+def hang(node: dict[str, Any]) -> None:
+    """Stops a node. Its other threads go on serving until the one that got the signal has run."""
+    os.kill(node["pid"], signal.SIGSTOP)
+    url = f"redis://{node['resp']}"
+    probe = redis.Redis.from_url(url, socket_timeout=0.25, retry=Retry(NoBackoff(), 0))
+    with probe, suppress(redis.TimeoutError):
+        while probe.ping():
+            time.sleep(0.01)
 
 
 @contextmanager
@@ -98,7 +108,7 @@ class Failover(SimpleTestCase):
         cache = Cache(f"redis://{first['resp']}", socket_timeout=TIMEOUT)
         count = counter(cache)
         count()
-        os.kill(first["pid"], signal.SIGSTOP)
+        hang(first)
         # This outlasts the backoff, after which the hung node must not be tried again.
         deadline = time.monotonic() + TIMEOUT + 1.5
         while time.monotonic() < deadline:
@@ -114,7 +124,7 @@ class Failover(SimpleTestCase):
         site = test_django.backend(0, LOCATION=url, OPTIONS={"socket_timeout": TIMEOUT})
         self.enterContext(self.settings(CACHES={"sessions": site, "default": site}))
         self.assertEqual(self.client.get("/visits").content, b"1")
-        os.kill(first["pid"], signal.SIGSTOP)
+        hang(first)
         self.assertEqual([self.client.get("/visits").content for _ in range(2)], [b"2", b"3"])
         self.assertEqual(sum(f"{first['resp']} failed" in line for line in self.logs), 1, self.logs)
 
