@@ -32,7 +32,7 @@ pub(crate) fn read(path: &Path) -> Result<Vec<Request>> {
 /// At most `count` requests from the start of a trace.
 pub(crate) fn read_first(path: &Path, count: u64) -> Result<Vec<Request>> {
     let file = File::open(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let decoder = ruzstd::decoding::StreamingDecoder::new(BufReader::new(file))
+    let decoder = zstd::Decoder::with_buffer(BufReader::new(file))
         .map_err(|error| format!("{}: {error}", path.display()))?;
     let mut bytes = Vec::new();
     decoder.take(count.saturating_mul(RECORD_BYTES as u64)).read_to_end(&mut bytes)?;

@@ -189,7 +189,7 @@ fn label(cell: &Cell) -> &'static str {
 /// All requests of a trace.
 fn read(path: &Path) -> Vec<Request> {
     let file = std::fs::File::open(path).expect("a trace for every line of the figures");
-    let mut decoder = ruzstd::decoding::StreamingDecoder::new(std::io::BufReader::new(file)).expect("zstd");
+    let mut decoder = zstd::Decoder::with_buffer(std::io::BufReader::new(file)).expect("zstd");
     let mut bytes = Vec::new();
     decoder.read_to_end(&mut bytes).expect("a whole trace");
     let word = |record: &[u8], at: usize| {

@@ -3,8 +3,13 @@
 //! The three change together, and only here. Data that is slow to free is returned to the caller.
 
 mod attributes;
+mod compressed;
+mod compression;
 
 pub(crate) use self::attributes::{LATEST, SavedAttributes};
+use self::compressed::CompressedValues;
+pub(crate) use self::compressed::SavedValue;
+pub(crate) use self::compression::{IsPinned, RECODE_COST, VISIT_COST};
 use crate::access::{Access, Moment};
 use crate::collection::Change;
 use crate::deadlines::{Deadlines, Keys};
@@ -32,6 +37,7 @@ pub(crate) struct Database {
     table: Table<Object>,
     hash_seed: u64,
     record_bytes: usize,
+    compressed: Option<Box<CompressedValues>>,
     deadlines: Deadlines,
     /// Expiry times of hash fields.
     field_deadlines: FieldDeadlines,
@@ -42,6 +48,11 @@ pub(crate) struct Database {
     invalidated_len: u64,
     /// Keys that have been added since the last flush.
     pub(crate) inserts: u64,
+    /// Writes under a compressor, modulo its range, and how many of them the node knows of.
+    pub(crate) writes: u32,
+    pub(crate) writes_taken: u32,
+    /// Written values in a row that did not compress.
+    failures: u8,
 }
 
 impl Database {
@@ -58,6 +69,10 @@ impl Database {
             tombstones: None,
             invalidated_len: 0,
             inserts: 0,
+            compressed: None,
+            writes: 0,
+            writes_taken: 0,
+            failures: 0,
         }
     }
 
@@ -132,6 +147,9 @@ impl Database {
         let deadline = record.due_at();
         let expired_at = record.expire_at();
         record.set_access(record.access().at(now));
+        if let Some(values) = &mut self.compressed {
+            values.remove(record);
+        }
         let former = record.set(value, expire_at);
         if let Some(former) = &former {
             self.record_bytes = self.record_bytes - former.bytes() + record.bytes();
@@ -146,6 +164,7 @@ impl Database {
 
     /// Overwrites part of a value; a missing key counts as empty.
     pub(crate) fn splice(&mut self, at: Locator, key: &[u8], offset: usize, part: &[u8], now: Moment) {
+        self.decompress(at, key);
         let Some(record) = self.table.find_mut(at, key) else {
             let mut record = KeyRecord::new(key, StringRef::raw(b""), None, Access::begun(now));
             record.splice(offset, part);
@@ -186,6 +205,7 @@ impl Database {
         self.move_deadline(at.mark(), deadline, expire_at);
         self.count_invalidated(expired_at, expire_at);
         self.unlabel(at.mark(), &former);
+        self.uncount(&former);
         Some(former)
     }
 
@@ -200,6 +220,7 @@ impl Database {
         now: Moment,
         remains: &mut Vec<Remains>,
     ) {
+        self.decompress(at, key);
         let Some(record) = self.table.find_mut(at, key) else {
             if change.makes(kind) {
                 let mut record = KeyRecord::of_packed(key, kind, &[], None, Access::begun(now));
@@ -242,6 +263,7 @@ impl Database {
         key: &[u8],
         change: impl FnOnce(&mut KeyRecord) -> T,
     ) -> Option<T> {
+        self.decompress(at, key);
         let record = self.table.find_mut(at, key)?;
         let bytes = record.bytes();
         let due = next_field_deadline(record);
@@ -275,6 +297,7 @@ impl Database {
         self.move_deadline(mark, record.due_at(), None);
         self.count_invalidated(record.expire_at(), None);
         self.unlabel(mark, &record);
+        self.uncount(&record);
         Some(record)
     }
 
@@ -349,7 +372,10 @@ impl Database {
         assert_eq!(self.deadlines.len(), expiring as u64);
         self.deadlines.check(Keys { table: &self.table, hash_seed: self.hash_seed });
         let mut filters = FilterTotals::default();
-        for record in self.table.iter() {
+        let mut compressed = crate::compression::CompressedTotals::default();
+        self.table.iter().filter_map(KeyRecord::frame).for_each(|frame| compressed += frame.totals());
+        assert_eq!(self.compressed_totals(), compressed);
+        for record in self.table.iter().filter(|record| record.frame().is_none()) {
             if let crate::ValueRef::Filter(filter) = key_record::value_of(record) {
                 filters.add(filter);
             }

@@ -2,23 +2,30 @@
 
 use crate::ValueRef;
 use crate::access::seconds_of;
+use crate::collection::packed_ref;
+use crate::compression::frame::{Form, Frame};
+use crate::database::Database;
 use crate::deadlines::TICKET_BYTES;
 use crate::key_record::{KeyRecord, value_of, with_effect};
 use crate::segment::SLOT_BYTES;
+use crate::string::{Repr, StringRef};
 use effect::Effect;
+use effect::Kind;
+use std::sync::Arc;
 use stdx::Wall;
 
 /// A key's value and what is known about the key, borrowed from the partition.
 #[derive(Clone, Copy, Debug)]
 pub struct EntryRef<'a> {
+    database: &'a Database,
     record: &'a KeyRecord,
     now: Wall,
 }
 
 impl<'a> EntryRef<'a> {
     #[inline]
-    pub(crate) fn new(record: &'a KeyRecord, now: Wall) -> EntryRef<'a> {
-        EntryRef { record, now }
+    pub(crate) fn new(database: &'a Database, record: &'a KeyRecord, now: Wall) -> EntryRef<'a> {
+        EntryRef { database, record, now }
     }
 
     pub(crate) fn record(&self) -> &'a KeyRecord {
@@ -40,10 +47,51 @@ impl<'a> EntryRef<'a> {
     /// The value; for a hash, without its expired fields.
     #[inline]
     pub fn value(&self) -> ValueRef<'a> {
+        if let Some(frame) = self.record.frame() {
+            return self.compressed_value(frame);
+        }
         match value_of(self.record) {
             ValueRef::Hash(hash) => ValueRef::Hash(hash.at(self.now)),
             value => value,
         }
+    }
+
+    #[inline(never)]
+    fn compressed_value(self, frame: Frame<'a>) -> ValueRef<'a> {
+        if !frame.form().is_string() {
+            return value_of(self.database.lend_plain(self.record));
+        }
+        self.database.count_read(self.record);
+        ValueRef::String(StringRef(Repr::Compressed(
+            frame,
+            self.database.dictionary_of(frame).map(Arc::as_ref),
+        )))
+    }
+
+    /// The name of its type, for which nothing is decompressed.
+    pub fn type_name(&self) -> &'static str {
+        let of_type = match self.record.frame().map(Frame::form) {
+            None => self.value(),
+            Some(Form::String | Form::RawString) => ValueRef::String(StringRef::raw(&[])),
+            Some(Form::PackedHash | Form::HashTable) => packed_ref(Kind::Hash, &[]),
+            Some(Form::PackedJson | Form::JsonTree) => packed_ref(Kind::Json, &[]),
+        };
+        of_type.type_name()
+    }
+
+    /// Likewise its length, if it is a string.
+    pub fn string_len(&self) -> Option<usize> {
+        match self.record.frame() {
+            Some(frame) => frame.form().is_string().then(|| frame.plain_bytes()),
+            None => self.record.string().map(|string| string.len()),
+        }
+    }
+
+    /// For readers of very many values: what `read` decompresses is freed at once, and does not count as a use.
+    /// The entry that it gets may lack the attributes.
+    pub fn read_once<T>(&self, read: impl FnOnce(EntryRef<'_>) -> T) -> T {
+        let plain = self.database.plain_copy(self.record);
+        read(EntryRef { record: plain.as_ref().unwrap_or(self.record), ..*self })
     }
 
     /// A shortcut to [`crate::StringRef::bytes`] for a short string that is stored as it is read, by a single
@@ -61,7 +109,7 @@ impl<'a> EntryRef<'a> {
 
     /// Visits the effect that sets the key without its attributes, in this database.
     pub fn with_effect(&self, db: u8, visit: &mut dyn FnMut(Effect<'_>)) {
-        with_effect(db, self.record, self.expire_at(), visit);
+        self.read_once(|plain| with_effect(db, plain.record, self.expire_at(), visit));
     }
 
     /// Pushes about `bytes_max` bytes of effects that give a new `key` this value, which must not change between
@@ -74,7 +122,7 @@ impl<'a> EntryRef<'a> {
         bytes_max: usize,
         out: &mut effect::RecordBuilder,
     ) {
-        crate::parts::read_part(db, key, self.record, position, bytes_max, out);
+        self.read_once(|plain| crate::parts::read_part(db, key, plain.record, position, bytes_max, out));
     }
 
     /// Whole seconds since the key was last read or written.
@@ -91,5 +139,10 @@ impl<'a> EntryRef<'a> {
     pub fn memory_bytes(&self) -> u64 {
         let ticket_bytes = if self.record.expire_at().is_some() { TICKET_BYTES } else { 0 };
         (self.record.bytes() + SLOT_BYTES + ticket_bytes) as u64
+    }
+
+    /// The memory that it would take uncompressed, as a copy or a reply does.
+    pub fn plain_memory_bytes(&self) -> u64 {
+        self.memory_bytes() + self.record.frame().map_or(0, |frame| frame.totals().saved_bytes())
     }
 }

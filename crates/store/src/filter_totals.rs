@@ -54,6 +54,7 @@ impl FilterTotals {
     #[inline]
     pub(crate) fn add_record(&mut self, record: &KeyRecord) {
         if record.is_large()
+            && record.frame().is_none()
             && let ValueRef::Filter(filter) = value_of(record)
         {
             self.add(filter);
@@ -64,6 +65,7 @@ impl FilterTotals {
     #[inline]
     pub(crate) fn remove_record(&mut self, record: &KeyRecord) {
         if record.is_large()
+            && record.frame().is_none()
             && let ValueRef::Filter(filter) = value_of(record)
         {
             self.remove(filter);

@@ -100,6 +100,9 @@ impl Garbage {
 
 /// Roughly how many allocations a large record has.
 fn allocations_of(record: &KeyRecord) -> usize {
+    if record.frame().is_some() {
+        return 1;
+    }
     match value_of(record) {
         ValueRef::Json(_) => record.bytes() / json::CHUNK_BYTES,
         value => value.elements_len().unwrap_or(1),

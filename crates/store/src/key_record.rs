@@ -76,7 +76,12 @@ pub(crate) fn of_elements(
 }
 
 /// A record that holds a large collection.
-fn of_collection(key: &[u8], collection: Collection, expire_at: Option<Wall>, access: Access) -> KeyRecord {
+pub(crate) fn of_collection(
+    key: &[u8],
+    collection: Collection,
+    expire_at: Option<Wall>,
+    access: Access,
+) -> KeyRecord {
     let encoding = Encoding::collection(collection.kind());
     let value = LargeValue::Object(Object::Collection(Box::new(collection)));
     KeyRecord::large(key, encoding, value, expire_at, access)
@@ -108,7 +113,7 @@ pub(crate) fn renamed(
     }
 }
 
-/// What a reader sees of a record's value.
+/// What a reader sees of the value of a record that is not compressed.
 #[inline(always)]
 pub(crate) fn value_of(record: &KeyRecord) -> ValueRef<'_> {
     if let Some(large) = record.as_large() {

@@ -19,10 +19,10 @@
 //!
 //! | layer | modules |
 //! |---|---|
-//! | leaves | `access`, `defrag`, `memory`, `remains`, `string` and other helpers |
+//! | leaves | `access`, `compression`, `defrag`, `memory`, `remains`, `string` and other helpers |
 //! | records of any payload | `record`, `segment`, `table`, `members` |
 //! | value types | `hash`, `list`, `set`, `sorted_set`, `stream`, `json`, `filter`; `collection` lists them |
-//! | keys | `key_record`; the indexes `deadlines`, `labels`, `tombstones`; `eviction`; `database` |
+//! | keys | `key_record`, `plain_record`; the indexes `deadlines`, `labels`, `tombstones`; `eviction`; `database` |
 //! | partitions | `garbage`, `undo`, `partition`, `evictable` |
 //!
 //! An evictor that spans many partitions chooses the keys to remove when memory is short ([`eviction`]).
@@ -37,6 +37,7 @@ mod blocks;
 pub mod bloom;
 mod cache_leases;
 mod collection;
+pub mod compression;
 pub mod cuckoo;
 mod database;
 mod deadlines;
@@ -51,6 +52,7 @@ mod filter_error;
 mod filter_totals;
 mod garbage;
 mod hash;
+mod hot_values;
 pub mod json;
 mod key_record;
 mod labels;
@@ -62,6 +64,7 @@ mod memory;
 mod packed;
 mod partition;
 mod parts;
+mod plain_record;
 mod prefetch;
 mod record;
 mod remains;
@@ -93,7 +96,7 @@ pub use locator::Locator;
 pub use partition::uses::CopiedUses;
 pub use partition::{
     Encoding, HashRange, Hidden, Moved, PLACE_END, Partition, Probed, Reached, Reader, Reading, Receiver,
-    Swept, Wanted, get_many,
+    Swept, Walked, Wanted, get_many,
 };
 pub use room::Room;
 pub use set::SetRef;

@@ -9,6 +9,7 @@ mod batch;
 mod by_database;
 mod changes;
 mod checkpoint;
+mod compression;
 mod databases;
 mod due;
 mod eviction_hooks;
@@ -36,6 +37,7 @@ pub use self::batch::{Wanted, get_many};
 use self::changes::{KeyChange, Notice};
 use self::checkpoint::Checkpoint;
 pub use self::checkpoint::{Encoding, Reached};
+pub use self::compression::Walked;
 use self::eviction_hooks::Hooks;
 pub use self::hash_range::{HashRange, PLACE_END};
 pub use self::invalidation::Swept;
@@ -86,6 +88,8 @@ pub struct Partition {
     has_default_ttls: bool,
     /// Uses of keys, modulo its range.
     look_ups: Cell<u32>,
+    /// `Some` while any store of its node compresses, or has compressed values.
+    compressor: Option<Arc<crate::compression::Compressor>>,
     databases: Databases,
     /// Databases with a default TTL, and its seconds.
     default_ttls: Box<[(u8, u64)]>,
@@ -125,6 +129,7 @@ impl Partition {
             cache_leases: CacheLeases::default(),
             tag_writes: Arc::default(),
             room: None,
+            compressor: None,
             hooks: Hooks::default(),
             has_default_ttls: false,
             marks_default_ttls: false,
@@ -229,7 +234,10 @@ impl Partition {
                     database.expire_at(at, key, deadline);
                 }
             }
-            Effect::Flush { db } => self.flush(db),
+            Effect::Flush { db } => {
+                self.compressor.iter().for_each(|compressor| compressor.of(db).drop_dictionaries());
+                self.flush(db);
+            }
             Effect::SetAttributes { db, key, attributes } => {
                 self.tag_writes.note(attributes.tags.iter().map(|tag| self.hash(tag)));
                 if let Some(database) = self.databases.get_mut(db) {
@@ -443,7 +451,7 @@ impl Partition {
             for record in records {
                 met += 1;
                 if self.shows(db, record, now) {
-                    visit(record.key(), EntryRef::new(record, now));
+                    visit(record.key(), EntryRef::new(database, record, now));
                 }
             }
             homes += 1;
@@ -454,9 +462,9 @@ impl Partition {
 
     /// Visits all keys. It costs half of what [`Partition::scan`] does for them, and cannot be interrupted.
     pub fn visit_all(&self, db: u8, now: Wall, visit: &mut dyn FnMut(&[u8], EntryRef<'_>)) {
-        let records = self.database(db).into_iter().flat_map(|database| database.table().iter());
-        for record in records.filter(|record| self.shows(db, record, now)) {
-            visit(record.key(), EntryRef::new(record, now));
+        let Some(database) = self.database(db) else { return };
+        for record in database.table().iter().filter(|record| self.shows(db, record, now)) {
+            visit(record.key(), EntryRef::new(database, record, now));
         }
     }
 

@@ -3,6 +3,8 @@
 //! A string that is the shortest decimal form of a 64-bit integer is kept as that integer (Redis's
 //! `string2ll`), and is rendered when its bytes are asked for.
 
+use crate::compression::frame::{Form, Frame};
+use crate::compression::zstd::Dictionary;
 use std::ops::Deref;
 
 /// Longest decimal form of an `i64`: that of the least.
@@ -23,6 +25,8 @@ pub(crate) enum Repr<'a> {
         bytes: &'a [u8],
         raw: bool,
     },
+    /// Never an integer.
+    Compressed(Frame<'a>, Option<&'a Dictionary>),
 }
 
 /// The bytes of a string, as a slice. It borrows them if they are stored as they are read, and owns them if
@@ -33,6 +37,7 @@ pub struct StringBytes<'a>(View<'a>);
 #[derive(Debug)]
 enum View<'a> {
     Stored(&'a [u8]),
+    Decompressed(Vec<u8>),
     Digits { digits: [u8; INTEGER_CHARS_MAX], start: u8 },
 }
 
@@ -49,6 +54,7 @@ impl Deref for StringBytes<'_> {
     fn deref(&self) -> &[u8] {
         match &self.0 {
             View::Stored(bytes) => bytes,
+            View::Decompressed(bytes) => bytes,
             View::Digits { digits, start } => &digits[usize::from(*start)..],
         }
     }
@@ -75,6 +81,7 @@ impl<'a> StringRef<'a> {
         match self.0 {
             Repr::Integer(integer) => render_integer(integer, &mut [0; INTEGER_CHARS_MAX]).len(),
             Repr::Bytes { bytes, .. } => bytes.len(),
+            Repr::Compressed(frame, _) => frame.plain_bytes(),
         }
     }
 
@@ -93,6 +100,9 @@ impl<'a> StringRef<'a> {
                 View::Digits { digits, start: start as u8 }
             }
             Repr::Bytes { bytes, .. } => View::Stored(bytes),
+            Repr::Compressed(frame, dictionary) => {
+                View::Decompressed(frame.decompressed(dictionary).bytes.into_owned())
+            }
         })
     }
 
@@ -102,7 +112,7 @@ impl<'a> StringRef<'a> {
             Repr::Integer(integer) => Some(integer),
             Repr::Bytes { bytes, raw: true } => parse_integer(bytes),
             // Had it been a number, it would have been kept as one.
-            Repr::Bytes { raw: false, .. } => None,
+            Repr::Bytes { raw: false, .. } | Repr::Compressed(..) => None,
         }
     }
 
@@ -111,7 +121,10 @@ impl<'a> StringRef<'a> {
         match self.0 {
             Repr::Integer(_) => "int",
             Repr::Bytes { bytes, raw: false } if bytes.len() <= EMBSTR_BYTES_MAX => "embstr",
-            Repr::Bytes { .. } => "raw",
+            Repr::Compressed(frame, _) if frame.form() == Form::String && self.len() <= EMBSTR_BYTES_MAX => {
+                "embstr"
+            }
+            Repr::Bytes { .. } | Repr::Compressed(..) => "raw",
         }
     }
 }

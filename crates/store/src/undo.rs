@@ -5,7 +5,7 @@
 //!
 //! | change | inverse |
 //! |---|---|
-//! | of a packed value | a copy of the value |
+//! | of a packed or compressed value | a copy of the value |
 //! | a large value is replaced or removed, a database is flushed | the value or the database itself, moved |
 //! | within a large value | the bytes, members, elements, entries or slots that change |
 //!
@@ -60,6 +60,8 @@ pub(crate) enum Inverse {
     Database(Option<Box<Database>>),
     /// The whole value with its expiry time but without attributes, or no key.
     Key(Option<KeyRecord>),
+    /// The same, of a compressed value.
+    Compressed(crate::database::SavedValue),
     /// The key's value was staged under this name.
     Installed(Box<[u8]>),
     /// A standby's position.
@@ -84,10 +86,15 @@ impl Undo {
     }
 
     pub(crate) fn push(&mut self, db: u8, key: &[u8], hash: u64, inverse: Inverse) {
-        if let Inverse::Key(Some(record)) = &inverse
-            && (record.bytes() >= REMEMBERED_BYTES_MIN
-                || self.entries.len() / ENTRIES_PER_REMEMBERED > self.whole.len())
-        {
+        let is_remembered = match &inverse {
+            Inverse::Key(Some(record)) => {
+                record.bytes() >= REMEMBERED_BYTES_MIN
+                    || self.entries.len() / ENTRIES_PER_REMEMBERED > self.whole.len()
+            }
+            Inverse::Compressed(_) => true,
+            _ => false,
+        };
+        if is_remembered {
             self.whole.insert((db, hash), self.entries.len());
         }
         let start = self.keys.len();
@@ -119,6 +126,7 @@ impl Undo {
                 Inverse::Database(database) => garbage.discard_database(database),
                 Inverse::Key(record) => garbage.discard_record(record),
                 Inverse::Deadline(_)
+                | Inverse::Compressed(_)
                 | Inverse::Attributes(_)
                 | Inverse::Retired(..)
                 | Inverse::Tombstone

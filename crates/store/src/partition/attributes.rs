@@ -62,7 +62,8 @@ impl Partition {
     pub fn peek_stale(&self, db: u8, key: &[u8], at: impl Into<Locator>, now: Wall) -> Option<EntryRef<'_>> {
         let at = at.into();
         self.hidden(db, key, at, now)?.stale_until?;
-        Some(EntryRef::new(self.database(db)?.table().find(at, key)?, now))
+        let database = self.database(db)?;
+        Some(EntryRef::new(database, database.table().find(at, key)?, now))
     }
 
     /// How many keys have this tag, hidden ones included.
@@ -90,7 +91,7 @@ impl Partition {
         let mut marks = labels.marks(id).iter_from(first);
         let records = marks.by_ref().take(count.max(1)).flat_map(|mark| database.labelled(id, mark));
         for record in records.filter(|record| self.shows(db, record, now)) {
-            visit(record.key(), EntryRef::new(record, now));
+            visit(record.key(), EntryRef::new(database, record, now));
         }
         marks.next().map_or(0, u64::from)
     }

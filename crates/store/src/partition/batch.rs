@@ -55,7 +55,8 @@ pub fn get_many<'p>(
         for ((wanted, home), record) in batch[..len].iter().flatten().zip(&homes).zip(&records) {
             let record =
                 record.filter(|record| record.has_key(wanted.key)).or_else(|| search(*home, wanted.key));
-            wanted.partition.resolve(reader, wanted.hash, record, &mut visit);
+            let found = wanted.partition.database(reader.db).zip(record);
+            wanted.partition.resolve(reader, wanted.hash, found, &mut visit);
         }
         if len < BATCH_KEYS_MAX {
             return;

@@ -7,7 +7,7 @@
 //! within a database (expiry times, labels) are part of what changes.
 //!
 //! Time and pending invalidations only hide a key, so an observer hears of them when the key is settled or
-//! removed. Access data, transaction records and moves in memory are not reported.
+//! removed. Access data, transaction records, compression and moves in memory are not reported.
 
 #[cfg(test)]
 mod tests;
@@ -75,6 +75,11 @@ impl Partition {
                 }
                 let tracked = self.tracked_len(db);
                 let result = change(self);
+                if self.compressor.is_some()
+                    && matches!(how, KeyChange::Value | KeyChange::Edit | KeyChange::Rollback)
+                {
+                    self.compress_written(db, key, at);
+                }
                 if self.hooks.is_attached() {
                     self.note_change(db, key, at, how, tracked);
                 }
@@ -96,7 +101,10 @@ impl Partition {
     /// Call when an observer, an undo log or an invalidation comes or goes. While there is none,
     /// [`Partition::apply`] skips the notification.
     pub(super) fn refresh_write_path(&mut self) {
-        let has_observers = self.has_checkpoints() || self.probes.is_some() || self.hooks.is_attached();
+        let has_observers = self.has_checkpoints()
+            || self.probes.is_some()
+            || self.hooks.is_attached()
+            || self.compressor.is_some();
         let is_copying = self.incoming.is_some() || !self.outgoing.is_empty();
         self.has_slow_writes.set(has_observers || is_copying || self.is_recording || self.has_invalidations);
     }

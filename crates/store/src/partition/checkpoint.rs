@@ -234,14 +234,15 @@ impl Checkpoint {
         {
             (self.encoding.attributes)(record.key(), attributes.borrowed(), out);
         }
-        (self.encoding.key)(record.key(), EntryRef::new(record, self.at), position, bytes_max, out)
+        EntryRef::new(database, record, self.at)
+            .read_once(|entry| (self.encoding.key)(record.key(), entry, position, bytes_max, out))
     }
 
     fn copy(&mut self, partition: &Partition, db: u8, key: &[u8], at: Locator) {
         if place_of(db, at.hash()) < self.cursor || self.is_flushed(db) {
             return;
         }
-        if self.partial.as_ref().is_some_and(|partial| partial.0 == db && partial.1 == key) {
+        if self.is_within(db, key) {
             let mut rest = Vec::new();
             self.continue_value(partition, usize::MAX, &mut rest);
             self.rest = rest;
@@ -260,7 +261,7 @@ impl Checkpoint {
     fn copy_database(&mut self, partition: &Partition, db: u8) -> bool {
         let is_unread = self.cursor < place(db, POSITIONS) && !self.is_flushed(db);
         if let Some(database) = partition.database(db).filter(|_| is_unread) {
-            if database.bytes() > FLUSHED_BYTES_MAX {
+            if database.bytes() + database.compressed_totals().saved_bytes() as usize > FLUSHED_BYTES_MAX {
                 return false;
             }
             for key in database.table().iter().map(KeyRecord::key) {
@@ -269,6 +270,11 @@ impl Checkpoint {
         }
         self.flushed.insert(db);
         true
+    }
+
+    /// Whether it has read only a part of this key.
+    pub(super) fn is_within(&self, db: u8, key: &[u8]) -> bool {
+        self.partial.as_ref().is_some_and(|partial| partial.0 == db && partial.1 == key)
     }
 
     fn is_flushed(&self, db: u8) -> bool {

@@ -32,9 +32,9 @@ impl Partition {
         whole.dedup();
         for (db, key) in whole {
             out.push(&Effect::Remove { db, key, cause: Cause::Deleted });
-            let record = self
-                .record(db, key)
-                .filter(|it| !matches!(value_of(it), ValueRef::Filter(Filter::Loading(_))));
+            let record = self.record(db, key).filter(|it| {
+                it.frame().is_some() || !matches!(value_of(it), ValueRef::Filter(Filter::Loading(_)))
+            });
             if let Some(record) = record {
                 (record.logical_bytes() <= bytes_max).then_some(())?;
                 self.with_effects(db, record, &mut |effect| out.push(&effect));
@@ -67,20 +67,24 @@ impl Partition {
         let mut lengths = BTreeMap::new();
         for effect in effects.iter_mut().rev() {
             if let Effect::SpliceList { db, key, revision, removed, elements, .. } = effect {
-                let len =
-                    lengths.entry((*db, *key)).or_insert_with(|| match self.record(*db, key).map(value_of) {
-                        Some(ValueRef::List(list)) => list.len() as u64,
-                        _ => 0,
-                    });
+                let len = lengths.entry((*db, *key)).or_insert_with(|| match self.value(*db, key) {
+                    Some(ValueRef::List(list)) => list.len() as u64,
+                    _ => 0,
+                });
                 *len = (*len + *removed).saturating_sub(elements.len() as u64);
                 *revision = *len;
             }
         }
     }
 
+    /// The value of a key, expired or not.
+    fn value(&self, db: u8, key: &[u8]) -> Option<ValueRef<'_>> {
+        Some(value_of(self.database(db)?.lend_plain(self.record(db, key)?)))
+    }
+
     /// Whether the key holds `{}` or `[]`, expired or not.
     pub fn holds_empty_json(&self, db: u8, key: &[u8]) -> bool {
-        matches!(self.record(db, key).map(value_of), Some(ValueRef::Json(it)) if it.root().entries().is_some_and(|it| it.is_empty()))
+        matches!(self.value(db, key), Some(ValueRef::Json(it)) if it.root().entries().is_some_and(|it| it.is_empty()))
     }
 
     /// An exported effect with the revision of this partition's value.
@@ -90,7 +94,7 @@ impl Partition {
         | Effect::DeleteFromFilter { db, key, revision, .. }
         | Effect::SpliceJson { db, key, splice: JsonSplice { revision, .. } } = &mut effect
         {
-            *revision = match self.record(*db, key).map(value_of) {
+            *revision = match self.value(*db, key) {
                 Some(ValueRef::List(list)) => list.revision(),
                 Some(ValueRef::Filter(filter)) => filter.revision(),
                 Some(ValueRef::Json(document)) => document.revision(),

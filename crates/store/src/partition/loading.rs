@@ -138,6 +138,8 @@ impl Partition {
         match change {
             KeyChange::Value | KeyChange::Removal => all.retain(|sent| !is_it(sent)),
             KeyChange::Edit if let Some(record) = self.record(db, key) => {
+                let plain = self.plain_copy(db, record);
+                let record = plain.as_ref().unwrap_or(record);
                 for sent in all.iter_mut().filter(|sent| is_it(sent)) {
                     while !sent.position.is_empty() {
                         let part = sent.read(record);

@@ -3,6 +3,7 @@
 
 use super::Partition;
 use crate::access::{Moment, seconds_of};
+use crate::database::Database;
 use crate::key_record::KeyRecord;
 use crate::{EntryRef, Locator};
 use stdx::Wall;
@@ -22,7 +23,8 @@ impl Partition {
     /// Looks a key up. One that has expired or was invalidated is not there.
     #[inline(always)]
     pub fn look_up(&self, reader: Reader, key: &[u8], at: Locator) -> Option<EntryRef<'_>> {
-        let found = self.database(reader.db).and_then(|database| database.table().find(at, key));
+        let found =
+            self.database(reader.db).and_then(|database| Some((database, database.table().find(at, key)?)));
         self.resolve(reader, at.hash(), found, |entry| entry)
     }
 
@@ -44,15 +46,15 @@ impl Partition {
         &'p self,
         reader: Reader,
         hash: u64,
-        found: Option<&'p KeyRecord>,
+        found: Option<(&'p Database, &'p KeyRecord)>,
         answer: impl FnOnce(Option<EntryRef<'p>>) -> T,
     ) -> T {
         let Reader { db, touch, now } = reader;
-        let record = found.filter(|record| self.shows(db, record, now));
-        let answered = answer(record.map(|record| EntryRef::new(record, now)));
+        let found = found.filter(|(_, record)| self.shows(db, record, now));
+        let answered = answer(found.map(|(database, record)| EntryRef::new(database, record, now)));
         // Done last: reading a whole header right after a partial write to it is slow.
         if touch {
-            self.note_use(db, hash, record, now);
+            self.note_use(db, hash, found.map(|(_, record)| record), now);
         }
         answered
     }

@@ -21,8 +21,8 @@ impl Partition {
     /// a rollback needs it here, whatever happens to it under its new key, which may be in another partition
     /// and another log.
     pub fn take_large(&mut self, db: u8, key: &[u8], at: Locator, now: Wall) -> Option<Moved> {
-        self.peek(db, key, at, now)?;
-        if self.is_recording() || !self.database(db)?.table().find(at, key)?.is_large() {
+        let record = self.peek(db, key, at, now)?.record();
+        if self.is_recording() || !record.is_large() || record.frame().is_some() {
             return None;
         }
         let notice = Notice::Key { db, key, at, change: KeyChange::Removal };

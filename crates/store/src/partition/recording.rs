@@ -114,6 +114,13 @@ impl Partition {
         Some(Inverse::Attributes(self.database(db)?.save_attributes(record)))
     }
 
+    /// The inverse of any change of a packed or compressed value.
+    #[inline]
+    fn copy_of(&self, db: u8, record: &KeyRecord) -> Inverse {
+        let compressed = record.frame().and_then(|_| self.database(db)?.save_compressed(record));
+        compressed.map_or_else(|| Inverse::Key(Some(record.copy_packed())), Inverse::Compressed)
+    }
+
     /// Applies an effect, and records its inverse if that is needed.
     #[inline(never)]
     pub(super) fn apply_recorded(&mut self, effect: &Effect<'_>, at: Locator, moment: Moment) -> bool {
@@ -157,14 +164,14 @@ impl Partition {
                 Some(Inverse::Deadline(deadline))
             }
             (Effect::SetAttributes { .. }, Some(record)) => self.inverse_of_attributes(db, record),
-            (_, Some(record)) if record.is_packed() => {
-                let copy = record.copy_packed();
+            (_, Some(record)) if record.is_packed() || record.frame().is_some() => {
+                let copy = self.copy_of(db, record);
                 if record.has_attributes()
                     && let Some(inverse) = self.inverse_of_attributes(db, record)
                 {
                     self.undo.push(db, key, at.hash(), inverse);
                 }
-                Some(Inverse::Key(Some(copy)))
+                Some(copy)
             }
             (Effect::Splice { offset, bytes, .. }, Some(record)) => {
                 record.before_splice(offset, bytes.len()).map(Inverse::Splice)
@@ -207,8 +214,8 @@ impl Partition {
             return replace(self);
         }
         let record = self.database(db).and_then(|database| database.table().find(at, key));
-        let is_large = record.is_some_and(KeyRecord::is_large);
-        let mut former = record.filter(|_| !is_large).map(KeyRecord::copy_packed);
+        let is_large = record.is_some_and(|it| it.is_large() && it.frame().is_none());
+        let mut former = record.filter(|_| !is_large).map_or(Inverse::Key(None), |it| self.copy_of(db, it));
         let attributes =
             record.filter(|it| it.has_attributes()).and_then(|it| self.inverse_of_attributes(db, it));
         if !replace(self) {
@@ -217,12 +224,12 @@ impl Partition {
         if is_large {
             let mut record = self.garbage.take_last_record();
             record.set_attributes(&[], 0, false);
-            former = Some(record);
+            former = Inverse::Key(Some(record));
         }
         if let Some(inverse) = attributes {
             self.undo.push(db, key, at.hash(), inverse);
         }
-        self.undo.push(db, key, at.hash(), Inverse::Key(former));
+        self.undo.push(db, key, at.hash(), former);
         true
     }
 
@@ -266,6 +273,10 @@ impl Partition {
             Inverse::Installed(name) => self.uninstall(db, key, at, &name),
             Inverse::Key(None) => self.remove(db, key, at.mark()),
             Inverse::Key(Some(record)) => self.set_record(db, key, at, self.moment(db, now), |_| record),
+            Inverse::Compressed(saved) => {
+                let record = saved.into_plain(self.hash_seed);
+                self.set_record(db, key, at, self.moment(db, now), |_| record);
+            }
             Inverse::Deadline(deadline) => self.database_mut(db).expire_at(at, key, deadline),
             Inverse::Splice(undo) => self.change_record(db, key, at, |record, _| record.undo_splice(&undo)),
             Inverse::Collection(undo) => self.change_record(db, key, at, |record, remains| {

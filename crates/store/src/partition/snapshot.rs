@@ -38,7 +38,8 @@ pub enum Receiver {
 impl Partition {
     /// Visits the effects that set a key and its attributes, with pending invalidations settled.
     pub(crate) fn with_effects(&self, db: u8, record: &KeyRecord, visit: &mut dyn FnMut(Effect<'_>)) {
-        with_effect(db, record, self.settled_expiry(db, record), visit);
+        let plain = self.plain_copy(db, record);
+        with_effect(db, plain.as_ref().unwrap_or(record), self.settled_expiry(db, record), visit);
         self.with_attributes(db, record, visit);
     }
 
@@ -151,16 +152,18 @@ impl Partition {
         let record = table.with_tag_of(mark_of(hash)).find(|record| self.hash(record.key()) == hash);
         if let Some(record) = record {
             let expire_at = self.settled_expiry(db, record);
+            let plain = self.plain_copy(db, record);
+            let value = plain.as_ref().unwrap_or(record);
             let is_loaded = receiver == Receiver::Current
                 && record.logical_bytes() > bytes_max
-                && matches!(value_of(record), ValueRef::Filter(_) | ValueRef::Json(_));
+                && matches!(value_of(value), ValueRef::Filter(_) | ValueRef::Json(_));
             let next = match sent.or_else(|| is_loaded.then(|| Sent::begin(db, record, bytes_max))) {
-                Some(sent) => self.send_part(sent, record, expire_at, out).map(|id| Part {
+                Some(sent) => self.send_part(sent, value, expire_at, out).map(|id| Part {
                     from: (0, 0),
                     sent: Some(id),
                     ..part
                 }),
-                None => copy_part(db, record, expire_at, from, bytes_max, out).map(|from| Part {
+                None => copy_part(db, value, expire_at, from, bytes_max, out).map(|from| Part {
                     from,
                     sent: None,
                     ..part

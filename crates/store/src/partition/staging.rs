@@ -79,6 +79,7 @@ impl Partition {
 
     /// Stages the key's value again.
     pub(super) fn uninstall(&mut self, db: u8, key: &[u8], at: Locator, name: &[u8]) {
+        self.database_mut(db).decompress(at, key);
         if let Some(value) = self.unlink(db, key, at.mark()) {
             let at = self.hash(name).into();
             self.with_staged(|staged| {

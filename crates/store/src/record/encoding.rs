@@ -3,7 +3,8 @@
 //! | number | value |
 //! |---|---|
 //! | 0, 1, 2 | a string: as it was set, changed in place, an integer of 8 bytes |
-//! | 3 to 5 | free for other forms of strings, such as compressed or on disk |
+//! | 3 | a compressed value of any type |
+//! | 4, 5 | free |
 //! | 6 to 29 | a collection: two numbers for each of up to 12 [`Kind`]s, the odd one if it has shrunk |
 //! | 30 | a filter |
 //! | 31 | only in a header: the record is large, and has its encoding in a field of its own |
@@ -36,6 +37,7 @@ impl Encoding {
     pub(crate) const STRING: Encoding = Encoding(0);
     pub(crate) const RAW: Encoding = Encoding(1 << SHIFT);
     pub(crate) const INTEGER: Encoding = Encoding(2 << SHIFT);
+    pub(crate) const COMPRESSED: Encoding = Encoding(3 << SHIFT);
     pub(crate) const FILTER: Encoding = Encoding(30 << SHIFT);
 
     #[inline]

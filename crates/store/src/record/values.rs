@@ -7,6 +7,7 @@
 
 use super::{Encoding, Large, LargeValue, PACKED_BYTES_MAX, PACKED_KEY_BYTES_MAX, Payload, Record};
 use crate::access::Access;
+use crate::compression::frame::Frame;
 use crate::string::{Repr, StringRef};
 use effect::Kind;
 use stdx::Wall;
@@ -92,11 +93,27 @@ impl<O: Payload> Record<O> {
         })
     }
 
+    /// The value, if it is compressed.
+    #[inline]
+    pub(crate) fn frame(&self) -> Option<Frame<'_>> {
+        (self.encoding() == Encoding::COMPRESSED).then(|| Frame(self.stored()))
+    }
+
+    /// A record like this one with a compressed value, and without attributes.
+    pub(crate) fn with_frame(&self, Frame(value): Frame<'_>) -> Record<O> {
+        let (key, expire_at, access) = (self.key(), self.expire_at(), self.access());
+        if fits(key.len(), value.len()) {
+            return Record::packed(key, Encoding::COMPRESSED, value, expire_at, access);
+        }
+        Record::large(key, Encoding::COMPRESSED, LargeValue::Bytes(Buffer::of(value)), expire_at, access)
+    }
+
     /// About the bytes that reading key and value gives, however they are stored. Limits on copies and
     /// digests go by this; [`Record::bytes`] is for memory. An object has no other measure than its memory.
     pub(crate) fn logical_bytes(&self) -> usize {
         let value_bytes = match self.as_large() {
             Some(Large { value: LargeValue::Object(object), .. }) => object.memory_bytes(),
+            _ if let Some(frame) = self.frame() => frame.plain_bytes(),
             _ => self.string().map_or(self.stored().len(), |string| string.len()),
         };
         self.key().len() + value_bytes
@@ -264,6 +281,7 @@ impl<'a> Stored<'a> {
     fn of(value: StringRef<'a>) -> Stored<'a> {
         match value.0 {
             Repr::Integer(integer) => Stored::Integer(integer.to_le_bytes()),
+            Repr::Compressed(..) => unreachable!("values are set as plain bytes"),
             Repr::Bytes { bytes, raw } => {
                 Stored::Bytes(bytes, if raw { Encoding::RAW } else { Encoding::STRING })
             }

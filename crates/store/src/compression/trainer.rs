@@ -1,0 +1,335 @@
+//! Decides which families of a store get a dictionary, and trains it.
+//!
+//! It samples what is stored, not what is written. So the dictionaries depend on the data and not on its
+//! history, and a node that loads the same data comes to about the same size.
+
+use super::family::{Compressor, Families, FamilyIds, StoreCompressor, WHOLE_STORE};
+use super::frame::{Frame, Plain};
+use super::zstd::{self, Dictionary};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// A survey ends at either of these.
+const SURVEYED_VALUES: usize = 1_024;
+const SURVEYED_BYTES: usize = 2 << 20;
+/// Most dictionaries of a store.
+const FAMILIES_MAX: usize = 16;
+/// A family is tried if it has so many plain bytes, and this share of the store's memory.
+const FAMILY_BYTES_MIN: f64 = 128.0 * 1024.0;
+const FAMILY_SHARE_MIN: f64 = 0.03;
+/// A new family that would take more of those that it comes from is served as well by their dictionaries.
+const SPLIT_SHARE_MAX: f64 = 0.85;
+/// What a new dictionary, or a pass over all values, has to save.
+const GAIN_MIN: f64 = 0.04;
+/// Beyond its own memory, a dictionary also has to save this share of the store: it takes a pass over all of that.
+const STORE_GAIN_MIN: f64 = 0.01;
+
+/// A dictionary has this share of its family's plain bytes, within these bounds.
+const DICTIONARY_SHARE: usize = 64;
+const DICTIONARY_BYTES_MIN: usize = 4 * 1024;
+const DICTIONARY_BYTES_MAX: usize = 64 * 1024;
+/// Bytes of samples for each of its own. One in `HELD_OUT` only tests it.
+const SAMPLES_PER_BYTE: usize = 10;
+const HELD_OUT: usize = 4;
+const SAMPLES_MIN: usize = 12;
+
+/// A family is tried again when its ratio has changed by this much, beyond the error of the sample.
+const DRIFT: f64 = 0.08;
+/// And after the data has been replaced so often, which doubles with each trial in vain.
+const TURNOVER_MIN: f64 = 0.5;
+const TURNOVER_MAX: f64 = 8.0;
+
+/// A copy of a value that may be compressed.
+pub struct Sample {
+    pub(crate) key: Vec<u8>,
+    pub(crate) value: SampledValue,
+}
+
+pub(crate) enum SampledValue {
+    Plain {
+        value: Plain<'static>,
+        is_hot: bool,
+    },
+    Compressed(Vec<u8>, Option<Arc<Dictionary>>),
+    /// Only its size.
+    Random(usize),
+}
+
+/// The values of a store.
+pub trait Samples {
+    /// Visits different values, evenly drawn, until that breaks or has taken long. Returns for how many each stands.
+    fn draw(&mut self, visit: &mut dyn FnMut(Sample) -> ControlFlow<()>) -> f64;
+}
+
+/// What a survey has found.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Survey {
+    /// It has tried one family, and another may be due.
+    pub has_trained: bool,
+    /// A dictionary has come or gone, so all values have to be looked at.
+    pub has_changed: bool,
+    /// Many values are larger than the current dictionaries would make them.
+    pub has_backlog: bool,
+}
+
+/// The sampled values of a family, scaled to the whole store.
+#[derive(Default)]
+struct Estimate {
+    samples: usize,
+    plain_bytes: f64,
+    /// With the current dictionaries.
+    stored_bytes: f64,
+    /// The same of the whole store.
+    store_bytes: f64,
+    /// The families whose dictionaries they have now.
+    sources: BTreeSet<u64>,
+}
+
+impl Estimate {
+    fn ratio(&self) -> f64 {
+        self.plain_bytes / self.stored_bytes
+    }
+}
+
+/// A family as it was when it was last tried.
+struct Trial {
+    /// Unknown until the next survey.
+    ratio: Option<f64>,
+    plain_bytes: f64,
+    turnover_left: f64,
+    turnover: f64,
+}
+
+/// What is known of the families of one store.
+#[derive(Default)]
+pub struct Trainer {
+    generation: u64,
+    trials: BTreeMap<u64, Trial>,
+}
+
+impl Trainer {
+    /// Samples a store, and tries a new dictionary for at most one family: some 20 ms. `turnover` is the share of the
+    /// data that was written since the last call.
+    pub fn survey(
+        &mut self,
+        compressor: &Compressor,
+        db: u8,
+        turnover: f64,
+        samples: &mut dyn Samples,
+    ) -> Survey {
+        let store = compressor.of(db);
+        let mut families = store.families.read().clone();
+        if std::mem::replace(&mut self.generation, families.generation) != families.generation {
+            self.trials.clear();
+        }
+        let (estimates, has_backlog) = estimate(&families, store, samples);
+        self.trials.retain(|id, trial| {
+            trial.turnover_left -= turnover;
+            trial.ratio = trial.ratio.or(estimates.get(id).map(Estimate::ratio));
+            estimates.contains_key(id)
+        });
+
+        let bytes_min = if store.is_forced() { 0.0 } else { FAMILY_BYTES_MIN };
+        let due = self.next_due(&families, &estimates, bytes_min);
+        let before = families.dictionaries.len();
+        families
+            .dictionaries
+            .retain(|id, _| estimates.get(id).is_some_and(|it| it.plain_bytes > bytes_min / 2.0));
+        let mut has_changed = families.dictionaries.len() < before;
+        if let Some((id, estimate)) = due {
+            let trained = train(compressor, store, &families, (id, estimate), samples);
+            self.note_trial(id, estimate, trained.is_some());
+            has_changed |= trained.is_some();
+            families.dictionaries.extend(trained.map(|dictionary| (id, Arc::new(dictionary))));
+        }
+
+        let current = &mut *store.families.write();
+        if current.generation == families.generation {
+            *current = families;
+        }
+        Survey { has_trained: due.is_some(), has_changed, has_backlog }
+    }
+
+    /// The largest family that is worth a trial.
+    fn next_due<'e>(
+        &self,
+        families: &Families,
+        estimates: &'e BTreeMap<u64, Estimate>,
+        bytes_min: f64,
+    ) -> Option<(u64, &'e Estimate)> {
+        let exists = |id: &u64| *id == WHOLE_STORE || families.dictionaries.contains_key(id);
+        let bytes_of = |id: &u64| estimates[id].stored_bytes;
+
+        let due = estimates.iter().filter(|(id, it)| {
+            let is_large = it.plain_bytes >= bytes_min
+                && it.stored_bytes >= it.store_bytes * FAMILY_SHARE_MIN
+                && it.samples > 1;
+            let may_split = families.dictionaries.len() + 1 < FAMILIES_MAX
+                && it.stored_bytes <= it.sources.iter().map(bytes_of).sum::<f64>() * SPLIT_SHARE_MAX;
+            is_large
+                && (exists(id) || may_split)
+                && self.trials.get(id).is_none_or(|trial| trial.is_outdated(it))
+        });
+        due.max_by_key(|(_, it)| it.stored_bytes as u64).map(|(id, it)| (*id, it))
+    }
+
+    fn note_trial(&mut self, id: u64, estimate: &Estimate, is_adopted: bool) {
+        if is_adopted {
+            // What is left of them may now do better too.
+            self.trials.retain(|other, _| !estimate.sources.contains(other) && *other != id);
+        }
+        let turnover =
+            self.trials.get(&id).map_or(TURNOVER_MIN, |last| (2.0 * last.turnover).min(TURNOVER_MAX));
+        self.trials.insert(
+            id,
+            Trial { ratio: None, plain_bytes: estimate.plain_bytes, turnover_left: turnover, turnover },
+        );
+    }
+}
+
+impl Trial {
+    fn is_outdated(&self, now: &Estimate) -> bool {
+        let tolerance = DRIFT + (now.samples as f64).sqrt().recip();
+        let has_drifted = self.ratio.is_some_and(|ratio| (now.ratio() / ratio - 1.0).abs() > tolerance);
+        has_drifted || self.turnover_left <= 0.0 || now.plain_bytes > 2.0 * self.plain_bytes
+    }
+}
+
+/// The families that would serve a value if they had a dictionary, and last the one that does.
+fn candidates(families: &Families, ids: FamilyIds) -> impl Iterator<Item = u64> {
+    let current = families.family_of(ids);
+    ids.0.into_iter().take_while(move |id| *id != current).chain([current])
+}
+
+/// Every family that is or could be, and whether there is a backlog.
+fn estimate(
+    families: &Families,
+    store: &StoreCompressor,
+    samples: &mut dyn Samples,
+) -> (BTreeMap<u64, Estimate>, bool) {
+    let mut estimates: BTreeMap<u64, Estimate> = BTreeMap::new();
+    let mut store_bytes = 0.0;
+    let (mut values, mut read_bytes, mut held_bytes, mut excess_bytes) = (0, 0, 0, 0);
+    let scale = samples.draw(&mut |sample| {
+        values += 1;
+        let held = sample.value.held_bytes();
+        held_bytes += held;
+        if let Some((ids, plain)) = sample.read() {
+            let stored = sample.value.bytes_with(&plain, families.dictionary_of(ids), store);
+            read_bytes += plain.bytes.len();
+            store_bytes += stored as f64;
+            if !matches!(sample.value, SampledValue::Plain { is_hot: true, .. }) {
+                excess_bytes += held.saturating_sub(stored);
+            }
+            for id in candidates(families, ids) {
+                let estimate = estimates.entry(id).or_default();
+                estimate.samples += 1;
+                estimate.plain_bytes += plain.memory_bytes as f64;
+                estimate.stored_bytes += stored as f64;
+                estimate.sources.insert(families.family_of(ids));
+            }
+        }
+        go_on_if(values < SURVEYED_VALUES && read_bytes < SURVEYED_BYTES)
+    });
+    for estimate in estimates.values_mut() {
+        estimate.plain_bytes *= scale;
+        estimate.stored_bytes *= scale;
+        estimate.store_bytes = store_bytes * scale;
+    }
+    (estimates, excess_bytes as f64 > held_bytes as f64 * GAIN_MIN)
+}
+
+/// A new dictionary for a family, if it pays on values that it has not seen.
+fn train(
+    compressor: &Compressor,
+    store: &StoreCompressor,
+    families: &Families,
+    (id, estimate): (u64, &Estimate),
+    samples: &mut dyn Samples,
+) -> Option<Dictionary> {
+    let size =
+        (estimate.plain_bytes as usize / DICTIONARY_SHARE).clamp(DICTIONARY_BYTES_MIN, DICTIONARY_BYTES_MAX);
+    let wanted_bytes = size * SAMPLES_PER_BYTE;
+    compressor.sample_bytes.store(2 * wanted_bytes as u64, Relaxed);
+    let (mut values, mut lens, mut tests) = (Vec::with_capacity(wanted_bytes + size), Vec::new(), Vec::new());
+    samples.draw(&mut |sample| {
+        if let Some((ids, plain)) =
+            sample.read().filter(|(ids, _)| candidates(families, *ids).any(|it| it == id))
+        {
+            // The rest of a long value finds its matches in itself.
+            let head = &plain.bytes[..plain.bytes.len().min(size / 4)];
+            if (lens.len() + tests.len()).is_multiple_of(HELD_OUT) {
+                tests.push((head.to_vec(), families.dictionary_of(ids)));
+            } else {
+                values.extend_from_slice(head);
+                lens.push(head.len());
+            }
+        }
+        go_on_if(values.len() < wanted_bytes)
+    });
+
+    let pays = |new: &Dictionary| {
+        let before: f64 = tests.iter().map(|(value, old)| compressed_len(value, old.map(Arc::as_ref))).sum();
+        let gain =
+            1.0 - tests.iter().map(|(value, _)| compressed_len(value, Some(new))).sum::<f64>() / before;
+        let cost = new
+            .memory_bytes()
+            .saturating_sub(families.dictionaries.get(&id).map_or(0, |old| old.memory_bytes()));
+        let saved_bytes = gain * estimate.stored_bytes - cost as f64;
+        gain >= GAIN_MIN && saved_bytes > STORE_GAIN_MIN * estimate.store_bytes
+            || store.is_forced() && gain > 0.0
+    };
+    let trained = (lens.len() >= SAMPLES_MIN)
+        .then(|| Dictionary::train(&values, &lens, size, &compressor.dictionaries));
+    let trained = trained.flatten().filter(pays);
+    drop((values, tests));
+    compressor.sample_bytes.store(0, Relaxed);
+    trained
+}
+
+fn compressed_len(value: &[u8], dictionary: Option<&Dictionary>) -> f64 {
+    let mut out = Vec::new();
+    zstd::compress(value, dictionary, &mut out);
+    out.len() as f64
+}
+
+fn go_on_if(condition: bool) -> ControlFlow<()> {
+    if condition { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+}
+
+impl Sample {
+    fn read(&self) -> Option<(FamilyIds, Plain<'_>)> {
+        let plain = match &self.value {
+            SampledValue::Plain { value, .. } => Plain { bytes: (&*value.bytes).into(), ..*value },
+            SampledValue::Compressed(stored, dictionary) => Frame(stored).decompressed(dictionary.as_deref()),
+            SampledValue::Random(_) => return None,
+        };
+        Some((FamilyIds::of(&self.key, &plain), plain))
+    }
+}
+
+impl SampledValue {
+    fn held_bytes(&self) -> usize {
+        match self {
+            SampledValue::Plain { value, .. } => value.memory_bytes,
+            SampledValue::Compressed(stored, _) => stored.len(),
+            SampledValue::Random(bytes) => *bytes,
+        }
+    }
+
+    /// What it would take if it were written now.
+    fn bytes_with(
+        &self,
+        plain: &Plain<'_>,
+        dictionary: Option<&Arc<Dictionary>>,
+        store: &StoreCompressor,
+    ) -> usize {
+        if matches!(self, SampledValue::Compressed(_, own) if own.as_ref() == dictionary) {
+            return self.held_bytes();
+        }
+        let len = plain.compressed(dictionary.map(Arc::as_ref)).len();
+        if plain.is_worth(len) || store.is_forced() { len } else { plain.memory_bytes }
+    }
+}

@@ -1,0 +1,165 @@
+//! The compressed values of a database: their dictionaries, and how they are read.
+//!
+//! A record names its dictionary by a number that only its database knows. So it can be read only while it
+//! is in the table, or as a [`SavedValue`].
+
+use super::Database;
+use crate::compression::frame::{Frame, Plain};
+use crate::compression::zstd::Dictionary;
+use crate::compression::{CompressedTotals, StoreCompressor};
+use crate::hot_values::HotValues;
+use crate::key_record::KeyRecord;
+use crate::locator::Locator;
+use crate::plain_record::rebuilt;
+use elsa::FrozenVec;
+use std::sync::Arc;
+use stdx::hash::hash64;
+
+/// What a database has from its first compressed value on.
+pub(super) struct CompressedValues {
+    /// By number, with the count of its values. `None` is compression without a dictionary.
+    dictionaries: Vec<(Option<Arc<Dictionary>>, u64)>,
+    pub(super) totals: CompressedTotals,
+    pub(super) hot: HotValues,
+    /// Plain copies of the collections that readers have borrowed.
+    lent: FrozenVec<Box<KeyRecord>>,
+}
+
+impl std::fmt::Debug for CompressedValues {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.totals.fmt(out)
+    }
+}
+
+impl CompressedValues {
+    pub(super) fn new(store: &Arc<StoreCompressor>) -> Box<CompressedValues> {
+        Box::new(CompressedValues {
+            dictionaries: Vec::new(),
+            totals: CompressedTotals::default(),
+            hot: HotValues::new(store),
+            lent: FrozenVec::new(),
+        })
+    }
+
+    /// Counts a new value, and writes the number of its dictionary into it. `None` if no number is free.
+    pub(super) fn add(&mut self, stored: &mut [u8], dictionary: Option<&Arc<Dictionary>>) -> Option<()> {
+        let all = &mut self.dictionaries;
+        let known = all.iter().position(|(other, _)| other.as_ref() == dictionary);
+        let number = known.or_else(|| all.iter().position(|(_, values)| *values == 0)).unwrap_or(all.len());
+        stored[0] = u8::try_from(number).ok()?;
+        if known.is_none() {
+            all.resize(all.len().max(number + 1), (None, 0));
+            all[number].0 = dictionary.cloned();
+        }
+        all[number].1 += 1;
+        self.totals += Frame(stored).totals();
+        Some(())
+    }
+
+    /// Call before a record, compressed or not, loses its value.
+    #[inline(never)]
+    pub(super) fn remove(&mut self, record: &KeyRecord) {
+        let Some(frame) = record.frame() else { return };
+        self.lent.as_mut().clear();
+        self.totals -= frame.totals();
+        let (dictionary, values) = &mut self.dictionaries[frame.dictionary()];
+        *values -= 1;
+        if *values == 0 {
+            *dictionary = None;
+        }
+    }
+}
+
+/// A copy of a compressed value for an undo log, which would be several times as large if it were plain.
+#[derive(Debug)]
+pub(crate) struct SavedValue(KeyRecord, Option<Arc<Dictionary>>);
+
+impl SavedValue {
+    pub(crate) fn into_plain(self, hash_seed: u64) -> KeyRecord {
+        rebuilt(&self.0, &Frame(self.0.stored()).decompressed(self.1.as_deref()), hash_seed)
+    }
+}
+
+impl Database {
+    pub(crate) fn compressed_totals(&self) -> CompressedTotals {
+        self.compressed.as_ref().map(|values| values.totals).unwrap_or_default()
+    }
+
+    pub(crate) fn dictionary_of(&self, frame: Frame<'_>) -> Option<&Arc<Dictionary>> {
+        self.values().dictionaries[frame.dictionary()].0.as_ref()
+    }
+
+    pub(super) fn decompressed(&self, frame: Frame<'_>) -> Plain<'static> {
+        frame.decompressed(self.dictionary_of(frame).map(Arc::as_ref))
+    }
+
+    /// A plain copy without attributes, if the record is compressed.
+    #[inline]
+    pub(crate) fn plain_copy(&self, record: &KeyRecord) -> Option<KeyRecord> {
+        Some(rebuilt(record, &self.decompressed(record.frame()?), self.hash_seed))
+    }
+
+    /// The record, or a plain copy that is kept until [`Database::free_lent`].
+    pub(crate) fn lend_plain<'a>(&'a self, record: &'a KeyRecord) -> &'a KeyRecord {
+        let Some(frame) = record.frame() else { return record };
+        let lent = &self.values().lent;
+        lent.last().filter(|last| last.has_key(record.key())).unwrap_or_else(|| {
+            self.count_read(record);
+            lent.push_get(Box::new(rebuilt(record, &self.decompressed(frame), self.hash_seed)))
+        })
+    }
+
+    #[inline]
+    pub(crate) fn free_lent(&mut self) {
+        if let Some(values) = &mut self.compressed {
+            values.lent.as_mut().clear();
+        }
+    }
+
+    /// Notes that a client reads this compressed value.
+    pub(crate) fn count_read(&self, record: &KeyRecord) {
+        self.values().hot.count_read(hash64(self.hash_seed, record.key()));
+    }
+
+    /// `None` if the record is plain.
+    #[inline]
+    pub(crate) fn save_compressed(&self, record: &KeyRecord) -> Option<SavedValue> {
+        let frame = record.frame()?;
+        Some(SavedValue(record.with_frame(frame), self.dictionary_of(frame).cloned()))
+    }
+
+    /// Makes a key's value plain, as every change within it needs.
+    #[inline]
+    pub(crate) fn decompress(&mut self, at: Locator, key: &[u8]) {
+        if self.compressed.is_some() {
+            self.decompress_if_needed(at, key);
+        }
+    }
+
+    #[inline(never)]
+    fn decompress_if_needed(&mut self, at: Locator, key: &[u8]) {
+        if let Some(plain) = self.table.find(at, key).and_then(|record| self.plain_copy(record)) {
+            self.recode(at, plain);
+        }
+    }
+
+    /// Replaces a record by one with the same content.
+    pub(super) fn recode(&mut self, at: Locator, new: KeyRecord) {
+        let record = self.table.find_mut(at, new.key()).expect("it was made from that record");
+        let former = record.rebuild(new);
+        self.record_bytes = self.record_bytes - former.bytes() + record.bytes();
+        self.uncount(&former);
+    }
+
+    /// Call for a record that has left the table.
+    #[inline]
+    pub(super) fn uncount(&mut self, record: &KeyRecord) {
+        if let Some(values) = &mut self.compressed {
+            values.remove(record);
+        }
+    }
+
+    fn values(&self) -> &CompressedValues {
+        self.compressed.as_ref().expect("it has a compressed value")
+    }
+}
