@@ -244,6 +244,7 @@ macro_rules! reads {
                 self.set.at = place;
                 let AccessSet { accesses, lookups, .. } = &mut self.set;
                 let store = &mut *accesses[index].store;
+                store.free_plain_copies(db);
                 let entry = store.look_up(store::Reader { db, touch, now }, key, at);
                 if is_read {
                     lookups.count(entry.is_some());
@@ -368,7 +369,7 @@ impl WriteCtx<'_> {
         let now = self.now;
         let (access, at) = self.set.of(key);
         if access.log {
-            let bytes = access.store.peek(db, key, at, now).map_or(0, |entry| entry.memory_bytes());
+            let bytes = access.store.peek(db, key, at, now).map_or(0, |entry| entry.plain_memory_bytes());
             copies(usize::try_from(bytes).unwrap_or(usize::MAX))?;
         }
         let Some(moved) = access.store.take_large(db, key, at, now) else { return Ok(false) };

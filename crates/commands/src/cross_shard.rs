@@ -173,8 +173,8 @@ pub fn fetch(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let db = ctx.db;
     let mut record = RecordBuilder::new();
     match ctx.get(args.at(1)) {
-        Some(entry) if entry.memory_bytes() > bytes_max => {
-            return reply.integer(i64::try_from(entry.memory_bytes()).unwrap_or(i64::MAX));
+        Some(entry) if entry.plain_memory_bytes() > bytes_max => {
+            return reply.integer(i64::try_from(entry.plain_memory_bytes()).unwrap_or(i64::MAX));
         }
         Some(entry) => entry.with_effect(db, &mut |effect| record.push(&effect)),
         None => {}

@@ -81,11 +81,15 @@ pub struct StoreFigures {
     pub evicted_keys: u64,
     /// Keys removed because they expired.
     pub expired_keys: u64,
+    /// Keys whose value is compressed.
+    pub compressed_keys: u64,
+    /// What `used_memory` would be without compression.
+    pub plain_memory: u64,
 }
 
 impl StoreFigures {
     /// The figures with their names in STORE INFO and INFO.
-    pub fn named(&self) -> [(&'static str, u64); 7] {
+    pub fn named(&self) -> [(&'static str, u64); 9] {
         [
             ("keys", self.keys),
             ("expires", self.expires),
@@ -94,8 +98,27 @@ impl StoreFigures {
             ("misses", self.misses),
             ("evicted_keys", self.evicted_keys),
             ("expired_keys", self.expired_keys),
+            ("compressed_keys", self.compressed_keys),
+            ("plain_memory", self.plain_memory),
         ]
     }
+}
+
+/// Compression on this node, whatever its role for a key.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CompressionInfo {
+    /// The directive.
+    pub mode: &'static str,
+    /// Whether it is training dictionaries, or bringing older values up to date.
+    pub is_running: bool,
+    /// The compressed values.
+    pub values: store::compression::CompressedTotals,
+    /// Bytes of the values that are plain because they are in frequent use.
+    pub hot_bytes: u64,
+    /// Dictionaries.
+    pub dictionaries: u64,
+    /// Their bytes.
+    pub dictionary_bytes: u64,
 }
 
 /// Requests that could not run as one step at one primary.
@@ -276,6 +299,8 @@ pub struct MemoryInfo {
     pub maxmemory_policy: String,
     /// Whether defragmentation is running.
     pub is_defragmenting: bool,
+    /// Its compressed values.
+    pub compression: CompressionInfo,
     /// Values waiting to be freed in the background.
     pub lazyfree_pending: u64,
     /// Those that have been freed there since the start.
@@ -513,6 +538,8 @@ pub struct HyperCacheInfo {
     pub raft_leader: String,
     /// Raft term.
     pub raft_term: u64,
+    /// The feature level of the cluster.
+    pub feature_level: u64,
     /// Commands forwarded to another node.
     pub forwarded_commands: u64,
 }

@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::RwLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use stdx::stores::Compression;
 use store::eviction::Policy;
 
 use super::source::{Place, Settings};
@@ -263,6 +264,15 @@ impl Directives {
     /// Whether every command of a pipeline waits for the earlier ones.
     pub fn has_strict_pipelines(&self) -> bool {
         self.read().value(const { index_of("pipeline-order") }) == &Value::Word("strict")
+    }
+
+    /// When values are compressed, and from which size on.
+    pub fn compression(&self) -> (Compression, u64) {
+        let mode = match self.read().value(const { index_of("compression") }) {
+            Value::Word(name) => Compression::parse(name),
+            _ => None,
+        };
+        (mode.unwrap_or(Compression::Auto), self.number(const { index_of("compression-min-size") }))
     }
 
     /// Whether clients get a MOVED redirect to a key's primary instead of a forwarded reply.

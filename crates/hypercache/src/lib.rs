@@ -3,6 +3,7 @@
 //! `examples/embedded.rs` shows the first. This crate wires the others together, and offers their public
 //! items under the paths that `tests/public_api.rs` pins.
 
+mod background;
 pub mod cli;
 mod daemon;
 mod lazy_free;

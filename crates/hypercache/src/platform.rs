@@ -1,5 +1,6 @@
 //! The process around the node: directives, secrets and its use of memory and CPU time.
 
+use crate::background::BackgroundThread;
 use crate::lazy_free::LazyFreeThread;
 use crate::server::redis_data;
 use crate::shutdown::Shutdown;
@@ -99,6 +100,7 @@ pub struct ServerPlatform {
     memory_at_start: u64,
     /// The thread that frees large values.
     discarded: LazyFreeThread,
+    background: BackgroundThread,
 }
 
 /// In `apart`: the memory of every thread is counted.
@@ -150,6 +152,7 @@ impl ServerPlatform {
             apart_before: AtomicI64::new(0),
             memory_at_start: allocator.used_bytes(),
             discarded: LazyFreeThread::start(allocator),
+            background: BackgroundThread::default(),
             allocator,
         })
     }
@@ -338,6 +341,7 @@ impl Platform for ServerPlatform {
         let soft =
             |limit: BufferLimit| SoftLimit { bytes: size(limit.soft_bytes), seconds: limit.soft_seconds };
         let (replicas_min, lag_seconds) = directives.min_replicas();
+        let (compression, compressed_bytes_min) = directives.compression();
         Limits {
             clients_max: size(directives.maxclients()),
             protected: directives.protected_mode() && !self.allow_insecure_bind,
@@ -360,6 +364,8 @@ impl Platform for ServerPlatform {
             output_soft_pubsub: soft(buffers.pubsub),
             memory_bytes_max: directives.maxmemory(),
             eviction: directives.maxmemory_policy(),
+            compression,
+            compressed_bytes_min: size(compressed_bytes_min),
             transit_bytes_max: directives.maxmemory_clients(),
             piece_bytes: Limits::default().piece_bytes,
             replicas_min: size(replicas_min),
@@ -499,6 +505,10 @@ impl Platform for ServerPlatform {
 
     fn discard(&self, garbage: Garbage) {
         self.discarded.free(garbage);
+    }
+
+    fn run_in_background(&self, job: node::Job) {
+        self.background.run(job);
     }
 
     fn discarded_bytes(&self) -> u64 {

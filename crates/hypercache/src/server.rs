@@ -8,6 +8,7 @@
 //! aof-writer      writes and syncs the append-only log, if there is one                 (durability)
 //! aof-sync        syncs it once a second, with appendfsync everysec                     (durability)
 //! aof-saver       snapshots                                                             (durability)
+//! background      trains dictionaries, once values are compressed                       (node)
 //! standby         follows the source of a standby, with standby-link                    (tools)
 //! backups         takes scheduled backups                                               (tools)
 //! ```

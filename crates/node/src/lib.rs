@@ -29,7 +29,7 @@ pub use base::argv::{Argv, Argv as Words};
 pub use base::cut_clock::CUT_PERIOD;
 pub use base::lease::Lease;
 pub use base::local_call::{CALLER, Call};
-pub use base::platform::{Ended, Fragmentation, Limits, Platform, SoftLimit, Unread};
+pub use base::platform::{Ended, Fragmentation, Job, Limits, Platform, SoftLimit, Unread};
 pub use base::proposal::{ProposalAnswer, ProposalOutcome, replace_users};
 pub use base::slab::{SlabId, SlabId as Key};
 pub use base::stats;

@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 mod big_keys;
 pub(crate) mod clients;
+mod compression;
 pub(crate) mod coordinator;
 pub(crate) mod credit;
 pub(crate) mod cuts;
@@ -172,6 +173,7 @@ pub struct Shared {
     pub(crate) store_limits: store_limits::StoreLimits,
     store_figures: Mutex<BTreeMap<u8, store_figures::Heard>>,
     pub(crate) defrag: Mutex<Defrag>,
+    pub(crate) compression: compression::Compression,
     /// Until when, in monotonic nanoseconds, expiry counts as behind.
     pub(crate) expiry_behind_until: AtomicU64,
     pub(crate) topology: Topology,
@@ -263,6 +265,7 @@ impl Shared {
             store_limits: store_limits::StoreLimits::new(),
             store_figures: Mutex::default(),
             defrag: Mutex::default(),
+            compression: compression::Compression::new(),
             expiry_behind_until: AtomicU64::new(0),
             started,
             settings: Mutex::default(),

@@ -33,6 +33,33 @@ impl Placement {
     }
 }
 
+/// When values are compressed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Compression {
+    /// Once their node or store gets near its limit.
+    Auto,
+    /// From the first one on.
+    Always,
+    /// Never.
+    No,
+}
+
+impl Compression {
+    /// The word that commands and directives use.
+    pub fn name(self) -> &'static str {
+        match self {
+            Compression::Auto => "auto",
+            Compression::Always => "always",
+            Compression::No => "no",
+        }
+    }
+
+    /// The mode of this name.
+    pub fn parse(name: &str) -> Option<Compression> {
+        [Compression::Auto, Compression::Always, Compression::No].into_iter().find(|mode| mode.name() == name)
+    }
+}
+
 /// What holds for the keys of a store.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StoreRules {
@@ -46,11 +73,21 @@ pub struct StoreRules {
     pub persist: bool,
     /// Where its keys are.
     pub placement: Placement,
+    /// `None` for the node's `compression`. Release 0.1.0 does not know it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compression: Option<Compression>,
 }
 
 impl Default for StoreRules {
     fn default() -> StoreRules {
-        StoreRules { maxmemory: 0, policy: None, ttl_seconds: 0, persist: true, placement: Placement::Spread }
+        StoreRules {
+            maxmemory: 0,
+            policy: None,
+            ttl_seconds: 0,
+            persist: true,
+            placement: Placement::Spread,
+            compression: None,
+        }
     }
 }
 
@@ -63,6 +100,7 @@ pub enum StoreRule {
     TtlSeconds(u64),
     Persist(bool),
     Placement(Placement),
+    Compression(Option<Compression>),
 }
 
 impl StoreRules {
@@ -75,6 +113,7 @@ impl StoreRules {
                 StoreRule::TtlSeconds(seconds) => self.ttl_seconds = seconds,
                 StoreRule::Persist(persist) => self.persist = persist,
                 StoreRule::Placement(placement) => self.placement = placement,
+                StoreRule::Compression(mode) => self.compression = mode,
             }
         }
         self
@@ -127,6 +166,17 @@ pub enum StoreRequest {
     Set(String, Vec<StoreRule>),
     /// `STORE DROP`.
     Drop(String),
+}
+
+impl StoreRequest {
+    /// Whether it has the rule that release 0.1.0 does not know.
+    pub fn names_compression(&self) -> bool {
+        match self {
+            StoreRequest::Create(store) | StoreRequest::Configure(store) => store.rules.compression.is_some(),
+            StoreRequest::Set(_, rules) => rules.iter().any(|rule| matches!(rule, StoreRule::Compression(_))),
+            StoreRequest::Drop(_) => false,
+        }
+    }
 }
 
 /// All stores of a cluster. Database 0 always has one.

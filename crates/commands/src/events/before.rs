@@ -75,7 +75,7 @@ impl<'a> Before<'a> {
 }
 
 fn type_of(ctx: &WriteCtx<'_>, db: u8, key: &[u8]) -> Option<&'static str> {
-    ctx.peek_in(db, key).map(|entry| entry.value().type_name())
+    ctx.peek_in(db, key).map(|entry| entry.type_name())
 }
 
 /// Adds `new`, `overwritten` and `type_changed`.

@@ -107,5 +107,5 @@ fn touch(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn type_of(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    reply.simple(ctx.inspect(args.at(1)).map_or("none", |entry| entry.value().type_name()));
+    reply.simple(ctx.inspect(args.at(1)).map_or("none", |entry| entry.type_name()));
 }

@@ -185,23 +185,28 @@ fn help(_ctx: &mut SessionCtx<'_>, _args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn usage(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
-    let outcome = check_samples(args).map(|()| match ctx.peek(args.at(2)) {
+    let outcome = is_plain_wanted(args).map(|is_plain| match ctx.peek(args.at(2)) {
         None => reply.null(),
-        Some(entry) => reply.integer(i64::try_from(entry.memory_bytes()).unwrap_or(i64::MAX)),
+        Some(entry) => {
+            let bytes = if is_plain { entry.plain_memory_bytes() } else { entry.memory_bytes() };
+            reply.integer(i64::try_from(bytes).unwrap_or(i64::MAX));
+        }
     });
     answer(outcome, reply);
 }
 
 /// SAMPLES is only validated: the size of an entry is known without sampling.
-fn check_samples(args: Args<'_>) -> Outcome<()> {
+fn is_plain_wanted(args: Args<'_>) -> Outcome<bool> {
+    let mut is_plain = false;
     let mut argv = args.tail(3).iter();
     while let Some(arg) = argv.next() {
-        if !arg.eq_ignore_ascii_case(b"samples") {
-            return Err(CommandError::Syntax);
-        }
-        if integer(argv.next().ok_or(CommandError::Syntax)?)? < 0 {
+        if arg.eq_ignore_ascii_case(b"plain") {
+            is_plain = true;
+        } else if !arg.eq_ignore_ascii_case(b"samples")
+            || integer(argv.next().ok_or(CommandError::Syntax)?)? < 0
+        {
             return Err(CommandError::Syntax);
         }
     }
-    Ok(())
+    Ok(is_plain)
 }

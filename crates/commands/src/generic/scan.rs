@@ -222,7 +222,7 @@ pub fn scan_partition(
         let wanted = request.type_name.as_ref();
         if matches
             && request.form.slot().is_none_or(|slot| slot_of(key) == slot)
-            && wanted.is_none_or(|wanted| entry.value().type_name().as_bytes().eq_ignore_ascii_case(wanted))
+            && wanted.is_none_or(|wanted| entry.type_name().as_bytes().eq_ignore_ascii_case(wanted))
         {
             keys.push(key.to_vec());
         }

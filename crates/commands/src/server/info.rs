@@ -328,6 +328,20 @@ fn memory(out: &mut Text, data: &InfoData, library_bytes: u64) {
     out.field("active_defrag_running", u8::from(memory.is_defragmenting));
     out.field("lazyfree_pending_objects", memory.lazyfree_pending);
     out.field("lazyfreed_objects", memory.lazyfreed);
+    compression(out, data);
+}
+
+fn compression(out: &mut Text, data: &InfoData) {
+    let compression = &data.memory.compression;
+    out.field("used_memory_dataset_plain", data.memory.dataset + compression.values.saved_bytes());
+    out.field("compression", compression.mode);
+    out.field("compression_running", u8::from(compression.is_running));
+    out.field("compressed_keys", compression.values.keys);
+    out.field("compressed_plain_bytes", compression.values.plain_bytes);
+    out.field("compressed_stored_bytes", compression.values.stored_bytes);
+    out.field("compression_hot_bytes", compression.hot_bytes);
+    out.field("compression_dictionaries", compression.dictionaries);
+    out.field("compression_dictionary_bytes", compression.dictionary_bytes);
 }
 
 fn stats(out: &mut Text, data: &InfoData) {
@@ -531,6 +545,7 @@ fn hypercache(out: &mut Text, data: &InfoData) {
     out.field("replica_read_waits", node.replica_read_waits);
     out.field("doubts_resolved", node.doubts_resolved);
     out.field("raft_leader", &node.raft_leader);
+    out.field("feature_level", node.feature_level);
     out.field("raft_term", node.raft_term);
     out.field("forwarded_commands", node.forwarded_commands);
 }

@@ -3,12 +3,12 @@
 use super::shown;
 use crate::config_commands::parse_memory;
 use stdx::stores::{
-    Placement, STORE_NAME_BYTES_MAX, STORE_TTL_SECONDS_MAX, Store, StoreDefinition, StoreRule, StoreRules,
-    is_store_name,
+    Compression, Placement, STORE_NAME_BYTES_MAX, STORE_TTL_SECONDS_MAX, Store, StoreDefinition, StoreRule,
+    StoreRules, is_store_name,
 };
 use store::eviction::Policy;
 
-/// The value of `POLICY` that stands for the node's `maxmemory-policy`.
+/// The value of `POLICY` and `COMPRESSION` that stands for the node's directive.
 const NODE_POLICY: &str = "default";
 
 /// A store with only the rules that are named. The directive `store` leaves the others as they are.
@@ -57,10 +57,12 @@ pub fn line(store: &Store) -> String {
     format!("{} DB {} {}", store.name, store.db, describe(&store.rules))
 }
 
-/// The options that set all of these rules.
+/// The options that set all of these rules. `COMPRESSION default` is left out, since release 0.1.0 would refuse it.
 pub fn describe(rules: &StoreRules) -> String {
+    let compression =
+        rules.compression.map(|mode| format!(" COMPRESSION {}", mode.name())).unwrap_or_default();
     format!(
-        "MAXMEMORY {} POLICY {} TTL {} PERSIST {} PLACEMENT {}",
+        "MAXMEMORY {} POLICY {} TTL {} PERSIST {} PLACEMENT {}{compression}",
         rules.maxmemory,
         rules.policy.as_deref().unwrap_or(NODE_POLICY),
         rules.ttl_seconds,
@@ -120,9 +122,14 @@ fn options(words: &[&[u8]]) -> Result<(Option<u8>, Vec<StoreRule>), String> {
             ("PLACEMENT", "spread") => rules.push(StoreRule::Placement(Placement::Spread)),
             ("PLACEMENT", "together") => rules.push(StoreRule::Placement(Placement::Together)),
             ("PLACEMENT", _) => return Err(wrong("spread or together")),
+            ("COMPRESSION", NODE_POLICY) => rules.push(StoreRule::Compression(None)),
+            ("COMPRESSION", _) => {
+                let mode = Compression::parse(&value).ok_or_else(|| wrong("auto, always, no or default"))?;
+                rules.push(StoreRule::Compression(Some(mode)));
+            }
             _ => {
                 return Err(format!(
-                    "syntax error: '{}' is none of DB, MAXMEMORY, POLICY, TTL, PERSIST and PLACEMENT",
+                    "syntax error: '{}' is none of DB, MAXMEMORY, POLICY, TTL, PERSIST, PLACEMENT and COMPRESSION",
                     shown(pair[0])
                 ));
             }

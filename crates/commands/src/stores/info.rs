@@ -17,7 +17,7 @@ pub(super) fn info(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'
     let figures = ctx.host.store_figures(store.db).named();
     let policy = Policy::of_store(rules).map(|it| it.name().to_owned());
     let policy = policy.unwrap_or_else(|| ctx.host.info().memory.maxmemory_policy);
-    reply.map(7 + figures.len());
+    reply.map(8 + figures.len());
     text("name", &store.name, reply);
     number("db", store.db.into(), reply);
     number("maxmemory", rules.maxmemory, reply);
@@ -28,6 +28,7 @@ pub(super) fn info(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'
     for (name, value) in figures {
         number(name, value, reply);
     }
+    text("compression", rules.compression.map_or("default", |mode| mode.name()), reply);
 }
 
 fn text(name: &str, value: &str, reply: &mut Reply<'_>) {

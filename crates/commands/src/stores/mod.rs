@@ -80,7 +80,7 @@ const SUBCOMMANDS: &[Command] = &[
 const HELP: &[&str] = &[
     "CREATE <name> [DB <index>] [<rule> <value> ...]",
     "    Create a store. Its rules are MAXMEMORY <bytes>, POLICY <policy>, TTL <seconds>,",
-    "    PERSIST (YES|NO) and PLACEMENT (SPREAD|TOGETHER).",
+    "    PERSIST (YES|NO), PLACEMENT (SPREAD|TOGETHER) and COMPRESSION (AUTO|ALWAYS|NO|DEFAULT).",
     "SET <name> <rule> <value> [<rule> <value> ...]",
     "    Change rules of a store. PLACEMENT can change only while it is empty.",
     "INFO <name>",

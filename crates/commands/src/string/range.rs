@@ -103,7 +103,7 @@ fn length_of(ctx: &mut WriteCtx<'_>, key: &[u8]) -> Outcome<Option<u64>> {
 fn strlen(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     let outcome = match ctx.get(args.at(1)) {
         None => Ok(0),
-        Some(entry) => string_of(&entry).map(|string| string.len() as i64),
+        Some(entry) => entry.string_len().map(|len| len as i64).ok_or(CommandError::WrongType),
     };
     answer_integer(outcome, reply);
 }

@@ -15,6 +15,7 @@ use commands::server::debug::DebugAccess;
 use effect::IdempotenceLimits;
 use std::time::Duration;
 use stdx::NodeId;
+use stdx::stores::Compression;
 use store::Garbage;
 use store::eviction::Policy;
 
@@ -109,6 +110,10 @@ pub trait Platform: Send + Sync {
     fn discard(&self, garbage: Garbage) {
         drop(garbage);
     }
+    /// Runs a job of many milliseconds, on another thread if there is one. No lock is held.
+    fn run_in_background(&self, job: Job) {
+        job();
+    }
     /// Bytes discarded but not freed yet.
     fn discarded_bytes(&self) -> u64 {
         0
@@ -140,6 +145,9 @@ pub trait Platform: Send + Sync {
 /// Callback for the result of a long operation. An error's text follows `ERR `; an empty one leaves the
 /// client without a reply.
 pub type Ended = Box<dyn FnOnce(Result<(), String>) + Send>;
+
+/// Work for [`Platform::run_in_background`].
+pub type Job = Box<dyn FnOnce() + Send>;
 
 /// Input from a client or another node that no worker has read yet.
 #[derive(Clone, Copy, Debug)]
@@ -215,6 +223,10 @@ pub struct Limits {
     pub memory_bytes_max: u64,
     /// The eviction policy at that limit.
     pub eviction: Policy,
+    /// `compression`. It is off unless a platform sets it.
+    pub compression: Compression,
+    /// `compression-min-size`.
+    pub compressed_bytes_min: usize,
     /// Most bytes in transit (`maxmemory-clients`); 0: it follows from `memory_bytes_max`.
     pub transit_bytes_max: u64,
     /// Long frames and records are sent between nodes in pieces of this size.
@@ -305,6 +317,8 @@ impl Default for Limits {
             output_soft_pubsub: SoftLimit { bytes: 8 * 1024 * 1024, seconds: 60 },
             memory_bytes_max: 0,
             eviction: Policy::NoEviction,
+            compression: Compression::No,
+            compressed_bytes_min: 48,
             transit_bytes_max: 0,
             piece_bytes: 256 * 1024,
             replicas_min: 0,

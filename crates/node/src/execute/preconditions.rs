@@ -121,7 +121,7 @@ impl Executor<'_> {
             let at =
                 states.binary_search_by_key(&self.layout.partition_of(self.db, key), |(id, _)| *id).ok()?;
             let store = &states[at].1.store;
-            Some(store.peek(self.db, key, store.hash(key), self.wall)?.memory_bytes())
+            Some(store.peek(self.db, key, store.hash(key), self.wall)?.plain_memory_bytes())
         };
         sources.filter_map(|(at, _)| bytes_of(args.get(at)?)).sum()
     }

@@ -226,10 +226,12 @@ impl Shared {
             return Message::MayUse { evict_above: u64::MAX, refuse_above: None };
         }
         let limit = self.credits.limit_under(limit);
+        let is_shrinking = self.compression.is_urgent_at(self.memory_kept()) && self.compress_for(0, now);
         let holdings = &mut *self.credits.holdings.lock();
         holdings.of_primaries.extend(victims.map(|victims| (primary, (victims, now))));
         self.credits.set_leeways(holdings, self.me(), limit);
         let used = self.memory_kept().saturating_sub(holdings.stale_bytes);
+        let used = if is_shrinking { super::compression::Compression::expected(used, limit) } else { used };
         let evicting = holdings.of_primaries.values().filter(|(victims, _)| victims.bytes > 0).count() as u64;
         let most =
             if evicting > 0 || holdings.own.bytes > 0 { limit + limit / REFUSAL_LEEWAY_SHARE } else { limit };

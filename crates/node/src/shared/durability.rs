@@ -137,9 +137,14 @@ impl Shared {
         if state.store.transaction_bytes() > 0 {
             self.cuts.last_transaction.fetch_max(state.store.cut(), Ordering::Relaxed);
         }
+        state.count_data();
         let garbage = state.store.take_garbage();
         drop(state);
+        drop(partition_locks);
         self.free(garbage);
+        if self.compression.is_outdated() || self.compression.is_urgent_at(self.memory_kept()) {
+            self.compress_for(0, self.clock.mono());
+        }
         applied
     }
 

@@ -27,6 +27,7 @@ impl Shared {
         info.server.tcp_port = self.config.resp_port;
         info.server.io_threads_active = self.config.workers > 1;
         info.memory.dataset = figures.data_bytes;
+        info.memory.compression = self.compression.info(figures.compressed, self.limits().compression);
         info.memory.in_transit = self.transit_bytes_beside(figures.data_bytes);
         info.memory.is_defragmenting = self.defrag.lock().is_under_way();
         info.memory.scripts = self.scripts.lock().len() as u64;
@@ -142,6 +143,7 @@ impl Shared {
 
     fn fill_hypercache(&self, info: &mut InfoData, routing: &Routing, now: Mono) {
         let own = &mut info.hypercache;
+        own.feature_level = routing.map.feature_level().number().into();
         let map = &routing.map;
         let counts = map.counts_of(self.me());
         own.node_id = self.me().0;

@@ -107,10 +107,6 @@ impl Memory {
         let least = samples.iter().map(|(_, bytes)| *bytes).min().unwrap_or(0);
         self.overhead_bytes.store(self.overhead_bytes.load(Relaxed).max(least).min(rest), Relaxed);
     }
-
-    fn data_and_evictor_bytes(&self) -> u64 {
-        self.data.bytes.load(Relaxed) + self.evictor_bytes.load(Relaxed)
-    }
 }
 
 impl Shared {
@@ -125,6 +121,7 @@ impl Shared {
         if !self.memory.data.is_on.swap(is_on, Relaxed) && is_on {
             self.partition_locks().iter().for_each(|handle| handle.state.lock().recount_data());
         }
+        self.compression.follow_limits(limits);
         if is_new {
             self.credits.limit_set_at.store(self.clock.mono().0, Relaxed);
             let used = self.memory_kept();
@@ -152,10 +149,18 @@ impl Shared {
         if planted("evict-for-what-is-in-transit") {
             return self.memory_allocated();
         }
-        self.memory.data_and_evictor_bytes() + self.memory.overhead_bytes.load(Relaxed)
+        self.memory.data.bytes.load(Relaxed)
+            + self.bytes_beside_data()
+            + self.memory.overhead_bytes.load(Relaxed)
     }
 
-    /// What is allocated and not about to be freed, staged beside the data, or kept for followers.
+    /// What is counted exactly, but in no partition.
+    #[inline]
+    fn bytes_beside_data(&self) -> u64 {
+        self.memory.evictor_bytes.load(Relaxed) + self.compression.compressor.dictionary_bytes()
+    }
+
+    /// What is allocated and not about to be freed, staged beside the data, or kept for followers or the trainer.
     fn memory_allocated(&self) -> u64 {
         // In this order: what is freed in between must not be missed by both.
         let discarded = self.platform.discarded_bytes();
@@ -163,6 +168,7 @@ impl Shared {
             .memory_used()
             .unwrap_or(0)
             .saturating_sub(discarded + self.uncounted_bytes() + self.followers.bytes.load(Relaxed))
+            .saturating_sub(self.compression.compressor.sample_bytes())
     }
 
     /// Memory in transit now, if there is a budget for it.
@@ -172,7 +178,7 @@ impl Shared {
 
     /// Memory in transit, given that partitions hold `data_bytes`.
     pub(crate) fn transit_bytes_beside(&self, data_bytes: u64) -> u64 {
-        let others = self.memory.evictor_bytes.load(Relaxed) + self.memory.overhead_bytes.load(Relaxed);
+        let others = self.bytes_beside_data() + self.memory.overhead_bytes.load(Relaxed);
         self.memory_allocated().saturating_sub(data_bytes + others)
     }
 
@@ -277,7 +283,9 @@ impl Shared {
         if self.longest_turn(now) > LONG_TRANSACTION {
             buffered = u64::MAX;
         }
-        let rest = self.memory_allocated().saturating_sub(self.memory.data_and_evictor_bytes());
+        let rest = self
+            .memory_allocated()
+            .saturating_sub(self.memory.data.bytes.load(Relaxed) + self.bytes_beside_data());
         self.memory.estimate_overhead(now, rest, buffered.saturating_mul(COPIES));
         for queue in [&self.memory.client_reservations, &self.memory.peer_reservations] {
             queue.grant(self.transit_budget().saturating_sub(self.transit_bytes()));

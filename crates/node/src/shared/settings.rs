@@ -110,6 +110,7 @@ impl Shared {
 
     /// Applies the settings of `map` that are new to this node.
     pub fn follow_settings(&self, map: &ClusterMap) {
+        self.compression.follow_map(map, self.me());
         if let Some(key) = map.hash_key() {
             self.hash_key.store(key, Ordering::Relaxed);
         }

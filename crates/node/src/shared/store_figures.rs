@@ -11,6 +11,9 @@ use protocol::Value;
 use std::collections::BTreeMap;
 use stdx::NodeId;
 
+/// Marks a partition's second row: compressed keys, saved bytes and 0. Release 0.1.0 ignores it, as of no partition.
+const COMPRESSED: u64 = 1 << 32;
+
 /// What was last heard of one database.
 #[derive(Default)]
 pub(super) struct Heard {
@@ -33,8 +36,10 @@ impl Shared {
         for handle in self.partition_locks().iter() {
             let state = handle.state.lock();
             if state.has_whole_copy() {
-                words.extend([u64::from(matches!(state.role, Role::Primary(_))), u64::from(handle.id.0)]);
-                words.extend([state.store.len(db), state.store.expires_len(db), state.store.data_bytes(db)]);
+                let (is_primary, id) = (matches!(state.role, Role::Primary(_)).into(), handle.id.0.into());
+                let (store, compressed) = (&state.store, state.store.compressed_totals(db));
+                words.extend([is_primary, id, store.len(db), store.expires_len(db), store.data_bytes(db)]);
+                words.extend([is_primary, id | COMPRESSED, compressed.keys, compressed.saved_bytes(), 0]);
             }
         }
         words.into_iter().flat_map(u64::to_le_bytes).collect()
@@ -66,7 +71,12 @@ impl Shared {
         let all = self.store_figures.lock();
         let Some(heard) = all.get(&db) else { return figures };
         let foreign = (0..).zip(&totals.is_primary).filter(|(_, is_own)| !**is_own);
-        for [keys, expires, bytes] in foreign.filter_map(|(partition, _)| heard.partitions.get(&partition)) {
+        for (partition, _) in foreign {
+            let row = |id| heard.partitions.get(&id).copied().unwrap_or_default();
+            let ([keys, expires, bytes], [compressed_keys, saved_bytes, _]) =
+                (row(partition), row(partition | COMPRESSED));
+            figures.compressed_keys += compressed_keys;
+            figures.plain_memory += bytes + saved_bytes;
             figures.keys += keys;
             figures.expires += expires;
             figures.used_memory += bytes;
@@ -86,7 +96,18 @@ impl Shared {
         let (keys, expires) = totals.keys.get(&db).copied().unwrap_or_default();
         let used_memory = totals.primary_bytes.get(&db).copied().unwrap_or(0);
         let [hits, misses, expired_keys, evicted_keys] = self.stats.of_database(db);
-        StoreFigures { keys, expires, used_memory, hits, misses, evicted_keys, expired_keys }
+        let compressed = totals.primary_compressed.get(&db).copied().unwrap_or_default();
+        StoreFigures {
+            keys,
+            expires,
+            used_memory,
+            hits,
+            misses,
+            evicted_keys,
+            expired_keys,
+            compressed_keys: compressed.keys,
+            plain_memory: used_memory + compressed.saved_bytes(),
+        }
     }
 
     /// Every store, with the figures of the partitions that this node is primary of.

@@ -161,6 +161,29 @@ impl Shared {
         self.memory.data.usage(Pool::Store(db))
     }
 
+    /// The used share of a store's limit, if it has one and the map is known.
+    pub(super) fn store_fill(&self, db: u8) -> Option<f64> {
+        let quotas = self.store_limits.quotas.lock();
+        let quota = quotas.by_database.get(&db)?;
+        Some((quota.others.used + self.store_usage(db).used) as f64 / quota.limit as f64)
+    }
+
+    /// Whether this node is compressing its part of a store.
+    fn is_store_shrinking(&self, db: u8) -> bool {
+        self.compression.may_gain(db) && self.compression.compressor.of(db).is_on.load(Relaxed)
+    }
+
+    /// A report for the other nodes, which must not evict for what this one is about to compress.
+    fn encode_report(&self, quotas: &Quotas, mut report: Report) -> Vec<u8> {
+        for ((db, usage), quota) in report.usages.iter_mut().zip(quotas.by_database.values()) {
+            if self.is_store_shrinking(*db) {
+                usage.used =
+                    super::compression::Compression::expected(usage.used, quota.limit / quota.primaries);
+            }
+        }
+        report.encode()
+    }
+
     /// Whether a write to this database needs a [verdict](Shared::store_verdict).
     pub(crate) fn is_store_tight(&self, db: u8) -> bool {
         self.store_usage(db).used >= self.store_limits.thresholds[usize::from(db)].load(Relaxed)
@@ -273,6 +296,7 @@ impl Shared {
 
     /// Begins a round if one is needed, and returns the report for all other nodes.
     pub(crate) fn begin_usage_round(&self, now: Mono) -> Option<Vec<u8>> {
+        self.heed_new_compression_rules();
         let quotas = &mut *self.store_limits.quotas.lock();
         let view = quotas.view.filter(|_| !quotas.is_in_round)?;
         let is_due = now.since(quotas.sent_at) >= ROUND_PERIOD;
@@ -288,14 +312,16 @@ impl Shared {
         }
         (quotas.sent, quotas.sent_at, quotas.is_in_round) = (self.report(quotas), now, true);
         quotas.by_database.iter_mut().for_each(|(db, quota)| quota.told = quotas.sent.of(*db));
-        Some(quotas.sent.encode())
+        Some(self.encode_report(quotas, quotas.sent.clone()))
     }
 
     /// Takes another node's report and returns this one's; `None` if it is malformed.
     pub(crate) fn exchange_usage(&self, report: &[u8]) -> Option<Vec<u8>> {
+        self.heed_new_compression_rules();
         let mut quotas = self.store_limits.quotas.lock();
         quotas.hear([Report::decode(report)?]);
-        Some(self.report(&mut quotas).encode())
+        let own = self.report(&mut quotas);
+        Some(self.encode_report(&quotas, own))
     }
 
     /// Ends the round with the reports of the nodes that have answered.
@@ -307,7 +333,7 @@ impl Shared {
             let is_final = quotas.knows_all() || has_silent_node;
             for (db, quota) in &mut quotas.by_database {
                 quota.acknowledged = quota.told.used;
-                if is_final {
+                if is_final && !self.is_store_shrinking(*db) {
                     quota.take_share(self.store_usage(*db));
                 }
             }

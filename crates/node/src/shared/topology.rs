@@ -293,6 +293,7 @@ impl Shared {
             }
         }
         *partition_locks = Arc::new(made);
+        self.compression.review_soon();
     }
 }
 

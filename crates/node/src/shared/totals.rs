@@ -6,6 +6,7 @@ use commands::info::{ReplicaInfo, ReplicationInfo};
 use std::collections::BTreeMap;
 use stdx::NodeId;
 use store::FilterTotals;
+use store::compression::CompressedTotals;
 
 impl Shared {
     /// Keys in one database over the partitions this node is primary of.
@@ -92,6 +93,10 @@ pub(crate) struct Totals {
     pub(crate) expiry_time_sums: BTreeMap<u8, u128>,
     /// Per database: the bytes of those keys.
     pub(crate) primary_bytes: BTreeMap<u8, u64>,
+    /// Per database: the compressed values among them.
+    pub(crate) primary_compressed: BTreeMap<u8, CompressedTotals>,
+    /// All compressed values, whatever the role.
+    pub(crate) compressed: CompressedTotals,
     /// Bytes of keys, values and tables, whatever the role.
     pub(crate) data_bytes: u64,
     /// By database with keys: the bytes of its tables and of its expiry indexes, whatever the role.
@@ -113,6 +118,7 @@ impl Totals {
     pub(crate) fn add(&mut self, state: &mut State) {
         self.data_bytes += state.store.memory_bytes();
         for (db, ..) in state.store.lens().filter(|(_, keys, _)| *keys > 0) {
+            self.compressed += state.store.compressed_totals(db);
             let total = self.index_bytes.entry(db).or_default();
             let (main, expires) = state.store.index_bytes(db);
             *total = (total.0 + main, total.1 + expires);
@@ -139,6 +145,7 @@ impl Totals {
                 *total = (total.0 + keys, total.1 + expires);
                 *self.expiry_time_sums.entry(db).or_default() += state.store.expiry_time_sum(db);
                 *self.primary_bytes.entry(db).or_default() += state.store.data_bytes(db);
+                *self.primary_compressed.entry(db).or_default() += state.store.compressed_totals(db);
             }
         }
     }

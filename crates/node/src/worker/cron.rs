@@ -1,4 +1,4 @@
-//! Background work between turns: expiry and defragmentation.
+//! Background work between turns: expiry, defragmentation and compression.
 
 mod accesses;
 mod defrag;
@@ -22,6 +22,9 @@ pub(crate) struct Cron {
     defrag_at: Mono,
     defrag_wake_at: Mono,
     is_defrag_urgent: bool,
+    /// When compression is due, and whether that is worth waking an idle worker.
+    compress_at: Mono,
+    is_compressing: bool,
 }
 
 impl Cron {
@@ -31,6 +34,8 @@ impl Cron {
             env.now
         } else if env.now >= self.defrag_at {
             self.defrag_at
+        } else if self.is_compressing {
+            self.compress_at.min(self.defrag_wake_at)
         } else {
             self.defrag_wake_at
         }
@@ -43,6 +48,9 @@ impl Cron {
         }
         if env.now >= self.defrag_at {
             self.defragment(env);
+        }
+        if env.now >= self.compress_at {
+            (self.compress_at, self.is_compressing) = env.shared.compress_in_background(env.now);
         }
     }
 }

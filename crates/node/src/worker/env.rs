@@ -104,6 +104,7 @@ impl Env {
         self.limits = self.shared.reload_limits();
         self.shared.set_eviction_policy(self.limits.eviction);
         self.shared.set_memory_limits(&self.limits);
+        self.shared.heed_new_compression_rules();
     }
 
     /// Whether no command waits for a partition without a primary any more: the others of its connection would too.

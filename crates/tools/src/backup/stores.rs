@@ -6,7 +6,10 @@ use crate::import::target::Target;
 use anyhow::{Context, Result, ensure};
 use commands::stores::definition::describe;
 use stdx::limits::DATABASES_DEFAULT;
-use stdx::stores::{DEFAULT_STORE, StoreDefinition, StoreRules};
+use stdx::stores::{Compression, DEFAULT_STORE, StoreDefinition, StoreRules};
+
+/// The feature level from which a cluster takes the rule `COMPRESSION`.
+const COMPRESSION_LEVEL: u32 = 8;
 
 /// Where a store of the backup goes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -87,7 +90,14 @@ impl Stores {
                 Destination::Free => format!("CREATE {name}"),
             };
             if !stays(*destination, target) {
-                send(target, &command, &StoreRules { maxmemory: 0, ttl_seconds: 0, ..rules.clone() })?;
+                let compression = compresses_near_limit(target, rules)?
+                    .then_some(Compression::Always)
+                    .or(rules.compression);
+                send(
+                    target,
+                    &command,
+                    &StoreRules { maxmemory: 0, ttl_seconds: 0, compression, ..rules.clone() },
+                )?;
             }
             target.load_into_store(*db, name)?;
         }
@@ -98,11 +108,26 @@ impl Stores {
     pub(super) fn finish(&self, target: &mut Target) -> Result<String> {
         for (destination, _, store) in &self.0 {
             if !stays(*destination, target) {
-                send(target, &format!("SET {}", store.name), &store.rules)?;
+                let is_reset =
+                    store.rules.compression.is_none() && compresses_near_limit(target, &store.rules)?;
+                let reset = if is_reset { " COMPRESSION default" } else { "" };
+                send(target, &format!("SET {}{reset}", store.name), &store.rules)?;
             }
         }
         Ok(if self.0.is_empty() { String::new() } else { format!("stores restored: {}\n", self.0.len()) })
     }
+}
+
+/// Such a store may hold far more than its limit in plain bytes. It is loaded without the limit, and so with `always`.
+fn compresses_near_limit(target: &mut Target, rules: &StoreRules) -> Result<bool> {
+    if rules.maxmemory == 0 || rules.compression.is_some() {
+        return Ok(rules.maxmemory > 0 && rules.compression == Some(Compression::Auto));
+    }
+    let info = target.ask(&[b"INFO", b"memory", b"hypercache"])?;
+    let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
+    let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name));
+    Ok(field("compression:") == Some("auto")
+        && field("feature_level:").and_then(|it| it.parse().ok()) >= Some(COMPRESSION_LEVEL))
 }
 
 fn send(target: &mut Target, command: &str, rules: &StoreRules) -> Result<()> {

@@ -37,6 +37,9 @@ fn adopt_stores(node: &LocalNode, link: &mut Link, contents: &Contents) -> Resul
         let (name, rules) = (&store.name, describe(&store.rules));
         match map.stores().named(name.as_bytes()) {
             Some(own) if own.rules == store.rules => {}
+            Some(own) if own.rules.compression.is_some() && store.rules.compression.is_none() => {
+                run(format!("STORE SET {name} {rules} COMPRESSION default"))?;
+            }
             Some(_) => drop(run(format!("STORE SET {name} {rules}"))?),
             None => drop(run(format!("STORE CREATE {name} DB {db} {rules}"))?),
         }

@@ -63,8 +63,10 @@ impl<'a> Pattern<'a> {
         let Pattern::Key { field, .. } = self else { return None };
         match field {
             // A key of another type counts as missing.
-            Some(field) => hash_of(entry).ok()??.get(field).map(<[u8]>::to_vec),
-            None => match entry?.value() {
+            Some(field) => {
+                entry?.read_once(|entry| hash_of(Some(entry)).ok()??.get(field).map(<[u8]>::to_vec))
+            }
+            None => match entry.filter(|entry| entry.string_len().is_some())?.value() {
                 ValueRef::String(string) => Some(string.bytes().to_vec()),
                 _ => None,
             },

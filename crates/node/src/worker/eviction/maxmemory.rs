@@ -130,7 +130,13 @@ impl Eviction {
         }
         let credits = &env.shared.credits;
         let limit = credits.limit_under(limit);
-        let used = env.shared.memory_kept();
+        let mut used = env.shared.memory_kept();
+        if env.shared.compression.is_urgent_at(used + bytes) {
+            if let Some(room) = self.compress(env, bytes, limit) {
+                return room;
+            }
+            used = env.shared.memory_kept();
+        }
         self.has_grown |= credits.has_grown(used, limit);
         // The limit may have been lowered since the leeways were set.
         let with = |leeway: &AtomicU64| limit + leeway.load(Ordering::Relaxed).min(limit);
@@ -142,6 +148,16 @@ impl Eviction {
         let (room, count) = evict(env, queues, (Pool::Node, aim), patience);
         self.is_evicting |= count > 0 && env.shared.memory_kept() > aim;
         if room == Room::Enough { room } else { env.shared.room_at_hand(with(&credits.refusal_leeway)) }
+    }
+
+    /// Compresses instead of evicting; `None` once that frees too little.
+    #[cold]
+    fn compress(&mut self, env: &Env, bytes: u64, limit: u64) -> Option<Room> {
+        env.shared.compress_for(bytes, env.now).then_some(())?;
+        let used = env.shared.memory_kept();
+        self.has_grown |= env.shared.credits.has_grown(used, limit);
+        self.is_evicting |= used + bytes > limit;
+        Some(if env.shared.eviction.evicts() { Room::Enough } else { env.shared.room_at_hand(limit) })
     }
 
     #[inline(never)]

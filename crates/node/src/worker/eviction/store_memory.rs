@@ -17,7 +17,9 @@ impl Eviction {
     pub(crate) fn keep_store_limits(&mut self, env: &Env, queues: &mut Queues) {
         self.is_evicting_stores = false;
         for db in env.shared.tight_stores().iter() {
-            if let Verdict::Evict(bytes) = env.shared.store_verdict(db) {
+            if env.shared.compress_store(db, env.now) {
+                self.is_evicting_stores = true;
+            } else if let Verdict::Evict(bytes) = env.shared.store_verdict(db) {
                 let (_, count) = evict(env, queues, (Pool::Store(db), bytes), Duration::ZERO);
                 self.is_evicting_stores |= count > 0 && env.shared.store_verdict(db) != Verdict::Go;
             }
@@ -44,14 +46,18 @@ pub(crate) fn admit_to_store(
     let Some(grown) = grown_database(command, args, db).or(is_script.then_some(db)) else {
         return Ok(None);
     };
+    let mut is_shrinking = false;
     if env.shared.is_store_tight(grown) {
         env.shared.count_exactly();
+        is_shrinking = env.shared.compress_store(grown, env.now);
     }
     match env.shared.store_verdict(grown) {
         Verdict::Go if !env.shared.store_limits.exceeds_store(grown, args.tail(1)) => return Ok(None),
         Verdict::Wait => return Err(Refusal::NotNow),
-        Verdict::Evict(bytes) => drop(evict(env, queues, (Pool::Store(grown), bytes), EVICTING_MAX)),
-        Verdict::Go | Verdict::Full => {}
+        Verdict::Evict(bytes) if !is_shrinking => {
+            evict(env, queues, (Pool::Store(grown), bytes), EVICTING_MAX);
+        }
+        Verdict::Go | Verdict::Evict(_) | Verdict::Full => {}
     }
     Ok(env.shared.store_refusal(command, args, db))
 }

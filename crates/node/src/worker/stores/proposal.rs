@@ -27,12 +27,17 @@ pub(crate) enum Failure {
     /// It never had its turn.
     Busy,
     InDoubt(String),
+    /// Some member would not understand it.
+    NotUpgraded,
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Failure::Refused(error) => error.fmt(f),
+            Failure::NotUpgraded => {
+                f.write_str("ERR the rule COMPRESSION needs all nodes upgraded, and the upgrade finalized")
+            }
             Failure::Busy => f.write_str("TRYAGAIN Other changes of stores are under way"),
             Failure::InDoubt(why) => write!(f, "INDOUBT the store may or may not be changed: {why}"),
         }
@@ -46,6 +51,9 @@ impl Proposal {
 
     /// Proposes it if it `is_next` and no other change is under way; returns its result once there is one.
     pub(crate) fn advance(&mut self, env: &Env, is_next: bool) -> Option<Result<(), Failure>> {
+        if self.request.names_compression() && env.routing.map.feature_level() < cluster::FeatureLevel::V0_2 {
+            return Some(Err(Failure::NotUpgraded));
+        }
         let is_over = env.now >= self.deadline;
         // Raft answers once the other members have the request, even those without a data link to this node.
         let is_answered = self.answer.as_ref().is_some_and(|answer| answer.get().is_some());

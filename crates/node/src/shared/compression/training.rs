@@ -1,0 +1,163 @@
+//! When a store is surveyed, and where the trainer gets its samples.
+
+use super::Schedule;
+use super::review::Held;
+use crate::partition::PartitionLocks;
+use crate::shared::Shared;
+use parking_lot::MutexGuard;
+use std::ops::ControlFlow;
+use std::time::Duration;
+use stdx::{Mono, PartitionId, Random};
+use store::compression::{Sample, Samples};
+
+/// A survey is due once this share of a store has been written or removed; after a while, the second.
+const TURNOVER: f64 = 1.0 / 16.0;
+const SLOW_TURNOVER: f64 = 1.0 / 128.0;
+const SLOW_PERIOD: Duration = Duration::from_secs(2);
+/// After a survey that has changed nothing, the next waits for so many times its duration.
+const REST_FACTOR: u32 = 16;
+const REST_MAX: Duration = Duration::from_secs(1);
+/// What is copied under one lock, and most such steps of one draw.
+const COPIED_COST: usize = 128 * 1024;
+const COPIES_MAX: usize = 512;
+
+/// The surveys of one database.
+#[derive(Default)]
+pub(super) struct Surveys {
+    /// Since its compression began, or its last flush. Until then a pass would be in vain.
+    pub(super) has_ended_once: bool,
+    generation: u64,
+    is_queued: bool,
+    /// The last one has left families untried.
+    has_more: bool,
+    /// The share of the data that has changed since the last one.
+    turnover: f64,
+    /// At the last review.
+    keys: u64,
+    bytes: u64,
+    rests_until: Mono,
+}
+
+impl Surveys {
+    pub(super) fn note(&mut self, held: Held, generation: u64) {
+        // A few large values may be most of a store.
+        let by_keys = held.writes.max(self.keys.abs_diff(held.keys)) as f64 / held.keys as f64;
+        self.turnover += by_keys.max(held.bytes.saturating_sub(self.bytes) as f64 / held.bytes as f64);
+        (self.keys, self.bytes) = (held.keys, held.bytes);
+        self.has_ended_once &= std::mem::replace(&mut self.generation, generation) == generation;
+    }
+
+    pub(super) fn is_unfinished(&self) -> bool {
+        !self.has_ended_once || self.is_queued || self.has_more || self.turnover >= TURNOVER
+    }
+
+    fn is_due(&self, now: Mono) -> bool {
+        let enough = if now.since(self.rests_until) >= SLOW_PERIOD { SLOW_TURNOVER } else { TURNOVER };
+        !self.is_queued
+            && (!self.has_ended_once || now >= self.rests_until && (self.has_more || self.turnover >= enough))
+    }
+}
+
+impl Shared {
+    pub(super) fn start_surveys(&self, mut schedule: MutexGuard<'_, Schedule>, now: Mono) {
+        let mut due = Vec::new();
+        for (db, work) in
+            schedule.stores.iter_mut().filter(|(_, work)| work.is_on && work.surveys.is_due(now))
+        {
+            work.surveys.is_queued = true;
+            due.push(*db);
+        }
+        drop(schedule);
+        for db in due {
+            let this = std::sync::Weak::clone(&self.this);
+            self.platform.run_in_background(Box::new(move || {
+                this.upgrade().iter().for_each(|shared| shared.survey(db, false))
+            }));
+        }
+    }
+
+    /// Waits for a store's first survey, or makes it on this thread.
+    pub(super) fn await_first_survey(&self, db: u8) {
+        self.survey(db, true);
+    }
+
+    fn survey(&self, db: u8, is_only_first: bool) {
+        let compression = &self.compression;
+        let mut trainers = compression.trainers.lock();
+        let turnover = match compression.schedule.lock().stores.get_mut(&db) {
+            Some(work) if work.is_on && (work.awaits_survey() || !is_only_first) => {
+                std::mem::take(&mut work.surveys.turnover)
+            }
+            _ => return,
+        };
+        let (locks, began) = (self.partition_locks(), self.clock.mono());
+        let mut values = StoredValues::of(&locks, db);
+        let survey =
+            trainers.entry(db).or_default().survey(&compression.compressor, db, turnover, &mut values);
+
+        let now = self.clock.mono();
+        tracing::debug!(db, ?survey, time = ?now.since(began), "surveyed values for compression");
+        let mut schedule = compression.schedule.lock();
+        let Some(work) = schedule.stores.get_mut(&db).filter(|work| work.is_on) else { return };
+        if survey.has_changed || work.awaits_survey() || survey.has_backlog && work.partitions_left == 0 {
+            work.begin_pass(locks.len());
+        }
+        let surveys = &mut work.surveys;
+        surveys.has_ended_once = true;
+        surveys.is_queued &= is_only_first;
+        surveys.has_more = survey.has_trained;
+        surveys.rests_until =
+            if survey.has_changed { now } else { now + (now.since(began) * REST_FACTOR).min(REST_MAX) };
+        self.publish_urgency(&schedule, None);
+    }
+}
+
+/// The values of one database in all partitions.
+struct StoredValues<'a> {
+    locks: &'a PartitionLocks,
+    db: u8,
+    /// By partition.
+    keys: Vec<u64>,
+}
+
+impl StoredValues<'_> {
+    fn of(locks: &PartitionLocks, db: u8) -> StoredValues<'_> {
+        let mut guard = crate::partition::CachedGuard::default();
+        let keys = (0..locks.len())
+            .map(|id| guard.switch_to(locks, PartitionId(id)).map_or(0, |state| state.store.len(db)));
+        StoredValues { locks, db, keys: keys.collect() }
+    }
+}
+
+impl Samples for StoredValues<'_> {
+    /// Runs of neighbours, each from a partition that is chosen by the keys that it has left.
+    fn draw(&mut self, visit: &mut dyn FnMut(Sample) -> ControlFlow<()>) -> f64 {
+        // The same data gives the same samples, so that no chance is taken for drift.
+        let mut random = Random::seeded(0);
+        let (mut left, mut positions) = (self.keys.clone(), vec![0; self.keys.len()]);
+        let mut seen = 0.0;
+        for _ in 0..COPIES_MAX {
+            let mut rank = random.below(left.iter().sum::<u64>().max(1));
+            let chosen =
+                left.iter().position(|keys| rank.checked_sub(*keys).map(|rest| rank = rest).is_none());
+            let Some((at, handle)) =
+                chosen.and_then(|at| Some((at, self.locks.get(PartitionId(at as u16))?)))
+            else {
+                break;
+            };
+            let mut samples = Vec::new();
+            let walked =
+                handle.state.lock().store.sample_values(self.db, positions[at], COPIED_COST, &mut samples);
+            positions[at] = walked.next.unwrap_or(0);
+            left[at] = walked.next.map_or(0, |_| left[at].saturating_sub(walked.keys));
+
+            let len = samples.len();
+            let last = samples.into_iter().position(|sample| visit(sample).is_break());
+            seen += walked.keys as f64 * last.map_or(1.0, |last| (last + 1) as f64 / len as f64);
+            if last.is_some() {
+                break;
+            }
+        }
+        self.keys.iter().sum::<u64>().max(1) as f64 / seen.max(1.0)
+    }
+}
