@@ -169,6 +169,8 @@ pub struct Sample {
     pub memory_bytes: u64,
     /// Bytes in use beyond those at the start.
     pub memory_used_bytes: u64,
+    /// Bytes that compression saves.
+    pub memory_saved_bytes: u64,
     /// `maxmemory`; 0 for no limit.
     pub memory_max_bytes: u64,
     /// Clients connected.
@@ -354,6 +356,7 @@ impl Plane for NodePlane {
             keys: info.keyspace.iter().map(|db| db.keys).sum(),
             memory_bytes: info.memory.dataset,
             memory_used_bytes: info.memory.used.saturating_sub(info.memory.startup),
+            memory_saved_bytes: info.memory.compression.values.saved_bytes(),
             memory_max_bytes: info.memory.maxmemory,
             connections: info.clients.connected,
             latency,

@@ -41,6 +41,8 @@ pub struct NodeStats {
     pub lookups: Option<u64>,
     /// Bytes in use beyond those at the start: what `maxmemory` limits.
     pub memory_used_bytes: Option<u64>,
+    /// Bytes that compression saves.
+    pub memory_saved_bytes: Option<u64>,
     /// `maxmemory`; 0 for no limit.
     pub memory_max_bytes: Option<u64>,
     /// Keys it is primary of.
@@ -180,6 +182,7 @@ fn difference(before: &Sample, now: &Sample, elapsed: Duration) -> NodeStats {
         lookups_per_second: Some(per_second(0, hits + misses)),
         lookups: Some(now.hits + now.misses),
         memory_used_bytes: Some(now.memory_used_bytes),
+        memory_saved_bytes: Some(now.memory_saved_bytes),
         memory_max_bytes: Some(now.memory_max_bytes),
         keys: now.keys,
         memory_bytes: now.memory_bytes,

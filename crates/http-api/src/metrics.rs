@@ -3,6 +3,7 @@
 //! Every series has the label `node`. Counters restart from zero with the process and after
 //! `CONFIG RESETSTAT`; a command's duration is its execution, and a request's includes its waits.
 
+mod compression;
 mod requests;
 mod storage;
 mod stores;
@@ -38,6 +39,7 @@ pub(crate) fn response(server: &Server) -> Response<Body> {
     write_cluster(&mut text, &figures);
     write_placement(&mut text, server);
     storage::write(&mut text, &figures);
+    compression::write(&mut text, &figures.info.memory);
     stores::write(&mut text, &figures.info.stores);
     write_losses(&mut text, &figures);
     write_syncs(&mut text, &figures);

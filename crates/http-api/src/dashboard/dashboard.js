@@ -120,6 +120,8 @@
       const fullest = Math.max(...nodes.map((node) => used(node) / node.memory_max_bytes));
       note = 'of ' + bytes(sum((node) => node.memory_max_bytes)) + ', fullest ' + percent(fullest);
     }
+    const saved = sum((node) => node.memory_saved_bytes || 0);
+    if (saved) note += '; ' + bytes(sum(used) + saved) + ' uncompressed';
     $('memory').textContent = bytes(sum(used));
     $('memory-note').textContent = note;
   }

@@ -15,6 +15,9 @@ pub(super) fn write(text: &mut Text, stores: &[StoreInfo]) {
     family("keys", gauge, "Keys whose primary is this node.", |it| it.figures.keys);
     family("expiring_keys", gauge, "Keys with a TTL whose primary is this node.", |it| it.figures.expires);
     family("memory_bytes", gauge, "Memory of keys whose primary is this node.", |it| it.figures.used_memory);
+    family("plain_memory_bytes", gauge, "What that memory would be without compression.", |it| {
+        it.figures.plain_memory
+    });
     family("memory_max_bytes", gauge, "The limit in the whole cluster; 0: none.", |it| it.maxmemory);
     family("hits_total", counter, "Reads that found their key.", |it| it.figures.hits);
     family("misses_total", counter, "Reads that did not find their key.", |it| it.figures.misses);

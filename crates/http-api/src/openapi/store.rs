@@ -119,9 +119,11 @@ pub(crate) fn shown() -> Value {
     let config = object(&json!({
         "db": "integer", "eviction_policy": "string", "max_memory": "string", "default_ttl": "string",
         "persistence": {"enum": ["enabled", "disabled"]}, "placement": {"enum": ["spread", "together"]},
+        "compression": {"enum": ["auto", "always", "no", "default"]},
     }));
     let stats = object(&json!({
         "total_items": "integer", "expiring_items": "integer", "total_memory": "integer",
+        "plain_memory": "integer", "compressed_items": "integer",
         "hit_count": "integer", "miss_count": "integer", "eviction_count": "integer",
         "expired_count": "integer", "hit_rate": {"type": "number", "description": "In percent."},
     }));

@@ -46,9 +46,15 @@ const PLACEMENT: Field = Field::optional(
     Kind::Word(|| vec!["spread", "together"]),
     "Whether it lives on one primary.",
 );
+const COMPRESSION: Field = Field::optional(
+    "compression",
+    Kind::Word(|| vec!["auto", "always", "no", "default"]),
+    "When its values are compressed; by default as the nodes are configured.",
+);
 const FILTER: Field = Field::optional("cuckoo_filter", Kind::Boolean, "No effect: lookups need no filter.");
-pub(crate) const CREATE: &[Field] = &[NAME, POLICY, MEMORY, TTL, PERSISTENCE, DB, PLACEMENT, FILTER];
-pub(crate) const UPDATE: &[Field] = &[POLICY, MEMORY, TTL, PERSISTENCE, PLACEMENT];
+pub(crate) const CREATE: &[Field] =
+    &[NAME, POLICY, MEMORY, TTL, PERSISTENCE, DB, PLACEMENT, COMPRESSION, FILTER];
+pub(crate) const UPDATE: &[Field] = &[POLICY, MEMORY, TTL, PERSISTENCE, PLACEMENT, COMPRESSION];
 
 pub(crate) async fn list(call: Call<'_>) -> Answer {
     let mut exchange = Exchange::about(String::new(), call).await?;
@@ -114,6 +120,7 @@ fn options(input: &mut Input) -> Vec<Vec<u8>> {
         ("TTL", input.take(&TTL)),
         ("PERSIST", persist),
         ("PLACEMENT", input.take(&PLACEMENT)),
+        ("COMPRESSION", input.take(&COMPRESSION)),
     ];
     options.into_iter().filter_map(|(name, value)| Some([name.into(), value?])).flatten().collect()
 }
@@ -148,12 +155,15 @@ fn config_and_stats(info: protocol::Value) -> Result<[Value; 2], Failure> {
         "default_ttl": units::show(number("ttl")?, units::SECONDS),
         "persistence": if text("persist")? == "yes" { "enabled" } else { "disabled" },
         "placement": text("placement")?,
+        "compression": text("compression")?,
     });
     let (hits, misses) = (number("hits")?, number("misses")?);
     let stats = json!({
         "total_items": number("keys")?,
         "expiring_items": number("expires")?,
         "total_memory": number("used_memory")?,
+        "plain_memory": number("plain_memory")?,
+        "compressed_items": number("compressed_keys")?,
         "hit_count": hits,
         "miss_count": misses,
         "hit_rate": 100.0 * hits as f64 / (hits + misses).max(1) as f64,

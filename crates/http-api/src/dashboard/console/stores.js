@@ -20,6 +20,7 @@ const COLUMNS = {
   DB: "number",
   Keys: "number",
   Memory: "number",
+  Uncompressed: "number",
   "Hit ratio": "number",
   Evicted: "number",
   Policy: "",
@@ -37,6 +38,7 @@ async function edit({ store, refresh }, info) {
     policy: choice("Eviction policy", POLICIES),
     ttl: seconds("Default TTL in seconds"),
     persist: choice("Persist", ["yes", "no"]),
+    compression: choice("Compression", ["default", "auto", "always", "no"]),
     ...(info
       ? {}
       : {
@@ -78,6 +80,7 @@ function row(context, info) {
     info.db,
     count(info.keys),
     size(info.used_memory) + (info.maxmemory === "0" ? "" : ` of ${size(info.maxmemory)}`),
+    info.compressed_keys === "0" ? "–" : size(info.plain_memory),
     reads ? `${((100 * Number(info.hits)) / reads).toFixed(1)}%` : "–",
     count(info.evicted_keys),
     info.policy,
