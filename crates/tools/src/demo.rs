@@ -4,6 +4,7 @@
 //! RESP, and the kill is a SIGKILL. The nodes exit with the demo: at its end, on Ctrl-C and SIGTERM, on a
 //! panic (`Nodes` stops them when dropped), and even when the demo is killed (`--stop-with-parent`).
 
+mod compression;
 mod nodes;
 mod resp;
 mod scenario;

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 const LIMIT_S: f64 = 15.0;
-const ALL_PASSED: &str = "7/7";
+const ALL_PASSED: &str = "8/8";
 
 /// Runs the demo once and checks its output and exit status.
 pub(crate) fn run(context: &Context) -> Result<Report> {
@@ -21,7 +21,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
     let printed = String::from_utf8_lossy(&output.stdout);
     let mut report = Report::default();
     let passed = printed.lines().rev().find(|line| line.contains(ALL_PASSED));
-    report.require("all seven steps pass", passed.is_some(), passed.map_or("no 7/7", |_| ALL_PASSED));
+    report.require("all eight steps pass", passed.is_some(), passed.map_or("no 8/8", |_| ALL_PASSED));
     report.require("exit code 0", output.status.success(), output.status);
     report.at_most("time", seconds, LIMIT_S, "s");
     if !report.passed() {

@@ -22,16 +22,23 @@ pub(super) enum Reply {
 
 /// Sends `command` to the node at `address`; an error reply or a broken connection is an `Err`.
 pub(super) fn ask(address: &str, command: &[&str]) -> Result<Reply> {
+    ask_in(address, stdx::stores::DEFAULT_STORE, command)
+}
+
+/// The same in a store.
+pub(super) fn ask_in(address: &str, store: &str, command: &[&str]) -> Result<Reply> {
     let exchange = || -> Result<Reply> {
         let target: SocketAddr = address.parse().ok().context("not an address")?;
         let mut stream = TcpStream::connect_timeout(&target, TIMEOUT)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         let mut request = Vec::new();
+        protocol::encode_command(&mut request, &["SELECT", store]);
         protocol::encode_command(&mut request, command);
         stream.write_all(&request)?;
-        read_reply(&mut BufReader::new(stream))
+        let mut replies = BufReader::new(stream);
+        read_reply(&mut replies).and_then(|_| read_reply(&mut replies))
     };
-    exchange().with_context(|| format!("{} at {address}", command.join(" ")))
+    exchange().with_context(|| format!("{} at {address}", command[..command.len().min(2)].join(" ")))
 }
 
 fn read_reply(reader: &mut impl BufRead) -> Result<Reply> {

@@ -1,4 +1,4 @@
-//! The seven steps: write, read, delete, overwrite and expire across nodes, then kill and restart a primary.
+//! The steps: write, read, delete, overwrite, expire and compress across nodes, then kill and restart a primary.
 //!
 //! Every step states what must hold and fails with what it saw instead. A failed step does not stop the later
 //! ones, so the report shows every problem.
@@ -16,12 +16,13 @@ use super::screen::{Progress, Screen};
 /// How many steps there are.
 pub(super) const STEPS: usize = TITLES.len();
 
-const TITLES: [&str; 7] = [
+const TITLES: [&str; 8] = [
     "Write on each node",
     "Read every key through the other nodes",
     "Delete through another node",
     "Overwrite from node to node",
     "A key with a TTL expires everywhere",
+    "Similar values shrink together",
     "kill -9 a key's primary, read a survivor",
     "Restart it and see it rejoin",
 ];
@@ -30,6 +31,8 @@ const TITLES: [&str; 7] = [
 const FAILOVER_LIMIT: Duration = Duration::from_secs(10);
 /// How long the killed node may take to be back with all replicas in sync.
 const REJOIN_LIMIT: Duration = Duration::from_secs(20);
+/// How long the nodes may take to train their dictionaries.
+const TRAINING_LIMIT: Duration = Duration::from_secs(20);
 /// The TTL of the fifth step, and how much later than that the key may still be seen.
 const TTL: Duration = Duration::from_secs(1);
 const TTL_SLACK: Duration = Duration::from_millis(1_500);
@@ -61,6 +64,7 @@ impl<'a> Scenario<'a> {
             Scenario::delete,
             Scenario::overwrite,
             Scenario::expire,
+            Scenario::compress,
             Scenario::kill,
             Scenario::rejoin,
         ];
@@ -161,6 +165,11 @@ impl<'a> Scenario<'a> {
         }
         let millis = self.watch.clock.mono().since(written).as_millis();
         Ok(format!("gone on all nodes after {millis} ms, TTL {} ms", TTL.as_millis()))
+    }
+
+    fn compress(&mut self) -> Outcome {
+        super::compression::write(self.nodes.at(0))?;
+        self.watch.until(TRAINING_LIMIT, || super::compression::sizes(self.nodes.at(1)))
     }
 
     fn kill(&mut self) -> Outcome {
