@@ -366,6 +366,9 @@ fn platform(setup: &Setup, machine: &Machine) -> SimPlatform {
         copy_delay: COPY_DELAY,
         ..Limits::default()
     };
+    if setup.compresses {
+        (limits.compression, limits.compressed_bytes_min) = (stdx::stores::Compression::Always, 0);
+    }
     if setup.sends_pieces {
         limits.piece_bytes = PIECE_BYTES;
     }

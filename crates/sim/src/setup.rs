@@ -38,6 +38,8 @@ pub struct Setup {
     pub crashes_in_raft: bool,
     /// Requests, replies and records of more than a few bytes travel in pieces.
     pub sends_pieces: bool,
+    /// `compression always`, even for values that it makes larger.
+    pub compresses: bool,
     /// All nodes have the same flags, with `bootstrap-expect`, and each knows only two others. One that loses
     /// its disk returns under its name, and no operator forgets the old member.
     pub is_unattended: bool,
@@ -80,6 +82,7 @@ impl Setup {
             has_slow_nodes: more.is_multiple_of(3),
             crashes_in_raft: (more >> 16).is_multiple_of(3),
             sends_pieces: (more >> 32).is_multiple_of(4),
+            compresses: (more >> 8).is_multiple_of(2),
             is_unattended: (more >> 48).is_multiple_of(5),
             skews_clocks: stdx::hash::mix64(more).is_multiple_of(3),
             has_strict_pipelines: (stdx::hash::mix64(more) >> 32).is_multiple_of(5),

@@ -32,6 +32,8 @@ impl Limited {
             is_unattended: false,
             crashes_in_raft: false,
             sends_pieces: false,
+            // The checkers count plain bytes.
+            compresses: false,
             ..setup
         });
         world.machines.iter_mut().zip(limits).for_each(|(machine, limit)| machine.memory = (*limit, policy));
