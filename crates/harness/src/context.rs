@@ -1,15 +1,19 @@
 //! The command line of a scenario: server binary, length, seed, and where artefacts go.
 
 use crate::Result;
+use crate::cluster::Options;
 use std::path::{Path, PathBuf};
 use stdx::Random;
 
 /// The options of a scenario.
+#[derive(Clone)]
 pub struct Context {
     /// The `hypercache` program under test.
     pub binary: PathBuf,
     /// True for the sizes that continuous integration uses.
     pub short: bool,
+    /// Whether the scenarios that heed it compress every value.
+    pub compresses: bool,
     /// Overrides a scenario's number of rounds.
     pub rounds: Option<u64>,
     /// Overrides a scenario's number of operations or cases.
@@ -31,6 +35,7 @@ impl Context {
         let mut context = Context {
             binary: root.join("target/dist/hypercache"),
             short: false,
+            compresses: false,
             rounds: None,
             operations: None,
             families: Vec::new(),
@@ -44,6 +49,7 @@ impl Context {
             let mut value = || rest.next().ok_or(format!("{argument} needs a value"));
             match argument.as_str() {
                 "--short" => context.short = true,
+                "--compressed" => context.compresses = true,
                 "--rounds" => context.rounds = Some(value()?.parse()?),
                 "--family" => context.families.push(value()?.clone()),
                 "--operations" | "--commands" => context.operations = Some(value()?.parse()?),
@@ -67,6 +73,15 @@ impl Context {
     /// The number of operations: as given on the command line, else `full` or `short`.
     pub fn operations(&self, full: u64, short: u64) -> u64 {
         self.operations.unwrap_or(if self.short { short } else { full })
+    }
+
+    /// These options with every value compressed, or with none: filler would shrink to nothing.
+    pub fn with_compression(&self, options: Options) -> Options {
+        if self.compresses {
+            options.flag("--compression", "always").flag("--compression-min-size", "0")
+        } else {
+            options.flag("--compression", "no")
+        }
     }
 
     /// Where artefacts for people (screenshots) are kept.

@@ -22,9 +22,10 @@ const CORE_SCENARIOS: &[&str] = &[
     "openapi",
 ];
 
-/// `--full` runs every scenario but these. The first four measure speed ratios, so on a busy machine they
+/// `--full` runs every scenario but these. The first five measure speed ratios, so on a busy machine they
 /// would fail spuriously. The others are campaigns.
-const NOT_IN_TESTS: &[&str] = &["latency", "http", "lua", "standby-speed", "migration", "false-failovers"];
+const NOT_IN_TESTS: &[&str] =
+    &["latency", "http", "lua", "standby-speed", "compression-speed", "migration", "false-failovers"];
 
 /// Clusters that are simulated, each with faults of its own.
 const SIMULATED: &str = "50";

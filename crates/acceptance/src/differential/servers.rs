@@ -92,8 +92,8 @@ impl Servers {
         let processes = [RedisProcess::start(redis, &[])?, RedisProcess::start(valkey, &[])?];
         let single = Options::nodes(1).flag("--replication-factor", "1");
         let clusters = [single, Options::nodes(NODES)]
-            .iter()
-            .map(|options| Cluster::formed(&context.binary, options))
+            .into_iter()
+            .map(|options| Cluster::formed(&context.binary, &context.with_compression(options)))
             .collect::<Result<Vec<_>>>()?;
         let mut ours = Vec::new();
         for (cluster, name) in clusters.iter().zip(["one node", "cluster of three"]) {

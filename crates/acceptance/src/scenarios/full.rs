@@ -82,7 +82,8 @@ fn not_evicting(context: &Context, report: &mut Report) -> Result<()> {
 
 /// A cluster at its limit that waits for no node to come back, and a client of its first node.
 fn filled(context: &Context, policy: &str) -> Result<(Cluster, RespClient)> {
-    let options = Options::nodes(NODES).flag("--maxmemory", &LIMIT_BYTES.to_string());
+    let options =
+        Options::nodes(NODES).flag("--compression", "no").flag("--maxmemory", &LIMIT_BYTES.to_string());
     let options = options.flag("--maxmemory-copy-delay", "0");
     let cluster = Cluster::formed(&context.binary, &options.flag("--maxmemory-policy", policy))?;
     let mut client = connect(&cluster.nodes[0])?;

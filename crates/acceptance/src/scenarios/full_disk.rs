@@ -28,6 +28,7 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
                 .flag("--appendonly", "yes")
                 .flag("--appendfsync", policy)
                 .flag("--maxmemory", "40mb")
+                .flag("--compression", "no")
                 .flag("--auto-aof-rewrite-min-size", "4mb");
             options.machines = true;
             play_without_a_replacement(&Cluster::formed(&context.binary, &options)?, policy, &mut report)?;

@@ -4,6 +4,7 @@ mod addresses;
 mod chart;
 mod clients;
 mod compose;
+mod compression;
 mod console;
 mod cross_node;
 mod dashboard;
@@ -213,6 +214,21 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         name: "resident-memory",
         what: "maxmemory bounds resident memory while the sizes of values shift",
         run: memory::resident::run,
+    },
+    Scenario {
+        name: "compression",
+        what: "real values: how many fit beside Valkey, and that they fit again",
+        run: compression::run,
+    },
+    Scenario {
+        name: "compressed",
+        what: "differential, nemesis and resident-memory with `compression always`",
+        run: compression::run_others,
+    },
+    Scenario {
+        name: "compression-speed",
+        what: "what compression costs reads and writes",
+        run: compression::speed::run,
     },
     Scenario {
         name: "store-limits",

@@ -180,7 +180,7 @@ fn play(
         Options::nodes(nodes).flag("--allow-insecure-bind", "yes").flag("--enable-debug-command", "yes");
     options.hosts = network.nodes();
     options.machines = true;
-    let mut cluster = Cluster::formed(&context.binary, &options)?;
+    let mut cluster = Cluster::formed(&context.binary, &context.with_compression(options))?;
     let addresses = cluster.addresses();
     MultiKey::prepare(&addresses[0])?;
     let stop = AtomicBool::new(false);

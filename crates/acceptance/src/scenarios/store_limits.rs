@@ -29,7 +29,7 @@ struct Case {
 /// With keys spread and skewed, then with nodes that are full as well.
 pub(crate) fn run(context: &Context) -> Result<Report> {
     let mut report = Report::default();
-    let cluster = Cluster::formed(&context.binary, &Options::nodes(NODES))?;
+    let cluster = Cluster::formed(&context.binary, &Options::nodes(NODES).flag("--compression", "no"))?;
     let mut admin = connect(&cluster.nodes[0], "default")?;
     call(&mut admin, "STORE CREATE queue POLICY noeviction")?;
     let limit = context.operations(64, 2) * MB;

@@ -162,7 +162,7 @@ fn connect(node: &NodeAddress) -> Result<RespClient> {
     Ok(RespClient::connect(node.resp, TIMEOUT)?)
 }
 
-fn tool(context: &Context, arguments: &[&str]) -> Result<()> {
+pub(super) fn tool(context: &Context, arguments: &[&str]) -> Result<()> {
     let output = Command::new(&context.binary).args(arguments).output()?;
     if output.status.success() { Ok(()) } else { Err(format!("{arguments:?}: {output:?}").into()) }
 }

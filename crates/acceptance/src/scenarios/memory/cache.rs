@@ -42,7 +42,7 @@ pub(super) struct Peaks {
 impl Cache {
     pub(super) fn start(context: &Context, nodes: usize, megabytes: u64) -> Result<Cache> {
         let limit = megabytes * MEGABYTE as u64;
-        let options = Options::nodes(nodes).flag("--maxmemory", &limit.to_string());
+        let options = context.with_compression(Options::nodes(nodes)).flag("--maxmemory", &limit.to_string());
         let cluster = Cluster::formed(&context.binary, &options.flag("--maxmemory-policy", "allkeys-lru"))?;
         Ok(Cache { cluster, limit, keys: 0 })
     }

@@ -59,7 +59,10 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
 fn start(context: &Context, nodes: usize) -> Result<Cluster> {
     Cluster::formed(
         &context.binary,
-        &Options::nodes(nodes).flag("--maxmemory", &LIMIT.to_string()).flag("--appendonly", "yes"),
+        &context
+            .with_compression(Options::nodes(nodes))
+            .flag("--maxmemory", &LIMIT.to_string())
+            .flag("--appendonly", "yes"),
     )
 }
 

@@ -18,6 +18,8 @@ const KEPT_SHARE: usize = 50;
 /// Each size is written in so many rounds, of a tenth of the capacity each. Kept keys are used after each.
 const ROUNDS: usize = 12;
 const PIPELINE_BYTES: usize = MEGABYTE;
+/// Values are cut from a text of this size.
+const TEXT_BYTES: usize = 8 * MEGABYTE;
 /// Elements of a collection.
 const ELEMENTS: usize = 8;
 /// About what a key takes beside its value.
@@ -79,13 +81,16 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
 
 fn shift(client: &mut RespClient, phases: &[Phase], capacity: usize, kept: &mut Vec<String>) -> Result<()> {
     let mut written = 0usize;
+    // Compression takes a third off random letters, and no dictionary holds much of them.
+    let mut random = stdx::Random::seeded(1);
+    let text: String = (0..TEXT_BYTES).map(|_| char::from(b'a' + random.below(26) as u8)).collect();
     for &(kind, bytes) in phases {
-        let value = "v".repeat(bytes);
         for _ in 0..ROUNDS {
             let (mut requests, mut count) = (Vec::new(), 0);
             for left in (0..capacity / 10 / (bytes + KEY_BYTES)).rev() {
                 let key = format!("key:{written:012}");
-                encode_write(kind, &key, &value, &mut requests);
+                let value = &text[random.below((TEXT_BYTES - bytes) as u64) as usize..][..bytes];
+                encode_write(kind, &key, value, &mut requests);
                 kept.extend(written.is_multiple_of(KEPT_SHARE).then_some(key));
                 (written, count) = (written + 1, count + 1);
                 if left == 0 || requests.len() >= PIPELINE_BYTES {
