@@ -201,7 +201,7 @@ fn hello_reply(ctx: &SessionCtx<'_>, reply: &mut Reply<'_>) {
     reply.bulk(b"role");
     reply.bulk(if ctx.host.site().source.is_some() { b"replica" } else { b"master" });
     reply.bulk(b"modules");
-    reply.array(0);
+    crate::server::modules::write_list(reply);
 }
 
 /// `AUTH [username] password`.

@@ -5,6 +5,7 @@ pub mod command;
 pub mod debug;
 pub mod info;
 pub mod memory;
+pub(crate) mod modules;
 pub mod monitor;
 mod persistence;
 pub(crate) mod refused;

@@ -273,8 +273,7 @@ fn list(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         let value = args.at(4);
         let rows = ctx.host.dialect().all();
         if args.is(3, "module") {
-            // There are no modules.
-            Vec::new()
+            rows.map(|command| command.name).filter(|name| super::modules::has_command(value, name)).collect()
         } else if args.is(3, "aclcat") {
             let category = Categories::from_name(value);
             let within = |command: &&Command| category.is_some_and(|category| command.acl().has(category));

@@ -143,6 +143,15 @@ impl Text {
     }
 }
 
+fn modules(out: &mut Text) {
+    for super::modules::Module { name, version, .. } in super::modules::MODULES {
+        out.field(
+            "module",
+            format_args!("name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]"),
+        );
+    }
+}
+
 fn stores(out: &mut Text, data: &InfoData) {
     for store in &data.stores {
         let figures = store.figures.named().map(|(name, value)| format!("{name}={value}")).join(",");
@@ -191,8 +200,7 @@ fn write_section(out: &mut Text, section: Section, host: &dyn Host, data: &InfoD
         }
         Section::Stores => stores(out, data),
         Section::Requests => requests(out, &data.requests, &host.command_stats()),
-        // There are no modules.
-        Section::Modules => {}
+        Section::Modules => modules(out),
         Section::CommandStats => {
             let all = host.command_stats();
             all.iter()

@@ -83,7 +83,7 @@ const MODULE: &[Command] = &[
         complexity: "O(N) where N is the number of loaded modules.",
         summary: "Returns all loaded modules.",
         tips: &["nondeterministic_output_order"],
-        run: Run::Session(|_, _, reply| reply.array(0)),
+        run: Run::Session(|_, _, reply| super::modules::write_list(reply)),
         ..EMPTY
     },
     Command {

@@ -4,7 +4,10 @@ use crate::double::Client;
 use protocol::Version;
 
 const HELLO3: &str = "%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n8.6.2\r\n$5\r\nproto\r\n:3\r\n$2\r\nid\r\n:7\r\n\
-                      $4\r\nmode\r\n$10\r\nstandalone\r\n$4\r\nrole\r\n$6\r\nmaster\r\n$7\r\nmodules\r\n*0\r\n";
+                      $4\r\nmode\r\n$10\r\nstandalone\r\n$4\r\nrole\r\n$6\r\nmaster\r\n$7\r\nmodules\r\n*3\r\n\
+                      %4\r\n$4\r\nname\r\n$6\r\nReJSON\r\n$3\r\nver\r\n:20800\r\n$4\r\npath\r\n$0\r\n\r\n$4\r\nargs\r\n*0\r\n\
+                      %4\r\n$4\r\nname\r\n$2\r\nbf\r\n$3\r\nver\r\n:20600\r\n$4\r\npath\r\n$0\r\n\r\n$4\r\nargs\r\n*0\r\n\
+                      %4\r\n$4\r\nname\r\n$6\r\nsearch\r\n$3\r\nver\r\n:80800\r\n$4\r\npath\r\n$0\r\n\r\n$4\r\nargs\r\n*0\r\n";
 
 #[test]
 fn hello_switches_versions() {
@@ -12,9 +15,15 @@ fn hello_switches_versions() {
     client.check("HELLO 3", HELLO3);
     assert_eq!(client.session.version, Version::Resp3);
     client.check("HELLO", HELLO3);
-    let resp2 = HELLO3.replace("%7", "*14").replace(":3", ":2");
+    let resp2 = HELLO3.replace("%7", "*14").replace("%4", "*8").replace(":3", ":2");
     client.check("hello 2 setname worker", &resp2);
     assert_eq!(client.session.name, b"worker");
+}
+
+#[test]
+fn module_list_names_the_modules_of_hello() {
+    let (_, modules) = HELLO3.split_once("modules\r\n").expect("the last field");
+    Client::new().check("MODULE LIST", &modules.replace("%4", "*8"));
 }
 
 #[test]

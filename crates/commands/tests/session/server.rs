@@ -89,7 +89,14 @@ fn info_sections() {
             "Requests"
         ]
     );
-    assert_eq!(client.text("INFO modules keyspace"), "# Modules\r\n\r\n# Keyspace\r\n");
+    assert_eq!(
+        client.text("INFO modules keyspace"),
+        "# Modules\r\n\
+         module:name=ReJSON,ver=20800,api=1,filters=0,usedby=[],using=[],options=[]\r\n\
+         module:name=bf,ver=20600,api=1,filters=0,usedby=[],using=[],options=[]\r\n\
+         module:name=search,ver=80800,api=1,filters=0,usedby=[],using=[],options=[]\r\n\
+         \r\n# Keyspace\r\n"
+    );
 }
 
 #[test]
@@ -235,6 +242,8 @@ fn command_list_and_keys() {
     );
     client.check("COMMAND LIST FILTERBY PATTERN CLIENT|GETR*", "*1\r\n$15\r\nclient|getredir\r\n");
     client.check("COMMAND LIST FILTERBY ACLCAT nosuch", "*0\r\n");
+    let filters = client.send("COMMAND LIST FILTERBY MODULE bf");
+    assert_eq!(["bf.add", "cf.add", "json.get"].map(|name| filters.contains(name)), [true, true, false]);
     client.check("COMMAND LIST FILTERBY MODULE json", "*0\r\n");
     client.check("COMMAND LIST FILTERBY x y", "-ERR syntax error\r\n");
     client.check("COMMAND LIST foo", "-ERR syntax error\r\n");
@@ -461,7 +470,6 @@ fn what_is_done_in_another_way_says_so() {
         let reply = client.send(command);
         assert!(reply.starts_with("-ERR ") && reply.contains(says), "{command}: {reply}");
     }
-    client.check("MODULE LIST", "*0\r\n");
     client.check("MODULE nosuch", "-ERR unknown subcommand 'nosuch'. Try MODULE HELP.\r\n");
     assert!(
         client.send("MODULE HELP").starts_with(
