@@ -5,6 +5,8 @@
 //! here, plus a field of [`Config`](super::Config) or a getter of [`Directives`](super::Directives);
 //! [`index_of`] makes a misspelt name there a compile-time error.
 
+// long file: one table, with a row for each directive.
+
 mod secrets;
 
 use super::value::{Kind, Refusal, Value};
@@ -429,7 +431,7 @@ pub const DIRECTIVES: &[Directive] = &[
         "Whether Redis replicas have the JSON module. Otherwise they are refused while there are documents.").live(),
     Directive::new(Cluster, "sentinel-master-name", Kind::Name, "mymaster",
         "The name that SENTINEL MASTERS lists, in which redis-py looks for its service. The other SENTINEL \
-         commands accept any name.").live(),
+         commands accept any name. Empty turns them all off.").live(),
     Directive::new(Cluster, "pipeline-order", Kind::Enum(&["relaxed", "strict"]), "relaxed",
         "Which commands of a pipeline wait until the earlier ones have taken effect on other nodes. `relaxed`: those with several keys, \
          scripts, and those that can wake or notify another client. `strict`: all, at the price of a transaction or a round trip where a key is on \

@@ -11,6 +11,21 @@ use crate::{Args, Command, Flags, Run};
 use protocol::Reply;
 
 const NO_MASTER: &str = "ERR No master to name: this node serves no TCP clients now, ask another one";
+const DISABLED: &str = "ERR SENTINEL is turned off, because sentinel-master-name is empty";
+const NO_SENTINEL: &str = "ERR This node holds data: add it to RedisInsight as a standalone database";
+
+/// How RedisInsight names its connections. It does not add a server that answers MASTERS as a database.
+const REDIS_INSIGHT: &[u8] = b"redisinsight";
+
+/// A handler that runs unless `sentinel-master-name` is empty.
+macro_rules! if_enabled {
+    ($run:path) => {
+        |ctx, args, reply| match master_name(ctx).as_deref() {
+            Some("") => reply.error(DISABLED),
+            _ => $run(ctx, args, reply),
+        }
+    };
+}
 
 const BASE: Command = Command { group: Group::Cluster, since: "2.8.4", ..EMPTY };
 
@@ -24,35 +39,35 @@ pub(crate) const COMMANDS: &[Command] = &[Command {
 }];
 
 const SUBCOMMANDS: &[Command] = &[
-    row("sentinel|ckquorum", 3, "Checks that the node is in touch with a quorum.", check_quorum),
+    row("sentinel|ckquorum", 3, "Checks that the node is in touch with a quorum.", if_enabled!(check_quorum)),
     refused("sentinel|config", -3),
     refused("sentinel|debug", -2),
     refused("sentinel|failover", -3),
     refused("sentinel|flushconfig", 2),
-    row("sentinel|get-master-addr-by-name", 3, "Returns the address of a live node.", address),
-    row("sentinel|get-primary-addr-by-name", 3, "Returns the address of a live node.", address),
+    row("sentinel|get-master-addr-by-name", 3, "Returns the address of a live node.", if_enabled!(address)),
+    row("sentinel|get-primary-addr-by-name", 3, "Returns the address of a live node.", if_enabled!(address)),
     BASE.help("sentinel|help", "6.2.0", |_, _, reply| reply_help(reply, "SENTINEL", HELP)),
     refused("sentinel|info-cache", -2),
     refused("sentinel|is-master-down-by-addr", 6),
-    row("sentinel|master", 3, "Describes this node as the master.", master),
-    row("sentinel|masters", 2, "Lists this node as the only master.", masters),
+    row("sentinel|master", 3, "Describes this node as the master.", if_enabled!(master)),
+    row("sentinel|masters", 2, "Lists this node as the only master.", if_enabled!(masters)),
     refused("sentinel|monitor", 6),
-    row("sentinel|myid", 2, "Returns the ID of this node.", super::my_id),
+    row("sentinel|myid", 2, "Returns the ID of this node.", if_enabled!(super::my_id)),
     row(
         "sentinel|pending-scripts",
         2,
         "Lists notification scripts, of which there are none.",
-        |_, _, reply| reply.array(0),
+        if_enabled!(pending_scripts),
     ),
-    row("sentinel|primaries", 2, "Lists this node as the only primary.", masters),
-    row("sentinel|primary", 3, "Describes this node as the primary.", master),
+    row("sentinel|primaries", 2, "Lists this node as the only primary.", if_enabled!(masters)),
+    row("sentinel|primary", 3, "Describes this node as the primary.", if_enabled!(master)),
     refused("sentinel|remove", 3),
-    row("sentinel|replicas", 3, "Lists the other live nodes as replicas.", replicas),
+    row("sentinel|replicas", 3, "Lists the other live nodes as replicas.", if_enabled!(replicas)),
     refused("sentinel|reset", 3),
-    row("sentinel|sentinels", 3, "Lists the other live nodes as Sentinels.", sentinels),
+    row("sentinel|sentinels", 3, "Lists the other live nodes as Sentinels.", if_enabled!(sentinels)),
     refused("sentinel|set", -5),
     refused("sentinel|simulate-failure", -3),
-    row("sentinel|slaves", 3, "Lists the other live nodes as replicas.", replicas),
+    row("sentinel|slaves", 3, "Lists the other live nodes as replicas.", if_enabled!(replicas)),
 ];
 
 const HELP: &[&str] = &[
@@ -189,8 +204,19 @@ fn master(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 fn masters(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
+    if ctx.session.name.starts_with(REDIS_INSIGHT) {
+        return reply.error(NO_SENTINEL);
+    }
+    write_list(master_name(ctx).and_then(|name| Service::of(ctx).describe_master(name)), reply);
+}
+
+fn master_name(ctx: &SessionCtx<'_>) -> Option<String> {
     let named = ctx.host.config().into_iter().find(|(directive, _)| directive == "sentinel-master-name");
-    write_list(named.and_then(|(_, name)| Service::of(ctx).describe_master(name)), reply);
+    named.map(|(_, name)| name)
+}
+
+fn pending_scripts(_: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
+    reply.array(0);
 }
 
 fn replicas(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {

@@ -92,3 +92,17 @@ fn sentinel_clients_are_told_once_when_a_node_fails_stops_or_leaves() {
     nodes[0].command(&["cluster", "leave"]);
     check();
 }
+
+#[test]
+fn a_node_is_no_sentinel_for_redisinsight_or_without_a_master_name() {
+    let node = Process::start("server", "a", None, &[]);
+    wait_until(&node, crate::process::is_ready);
+    let mut client = node.client();
+    client.check(&[("CLIENT SETNAME redisinsight-common-1", "OK")]);
+    assert!(client.ask(&["SENTINEL", "MASTERS"]).starts_with("-ERR This node holds data"));
+    wait_until(&node, |it| it.client().ask(&["SENTINEL", "MASTERS"]).starts_with("name mymaster "));
+    assert_eq!(client.ask(&["CONFIG", "SET", "sentinel-master-name", ""]), "OK");
+    for line in ["SENTINEL MASTERS", "SENTINEL MYID", "SENTINEL GET-MASTER-ADDR-BY-NAME any"] {
+        node.client().check(&[(line, "-ERR SENTINEL is turned off, because sentinel-master-name is empty")]);
+    }
+}

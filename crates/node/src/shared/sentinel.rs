@@ -21,7 +21,7 @@ pub(super) fn announce_lost_nodes(shared: &Shared, before: &ClusterMap, map: &Cl
             return;
         }
         let named = shared.platform.config().into_iter().find(|(name, _)| name == "sentinel-master-name");
-        let Some((_, name)) = named else { return };
+        let Some((_, name)) = named.filter(|(_, name)| !name.is_empty()) else { return };
         let mut over_tls = HashSet::new();
         if let Some(port) = tls_port(map, me) {
             let suffix = format!(":{port}");
