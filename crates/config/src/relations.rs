@@ -179,7 +179,8 @@ fn ports(settings: &Settings, report: Report<'_>) {
     for (position, first) in PORTS.iter().enumerate() {
         for second in &PORTS[position + 1..] {
             let port = settings.number(*first);
-            if port != 0 && port == settings.number(*second) {
+            let is_fixed = !settings.may_choose_port(*first) && !settings.may_choose_port(*second);
+            if is_fixed && port != 0 && port == settings.number(*second) {
                 let (first_name, second_name) = (DIRECTIVES[*first].name, DIRECTIVES[*second].name);
                 report(&[*second, *first], format!("{second_name} and {first_name} are both {port}"));
             }

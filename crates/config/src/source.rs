@@ -105,6 +105,16 @@ impl Settings {
         &self.settings[index].1
     }
 
+    /// Whether this is the HTTP or gossip port, and the configuration neither sets nor maps it.
+    pub(super) fn may_choose_port(&self, index: usize) -> bool {
+        const PORTS: [(usize, usize); 2] = [
+            (index_of("http-port"), index_of("advertise-http-port")),
+            (index_of("gossip-port"), index_of("advertise-gossip-port")),
+        ];
+        *self.place(index) == Place::Default
+            && PORTS.iter().any(|(port, mapped)| *port == index && self.number(*mapped) == 0)
+    }
+
     /// Sets the directive at `index` of the table.
     pub fn set(&mut self, index: usize, value: Value, place: Place) {
         self.settings[index] = (value, place);

@@ -289,9 +289,10 @@ pub const DIRECTIVES: &[Directive] = &[
         "TCP port for Redis clients (RESP2 and RESP3). 0 takes any free port; with tls-port or unixsocket \
          it opens none, as in Redis.").redis(),
     Directive::new(Network, "http-port", Kind::Port, "8080",
-        "TCP port for the HTTP API, the dashboard, metrics and the links between nodes. 0 takes any free port."),
+        "TCP port for the HTTP API, the dashboard, metrics and the links between nodes. 0 takes any free port. \
+         If it is not set and the default is taken, the node [chooses another](deployment.md#several-nodes-on-one-host)."),
     Directive::new(Network, "gossip-port", Kind::Port, "7946",
-        "UDP port for membership gossip. 0 takes any free port."),
+        "UDP port for membership gossip. 0 takes any free port. If it is not set and the default is taken, the node chooses another."),
     Directive::new(Network, "tls-port", Kind::Port, "0",
         "TCP port for Redis clients over TLS. 0 opens none.").redis(),
     Directive::new(Network, "shard-port", Kind::Number { min: -1, max: 65_535 }, "-1",

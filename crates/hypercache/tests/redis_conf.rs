@@ -129,3 +129,38 @@ fn check_agrees_with_the_server() {
     let (code, errors) = run(dir.path(), "logfile no/log\ndaemonize yes", "server conf", &[]);
     assert!(code == Some(1) && errors.contains("logfile no/log"), "{errors}");
 }
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs a loopback address of its own")]
+fn default_ports_give_way_and_the_choice_outlasts_a_restart() {
+    let ports = free_ports();
+    let [high, low] = ports[0].to_be_bytes();
+    let dirs = ports.map(|_| tempfile::tempdir().expect("a temporary directory"));
+    let daemons = dirs.each_ref().map(|dir| Daemon(dir.path().join("pid")));
+    let start = |nth: usize, more: &str| {
+        let text = format!("daemonize yes\ndir .\npidfile pid\nlogfile log\nport {}\n{more}", ports[nth]);
+        run(dirs[nth].path(), &text, &format!("server conf --bind 127.1.{high}.{low} 127.0.0.1"), &[])
+    };
+    for order in [[0, 1], [1, 0]] {
+        for nth in order {
+            assert_eq!(start(nth, ""), (Some(0), String::new()));
+            Client::connect(ports[nth]).expect("it listens").check(&[
+                ("CONFIG GET http-port", ["http-port 8080", "http-port 18080"][nth]),
+                ("CONFIG GET gossip-port", ["gossip-port 7946", "gossip-port 17946"][nth]),
+            ]);
+        }
+        let (code, error) = start(2, ["http-port 8080", "advertise-http-port 80"][order[0]]);
+        assert!(code == Some(1) && error.contains("cannot open the HTTP port 8080"), "{error}");
+        for daemon in &daemons[..2] {
+            daemon.signal(Signal::TERM).expect("it runs");
+            let lock = std::fs::File::open(daemon.0.with_file_name("lock")).expect("there");
+            let stopping = Wait::begin();
+            while daemon.0.exists() || lock.try_lock().is_err() {
+                assert!(stopping.has_time_left(), "it does not stop");
+            }
+            lock.unlock().expect("it is held");
+        }
+    }
+    let log = std::fs::read_to_string(dirs[1].path().join("log")).expect("a log");
+    assert!(log.contains("the HTTP port 8080 is taken: using 18080"), "{log}");
+}

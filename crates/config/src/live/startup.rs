@@ -18,6 +18,11 @@ impl Directives {
         bind::addresses(self.configured.value(const { index_of("bind") })).split_off(1)
     }
 
+    /// Whether the node may choose another port than that of this directive.
+    pub fn may_choose_port(&self, name: &str) -> bool {
+        crate::table::find(name).is_some_and(|index| self.configured.may_choose_port(index))
+    }
+
     /// The port for cluster clients, if there is one; 0 for any free port, until that is bound.
     pub fn shard_port(&self) -> Option<u16> {
         u16::try_from(self.number(const { index_of("shard-port") })).ok()

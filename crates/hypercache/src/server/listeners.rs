@@ -1,5 +1,7 @@
 //! Opens the ports and the Unix socket of a node.
 
+mod choice;
+
 use super::AnyError;
 use super::files::RuntimeFile;
 use crate::platform::Ports;
@@ -47,11 +49,14 @@ pub(super) fn bind(config: &Config) -> Result<Bound, AnyError> {
         !config.is_witness() && (config.port != 0 || (config.tls_port.is_none() && unix.is_none()));
     let resp = open_some("port", "RESP", config.bind, has_plain.then_some(config.port))?;
     let resp_port = port_of(resp.as_ref())?;
-    let http = open("http-port", "HTTP", config.bind, config.http_port)?;
+    let http = choice::open(config, "http-port", "HTTP", config.http_port, |port| {
+        listen(config, config.bind, port)
+    })?;
     let mut tls = Vec::from_iter(open_some("tls-port", "TLS", config.bind, config.tls_port)?);
     let https = open_some("https-port", "HTTPS", config.bind, config.https_port)?;
-    let gossip = retry_in_use(|| UdpSocket::bind((config.bind, config.gossip_port)))
-        .map_err(|e| taken("gossip-port", "gossip", config.gossip_port, config.bind, &e))?;
+    let gossip = choice::open(config, "gossip-port", "gossip", config.gossip_port, |port| {
+        UdpSocket::bind((config.bind, port))
+    })?;
     let mut further = Vec::new();
     let first_shard = open_some("shard-port", "shard", config.bind, config.directives.shard_port())?;
     let shard_port = port_of(first_shard.as_ref())?;
