@@ -11,6 +11,9 @@ mod secrets;
 
 use super::value::{Kind, Refusal, Value};
 
+/// Redis lowers a greater `hz` to this.
+const HZ_MAX: i64 = 500;
+
 /// Where a directive belongs; the order in which the documentation shows them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Section {
@@ -136,6 +139,10 @@ impl Directive {
     pub(crate) fn parse(&self, text: &str, current: Option<&Value>) -> Result<Value, Refusal> {
         let text = match self.name {
             crate::origins::NAME => return crate::origins::parse(text),
+            "hz" => {
+                let hz = self.kind.parse(text, current)?.bits().cast_signed();
+                return Ok(Value::Number(hz.clamp(1, HZ_MAX)));
+            }
             "loglevel" if text.eq_ignore_ascii_case("nothing") => "warning",
             "log-format" if text.eq_ignore_ascii_case("legacy") => "text",
             _ => text,
@@ -599,9 +606,9 @@ pub const DIRECTIVES: &[Directive] = &[
         "Maximum number of entries in the log of large replies.").live(),
     Directive::new(Diagnostics, "latency-monitor-threshold", Kind::Number { min: 0, max: DAY_MS }, "0",
         "Events that take at least this long are kept for LATENCY. 0 means none.").unit("milliseconds").live().redis(),
-    Directive::new(Diagnostics, "hz", Kind::Number { min: 1, max: 500 }, "10",
+    Directive::new(Diagnostics, "hz", Kind::Number { min: 0, max: I32_MAX }, "10",
         "Accepted for compatibility with Redis, and has no effect. Background work such as expiry runs when \
-         it is due.").live().redis(),
+         it is due. As in Redis, it is brought into the range from 1 to 500.").live().redis(),
     Directive::new(Diagnostics, "enable-debug-command", Kind::Enum(&["no", "local", "yes"]), "no",
         "Whether clients may run DEBUG. `local` allows only those on the same machine.").redis(),
 ];

@@ -212,10 +212,10 @@ fn wrong_values_are_explained_with_their_place() {
         ],
     );
     check(
-        "portt = 1\nhz = 0\nacks = \"x\"\n",
+        "portt = 1\nhz = -1\nacks = \"x\"\n",
         &[
             "1:1: unknown directive 'portt' - did you mean 'port'?",
-            "2:6: hz expects a whole number from 1 to 500, got 0",
+            "2:6: hz expects a whole number from 0 to 2147483647, got -1",
             "3:8: acks expects one of insync, primary, got \"x\"",
         ],
     );
@@ -270,7 +270,7 @@ fn contradictions_are_explained_at_the_line_that_causes_them() {
 
 #[test]
 fn invalid_toml_is_explained() {
-    let mistakes = texts(&check_text(Path::new("f"), "port = 7000\nacks = insync\nhz = 0\n").mistakes);
+    let mistakes = texts(&check_text(Path::new("f"), "port = 7000\nacks = insync\nhz = -1\n").mistakes);
     assert!(mistakes.iter().any(|text| text.starts_with("f:2:8: not TOML: ")), "{mistakes:?}");
     assert!(mistakes.iter().any(|text| text.starts_with("f:3:6: hz expects")), "{mistakes:?}");
     assert_eq!(mistakes.len(), 2, "{mistakes:?}");
@@ -327,7 +327,7 @@ fn config_set_has_the_errors_of_redis() {
     assert_eq!(refused("maxmemory", "x"), failed("maxmemory", "argument must be a memory value"));
     assert_eq!(refused("dir", "/"), failed("dir", "can't set immutable config"));
     assert_eq!(refused("hz", "x"), failed("hz", "argument couldn't be parsed into an integer"));
-    assert_eq!(refused("hz", "501"), failed("hz", "argument must be between 1 and 500 inclusive"));
+    assert_eq!(refused("hz", "-1"), failed("hz", "argument must be between 0 and 2147483647 inclusive"));
     assert_eq!(
         refused("protected-mode", "maybe"),
         failed("protected-mode", "argument must be 'yes' or 'no'")
@@ -347,7 +347,7 @@ fn config_set_has_the_errors_of_redis() {
 #[test]
 fn config_set_is_all_or_nothing_and_seen_by_getters() {
     let directives = directives(&[]);
-    assert!(directives.set_all(&[("maxmemory", "100mb"), ("hz", "0")]).is_err());
+    assert!(directives.set_all(&[("maxmemory", "100mb"), ("hz", "-1")]).is_err());
     assert_eq!((directives.maxmemory(), directives.hz()), (0, 10));
     let pairs =
         [("MaxMemory", "100mb"), ("slowlog-log-slower-than", "-1"), ("requirepass", "pw"), ("save", "")];
@@ -381,5 +381,14 @@ fn every_live_directive_accepts_its_own_default_by_config_set() {
     let directives = Directives::new(Settings::default());
     for directive in DIRECTIVES.iter().filter(|directive| directive.live) {
         assert_eq!(directives.set(directive.name, directive.default), Ok(()), "{}", directive.name);
+    }
+}
+
+#[test]
+fn hz_is_brought_into_its_range() {
+    for (given, expected) in [("0", 1), ("500", 500), ("1000", 500)] {
+        assert_eq!(directives(&[("hz", given)]).hz(), expected);
+        let running = directives(&[]);
+        assert_eq!((running.set("hz", given), running.hz()), (Ok(()), expected));
     }
 }

@@ -26,10 +26,10 @@ fn a_file_is_checked() {
     let name = path.to_str().expect("a UTF-8 path");
     std::fs::write(&path, "port = 7000\nmaxmemory = \"2gb\"\n").expect("a file");
     check(&["config", "check", name], &[], 0, &format!("{name}: ok, 2 directives\n"), "");
-    std::fs::write(&path, "prot = 7000\nhz = 0\n").expect("a file");
+    std::fs::write(&path, "prot = 7000\nhz = -1\n").expect("a file");
     let mistakes = format!(
         "{name}:1:1: unknown directive 'prot' - did you mean 'port'?\n\
-         {name}:2:6: hz expects a whole number from 1 to 500, got 0\n\
+         {name}:2:6: hz expects a whole number from 0 to 2147483647, got -1\n\
          2 mistakes in the configuration\n"
     );
     check(&["config", "check", name], &[], 2, "", &mistakes);
