@@ -561,6 +561,9 @@ pub const DIRECTIVES: &[Directive] = &[
         "Base name of Redis's append-only files, which a new node loads. They are never written.").redis(),
     Directive::new(Persistence, "aof-load-truncated", Kind::Bool, "yes",
         "Whether Redis's append-only files are loaded if their last command is cut short.").live().redis(),
+    Directive::new(Persistence, "skip-unsupported-keys", Kind::Bool, "no",
+        "Whether a node loads Redis's snapshot without the keys that it cannot hold, such as RedisBloom's filters. \
+         The log names each. With `no`, the node does not start."),
     Directive::new(Persistence, "save", Kind::SavePoints, "",
         "When all data is saved to a snapshot: pairs of seconds since the last save and records written \
          since. Without `appendonly`, also at shutdown. Empty means never; SAVE and BGSAVE \

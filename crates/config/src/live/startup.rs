@@ -64,6 +64,11 @@ impl Directives {
         self.number(const { index_of("aof-load-truncated") }) != 0
     }
 
+    /// Whether Redis's snapshot is loaded without the keys that this server cannot hold.
+    pub fn skip_unsupported_keys(&self) -> bool {
+        self.number(const { index_of("skip-unsupported-keys") }) != 0
+    }
+
     /// Whether nodes without a cluster secret are accepted too.
     pub fn cluster_secret_optional(&self) -> bool {
         self.number(const { index_of("cluster-secret-optional") }) != 0

@@ -115,7 +115,8 @@ impl Load {
             Some(path) => tracing::info!("loading {}", path.display()),
             None => tracing::warn!("Redis's files are gone: deleting the keys of their unfinished load"),
         }
-        let loaded = self.files.load(super::site::adopter(&self.shared, io));
+        let skips_unsupported = config.directives.skip_unsupported_keys();
+        let loaded = self.files.load(skips_unsupported, super::site::adopter(&self.shared, io));
         let loaded = loaded.map_err(|error| refusal(self.path.as_ref().unwrap_or(&config.dir), error))?;
         if let Some(warning) = loaded.warning {
             tracing::warn!("{warning}");
@@ -167,8 +168,8 @@ impl Load {
 
 fn refusal(path: &Path, why: impl std::fmt::Display) -> AnyError {
     let advice = "Move Redis's files away to start without them; `hypercache import FILE` loads what it can. \
-                  If it names keys of a type that HyperCache lacks, delete them in Redis, then run SAVE or \
-                  BGREWRITEAOF there";
+                  If it names keys of a type that HyperCache lacks, `--skip-unsupported-keys yes` starts \
+                  without them; for append-only files, run BGREWRITEAOF in Redis first";
     format!("{} is not loaded, so this node does not start: {why:#}. {advice}", path.display()).into()
 }
 

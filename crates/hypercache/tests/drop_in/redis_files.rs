@@ -138,3 +138,20 @@ fn only_a_new_single_node_loads() {
     node.exits(1);
     has(&node.log(), "`hypercache import");
 }
+
+#[test]
+fn unsupported_keys_are_skipped_on_request() {
+    // `seen` has the module type MBbloom--.
+    let rdb = &b"REDIS0004\x07\x04seen\x81\x30\x16\xe5\xa2\x89\xbe\xf8\x04\x02\x05\0\0\x01a\x011\xff"[..];
+    let mut node = start_with(&[("dump.rdb", rdb)], &["--skip-unsupported-keys", "no"]);
+    node.exits(1);
+    has(&node.log(), "`--skip-unsupported-keys yes`");
+    node.set_flag("--skip-unsupported-keys", "yes");
+    again(&mut node).check(&[("GET a", "1"), ("DBSIZE", "1")]);
+    has(&node.log(), "skipped the key seen: it is a value of the module type MBbloom--");
+
+    let changed = [rdb, &aof("BF.ADD seen x")].concat();
+    let mut node = start_with(&[("appendonly.aof", &changed)], &["--skip-unsupported-keys", "yes"]);
+    node.exits(1);
+    has(&node.log(), "BF.ADD seen: it names a key that was skipped");
+}

@@ -77,13 +77,18 @@ impl RedisFiles {
     }
 
     /// Replaces the keys of this process's node, which serves the sockets that `adopt` is given.
-    /// Fails unless every key and command has arrived.
-    pub fn load(&self, adopt: impl Fn(OwnedFd) + Send + Sync + 'static) -> Result<Loaded> {
+    /// Fails unless every key and command has arrived, except the keys that `skips_unsupported` leaves out.
+    pub fn load(
+        &self,
+        skips_unsupported: bool,
+        adopt: impl Fn(OwnedFd) + Send + Sync + 'static,
+    ) -> Result<Loaded> {
         let address = Address::local(adopt);
         // With two, the next batch is read while one is executed.
         let mut target = Target::connect(&address, 2)?;
         target.flush()?;
-        let warning = self.send(&mut Import::default(), &address, &mut target, &mut Progress::silent())?;
+        let mut import = Import { skipped: skips_unsupported.then(Default::default), ..Import::default() };
+        let warning = self.send(&mut import, &address, &mut target, &mut Progress::silent())?;
         let refusals = &target.refusals;
         ensure!(
             refusals.count == 0,
@@ -188,6 +193,13 @@ impl Sender<'_> {
                     if name != b"SELECT" {
                         failed.note(connection.link.name(), &mut self.target.refusals)?;
                     }
+                    continue;
+                }
+                // BF.ADD would create a filter that lacks the earlier items, and so gives wrong answers.
+                if let Some(skipped) = self.import.skipped.as_ref().filter(|_| name != b"SELECT")
+                    && let Some(key) = words.iter().skip(1).find(|word| skipped.contains(**word))
+                {
+                    self.target.refusals.add(&[&name, key], "it names a key that was skipped");
                     continue;
                 }
                 self.import.replay.push(&mut connection, delay, &words, &command);

@@ -197,6 +197,8 @@ pub(crate) struct Import {
     notes: String,
     /// Keys that were skipped because they had expired.
     expired: u64,
+    /// Set if keys that cannot be read are logged instead of refused: their names.
+    skipped: Option<stdx::hash::BytesSet<Vec<u8>>>,
     /// Commands of append-only files that were sent.
     replayed: u64,
     /// Set if commands will follow the snapshot.
@@ -331,7 +333,7 @@ impl Import {
                     next_attributes = value;
                 }
                 Record::Field(..) => {}
-                Record::Unreadable { key, why, .. } => target.refusals.add(&[key], &why),
+                Record::Unreadable { db, key, why } => self.leave_out(target, db, key, &why),
                 Record::Library(code) => target.load_library(&code),
                 Record::End => break,
             }
@@ -345,6 +347,12 @@ impl Import {
         self.replay.note_redis_version(reader.redis_version());
         target.finish()?;
         Ok(reader.offset())
+    }
+
+    fn leave_out(&mut self, target: &mut Target, db: usize, key: &[u8], why: &str) {
+        let Some(skipped) = &mut self.skipped else { return target.refusals.add(&[key], why) };
+        tracing::warn!(db, "skipped the key {}", target::refusal_line(&[key], why));
+        skipped.insert(key.to_vec());
     }
 
     /// The report for the user.
