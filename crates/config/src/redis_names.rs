@@ -8,7 +8,6 @@ const FIXED: &[(&str, &str)] = &[
     ("always-show-logo", "no"),
     ("enable-module-command", "no"),
     ("enable-protected-configs", "no"),
-    ("syslog-enabled", "no"),
     // Clients see one server, whose nodes replicate to each other by themselves.
     ("cluster-enabled", "no"),
     // Size limits of the compact encodings, as OBJECT ENCODING shows them.

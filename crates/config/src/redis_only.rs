@@ -39,7 +39,7 @@ pub(crate) const IGNORED: &str = "
     slave-announce-ip slave-announce-port slave-ignore-maxmemory slave-lazy-flush slave-priority
     slave-read-only slave-serve-stale-data slot-migration-max-failover-repl-bytes slowlog-entry-max-argc
     slowlog-entry-max-string-len
-    stream-node-max-bytes stream-node-max-entries syslog-facility syslog-ident tls-auto-reload-interval
+    stream-node-max-bytes stream-node-max-entries tls-auto-reload-interval
     tls-client-cert-file tls-client-key-file tls-client-key-file-pass tls-dh-params-file
     tls-prefer-server-ciphers tls-session-cache-size tls-session-cache-timeout tls-session-caching
     vset-force-single-threaded-execution zset-max-listpack-entries zset-max-listpack-value
@@ -63,10 +63,9 @@ const fn row(names: &'static str, harmless: &'static [&'static str], advice: &'s
 pub(crate) const UNSUPPORTED: &[Unsupported] = &[
     row("cluster-enabled", &["no"], "form a cluster with `join`; cluster clients work without this"),
     row("sentinel", &[], "nodes fail over by themselves once they `join` a cluster"),
-    row("loadmodule", &[], "remove it; modules cannot be loaded, and JSON and filters are built in"),
+    row("loadmodule", &[], "remove it; modules cannot be loaded, and JSON, filters and search are built in"),
     row("include", &[], "use it in a file in Redis's format"),
     row("import-mode", &["no"], "use `hypercache import`"),
-    row("syslog-enabled", &["no"], "use `logfile`, or let systemd collect standard error"),
     row("shutdown-on-sigint shutdown-on-sigterm", &["default"],
         "`save` decides whether a signal saves; SHUTDOWN takes SAVE, NOSAVE, NOW and FORCE"),
     row("cluster-allow-reads-when-down", &["no"], "use `cluster-on-quorum-loss stale-reads`"),

@@ -1,8 +1,10 @@
 //! The process's log: lines on standard error or in a file, of a level that CONFIG SET changes.
 
 mod line;
+mod syslog;
 
 pub use line::Format;
+pub use syslog::{FACILITIES, Syslog};
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Write};
@@ -39,10 +41,20 @@ impl RateLimit {
 }
 
 /// Begins to log. Embedded, or in tests, there may be a log already; then that stays.
-pub fn start(level: &str, format: Format, node: &str) {
+pub fn start(level: &str, format: Format, node: &str, syslog: Option<&Syslog>) {
     if FILTER.get().is_some() {
         return;
     }
+    let (sender, failure) = match syslog.map(syslog::Sender::open).transpose() {
+        Ok(sender) => (sender, syslog.and_then(|it| it.probe().err())),
+        Err(error) => (None, Some(error)),
+    };
+    let copy = sender.map(|sender| {
+        tracing_subscriber::fmt::layer()
+            .with_ansi(false)
+            .event_format(line::Line { format, node: node.to_owned() })
+            .with_writer(sender)
+    });
     let format = tracing_subscriber::fmt::layer()
         .with_ansi(!has_file() && io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none())
         .event_format(line::Line { format, node: node.to_owned() })
@@ -50,9 +62,12 @@ pub fn start(level: &str, format: Format, node: &str) {
         .log_internal_errors(false)
         .with_writer(writer);
     let (filter, handle) = reload::Layer::new(targets(level));
-    match tracing_subscriber::registry().with(format.with_filter(filter)).try_init() {
+    match tracing_subscriber::registry().with(format.and_then(copy).with_filter(filter)).try_init() {
         Ok(()) => drop(FILTER.set(handle)),
         Err(error) => tracing::debug!(%error, "logging was set up before"),
+    }
+    if let Some((syslog, error)) = syslog.zip(failure) {
+        tracing::warn!("cannot reach syslog at {}: {error}; check syslog-socket", syslog.socket.display());
     }
 }
 

@@ -128,6 +128,15 @@ impl Directives {
         self.configured.path(const { index_of("logfile") })
     }
 
+    /// Where the log goes besides, if `syslog-enabled` is set.
+    pub fn syslog(&self) -> Option<process::logging::Syslog> {
+        (self.number(const { index_of("syslog-enabled") }) != 0).then(|| process::logging::Syslog {
+            socket: self.configured.path(const { index_of("syslog-socket") }).unwrap_or_default(),
+            ident: self.configured.value(const { index_of("syslog-ident") }).to_string(),
+            facility: self.configured.value(const { index_of("syslog-facility") }).to_string(),
+        })
+    }
+
     /// The file for the process id, if any.
     pub fn pidfile(&self) -> Option<PathBuf> {
         self.configured.path(const { index_of("pidfile") })

@@ -43,6 +43,10 @@ const NAMES: &[&str] = &[
     "logfile",
     "loglevel",
     "log-format",
+    "syslog-enabled",
+    "syslog-ident",
+    "syslog-facility",
+    "syslog-socket",
 ];
 
 const EXAMPLES: &str = "\

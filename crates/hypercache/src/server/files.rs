@@ -47,7 +47,13 @@ pub(super) fn start_log(config: &Config) -> Result<(), AnyError> {
             .and_then(|()| logging::use_file(&path))
             .map_err(|error| format!("logfile {}: {error}", path.display()))
     });
-    logging::start(config.directives.loglevel(), config.directives.log_format(), &config.node_id);
+    let syslog = config.directives.syslog();
+    logging::start(
+        config.directives.loglevel(),
+        config.directives.log_format(),
+        &config.node_id,
+        syslog.as_ref(),
+    );
     Ok(opened.unwrap_or(Ok(()))?)
 }
 
