@@ -4,13 +4,14 @@
 //! list (1), set (2):  count | string ...                  hash (4): count | string string ...
 //! zset (5):           count | string, f64 ...             zset (3): count | string, length u8, text ...
 //! in a string: set (11) intset, (20) listpack; hash (13) ziplist, (16) listpack; zset (12), (17) likewise
+//!              hash (9) zipmap
 //! hash with TTLs (24): least expiry u64 LE | count | (expiry - least + 1, or 0 for none), string string ...
 //!                (25): least expiry u64 LE | a string, a listpack of fields, values and expiry times
 //!       Valkey's (22): count | string string, expiry i64 LE, or -1 for none ...
 //! list (10): a string, a ziplist; (14): count | ziplist ...; (18): count | (1 plain or 2 packed), string ...
 //! ```
 
-use super::listpack::{intset, listpack, ziplist};
+use super::listpack::{intset, listpack, ziplist, zipmap};
 use super::{Reader, Source, encode_length, finish};
 use effect::{Elements, ElementsBuilder, Kind};
 use stdx::hash::BytesSet;
@@ -20,6 +21,7 @@ pub(super) const SET: u8 = 2;
 const ZSET: u8 = 3;
 pub(super) const HASH: u8 = 4;
 pub(super) const ZSET_2: u8 = 5;
+const HASH_ZIPMAP: u8 = 9;
 const LIST_ZIPLIST: u8 = 10;
 const SET_INTSET: u8 = 11;
 const ZSET_ZIPLIST: u8 = 12;
@@ -196,6 +198,7 @@ fn other_form(code: u8, reader: &mut Reader<'_>) -> Option<(Kind, Vec<Vec<u8>>)>
         HASH_LISTPACK => (Kind::Hash, listpack(&reader.string()?)?),
         HASH_EXPIRING | HASH_EXPIRING_LISTPACK => (Kind::ExpiringHash, expiring(code, reader)?),
         HASH_OF_VALKEY => (Kind::ExpiringHash, expiring_of_valkey(reader)?),
+        HASH_ZIPMAP => (Kind::Hash, zipmap(&reader.string()?)?),
         HASH_ZIPLIST => (Kind::Hash, ziplist(&reader.string()?)?),
         ZSET_LISTPACK => (Kind::SortedSet, swapped(listpack(&reader.string()?)?)?),
         ZSET_ZIPLIST => (Kind::SortedSet, swapped(ziplist(&reader.string()?)?)?),
@@ -343,6 +346,18 @@ mod tests {
         assert_eq!(restored(&list).1.len(), 11);
         let zset = with_footer(b"\x03\x02\x01a\x032.5\x01b\xff");
         assert_eq!(restored(&zset).1, [score(2.5), "a".into(), score(f64::NEG_INFINITY), "b".into()]);
+    }
+
+    #[test]
+    fn reads_zipmaps() {
+        let payload = |map: &[u8]| with_footer(&[&[HASH_ZIPMAP, map.len() as u8][..], map].concat());
+        // Two unused bytes follow the first value, and the second has a long length.
+        let map = b"\x02\x01f\x01\x02v..\x01g\xfe\x02\0\0\0\0xy\xff";
+        assert_eq!(restored(&payload(map)), (Kind::Hash, ["f", "v", "g", "xy"].map(str::to_owned).to_vec()));
+        let damaged = [&b"\0\xff"[..], b"\x01\x01f\xff", b"\x02\x01f\0\0\x01f\0\0\xff", b"\x02\x01f\0\0\xff"];
+        for map in (0..map.len()).map(|end| &map[..end]).chain(damaged) {
+            assert_eq!(super::super::restore(&payload(map)).err(), Some(PayloadError::Format), "{map:?}");
+        }
     }
 
     const ZIPLIST_HEAD: usize = 10;

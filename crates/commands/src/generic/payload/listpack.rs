@@ -1,8 +1,9 @@
-//! The packed runs inside payloads: Redis's listpacks and intsets, and the ziplists of its older versions.
+//! The packed runs inside payloads: Redis's listpacks and intsets, and its older ziplists and zipmaps.
 //!
 //! ```text
 //! listpack:  bytes: u32 | count: u16 | (encoding, data, length backwards) ... | ff
 //! ziplist:   bytes: u32 | last: u32 | count: u16 | (length of the entry before, encoding, data) ... | ff
+//! zipmap:    count: u8 | (length, field, length, unused: u8, value, unused bytes) ... | ff
 //! intset:    width: u32 | count: u32 | integers
 //! ```
 //! Little-endian, but for the lengths in ziplists. Sources: Redis's `listpack.c`, `ziplist.c`, `intset.c`.
@@ -13,6 +14,8 @@ use super::{Reader, Source};
 const END: u8 = 0xff;
 /// First byte of a long length of the entry before, in a ziplist.
 const LONG_BEFORE: u8 = 0xfe;
+/// In a zipmap, a length that follows in four bytes, or a count that is not known.
+const ZIPMAP_LONG: u8 = 0xfe;
 pub(super) const LISTPACK_HEAD_BYTES: usize = 6;
 const ZIPLIST_HEAD_BYTES: usize = 10;
 
@@ -106,6 +109,30 @@ fn ziplist_entry(first: u8, reader: &mut Reader<'_>) -> Option<Vec<u8>> {
         _ => return None,
     };
     Some(number.to_string().into_bytes())
+}
+
+/// The fields and values of a zipmap (Redis's `zipmap.c`); `None` if it is damaged.
+pub(super) fn zipmap(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
+    let mut reader = Reader(bytes);
+    let count = reader.byte()?;
+    let mut entries = Vec::new();
+    while reader.0 != [END] {
+        let length = zipmap_length(&mut reader)?;
+        entries.push(reader.take(length)?.to_vec());
+        let length = zipmap_length(&mut reader)?;
+        let unused = reader.byte()?;
+        entries.push(reader.take(length)?.to_vec());
+        reader.take(usize::from(unused))?;
+    }
+    (count == ZIPMAP_LONG || entries.len() == 2 * usize::from(count)).then_some(entries)
+}
+
+fn zipmap_length(reader: &mut Reader<'_>) -> Option<usize> {
+    match reader.byte()? {
+        END => None,
+        ZIPMAP_LONG => Some(u32::from_le_bytes(reader.array()?) as usize),
+        length => Some(usize::from(length)),
+    }
 }
 
 fn three_bytes(reader: &mut Reader<'_>) -> Option<i64> {
