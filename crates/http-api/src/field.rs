@@ -29,7 +29,7 @@ pub(crate) enum Kind {
     Ttl,
     /// A string of at least and at most so many bytes, or `{"base64": ...}` for one that is not text.
     Bytes(usize, usize),
-    /// One of these words.
+    /// One of these words, in any case.
     Word(fn() -> Vec<&'static str>),
     /// A string of a certain form.
     Text(Form),

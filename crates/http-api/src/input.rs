@@ -221,7 +221,9 @@ fn checked(kind: Kind, bytes: Vec<u8>) -> Option<Vec<u8>> {
     match (kind, std::str::from_utf8(&bytes)) {
         (Kind::Bytes(min, max), _) => (min..=max).contains(&bytes.len()).then_some(bytes),
         (Kind::Boolean, Ok("true" | "false")) => Some(bytes),
-        (Kind::Word(words), Ok(text)) if words().contains(&text) => Some(bytes),
+        (Kind::Word(words), Ok(text)) => {
+            words().into_iter().find(|word| word.eq_ignore_ascii_case(text)).map(Vec::from)
+        }
         (Kind::Text(form) | Kind::Amount(_, form), Ok(text)) => (form.parse)(text).map(String::into_bytes),
         (Kind::Integer(min, max), Ok(text)) => {
             // JSON does not tell 60 from 60.0 or 6e1.

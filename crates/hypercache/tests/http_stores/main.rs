@@ -84,6 +84,14 @@ fn is_about(ttl: &Value, seconds: f64) {
 }
 
 #[test]
+fn the_rules_of_a_store_are_read_in_any_case() {
+    let body = r#"{"name":"web","eviction_policy":"LRU","persistence":"Disabled"}"#;
+    let created = Api::three_nodes().expect(201, "POST /api/stores", "", body).json();
+    assert_eq!(created["config"]["eviction_policy"], "allkeys-lru");
+    assert_eq!(created["config"]["persistence"], "disabled");
+}
+
+#[test]
 fn stores_are_created_changed_and_dropped() {
     let api = Api::three_nodes();
     let body = r#"{"name":"web","eviction_policy":"ttl","max_memory":"1GB","default_ttl":"30m",
