@@ -96,7 +96,7 @@ fn describe(route: &Route, operation: &Operation, method: &str) -> Value {
     });
     match operation.body {
         Takes::Nothing => {}
-        _ if method == "GET" => {}
+        _ if matches!(method, "GET" | "HEAD") => {}
         Takes::Fields(fields) => {
             let is_required = fields.iter().any(|field| field.is_required);
             described["requestBody"] = json_body(&object_schema(None, fields), is_required);

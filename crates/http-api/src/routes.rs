@@ -529,7 +529,7 @@ const fn commands(id: &'static str, summary: &'static str) -> Operation {
 
 const fn in_path(id: &'static str) -> Operation {
     let summary = "Run the command whose arguments are the segments of the path, or subscribe";
-    Operation::new(&["GET", "POST", "PUT"], id, summary, UPSTASH, openapi::upstash::reply_or_events)
+    Operation::new(&["GET", "HEAD", "POST", "PUT"], id, summary, UPSTASH, openapi::upstash::reply_or_events)
         .body(openapi::upstash::argument_body)
 }
 

@@ -121,15 +121,45 @@ fn decode(text: &str) -> Result<Vec<u8>, Failure> {
 fn argument(json: &[u8], is_base64: bool) -> Result<Vec<u8>, String> {
     match json.first() {
         Some(b'"') => {
-            let text: String = serde_json::from_slice(json).map_err(|error| error.to_string())?;
+            let text = string(json).map_err(|error| error.to_string())?;
             match is_base64 {
                 true => STANDARD.decode(text).map_err(|_| "an argument is not base64".to_owned()),
-                false => Ok(text.into_bytes()),
+                false => Ok(text),
             }
         }
         Some(b'[' | b'{') => Err("an argument is an array or an object".to_owned()),
         _ => Ok(json.to_vec()),
     }
+}
+
+/// The UTF-8 of a JSON string. Half of a surrogate pair, which JavaScript leaves when it cuts an emoji, becomes
+/// U+FFFD, as it does in the Redis clients of Node.js.
+fn string(json: &[u8]) -> serde_json::Result<Vec<u8>> {
+    struct Content;
+
+    impl Visitor<'_> for Content {
+        type Value = Vec<u8>;
+
+        fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+            formatter.write_str("a string")
+        }
+
+        fn visit_bytes<E: de::Error>(self, mut rest: &[u8]) -> Result<Vec<u8>, E> {
+            let mut text = Vec::with_capacity(rest.len());
+            // The JSON was valid UTF-8, so only an escaped surrogate is not.
+            while let Err(error) = std::str::from_utf8(rest) {
+                let (valid, invalid) = rest.split_at(error.valid_up_to());
+                let [0xed, _, _, after @ ..] = invalid else { return Err(E::custom(error)) };
+                text.extend_from_slice(valid);
+                text.extend_from_slice("\u{fffd}".as_bytes());
+                rest = after;
+            }
+            text.extend_from_slice(rest);
+            Ok(text)
+        }
+    }
+
+    serde_json::Deserializer::from_slice(json).deserialize_bytes(Content)
 }
 
 /// Passes on the text of each element of an array that is not empty, without building a tree.

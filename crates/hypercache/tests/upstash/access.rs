@@ -57,7 +57,7 @@ fn cross_origin_requests_run_nothing_and_logs_hold_no_arguments() {
             &[
                 ("GET /redis/incr/n", "", "403"),
                 ("GET /redis/incr/n?_token=guess", "", "403"),
-                ("HEAD /redis/incr/n", "", "40"),
+                ("HEAD /redis/incr/n", "", "403"),
             ],
         );
     }

@@ -176,3 +176,21 @@ fn a_transaction_runs_only_while_its_conditions_hold() {
     });
     node.client().check(&[("GET n", "25")]);
 }
+
+#[test]
+fn head_runs_a_command() {
+    let cases = [("HEAD /redis/incr/n", "", "200"), ("GET /redis/get/n", "", r#"200 {"result":"1"}"#)];
+    check(&start(&[]), &["authorization: Bearer any"], &cases);
+}
+
+#[test]
+fn half_of_an_emoji_is_replaced() {
+    let body = r#"[["ECHO","a\ud83d"],["ECHO","\ude42\ud83d\ud83d\ude42\ud83d\n"],["ECHO","\\ud83d"]]"#;
+    let results = ["a\u{fffd}", "\u{fffd}\u{fffd}🙂\u{fffd}\n", "\\ud83d"].map(|it| json!({ "result": it }));
+    let expected = format!("200 {}", json!(results));
+    check(
+        &start(&[]),
+        &[],
+        &[("POST /redis/pipeline", body, &expected), ("POST /redis/multi-exec", body, &expected)],
+    );
+}
