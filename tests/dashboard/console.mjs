@@ -211,6 +211,55 @@ async function findingAndInvalidating(user) {
   await user.sees("No keys found");
 }
 
+async function manyKeys(user) {
+  const shown = () => user.texts(".keys .data");
+  const sessions = ["session:a:1", "session:a:2", "session:b"];
+  for (const part of numbers(30)) await shop("MSET", ...numbers(10000).flatMap((at) => [`n:${part}:${at}`, 1]));
+  await shop("MSET", ...sessions.flatMap((name) => [name, 1]));
+  // The third SCAN waits, so that the search is seen while it runs.
+  await user.page.evaluate(() => {
+    const { fetch: send } = window;
+    let scans = 0;
+    window.fetch = async (address, options) => {
+      if (options?.body?.includes(btoa("SCAN")) && ++scans === 3) await new Promise((go) => (window.go = go));
+      return send(address, options);
+    };
+  });
+  await user.submit({ Prefix: "n:29:9999", Tag: "" });
+  await user.page.click(".fields button");
+  await user.sees("Searched up to 300 keys");
+  same(await shown(), ["n:29:9999"]);
+  await user.look("searching");
+  await user.page.click("#results .toolbar button");
+  await user.page.evaluate(() => window.go());
+  await user.sees("Next", "#results");
+  same(await shown(), ["n:29:9999"]);
+  await user.submit({ Prefix: "session:*" }, "Find");
+  same([await shown(), await user.texts("#results .danger")], [sessions, []]);
+  await user.submit({ Prefix: "*:[ab]:?" }, "Show tree");
+  same(await user.texts("summary"), ["session: 2"]);
+  await user.page.click("summary");
+  await user.sees("a: 2", "details details");
+  await user.page.click("details details summary");
+  await user.press("session:a:2");
+  await user.sees("session:a:2", "#key h2");
+  await user.look("tree");
+  await shop("DELPREFIX", "n:");
+}
+
+async function completion(user) {
+  for (const [Command, offered, completed] of [
+    ["hgeta", "HGETALL", "HGETALL "],
+    ["zrevrangeb", "ZREVRANGEBYLEX, ZREVRANGEBYSCORE", "ZREVRANGEBY"],
+    ["config  rew", "CONFIG REWRITE", "CONFIG REWRITE "],
+  ]) {
+    await user.submit({ Command });
+    await user.sees(offered, "#completions");
+    await user.page.keyboard.press("Tab");
+    same(await user.value("Command"), completed);
+  }
+}
+
 async function commandLine(user) {
   const { keyboard } = user.page;
   await user.visit("Command line");
@@ -296,7 +345,9 @@ try {
     largeValues,
     overtakenEdits,
     findingAndInvalidating,
+    manyKeys,
     commandLine,
+    completion,
     slowLogClientsAndNodes,
     limitedUser,
   ]) {

@@ -20,14 +20,17 @@ const MODULES: &[(&str, &str)] = &[
     ("bytes.js", include_str!("console/bytes.js")),
     ("cli.js", include_str!("console/cli.js")),
     ("collections.js", include_str!("console/collections.js")),
+    ("completion.js", include_str!("console/completion.js")),
     ("dialog.js", include_str!("console/dialog.js")),
     ("dom.js", include_str!("console/dom.js")),
     ("format.js", include_str!("console/format.js")),
     ("key.js", include_str!("console/key.js")),
     ("keys.js", include_str!("console/keys.js")),
     ("main.js", include_str!("console/main.js")),
+    ("search.js", include_str!("console/search.js")),
     ("server.js", include_str!("console/server.js")),
     ("stores.js", include_str!("console/stores.js")),
+    ("tree.js", include_str!("console/tree.js")),
     ("values.js", include_str!("console/values.js")),
 ];
 

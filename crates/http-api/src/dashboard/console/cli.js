@@ -2,6 +2,7 @@
 
 import { Store } from "./api.js";
 import { join, split, textOf } from "./bytes.js";
+import { useCompletion } from "./completion.js";
 import { confirm } from "./dialog.js";
 import { form, h, messageOf, note } from "./dom.js";
 import { printed } from "./format.js";
@@ -129,7 +130,8 @@ export async function cliView(context) {
   }
   requestAnimationFrame(() => (output.scrollTop = output.scrollHeight));
   const help = note(
-    "Quote as in redis-cli. ↑ and ↓ recall commands, Esc stops one that waits, CLEAR empties the screen.",
+    "Quote as in redis-cli. Tab completes, ↑ and ↓ recall commands, Esc stops one that waits, CLEAR empties the screen.",
   );
-  return [h("section", { class: "card stack" }, output, form("prompt", submit, prompt, input), help)];
+  const entry = form("prompt", submit, prompt, input);
+  return [h("section", { class: "card stack" }, output, entry, useCompletion(input, context.store), help)];
 }

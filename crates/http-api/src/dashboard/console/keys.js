@@ -1,41 +1,28 @@
-// The key browser: finds keys by prefix and tag, and invalidates them.
+// The key browser: shows the keys that a search finds, and invalidates them.
 
-import { asBytes, asList } from "./api.js";
-import { base64, patternOf, read, show, textOf } from "./bytes.js";
+import { equal, show, textOf } from "./bytes.js";
 import { confirm, line } from "./dialog.js";
-import { button, empty, fill, form, h, notify, paged, toolbar } from "./dom.js";
+import { button, empty, fill, form, h, note, notify, paged, toolbar } from "./dom.js";
 import { preview } from "./format.js";
 import { createKey, showKey, typeBadge } from "./key.js";
+import { filterOf, namesKey, scan } from "./search.js";
+import { tree } from "./tree.js";
 
 /** @typedef {import("./api.js").Store} Store */
-/** @typedef {{prefix: Uint8Array, tag: Uint8Array}} Filter */
+/** @typedef {import("./search.js").Filter} Filter */
+/**
+ * @typedef {object} Search
+ * @property {Store} store
+ * @property {Filter} filter
+ * @property {boolean} isTree
+ * @property {AbortSignal} ended Fires when another search or view takes its place.
+ * @property {HTMLElement} status Shows its progress.
+ * @property {import("./tree.js").List} list
+ */
 
+/** The keys that fill a page of the list, and of the tree. */
 const PAGE_KEYS = 100;
-/** The calls of one page, and the keys that one may look at, so that a rare prefix causes no endless scan. */
-const SCANS_MAX = 50;
-const SCAN_KEYS_MAX = 2000;
-const ORDER = new Intl.Collator("en", { numeric: true });
-
-/** @param {Store} store @param {Filter} filter @param {string} cursor */
-async function scan(store, { prefix, tag }, cursor) {
-  /** A scan may return a key twice. @type {Map<string, Uint8Array>} */
-  const found = new Map();
-  for (let calls = 0; calls < SCANS_MAX && found.size < PAGE_KEYS; calls += 1) {
-    const options = [
-      cursor,
-      "MATCH",
-      patternOf(prefix),
-      "COUNT",
-      Math.min(SCAN_KEYS_MAX, PAGE_KEYS * 2 ** calls),
-    ];
-    const [next, keys] = asList(await store.call(...(tag.length ? ["TAG.KEYS", tag] : ["SCAN"]), ...options));
-    for (const key of asList(keys).map(asBytes)) found.set(base64(key), key);
-    cursor = textOf(next);
-    if (cursor === "0") break;
-  }
-  const names = [...found.values()].sort((a, b) => ORDER.compare(textOf(a), textOf(b)));
-  return { names, next: cursor === "0" ? null : cursor };
-}
+const TREE_KEYS = 10000;
 
 /** The list is one stop of the Tab key; arrows move within it. @param {HTMLElement} list */
 function useArrows(list) {
@@ -61,7 +48,8 @@ async function keyList(store, names, pane) {
   const list = h("ul", { class: "keys", "aria-label": "Keys" });
   names.forEach((name, at) => {
     const row = button(h("span", { class: "data" }, preview(name)), async () => {
-      for (const other of list.querySelectorAll("button")) other.ariaCurrent = other === row ? "true" : null;
+      for (const other of document.querySelectorAll(".keys [aria-current]")) other.ariaCurrent = null;
+      row.ariaCurrent = "true";
       await showKey(pane, store, name, () => row.classList.add("gone"));
       pane.scrollIntoView({ block: "nearest" });
     });
@@ -73,11 +61,11 @@ async function keyList(store, names, pane) {
 }
 
 /**
- * The button that deletes what a filter finds. No command does that for a tag and a prefix together.
+ * The button that deletes what a filter finds. No command does that for a pattern, or a tag with a prefix.
  * @param {Store} store @param {Filter} filter @param {() => Promise<void>} done
  */
-function invalidation(store, { prefix, tag }, done) {
-  if (!prefix.length === !tag.length) return [];
+function invalidation(store, { text: prefix, isPattern, tag }, done) {
+  if (isPattern || !prefix.length === !tag.length) return [];
   const [what, words] = tag.length
     ? ["tag", ["TAG.INVALIDATE", tag, "STALE", 0]]
     : ["prefix", ["DELPREFIX", prefix]];
@@ -91,31 +79,61 @@ function invalidation(store, { prefix, tag }, done) {
   return [button(`Invalidate this ${what}`, invalidate, "danger")];
 }
 
+/** One page of results. A key of exactly that name is shown at once. @param {Search} search @param {string} cursor */
+async function page({ store, filter, isTree, ended, status, list }, cursor) {
+  const exact = cursor === "0" && (await namesKey(store, filter)) ? [filter.text] : [];
+  const [stop, progress] = [new AbortController(), note("Searching…")];
+  const stopButton = button("Stop", () => stop.abort());
+  status.replaceChildren(...(exact.length ? [await list(exact)] : []), toolbar(progress, stopButton));
+  const { names, next } = await scan(store, filter, cursor, {
+    wanted: isTree ? TREE_KEYS : PAGE_KEYS,
+    signal: AbortSignal.any([ended, stop.signal]),
+    report(searched, found) {
+      progress.textContent = `Searched up to ${searched.toLocaleString("en")} keys, found ${found}…`;
+    },
+  }).finally(() => status.replaceChildren());
+  const all = [...exact, ...names.filter((name) => !exact.some((it) => equal(it, name)))];
+  if (!all.length) return { content: [empty(next ? "None so far. Next searches further." : "No keys found.")], next };
+  if (!isTree) return { content: [await list(all)], next };
+  const isPart = next || cursor !== "0";
+  const scope = isPart ? [note(`The tree has the ${all.length.toLocaleString("en")} keys of this page.`)] : [];
+  return { content: [h("div", { class: "tree" }, await tree(all, list)), ...scope], next };
+}
+
 /** @param {import("./main.js").Context} context */
-export async function keysView({ store }) {
-  const [prefix, tag] = [line("Prefix", { placeholder: "any" }), line("Tag", { placeholder: "any" })];
+export async function keysView({ store, left }) {
+  const prefix = line("Prefix or pattern", { name: "Prefix", placeholder: "any" });
+  const tag = line("Tag", { placeholder: "any" });
   const hint = empty("Choose a key to see its value.");
   const [results, pane] = [
-    h("div", { class: "stack" }),
+    h("div", { class: "stack", id: "results" }),
     h("section", { class: "card stack", id: "key" }, hint),
   ];
+  let [running, isTree] = [new AbortController(), false];
+  const list = (/** @type {Uint8Array[]} */ names) => keyList(store, names, pane);
   const search = () => fill(results, find());
   /** @returns {Promise<Node[]>} */
   async function find() {
-    const filter = { prefix: read(prefix.input.value), tag: read(tag.input.value) };
-    const pages = await paged(["0"], async (cursor) => {
-      const { names, next } = await scan(store, filter, cursor);
-      const none = empty(next ? "None so far. Next searches further." : "No keys found.");
-      return { content: [names.length ? await keyList(store, names, pane) : none], next };
-    });
-    return [pages, ...invalidation(store, filter, () => fill(pane, Promise.resolve([hint])).then(search))];
+    running.abort();
+    running = new AbortController();
+    const filter = filterOf(prefix.input.value, tag.input.value);
+    const [ended, status] = [AbortSignal.any([left, running.signal]), h("div", { class: "stack" })];
+    results.replaceChildren(status);
+    const pages = await paged(["0"], (cursor) => page({ store, filter, isTree, ended, status, list }, cursor));
+    const invalidated = () => fill(pane, Promise.resolve([hint])).then(search);
+    return [status, pages, ...invalidation(store, filter, invalidated)];
   }
   async function create() {
     const name = await createKey(store);
     if (name) await Promise.all([showKey(pane, store, name, search), search()]);
   }
+  const layout = button("Show tree", () => {
+    isTree = !isTree;
+    layout.textContent = isTree ? "Show list" : "Show tree";
+    search();
+  });
   search();
-  const head = toolbar(h("h2", {}, "Keys"), button("New key", create, "primary"));
+  const head = toolbar(h("h2", {}, "Keys"), layout, button("New key", create, "primary"));
   const filters = form("toolbar fields", search, prefix.element, tag.element, h("button", {}, "Find"));
   return [h("div", { class: "split" }, h("section", { class: "card stack" }, head, filters, results), pane)];
 }
