@@ -29,6 +29,21 @@ function check(name, seen, expected) {
   console.log(`ok ${name}`);
 }
 
+async function scanWithTypes(redis) {
+  const keys = Array.from({ length: 1000 }, (_, at) => [`typed:${at}`, at % 2 ? "set" : "string"]);
+  await Promise.all(keys.map(([key, type]) => (type === "set" ? redis.sadd(key, 1) : redis.set(key, 1))));
+  const found = {};
+  let cursor = "0";
+  do {
+    const options = { match: "typed:*", count: 20, withType: true };
+    const [[, inMulti]] = await redis.multi().scan(cursor, options).exec();
+    const [next, page] = await redis.scan(cursor, options);
+    for (const { key, type } of [...page, ...inMulti]) found[key] = type;
+    cursor = next;
+  } while (cursor !== "0");
+  check("scan with types", found, Object.fromEntries(keys));
+}
+
 async function types(redis, other) {
   await redis.flushdb();
   check("set", await redis.set("user", { name: "Zoë 🙂" }, { ex: 1000 }), "OK");
@@ -57,6 +72,7 @@ async function types(redis, other) {
   await redis.exec(["SET", "tagged", "v", "TAGS", 1, "t"]);
   await other.exec(["TAG.INVALIDATE", "t"]);
   check("commands that the SDK does not know", await redis.get("tagged"), null);
+  await scanWithTypes(redis);
 }
 
 async function subscriptions(redis, other) {

@@ -62,6 +62,8 @@ pub struct ScanRequest {
 pub enum CursorForm {
     /// As a number.
     Number,
+    /// As a number, in a reply that has each key's type after it: Upstash's WITHTYPE.
+    WithTypes,
     /// With a hash tag, for CLUSTERSCAN.
     Tagged {
         /// Partitions in the cluster.
@@ -75,15 +77,20 @@ impl CursorForm {
     /// The only slot that is scanned.
     pub fn slot(self) -> Option<Slot> {
         match self {
-            CursorForm::Number => None,
+            CursorForm::Number | CursorForm::WithTypes => None,
             CursorForm::Tagged { slot, .. } => slot,
         }
+    }
+
+    /// How many elements of a reply belong to one key. The first is its name.
+    pub fn elements_per_key(self) -> usize {
+        if self == CursorForm::WithTypes { 2 } else { 1 }
     }
 
     /// Reads the cursor of a reply.
     pub fn read(self, text: &[u8]) -> Option<u64> {
         match self {
-            CursorForm::Number => parse_cursor(text).ok(),
+            CursorForm::Number | CursorForm::WithTypes => parse_cursor(text).ok(),
             CursorForm::Tagged { partitions, .. } => cluster_scan::read_cursor(text, partitions),
         }
     }
@@ -91,7 +98,7 @@ impl CursorForm {
     /// Writes the reply: the client's next cursor and the keys.
     pub fn reply(self, cursor: u64, keys: &[Vec<u8>], reply: &mut Reply<'_>) {
         let cursor = match self {
-            CursorForm::Number => cursor.to_string(),
+            CursorForm::Number | CursorForm::WithTypes => cursor.to_string(),
             CursorForm::Tagged { partitions, slot } => cluster_scan::write_cursor(cursor, partitions, slot),
         };
         reply.array(2);
@@ -105,6 +112,8 @@ impl CursorForm {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scanned {
     Keys,
+    /// The keys of SCAN itself, which also takes WITHTYPE.
+    Database,
     Fields,
     Members,
     Scores,
@@ -123,7 +132,7 @@ pub fn parse_scan(command: &Command, args: Args<'_>, partitions: u16) -> Result<
 }
 
 fn parse(args: Args<'_>) -> Outcome<ScanRequest> {
-    parse_options(parse_cursor(args.at(1))?, args.tail(2), Scanned::Keys)
+    parse_options(parse_cursor(args.at(1))?, args.tail(2), Scanned::Database)
 }
 
 fn parse_of_tag(args: Args<'_>) -> Outcome<ScanRequest> {
@@ -156,6 +165,10 @@ pub(crate) fn parse_options(cursor: u64, argv: &[&[u8]], scanned: Scanned) -> Ou
             request.with_values = false;
             continue;
         }
+        if scanned == Scanned::Database && name.eq_ignore_ascii_case(b"withtype") {
+            request.form = CursorForm::WithTypes;
+            continue;
+        }
         let value = argv.next().ok_or(CommandError::Syntax)?;
         if name.eq_ignore_ascii_case(b"count") {
             let count = usize::try_from(integer(value)?).unwrap_or(0);
@@ -165,7 +178,7 @@ pub(crate) fn parse_options(cursor: u64, argv: &[&[u8]], scanned: Scanned) -> Ou
             request.count = count.min(COUNT_MAX);
         } else if name.eq_ignore_ascii_case(b"match") {
             request.pattern = (value != b"*").then(|| value.to_vec());
-        } else if scanned == Scanned::Keys && name.eq_ignore_ascii_case(b"type") {
+        } else if matches!(scanned, Scanned::Keys | Scanned::Database) && name.eq_ignore_ascii_case(b"type") {
             request.type_name = Some(value.to_ascii_lowercase());
         } else {
             return Err(CommandError::Syntax);
@@ -225,6 +238,9 @@ pub fn scan_partition(
             && wanted.is_none_or(|wanted| entry.type_name().as_bytes().eq_ignore_ascii_case(wanted))
         {
             keys.push(key.to_vec());
+            if request.form == CursorForm::WithTypes {
+                keys.push(entry.type_name().as_bytes().to_vec());
+            }
         }
     };
     match &request.tag {

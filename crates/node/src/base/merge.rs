@@ -43,12 +43,13 @@ impl ScanPlan {
             }
         }
         let (end, inner) = scan::split_cursor(next);
-        let is_before = |key: &&[u8]| {
+        let is_before = |key: &[u8]| {
             let partition = PartitionId::of_key(key, self.partitions);
             partition < end || (partition == end && inner != 0)
         };
-        let keys: Vec<Vec<u8>> =
-            found.iter().filter_map(Value::as_bytes).filter(is_before).map(<[u8]>::to_vec).collect();
+        let entries = found.chunks(self.form.elements_per_key());
+        let kept = entries.filter(|entry| entry.first().and_then(Value::as_bytes).is_some_and(is_before));
+        let keys: Vec<Vec<u8>> = kept.flatten().filter_map(Value::as_bytes).map(<[u8]>::to_vec).collect();
         self.form.reply(if next == u64::MAX { self.next } else { next }, &keys, reply);
     }
 }

@@ -72,7 +72,7 @@ fn next_partitions(env: &Env, request: &scan::ScanRequest, db: u8, is_shard: boo
     let first = scan::split_cursor(request.cursor).0;
     let wanted = request.count;
     if let Some(home) = env.routing.layout().home(db) {
-        let asks_each_node = is_shard && request.form == scan::CursorForm::Number;
+        let asks_each_node = is_shard && !matches!(request.form, scan::CursorForm::Tagged { .. });
         let is_left_out = first.0 > 0 || (asks_each_node && env.routing.own_primary_epoch(home).is_none());
         return if is_left_out { Vec::new() } else { vec![home] };
     }
@@ -80,7 +80,7 @@ fn next_partitions(env: &Env, request: &scan::ScanRequest, db: u8, is_shard: boo
     if request.form.slot().is_some() {
         return all.take(1).collect();
     }
-    if is_shard && request.form == scan::CursorForm::Number {
+    if is_shard && !matches!(request.form, scan::CursorForm::Tagged { .. }) {
         return all.filter(|id| env.routing.own_primary_epoch(*id).is_some()).collect();
     }
     let mut lock = CachedGuard::default();
