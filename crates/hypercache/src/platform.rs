@@ -246,8 +246,8 @@ impl Platform for ServerPlatform {
         if let Some(warning) = self.directives.note_ignored(&ignored) {
             tracing::warn!("{warning}");
         }
-        if texts.iter().any(|(name, _)| *name == "loglevel") {
-            logging::set_level(self.directives.loglevel());
+        if texts.iter().any(|(name, _)| *name == "loglevel" || name.starts_with("syslog-")) {
+            configure_log(&self.directives);
         }
         Ok(())
     }
@@ -287,7 +287,7 @@ impl Platform for ServerPlatform {
         for warning in self.directives.adopt(values) {
             tracing::warn!("{warning}");
         }
-        logging::set_level(self.directives.loglevel());
+        configure_log(&self.directives);
     }
 
     fn config_rewrite(&self) -> Result<(), String> {
@@ -567,5 +567,12 @@ fn refusal(error: SetError) -> ConfigError {
     match error {
         SetError::Unknown(name) => ConfigError::Unknown { name },
         SetError::Refused(name, reason) => ConfigError::Refused { name, reason },
+    }
+}
+
+fn configure_log(directives: &Directives) {
+    logging::set_level(directives.loglevel());
+    if let Some(syslog) = directives.syslog() {
+        logging::set_syslog_identity(&syslog);
     }
 }

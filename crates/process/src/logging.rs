@@ -4,7 +4,7 @@ mod line;
 mod syslog;
 
 pub use line::Format;
-pub use syslog::{FACILITIES, Syslog};
+pub use syslog::{FACILITIES, Syslog, set_syslog_identity};
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Write};

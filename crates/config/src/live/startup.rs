@@ -130,10 +130,11 @@ impl Directives {
 
     /// Where the log goes besides, if `syslog-enabled` is set.
     pub fn syslog(&self) -> Option<process::logging::Syslog> {
+        let settings = self.read();
         (self.number(const { index_of("syslog-enabled") }) != 0).then(|| process::logging::Syslog {
             socket: self.configured.path(const { index_of("syslog-socket") }).unwrap_or_default(),
-            ident: self.configured.value(const { index_of("syslog-ident") }).to_string(),
-            facility: self.configured.value(const { index_of("syslog-facility") }).to_string(),
+            ident: settings.value(const { index_of("syslog-ident") }).to_string(),
+            facility: settings.value(const { index_of("syslog-facility") }).to_string(),
         })
     }
 

@@ -38,4 +38,11 @@ fn the_log_also_goes_to_syslog() {
         assert!(message.starts_with("<156>redis["), "a warning of local3: {message}");
     }
     has(&node.log(), "repl-timeout");
+
+    client.check(&[
+        ("CONFIG SET syslog-ident cache syslog-facility user", "OK"),
+        ("CONFIG SET repl-diskless-sync no", "OK"),
+    ]);
+    let message = messages.find(|it| it.contains("repl-diskless-sync")).expect("it reads until the timeout");
+    assert!(message.starts_with("<12>cache["), "a warning of user: {message}");
 }

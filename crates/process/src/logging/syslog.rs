@@ -7,6 +7,7 @@ use std::io::{self, Write};
 use std::os::unix::net::UnixDatagram;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{PoisonError, RwLock};
 use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 
@@ -16,6 +17,9 @@ pub const FACILITIES: &[&str] =
 const FACILITY_CODES: [u8; FACILITIES.len()] = [1, 3, 16, 17, 18, 19, 20, 21, 22, 23];
 /// A longer message is cut, as rsyslog would cut it.
 const MESSAGE_BYTES_MAX: usize = 8_096;
+
+/// The code of the facility, and the tag.
+static IDENTITY: RwLock<(u8, String)> = RwLock::new((0, String::new()));
 
 /// The `syslog-*` directives.
 #[derive(Debug)]
@@ -35,23 +39,29 @@ impl Syslog {
     }
 }
 
+/// Sends later lines under this name and facility.
+pub fn set_syslog_identity(syslog: &Syslog) {
+    let at =
+        FACILITIES.iter().position(|name| *name == syslog.facility).expect("the directive allows no other");
+    let tag = format!("{}[{}]", syslog.ident, std::process::id());
+    *IDENTITY.write().unwrap_or_else(PoisonError::into_inner) = (FACILITY_CODES[at], tag);
+}
+
 pub(super) struct Sender {
     /// Not connected, so that it outlasts a restart of the daemon.
     socket: UnixDatagram,
     path: PathBuf,
-    tag: String,
-    facility: u8,
+
     lines_lost: AtomicU64,
 }
 
 impl Sender {
     pub(super) fn open(syslog: &Syslog) -> io::Result<Sender> {
-        let known = FACILITIES.iter().zip(FACILITY_CODES).find(|(name, _)| **name == syslog.facility);
-        let (_, facility) = known.ok_or_else(|| io::Error::other("unknown facility"))?;
+        set_syslog_identity(syslog);
         let socket = UnixDatagram::unbound()?;
         socket.set_nonblocking(true)?;
-        let tag = format!("{}[{}]", syslog.ident, std::process::id());
-        Ok(Sender { socket, path: syslog.socket.clone(), tag, facility, lines_lost: AtomicU64::new(0) })
+
+        Ok(Sender { socket, path: syslog.socket.clone(), lines_lost: AtomicU64::new(0) })
     }
 
     /// Sends a text that stands for this many lines of the log.
@@ -62,7 +72,8 @@ impl Sender {
             Level::INFO => 5,
             _ => 7,
         };
-        let mut message = format!("<{}>{}: {text}", self.facility * 8 + severity, self.tag);
+        let (facility, tag) = &*IDENTITY.read().unwrap_or_else(PoisonError::into_inner);
+        let mut message = format!("<{}>{tag}: {text}", facility * 8 + severity);
         message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
         if self.socket.send_to(message.as_bytes(), &self.path).is_err() {
             self.lines_lost.fetch_add(lines, Ordering::Relaxed);
