@@ -25,7 +25,7 @@ use protocol::{Args as ParsedArgs, Parser};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use stdx::limits::QUEUE_KEPT_MAX;
+
 use stdx::{Mono, SlotMap};
 
 /// Most replies of one connection that may be open at once; parsing stops above it.
@@ -233,18 +233,6 @@ impl Connection {
     /// The database of the next command, which inside MULTI follows the queued SELECTs.
     pub(crate) fn next_db(&self) -> u8 {
         self.transaction.as_ref().map_or(self.session.db, |transaction| transaction.db)
-    }
-
-    /// Frees large empty buffers.
-    pub(crate) fn trim(&mut self) {
-        for buffer in [&mut self.input, &mut self.output] {
-            if buffer.is_empty() && buffer.capacity() > BUFFER_KEEP_BYTES {
-                *buffer = Vec::new();
-            }
-        }
-        if self.slots.is_empty() {
-            self.slots.shrink_to(QUEUE_KEPT_MAX);
-        }
     }
 
     /// Whether replies may go straight to the output.

@@ -15,9 +15,12 @@ use crate::worker::connection::order::Grouping;
 use crate::worker::env::pressure::PRESSED_BYTES;
 use crate::worker::env::{CHOKE_BYTES, Env};
 use crate::worker::queues::{Flush, Queues};
+use std::time::Duration;
 
 /// A request is in the input and in one more place: the record for replicas, or the request for another node.
 const REQUEST_COPIES: u64 = 2;
+/// How long a client that sends nothing keeps its empty buffers.
+const BUFFERS_KEPT_FOR: Duration = Duration::from_millis(250);
 /// At most this much is allocated for an announced request until the client has sent this much of it.
 const RESERVED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// What may follow a large request in the same read.
@@ -145,6 +148,9 @@ impl Clients {
         has_plenty: bool,
     ) -> usize {
         let Some(connection) = self.get_mut(conn_id) else { return 0 };
+        if env.now.since(connection.session.last_interaction) > BUFFERS_KEPT_FOR {
+            connection.free_buffers();
+        }
         let bytes = connection.buffered_bytes();
         let is_unread = connection.unread_bytes() > PRESSED_BYTES;
         if connection.session.blocked && !is_unread {

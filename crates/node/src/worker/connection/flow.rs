@@ -7,6 +7,7 @@ use crate::worker::env::CHOKE_BYTES;
 use crate::worker::env::pressure::PRESSED_BYTES;
 use std::collections::VecDeque;
 use stdx::Mono;
+use stdx::limits::QUEUE_KEPT_MAX;
 
 /// A connection runs no command while it has more unsent bytes than this, unless its client never reads.
 const UNSENT_BYTES_MAX: usize = 1024 * 1024;
@@ -94,6 +95,28 @@ impl Connection {
             && let Some(chunk) = self.flow.overflow.pop_front()
         {
             self.input.extend_from_slice(&chunk);
+        }
+    }
+
+    /// Frees large empty buffers.
+    pub(crate) fn trim(&mut self) {
+        self.trim_to(BUFFER_KEEP_BYTES, QUEUE_KEPT_MAX);
+    }
+
+    /// Frees all empty buffers. Those of thousands of idle clients would take the room of keys.
+    pub(crate) fn free_buffers(&mut self) {
+        self.trim_to(0, 0);
+    }
+
+    #[inline]
+    fn trim_to(&mut self, bytes: usize, slots: usize) {
+        for buffer in [&mut self.input, &mut self.output] {
+            if buffer.is_empty() && buffer.capacity() > bytes {
+                *buffer = Vec::new();
+            }
+        }
+        if self.slots.is_empty() {
+            self.slots.shrink_to(slots);
         }
     }
 
