@@ -15,8 +15,12 @@ type Part = fn(&Context, &[corpus::Corpus], &mut Report) -> Result<()>;
 pub(crate) fn run(context: &Context) -> Result<Report> {
     let Some(corpora) = corpus::Corpus::all(context)? else { return Ok(Report::skipped(corpus::MISSING)) };
     let mut report = Report::default();
-    let parts: [(&str, Part); 3] =
-        [("capacity", capacity::check), ("restarts", restarts::check), ("limits", restarts::check_limits)];
+    let parts: [(&str, Part); 4] = [
+        ("capacity", capacity::check),
+        ("restarts", restarts::check),
+        ("limits", restarts::check_limits),
+        ("growth", restarts::check_growth),
+    ];
     for (name, check) in parts {
         if context.families.is_empty() || context.families.iter().any(|it| it == name) {
             let outcome = check(context, &corpora, &mut report);

@@ -116,6 +116,20 @@ impl WriteCtx<'_> {
         Ok(())
     }
 
+    /// Fails if the key is compressed, and has no room to be plain. For commands that a full node does not refuse.
+    pub(crate) fn check_room_to_decompress(&self, key: &[u8]) -> Outcome<()> {
+        let sizes = self
+            .peek(key)
+            .map(|entry| (entry.memory_bytes(), entry.plain_memory_bytes()))
+            .filter(|(held, plain)| plain > held);
+        match sizes.zip(self.set.of_ref(key).0.store.room.as_ref()) {
+            Some(((held, plain), room)) if room.is_overdrawn() || !room.allows(held, plain) => {
+                Err(CommandError::Bare(NO_ROOM))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Sets the key to a value that the caller has in memory of its own. That is freed before the value is stored,
     /// so a large one is in two places at a time, not three. Unless it `is_exact`, it may get its store's TTL.
     pub(crate) fn store_owned(

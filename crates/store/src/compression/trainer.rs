@@ -139,7 +139,7 @@ impl Trainer {
             .retain(|id, _| estimates.get(id).is_some_and(|it| it.plain_bytes > bytes_min / 2.0));
         let mut has_changed = families.dictionaries.len() < before;
         if let Some((id, estimate)) = due {
-            let trained = train(compressor, store, &families, (id, estimate), samples);
+            let trained = train(compressor, store, &families, id, estimate, samples);
             self.note_trial(id, estimate, trained.is_some());
             has_changed |= trained.is_some();
             families.dictionaries.extend(trained.map(|dictionary| (id, Arc::new(dictionary))));
@@ -246,7 +246,8 @@ fn train(
     compressor: &Compressor,
     store: &StoreCompressor,
     families: &Families,
-    (id, estimate): (u64, &Estimate),
+    id: u64,
+    estimate: &Estimate,
     samples: &mut dyn Samples,
 ) -> Option<Dictionary> {
     let size =

@@ -22,6 +22,7 @@ struct Cache {
     server: Running,
     client: RespClient,
     written: u64,
+    is_peer: bool,
 }
 
 impl Cache {
@@ -34,14 +35,20 @@ impl Cache {
             DEFAULT_THREADS,
             &flags,
         )?;
-        Ok(Cache { client: connect(server.address)?, server, written: 0 })
+        Ok(Cache { client: connect(server.address)?, server, written: 0, is_peer: !target.is_hypercache() })
     }
 
     /// Writes without a pause until all older keys, and then a new one, are evicted. Returns how many it holds.
     fn fill(&mut self, corpus: &Corpus) -> Result<f64> {
         let (older, step) = (self.written, corpus.count_for(LIMIT_BYTES / 50));
         while self.client.figure("stats", "evicted_keys")? <= older {
-            corpus.write(&mut self.client, self.written..self.written + step)?;
+            match corpus.write(&mut self.client, self.written..self.written + step) {
+                // Redis 8.8 refuses a few writes as it begins to evict.
+                Err(error) if self.is_peer && error.to_string().starts_with("OOM") => {
+                    self.client = connect(self.server.address)?;
+                }
+                outcome => outcome?,
+            }
             self.written += step;
         }
         Ok(self.client.count(&["DBSIZE"])? as f64)

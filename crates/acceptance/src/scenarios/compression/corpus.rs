@@ -74,7 +74,7 @@ impl Corpus {
         for batch in batches(numbers) {
             let mut requests = Vec::new();
             batch.clone().for_each(|number| {
-                encode(&[b"SET", key(number).as_bytes(), self.value(number)], &mut requests)
+                encode(&[b"SET", key(number).as_bytes(), self.value(number)], &mut requests);
             });
             client.pipeline(&requests, batch.count())?;
         }

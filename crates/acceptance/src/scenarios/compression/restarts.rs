@@ -107,6 +107,30 @@ pub(super) fn check_limits(context: &Context, corpora: &[Corpus], report: &mut R
     Ok(())
 }
 
+/// Commands that Redis allows when it is full, and that decompress a value, take no node past its limit.
+pub(super) fn check_growth(context: &Context, _: &[Corpus], report: &mut Report) -> Result<()> {
+    const LIMIT_BYTES: u64 = 16 << 20;
+    const KEYS: usize = 4_000;
+    let cluster = Cluster::formed(&context.binary, &Options::nodes(1))?;
+    let mut client = client_of(&cluster)?;
+    call(&mut client, &format!("CONFIG SET maxmemory {LIMIT_BYTES}"))?;
+    call(&mut client, "STORE CREATE plain DB 1 COMPRESSION no")?;
+    let value = "compressible".repeat(800);
+    for command in ["HEXPIRE key 999 FIELDS 1 f", "HGETEX key EX 999 FIELDS 1 f", "MOVE key 1"] {
+        call(&mut client, "FLUSHALL SYNC")?;
+        (0..KEYS).try_for_each(|key| call(&mut client, &format!("HSET {key} f {value}")))?;
+        for key in 0..KEYS {
+            match call(&mut client, &command.replace("key", &key.to_string())) {
+                Err(error) if !error.to_string().contains("OOM") => return Err(error),
+                _ => {}
+            }
+        }
+        let percent = 100.0 * client.figure("memory", "used_memory")? as f64 / LIMIT_BYTES as f64;
+        report.at_most(&format!("memory after {command}"), percent, 105.0, "%");
+    }
+    Ok(())
+}
+
 fn client_of(cluster: &Cluster) -> Result<RespClient> {
     connect(cluster.nodes[0].address.resp)
 }
