@@ -1,0 +1,89 @@
+//! The columns of a result, and where their values come from.
+
+use crate::Result;
+use crate::arguments::{LIST_LEN_MAX, shown};
+use crate::query::Query;
+use crate::schema::{FieldKind, Schema};
+
+/// Every row begins with these: its key, the distance for `KNN`, and what it is sorted by.
+pub(crate) const KEY: usize = 0;
+pub(crate) const DISTANCE: usize = 1;
+pub(crate) const RANK: usize = 2;
+
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) enum Source {
+    Key,
+    Score,
+    /// From this vector of the query.
+    Distance(usize),
+    /// The text at a path of the key.
+    Path(String),
+    /// A field as it is compared: a number, or text in lower case.
+    Comparable(usize),
+    /// A list of all names and values.
+    Whole,
+    /// A later step fills it, if any.
+    Nothing,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Column {
+    pub(crate) name: String,
+    pub(crate) source: Source,
+    pub(crate) is_shown: bool,
+}
+
+impl Column {
+    pub(crate) fn shown(name: &str, source: Source) -> Column {
+        Column { name: name.to_owned(), source, is_shown: true }
+    }
+
+    pub(crate) fn hidden(source: Source) -> Column {
+        Column { name: String::new(), source, is_shown: false }
+    }
+
+    /// The first ones of every row.
+    pub(crate) fn leading(query: &Query) -> Vec<Column> {
+        let distance = query.nearest.map_or(Source::Nothing, |_| Source::Distance(query.targets.len() - 1));
+        [Source::Key, distance, Source::Nothing].map(Column::hidden).into()
+    }
+
+    /// The distances that the query gives a name.
+    pub(crate) fn distances(query: &Query) -> impl Iterator<Item = Column> {
+        query
+            .targets
+            .iter()
+            .enumerate()
+            .filter_map(|(at, target)| Some(Column::shown(target.name.as_ref()?, Source::Distance(at))))
+    }
+
+    /// Adds it, and returns its position.
+    pub(crate) fn add_to(self, columns: &mut Vec<Column>) -> Result<usize> {
+        if columns.len() >= 2 * LIST_LEN_MAX {
+            return Err(format!("a result may have {} fields", 2 * LIST_LEN_MAX));
+        }
+        columns.iter_mut().filter(|other| other.name == self.name).for_each(|other| other.is_shown = false);
+        columns.push(self);
+        Ok(columns.len() - 1)
+    }
+}
+
+impl Source {
+    /// What a name stands for. `as_number` says how a numeric field is wanted.
+    pub(crate) fn of(name: &str, schema: &Schema, query: &Query, as_number: bool) -> Source {
+        let distance = Column::distances(query).find(|it| it.name == name).map(|it| it.source);
+        distance.unwrap_or_else(|| match schema.position(name) {
+            Some(at) if as_number && matches!(schema.fields[at].kind, FieldKind::Numeric) => {
+                Source::Comparable(at)
+            }
+            Some(at) => Source::Path(schema.fields[at].path.clone()),
+            None if name == "__key" => Source::Key,
+            None if schema.is_json && !name.starts_with('$') => Source::Nothing,
+            None => Source::Path(name.to_owned()),
+        })
+    }
+}
+
+pub(crate) fn unknown_property(name: &str) -> String {
+    format!("Property `{}` not loaded nor in schema", shown(name))
+}

@@ -1,0 +1,67 @@
+//! How the dialects group a query, and what is refused.
+
+use super::*;
+use crate::{Result, Schema};
+
+fn parsed(text: &str, dialect: u8) -> Result<(Condition, Vec<Words>)> {
+    let definition = "SCHEMA t TEXT weight NUMERIC SORTABLE text TEXT g TAG v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
+    let schema = Schema::parse(&definition.split(' ').map(str::as_bytes).collect::<Vec<_>>())?;
+    let options = Options {
+        is_dialect_2: dialect == 2,
+        parameters: vec![("v", b"1234"), ("p", b"x|y")],
+        ..Options::default()
+    };
+    parse(text.as_bytes(), &schema, &options).map(|query| (query.condition, query.texts))
+}
+
+#[test]
+fn a_query_means_the_same_as_its_explicit_form() {
+    for (dialect, text, explicit) in [
+        (1, "@t:x y", "@t:(x y)"),
+        (2, "@t:x y", "(@t:x) y"),
+        (1, "-x y", "-(x y)"),
+        (2, "-x y", "(-x) y"),
+        (1, "w x | \"y\" z", "((w x) | \"y\") z"),
+        (2, "w x | y z", "(w x) | (y z)"),
+        (2, "The X, and y?", "x y"),
+        (2, "@g:{$p | \"A-b\" | c d }", "@g:{x\\|y|a\\-b|c\\ d}"),
+        (2, "@weight>$v", "@weight:[(1234 +inf]"),
+        (2, "@weight!=-0", "-@weight:[0]"),
+    ] {
+        assert_eq!(parsed(text, dialect).unwrap(), parsed(explicit, 2).unwrap(), "{text}");
+    }
+}
+
+#[test]
+fn an_error_names_its_cause() {
+    for (text, cause) in [
+        ("(x", "offset 2"),
+        ("@nope:x", "Unknown field 'nope'"),
+        ("@g:x", "type of 'g'"),
+        ("%x%", "fuzzy"),
+        ("w'x?'", "wildcard"),
+        ("x=>{$slop: 1}", "'slop 1' is not supported"),
+        ("@weight:[nan 1]", "'nan' is no number"),
+        ("*=>[KNN 1 @v $p]", "3 bytes, and the index needs 4"),
+        ("*=>[KNN 1 @v $q]", "No such parameter 'q'"),
+        (&"(".repeat(100_000), "64 levels"),
+        (&"x|".repeat(100_000), "32768 terms"),
+        (&"x".repeat(2 << 20), "1048576 bytes"),
+    ] {
+        let error = parsed(text, 2).unwrap_err();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn any_run_of_tokens_is_parsed_or_refused() {
+    let tokens: Vec<&str> =
+        "@t:;@g:{;@weight;@v:[VECTOR_RANGE ;=>;[KNN 1 @v ;$v;:;[;];{;};(;);|;-;~;*;\";';\\;é;x; ;1;<;the"
+            .split(';')
+            .collect();
+    let mut random = stdx::Random::seeded(1);
+    let mut draw =
+        |len| (0..len).map(|_| tokens[random.below(tokens.len() as u64) as usize]).collect::<String>();
+    let valid = (0..20_000).filter(|nth| parsed(&draw(nth % 9), 1 + (nth % 2) as u8).is_ok()).count();
+    assert!((2_000..18_000).contains(&valid), "{valid}");
+}

@@ -1,0 +1,79 @@
+//! One vector. A graph is walked by copies of one byte for each dimension, and its results are then measured exactly.
+
+use super::distance::{dot, dot_of_bytes, squared_distance};
+use super::field::{Metric, VectorField};
+use stdx::allocator::class_bytes;
+use stdx::prefetch::prefetch_address;
+
+/// With fewer, the errors of rounding do not cancel out.
+const QUANTIZED_DIMENSIONS_MIN: usize = 128;
+const LINE_BYTES: usize = 64;
+const PREFETCHED_BYTES_MAX: usize = 512;
+
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Point {
+    exact: Box<[f32]>,
+    /// Empty if it is not quantized.
+    bytes: Box<[i8]>,
+    scale: f32,
+    metric: Metric,
+}
+
+impl Point {
+    pub(crate) fn new(exact: Vec<f32>, field: &VectorField) -> Point {
+        // Under L2, vectors may be far longer than they are apart.
+        let is_quantized =
+            field.has_graph && field.metric != Metric::L2 && exact.len() >= QUANTIZED_DIMENSIONS_MIN;
+        let quantized = if is_quantized { &exact[..] } else { &[] };
+        let scale = quantized.iter().fold(0.0, |most, it| it.abs().max(most)) / f32::from(i8::MAX);
+        let bytes =
+            quantized.iter().map(|it| ((it / scale + 0.5f32.copysign(*it)) as i8).max(-i8::MAX)).collect();
+        Point { exact: exact[..].into(), bytes, scale, metric: field.metric }
+    }
+
+    pub(crate) fn distance(&self, other: &Point) -> f32 {
+        match self.metric {
+            Metric::L2 => squared_distance(&self.exact, &other.exact),
+            Metric::InnerProduct => 1.0 - dot(&self.exact, &other.exact),
+            Metric::Cosine => match 1.0 - dot(&self.exact, &other.exact) {
+                // Rounding must not part a vector from itself.
+                distance if distance < 1e-4 => squared_distance(&self.exact, &other.exact) / 2.0,
+                distance => distance,
+            },
+        }
+    }
+
+    #[inline]
+    pub(super) fn rough_distance(&self, other: &Point) -> f32 {
+        if self.bytes.is_empty() {
+            return self.distance(other);
+        }
+        1.0 - dot_of_bytes(&self.bytes, &other.bytes) as f32 * self.scale * other.scale
+    }
+
+    /// About the nanoseconds of a distance.
+    pub(crate) fn cost(&self) -> usize {
+        20 + self.exact.len() / 3
+    }
+
+    #[inline]
+    pub(crate) fn prefetch(&self) {
+        prefetch(&self.exact);
+    }
+
+    #[inline]
+    pub(super) fn prefetch_rough(&self) {
+        if self.bytes.is_empty() { self.prefetch() } else { prefetch(&self.bytes) }
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        class_bytes(size_of_val(&*self.exact)) + class_bytes(self.bytes.len())
+    }
+}
+
+#[inline]
+pub(super) fn prefetch<T>(items: &[T]) {
+    for offset in (0..size_of_val(items).min(PREFETCHED_BYTES_MAX)).step_by(LINE_BYTES) {
+        prefetch_address(items.as_ptr().cast::<u8>().wrapping_add(offset));
+    }
+}
