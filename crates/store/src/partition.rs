@@ -15,6 +15,7 @@ mod due;
 mod eviction_hooks;
 mod export;
 mod hash_range;
+mod indexed;
 mod invalidation;
 mod loading;
 mod lookup;
@@ -40,6 +41,7 @@ pub use self::checkpoint::{Encoding, Reached};
 pub use self::compression::Walked;
 use self::eviction_hooks::Hooks;
 pub use self::hash_range::{HashRange, PLACE_END};
+pub use self::indexed::{IndexChanges, IndexedKeys};
 pub use self::invalidation::Swept;
 pub use self::lookup::Reader;
 pub use self::moved::Moved;
@@ -111,6 +113,7 @@ pub struct Partition {
     incoming: Option<Box<loading::Incoming>>,
     outgoing: loading::Outgoing,
     checkpoints: Vec<Checkpoint>,
+    indexed: Vec<indexed::Indexed>,
     /// Numbers invalidations, labels and the versions of probes.
     serial: u64,
     probes: Option<Box<probes::Probes>>,
@@ -129,6 +132,7 @@ impl Partition {
             cache_leases: CacheLeases::default(),
             tag_writes: Arc::default(),
             room: None,
+            indexed: Vec::new(),
             compressor: None,
             hooks: Hooks::default(),
             has_default_ttls: false,
@@ -196,6 +200,9 @@ impl Partition {
         let Some(notice) = Notice::of(effect, at) else {
             if let Effect::RemovePrefix { db, .. } = *effect {
                 self.pace_tombstones(db, now);
+            }
+            if !self.indexed.is_empty() && effect.is_invalidation() {
+                self.note_hidden_for_indexes(effect);
             }
             return self.apply_unrecorded(effect, at, Moment::plain(seconds_of(now)));
         };
@@ -414,12 +421,14 @@ impl Partition {
         self.used_databases().all(|db| self.len(db) == 0)
     }
 
-    /// Memory that keys, values and tables take, as an allocator would count it; garbage, undo logs and
+    /// Memory that keys, values, tables and search indexes take, as an allocator would count it; garbage, undo logs and
     /// transaction records are not in it.
     pub fn memory_bytes(&self) -> u64 {
         let unfinished =
             if self.staged.is_some() || self.incoming.is_some() { self.unfinished_bytes() } else { 0 };
-        self.databases.iter().map(Database::bytes).sum::<usize>() as u64 + unfinished
+        self.databases.iter().map(Database::bytes).sum::<usize>() as u64
+            + unfinished
+            + self.search_bytes(None)
     }
 
     /// Filter metrics over all databases.

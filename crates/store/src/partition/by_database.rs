@@ -11,7 +11,7 @@ impl Partition {
     /// Memory of a database's keys and values. Spare capacity of its tables is left out: eviction cannot
     /// free that, and it depends on the number of partitions.
     pub fn data_bytes(&self, db: u8) -> u64 {
-        self.database(db).map_or(0, |database| database.data_bytes())
+        self.database(db).map_or(0, |database| database.data_bytes()) + self.search_bytes(Some(db))
     }
 
     /// Remembers the TTLs of these stores for commands to look up. [`Partition::apply`] ignores them.

@@ -3,7 +3,7 @@
 //! Whatever changes a stored key (its value, expiry time or attributes) runs within
 //! [`Partition::notifying`]: an effect, a rollback, a moved value, a filter command, the sweep, a flush.
 //! Observers see the old state before it and the new one after it. Notifications do not nest, and one may
-//! turn out to have changed nothing. The observers are checkpoints, outgoing values, probes and the evictor; the indexes
+//! turn out to have changed nothing. The observers are checkpoints, outgoing values, probes, search indexes and the evictor; the indexes
 //! within a database (expiry times, labels) are part of what changes.
 //!
 //! Time and pending invalidations only hide a key, so an observer hears of them when the key is settled or
@@ -73,8 +73,12 @@ impl Partition {
                 if self.probes.is_some() {
                     self.raise_probes(db, key, how);
                 }
+                let len = (!self.indexed.is_empty()).then(|| self.len(db));
                 let tracked = self.tracked_len(db);
                 let result = change(self);
+                if let Some(len) = len {
+                    self.note_for_indexes(db, key, len);
+                }
                 if self.compressor.is_some()
                     && matches!(how, KeyChange::Value | KeyChange::Edit | KeyChange::Rollback)
                 {
@@ -90,6 +94,7 @@ impl Partition {
                 self.outgoing.end_in(db);
                 let result = change(self);
                 self.note_replaced(db);
+                self.reset_indexes(db);
                 result
             }
         };
@@ -104,7 +109,8 @@ impl Partition {
         let has_observers = self.has_checkpoints()
             || self.probes.is_some()
             || self.hooks.is_attached()
-            || self.compressor.is_some();
+            || self.compressor.is_some()
+            || !self.indexed.is_empty();
         let is_copying = self.incoming.is_some() || !self.outgoing.is_empty();
         self.has_slow_writes.set(has_observers || is_copying || self.is_recording || self.has_invalidations);
     }

@@ -133,9 +133,9 @@ fn changes_rollbacks_and_copies_are_those_of_plain_values() {
                 ours.partition.defragment(DefragCursor::default(), usize::MAX, Selection::All);
             }
             if is_undone {
-                ours.partition.roll_back(undo, NOW)
+                ours.partition.roll_back(undo, NOW);
             } else {
-                ours.partition.discard_undo(undo)
+                ours.partition.discard_undo(undo);
             }
             assert_eq!(
                 (ours.partition.digest(), forms(&ours.partition)),
@@ -143,7 +143,7 @@ fn changes_rollbacks_and_copies_are_those_of_plain_values() {
                 "seed {seed}"
             );
             ours.partition.visit_all(db, Wall(0), &mut |_, it| {
-                seen_forms.extend(it.record().frame().map(|it| it.form() as u8))
+                seen_forms.extend(it.record().frame().map(|it| it.form() as u8));
             });
         }
 
@@ -183,7 +183,7 @@ fn only_values_in_frequent_use_are_plain_and_only_within_their_budget() {
     ours.compressor.of(0).hot_bytes_max.store(1_000, Relaxed);
     ours.fill(0, 0..100, 0);
     let read = |ours: &Compressing, number| {
-        assert!(matches!(ours.entry(number).value(), ValueRef::String(it) if *it.bytes() == text(0, number)))
+        assert!(matches!(ours.entry(number).value(), ValueRef::String(it) if *it.bytes() == text(0, number)));
     };
     let plain_after = |ours: &mut Compressing, seconds: u64| {
         (0..4)
@@ -192,7 +192,7 @@ fn only_values_in_frequent_use_are_plain_and_only_within_their_budget() {
     };
     (0..100).chain([7; 4]).for_each(|number| read(&ours, number));
     (0..9).for_each(|_| {
-        assert_eq!((ours.entry(8).string_len(), ours.entry(8).type_name()), (Some(324), "string"))
+        assert_eq!((ours.entry(8).string_len(), ours.entry(8).type_name()), (Some(324), "string"));
     });
     (0..4).for_each(|_| ours.fill(0, 9..10, 0));
     assert_eq!(plain_after(&mut ours, 0), [7, 9]);
