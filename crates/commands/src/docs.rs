@@ -103,6 +103,7 @@ const NOTES: &[(Group, &str)] = &[
         them from one server to the other. PFCOUNT does not write the count into the sketch, as Redis does to cache it, and \
         uses one that it finds there. PFSELFTEST tests less than Redis's.",
     ),
+    (Group::Search, "[Search](search.md) has fields, queries and limits."),
     (Group::Json, "The commands of RedisJSON, with its versions. [JSON](json.md) has paths and limits."),
     (
         Group::Bloom,
@@ -170,7 +171,7 @@ fn place(row: &Command) -> &'static str {
     match &row.run {
         Run::Read(_) | Run::Write(_) | Run::Blocking(_) if !may_name_several_keys(row) => "primary",
         Run::Read(_) | Run::Write(_) | Run::Blocking(_) | Run::Script(_) | Run::Fanout { .. } => "primaries",
-        Run::Partitions { .. } | Run::Scan | Run::Nodes { .. } | Run::Agree(_) => "cluster",
+        Run::Partitions { .. } | Run::Scan | Run::Nodes { .. } | Run::Agree(_) | Run::Search(_) => "cluster",
         Run::Session(_) | Run::Connection(_) | Run::Container => "node",
     }
 }

@@ -42,6 +42,7 @@ groups! {
     HyperLogLog = "hyperloglog", "HyperLogLog", Some(Events::STRING);
     Geo = "geo", "Geographical indexes", Some(Events::SORTED_SET);
     Json = "json", "JSON", Some(Events::MODULE);
+    Search = "search", "Search", None;
     Bloom = "bf", "Bloom filters", Some(Events::MODULE);
     Cuckoo = "cf", "Cuckoo filters", Some(Events::MODULE);
     PubSub = "pubsub", "Pub/sub", None;
@@ -103,6 +104,8 @@ bit_set! {
         CUCKOO = "cuckoo",
         /// JSON documents.
         JSON = "json",
+        /// Search indexes.
+        SEARCH = "search",
     }
 }
 
@@ -183,6 +186,7 @@ pub(crate) const FAMILIES: &[&[Command]] = &[
     crate::json::scalar::COMMANDS,
     crate::json::array::COMMANDS,
     crate::json::inspect::COMMANDS,
+    crate::search::COMMANDS,
     crate::scripting::COMMANDS,
     crate::scripting::cache::COMMANDS,
     crate::scripting::functions::COMMANDS,

@@ -45,6 +45,7 @@ pub mod other_nodes;
 pub mod pubsub;
 mod sample;
 pub mod scripting;
+pub mod search;
 pub mod secrets;
 pub mod server;
 pub mod session;

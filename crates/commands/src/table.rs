@@ -150,6 +150,8 @@ pub enum Run {
     },
     /// Changes the cluster's users or libraries: the receiving node plans, and all nodes apply the plan.
     Agree(PlanFn),
+    /// A command on search indexes, which the node drives.
+    Search(SearchOp),
     /// Touches only the session and, through the host, the node.
     Session(SessionFn),
     /// The connection itself handles it.
@@ -186,6 +188,18 @@ pub enum ConnectionOp {
     Sync,
     /// PSYNC.
     Psync,
+}
+
+/// A command on search indexes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "each variant is the command of that name")]
+pub enum SearchOp {
+    Create,
+    Drop,
+    List,
+    Info,
+    Search,
+    Aggregate,
 }
 
 /// How a script is given.

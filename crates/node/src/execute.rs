@@ -13,6 +13,7 @@ pub(crate) mod participant;
 mod preconditions;
 mod readers;
 pub(crate) mod script;
+pub(crate) mod search;
 pub(crate) mod tag_search;
 
 pub(crate) use self::host::NodeHost;

@@ -22,6 +22,7 @@ pub(crate) mod libraries;
 pub(crate) mod listeners;
 pub(crate) mod mail;
 pub(crate) mod memory;
+pub(crate) mod search;
 pub(crate) mod senders;
 mod site;
 
@@ -173,6 +174,7 @@ pub struct Shared {
     pub(crate) store_limits: store_limits::StoreLimits,
     store_figures: Mutex<BTreeMap<u8, store_figures::Heard>>,
     pub(crate) defrag: Mutex<Defrag>,
+    pub(crate) indexes: search::Indexes,
     pub(crate) compression: compression::Compression,
     /// Until when, in monotonic nanoseconds, expiry counts as behind.
     pub(crate) expiry_behind_until: AtomicU64,
@@ -265,6 +267,7 @@ impl Shared {
             store_limits: store_limits::StoreLimits::new(),
             store_figures: Mutex::default(),
             defrag: Mutex::default(),
+            indexes: search::Indexes::default(),
             compression: compression::Compression::new(),
             expiry_behind_until: AtomicU64::new(0),
             started,

@@ -14,6 +14,7 @@ pub(crate) mod poll;
 pub(crate) mod query;
 pub(crate) mod replica_reads;
 mod request;
+pub(crate) mod search;
 pub(crate) mod timing;
 
 pub(crate) use self::frame::{

@@ -40,6 +40,7 @@ mod reply;
 mod request;
 mod route;
 mod scripts;
+mod searches;
 mod send;
 mod session;
 mod stores;
@@ -283,7 +284,7 @@ impl Worker {
             timeout_at.min(attach_at)
         };
         let next = if self.eviction.has_work(&self.env) { next.min(self.env.now) } else { next };
-        let next = self.feeds.next_tick(self.env.now, next);
+        let next = self.feeds.next_tick(self.env.now, self.queues.searches.next_tick(self.env.now, next));
         let closes_cuts =
             self.env.index == 0 && self.env.shared.memory.data.marks_cuts.load(Ordering::Relaxed);
         let next = self.peers.next_tick(if closes_cuts { next.min(self.timers.cut_at) } else { next });
@@ -304,15 +305,7 @@ impl Worker {
         self.peers.probe(&self.env, &mut self.queues);
         if self.env.now >= self.timers.retry_at {
             self.timers.retry_at = self.env.now + RETRY_PERIOD;
-            ask_for_pause(self);
-            answer_durable(self);
-            advance_fan_outs(self);
-            ask_about_doubts(self);
-            advance_stores(self);
-            self.clients.check_waits(&self.env, &mut self.queues);
-            retry_deferred(self);
-            self.transaction_runner().retry_transactions();
-            self.blocking.retry_blocked(&mut self.queues, self.env.now);
+            self.retry_waiting();
         }
         if self.env.now >= self.timers.timeout_at {
             self.timers.timeout_at = self.env.now + TIMEOUT_PERIOD;
@@ -365,7 +358,21 @@ impl Worker {
         }
         self.cron.tick(&self.env, &mut self.queues, &mut self.notify);
         self.eviction.tick(&self.env, &mut self.queues);
+        self.queues.should_retry |=
+            self.queues.searches.advance(self.env.now, self.env.shared.config.forward_timeout);
         self.end_turn();
+    }
+
+    fn retry_waiting(&mut self) {
+        ask_for_pause(self);
+        answer_durable(self);
+        advance_fan_outs(self);
+        ask_about_doubts(self);
+        advance_stores(self);
+        self.clients.check_waits(&self.env, &mut self.queues);
+        retry_deferred(self);
+        self.transaction_runner().retry_transactions();
+        self.blocking.retry_blocked(&mut self.queues, self.env.now);
     }
 
     /// Twenty times a second.

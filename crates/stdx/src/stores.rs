@@ -155,6 +155,17 @@ pub struct StoreDefinition {
     pub rules: StoreRules,
 }
 
+/// A search index.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct IndexDefinition {
+    /// The database of its keys.
+    pub db: u8,
+    /// Its name there.
+    pub name: String,
+    /// Those of `FT.CREATE` after the name.
+    pub arguments: Vec<String>,
+}
+
 /// What a client or a node's configuration asks for.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum StoreRequest {
@@ -166,6 +177,10 @@ pub enum StoreRequest {
     Set(String, Vec<StoreRule>),
     /// `STORE DROP`.
     Drop(String),
+    /// `FT.CREATE`. Release 0.1.0 knows no indexes.
+    CreateIndex(IndexDefinition),
+    /// `FT.DROPINDEX` or a flush, by the ids.
+    DropIndexes(Vec<u64>),
 }
 
 impl StoreRequest {
@@ -174,7 +189,7 @@ impl StoreRequest {
         match self {
             StoreRequest::Create(store) | StoreRequest::Configure(store) => store.rules.compression.is_some(),
             StoreRequest::Set(_, rules) => rules.iter().any(|rule| matches!(rule, StoreRule::Compression(_))),
-            StoreRequest::Drop(_) => false,
+            _ => false,
         }
     }
 }
@@ -185,11 +200,18 @@ pub struct Stores {
     version: u64,
     by_db: BTreeMap<u8, Store>,
     emptied: BTreeMap<u8, u64>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    indexes: BTreeMap<u64, IndexDefinition>,
 }
 
 impl Default for Stores {
     fn default() -> Stores {
-        Stores { version: 0, by_db: [(0, Store::new(DEFAULT_STORE, 0, 0))].into(), emptied: BTreeMap::new() }
+        Stores {
+            version: 0,
+            by_db: [(0, Store::new(DEFAULT_STORE, 0, 0))].into(),
+            emptied: BTreeMap::new(),
+            indexes: BTreeMap::new(),
+        }
     }
 }
 
@@ -246,7 +268,31 @@ impl Stores {
     /// Removes the store of a database.
     pub fn remove(&mut self, db: u8) {
         self.by_db.remove(&db);
+        self.indexes.retain(|_, index| index.db != db);
         self.by_db.entry(0).or_insert_with(|| Store::new(DEFAULT_STORE, 0, self.version));
+    }
+
+    /// The search indexes of all databases, by the version that created each.
+    pub fn indexes(&self) -> &BTreeMap<u64, IndexDefinition> {
+        &self.indexes
+    }
+
+    /// The id of the index of this name.
+    pub fn index_named(&self, db: u8, name: &[u8]) -> Option<u64> {
+        self.indexes
+            .iter()
+            .find(|(_, index)| index.db == db && index.name.as_bytes() == name)
+            .map(|(id, _)| *id)
+    }
+
+    /// Adds an index, under the present version.
+    pub fn add_index(&mut self, index: IndexDefinition) {
+        self.indexes.insert(self.version, index);
+    }
+
+    /// Removes those with these ids.
+    pub fn remove_indexes(&mut self, ids: &[u64]) {
+        self.indexes.retain(|id, _| !ids.contains(id));
     }
 
     /// Records that a database has begun empty at `version`.

@@ -15,6 +15,8 @@ use super::{ClusterMap, LEAP, Refusal};
 
 /// Results that are kept for their proposers, and to recognise a proposal that comes twice.
 const RESULTS_KEPT: usize = 256;
+/// Most search indexes. Each write of a key is tested against all of its database.
+const INDEXES_MAX: usize = 256;
 
 /// An entry of the Raft log that concerns stores.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -61,6 +63,10 @@ pub enum StoreError {
     HasKeys(u8),
     /// Not all primaries have said whether the database is empty.
     Unavailable,
+    /// The database has an index of that name.
+    IndexExists,
+    /// The cluster has as many indexes as it may.
+    TooManyIndexes,
 }
 
 impl fmt::Display for StoreError {
@@ -73,6 +79,8 @@ impl fmt::Display for StoreError {
                 "ERR too many stores: of {DATABASES_MAX} databases, none above the {first} numbered ones is \
                  free; drop a store, or name a database with DB"
             ),
+            StoreError::IndexExists => f.write_str("Index already exists"),
+            StoreError::TooManyIndexes => write!(f, "ERR a cluster may have {INDEXES_MAX} indexes"),
             StoreError::IsDefault => write!(f, "ERR the store '{DEFAULT_STORE}' cannot be dropped"),
             StoreError::HasKeys(db) => {
                 write!(f, "ERR database {db} has keys: PLACEMENT can change only after FLUSHDB")
@@ -133,6 +141,16 @@ impl StoreTable {
         let stores = Arc::make_mut(&mut self.stores);
         stores.advance(1);
         stores
+    }
+
+    fn create_index(&mut self, index: &stdx::stores::IndexDefinition) -> Result<(), StoreError> {
+        if self.stores.index_named(index.db, index.name.as_bytes()).is_some() {
+            return Err(StoreError::IndexExists);
+        } else if self.stores.indexes().len() >= INDEXES_MAX {
+            return Err(StoreError::TooManyIndexes);
+        }
+        self.edit().add_index(index.clone());
+        Ok(())
     }
 
     /// Records the result of a request, unless it goes on with a closed database.
@@ -253,6 +271,11 @@ impl ClusterMap {
             StoreRequest::Set(name, changes) => {
                 let store = named(name)?.clone();
                 self.put_store(ticket, Store { rules: store.rules.with(changes), ..store })
+            }
+            StoreRequest::CreateIndex(index) => self.store_table.create_index(index),
+            StoreRequest::DropIndexes(ids) => {
+                self.store_table.edit().remove_indexes(ids);
+                Ok(())
             }
             StoreRequest::Drop(name) if name == DEFAULT_STORE => Err(StoreError::IsDefault),
             StoreRequest::Drop(name) => {

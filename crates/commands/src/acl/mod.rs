@@ -18,6 +18,7 @@
 mod check;
 mod commands;
 mod databases;
+mod found_keys;
 mod log;
 mod password;
 mod permitted;
@@ -32,6 +33,7 @@ mod users;
 pub(crate) use check::only_reads;
 pub use check::{Denial, Permission, check_command, is_secret, outlives_subscriptions};
 pub(crate) use commands::ACL;
+pub use found_keys::FoundKeys;
 pub use log::{AclLog, LogContext, Refused};
 pub use password::Digest;
 pub use rule::{RuleError, has_inner_parenthesis};

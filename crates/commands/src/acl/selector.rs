@@ -209,7 +209,7 @@ impl Selector {
         }
     }
 
-    fn allows_key(&self, key: &[u8], wanted: Access) -> bool {
+    pub(super) fn allows_key(&self, key: &[u8], wanted: Access) -> bool {
         let Some(patterns) = &self.keys else { return true };
         patterns.iter().any(|(access, pattern)| access.covers(wanted) && glob::matches(pattern, key))
     }

@@ -9,7 +9,9 @@ use stdx::{Layout, PartitionId};
 impl Command {
     /// Whether it may read or write the selected database.
     pub fn uses_database(&self) -> bool {
-        self.run.is_keyed() || matches!(self.run, Run::Script(_)) || self.is(ConnectionOp::Watch)
+        self.run.is_keyed()
+            || matches!(self.run, Run::Script(_) | Run::Search(_))
+            || self.is(ConnectionOp::Watch)
     }
 
     /// The one partition that has all keys which it can reach from `db`, if one has.

@@ -12,8 +12,9 @@ pub(crate) struct Queued {
 }
 
 impl Queued {
-    /// Whether it creates, changes or drops a store.
+    /// Whether it creates, changes or drops a store or an index.
     pub(crate) fn changes_store(&self) -> bool {
         matches!(self.command.run, Run::Agree(_)) && self.command.has(Properties::NEEDS_STORES)
+            || matches!(self.command.run, Run::Search(_)) && self.command.flags.has(commands::Flags::WRITE)
     }
 }

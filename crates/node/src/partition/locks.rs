@@ -91,6 +91,13 @@ impl PartitionLocks {
         (0..self.len).filter_map(|id| self.get(PartitionId(id)))
     }
 
+    /// Locks a partition that exists, and takes the changes of open transactions out of its store.
+    pub(crate) fn without_branches(&self, id: PartitionId) -> MappedMutexGuard<'_, State> {
+        let mut state = self.get(id).expect("the number of partitions never changes").state.lock();
+        state.hide_branches();
+        state
+    }
+
     /// Group of a partition, and its place there.
     #[inline]
     fn place(&self, id: PartitionId) -> (usize, usize) {

@@ -256,7 +256,7 @@ impl Shared {
             let untrained = schedule.stores.iter().filter(|(db, work)| is_meant(db) && work.awaits_survey());
             let untrained: Vec<u8> = untrained.map(|(db, _)| *db).collect();
             parking_lot::MutexGuard::unlocked(&mut schedule, || {
-                untrained.into_iter().for_each(|db| self.await_first_survey(db))
+                untrained.into_iter().for_each(|db| self.await_first_survey(db));
             });
         }
         let steps = if is_critical { CRITICAL_STEPS_MAX } else { URGENT_STEPS_MAX };

@@ -53,6 +53,7 @@ impl Shared {
                 self.reset_store_figures(store.db);
             }
         }
+        self.follow_indexes(stores);
         // The source of a standby has applied their policies and TTLs.
         let ruling = if self.is_standby() { &Arc::default() } else { stores };
         self.set_store_policies(ruling);

@@ -367,6 +367,9 @@ fn write_metadata(env: &Env, has_users: bool, has_stores: bool, out: &mut Vec<u8
     for store in stores.iter().filter(|_| stores.version() > 0 && has_stores) {
         file::field(file::STORE_FIELD, commands::stores::definition::line(store).as_bytes(), out);
     }
+    for index in stores.indexes().values().filter(|_| has_stores) {
+        file::field(file::INDEX_FIELD, &commands::search::encode(index), out);
+    }
     for library in env.shared.libraries.current().iter() {
         file::library(&library.shared_source(), out);
     }

@@ -1,4 +1,4 @@
-//! Background work between turns: expiry, defragmentation and compression.
+//! Background work between turns: expiry, defragmentation, compression and indexing.
 
 mod accesses;
 mod defrag;
@@ -25,20 +25,22 @@ pub(crate) struct Cron {
     /// When compression is due, and whether that is worth waking an idle worker.
     compress_at: Mono,
     is_compressing: bool,
+    /// When a search index has work.
+    index_at: Option<Mono>,
 }
 
 impl Cron {
     /// When `tick` has work.
     pub(crate) fn next_tick(&self, env: &Env) -> Mono {
-        if self.expiry.is_under_way() {
+        let next = if self.expiry.is_under_way() {
             env.now
         } else if env.now >= self.defrag_at {
             self.defrag_at
-        } else if self.is_compressing {
-            self.compress_at.min(self.defrag_wake_at)
         } else {
             self.defrag_wake_at
-        }
+        };
+        let next = if self.is_compressing { next.min(self.compress_at) } else { next };
+        self.index_at.map_or(next, |at| next.min(at))
     }
 
     /// Does a short step of each kind of work that is due.
@@ -51,6 +53,10 @@ impl Cron {
         }
         if env.now >= self.compress_at {
             (self.compress_at, self.is_compressing) = env.shared.compress_in_background(env.now);
+        }
+        if self.index_at.is_none_or(|at| env.now >= at) {
+            let has_indexes = !env.routing.map.stores().indexes().is_empty();
+            self.index_at = has_indexes.then(|| env.shared.index_in_background(env.now)).flatten();
         }
     }
 }

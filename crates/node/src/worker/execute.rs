@@ -6,6 +6,7 @@ mod multi;
 mod notices;
 pub(crate) mod replica_reads;
 mod scripts;
+mod search;
 pub(crate) mod stale_reads;
 pub(crate) mod watch;
 
@@ -170,6 +171,7 @@ impl LocalRunner<'_> {
                 total
             }
             (Scope::Partitions, Run::Scan) => self.run_scan(call, routes, out)?,
+            (Scope::Partitions, Run::Search(op)) => self.run_search(call, op, routes, out)?,
             (Scope::Multi, _) => self.run_transaction(call, routes, out)?,
             (Scope::Watch, _) => self.run_watch(call, routes, out)?,
             (Scope::KeyLookup, Run::Blocking(Blocking { key_lookup: Some(key_lookup), .. })) => self

@@ -20,6 +20,7 @@ use stdx::{NodeId, PartitionId};
 /// Work that is due in this turn or the next. Parts of a worker queue it instead of calling each other.
 #[derive(Default)]
 pub(crate) struct Queues {
+    pub(crate) searches: super::searches::Searches,
     pub(super) flush: Vec<Flush>,
     pub(super) deliveries: VecDeque<(ReplyTo, Delivery)>,
     pub(super) to_replicate: Vec<PartitionId>,

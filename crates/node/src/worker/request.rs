@@ -164,7 +164,7 @@ pub(crate) fn is_ordered(env: &Env, command: &Command, args: Args<'_>) -> bool {
     env.limits.has_strict_pipelines
         || command.notifies()
         || (command.flags.has(Flags::WRITE) && env.wanted_events().tells_commands())
-        || matches!(command.run, Run::Script(_))
+        || matches!(command.run, Run::Script(_) | Run::Search(_))
         || command.run.is_everywhere()
         || command.derives_keys()
         || command.key_positions(args).nth(1).is_some()

@@ -22,6 +22,7 @@ pub(crate) mod reroute;
 pub(crate) mod retry;
 mod scan;
 mod scatter;
+pub(crate) mod search;
 pub(crate) mod stores;
 
 use self::blocking::attempt_blocking;
@@ -84,6 +85,11 @@ pub(crate) fn submit(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u
 
 fn attempt(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
     let Invocation { command, args, meta, reply_to } = *call;
+    if matches!(command.run, Run::Partitions { merge: Merge::Ok, .. })
+        && stores::drops_indexes_first(worker, call)
+    {
+        return None;
+    }
     if let ControlFlow::Break(outcome) = pass_stores(&worker.env, call, out) {
         return outcome;
     }
@@ -93,22 +99,11 @@ fn attempt(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>) -> Opt
         return Some(outcome);
     }
     match (meta.scope, command.run) {
+        (Scope::Keys, Run::Search(op)) => search::attempt_search(worker, call, op, out),
+        (Scope::Partitions, Run::Search(_)) => scatter_partitions(worker, call, Merge::Concat, out),
         (Scope::Keys, Run::Partitions { merge, validate, .. }) => match validate(args) {
             Ok(()) if command.has(Properties::INVALIDATES) => begin_invalidation(worker, call, out),
-            Ok(()) => {
-                let partitions = partitions_for(&worker.env, command, answers_as_shard(worker, reply_to));
-                if partitions.is_empty() && worker.env.routing.partitions() > 0 {
-                    let nothing = Gather::new(Random::seeded(worker.env.random.next_u64()));
-                    nothing.finish(merge, &mut Reply::new(out, meta.version));
-                    return Some(Outcome::Ready);
-                }
-                if needs_transaction(&worker.env, &partitions, merge) {
-                    let mut runner = worker.transaction_runner();
-                    return Some(runner.begin_transaction(call, Hints::default(), out));
-                }
-                let meta = Meta { scope: Scope::Partitions, partitions: &partitions, ..*meta };
-                scatter_partitions(worker, &Invocation { meta: &meta, ..*call }, merge, out)
-            }
+            Ok(()) => attempt_keyspace(worker, call, merge, out),
             Err(text) => Some(refuse(&text, meta, out)),
         },
         // A share that returned unexecuted: its partitions may have different primaries by now.
@@ -148,6 +143,28 @@ fn attempt(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>) -> Opt
         }
         _ => attempt_routed(worker, call, out),
     }
+}
+
+/// A command on all keys, such as KEYS or FLUSHDB.
+fn attempt_keyspace(
+    worker: &mut Worker,
+    call: &Invocation<'_>,
+    merge: Merge,
+    out: &mut Vec<u8>,
+) -> Option<Outcome> {
+    let Invocation { command, meta, reply_to, .. } = *call;
+    let partitions = partitions_for(&worker.env, command, answers_as_shard(worker, reply_to));
+    if partitions.is_empty() && worker.env.routing.partitions() > 0 {
+        let nothing = Gather::new(Random::seeded(worker.env.random.next_u64()));
+        nothing.finish(merge, &mut Reply::new(out, meta.version));
+        return Some(Outcome::Ready);
+    }
+    if needs_transaction(&worker.env, &partitions, merge) {
+        let mut runner = worker.transaction_runner();
+        return Some(runner.begin_transaction(call, Hints::default(), out));
+    }
+    let meta = Meta { scope: Scope::Partitions, partitions: &partitions, ..*meta };
+    scatter_partitions(worker, &Invocation { meta: &meta, ..*call }, merge, out)
 }
 
 fn attempt_routed(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>) -> Option<Outcome> {

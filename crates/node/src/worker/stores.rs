@@ -25,6 +25,8 @@ const REPORT_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) struct StoreChanges {
     /// Those that its clients have asked for, in order.
     pub(crate) asked: Vec<(Proposal, ReplyTo)>,
+    /// The drop of the indexes that a deferred flush waits for.
+    pub(crate) for_flush: Option<Proposal>,
     pub(crate) configured: Configured,
     /// When it saw the closed database first.
     pub(crate) closed_at: Mono,
@@ -37,6 +39,7 @@ impl StoreChanges {
         env.shared.store_progress.note_obeyed(env.index, env.routing.map.stores().version());
         StoreChanges {
             asked: Vec::new(),
+            for_flush: None,
             configured: Configured::new(env),
             closed_at: env.now,
             report_at: env.now,

@@ -45,6 +45,7 @@ mod returned_reads;
 mod round_trips;
 mod script_users;
 mod scripts;
+mod search;
 mod store_rules;
 mod stores;
 mod tags;

@@ -249,3 +249,13 @@ fn a_pipeline_of_scripts_that_add_jobs() {
     apart.within(12, &[vec![add_job(); 100]]);
     assert_eq!(apart.within(2, &[repeated(1, &["LLEN queue2"])]), "(100)");
 }
+
+#[test]
+fn a_search_takes_one_and_with_scores_two() {
+    let mut apart = Apart::far();
+    apart.within(100, &[vec!["FT.CREATE i SCHEMA t TEXT".to_owned(), "HSET k t word".to_owned()]]);
+    for (limit, query) in [(1, "*"), (2, "word")] {
+        let replies = apart.within(limit, &[vec![format!("FT.SEARCH i {query} NOCONTENT")]]);
+        assert!(replies.contains(r#"[(1) "k"]"#), "{replies}");
+    }
+}

@@ -17,6 +17,8 @@ pub const KEYS_FIELD: &str = "hypercache-keys";
 pub const USER_FIELD: &str = "hypercache-user";
 /// A store: the arguments of `STORE CREATE`, with spaces between them.
 pub const STORE_FIELD: &str = "hypercache-store";
+/// The definition of a search index: see [`crate::search::encode`].
+pub const INDEX_FIELD: &str = "hypercache-index";
 /// Why the backup ends here, unfinished.
 pub const ERROR_FIELD: &str = "hypercache-error";
 /// The attributes of the next key.

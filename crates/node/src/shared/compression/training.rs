@@ -71,7 +71,7 @@ impl Shared {
         for db in due {
             let this = std::sync::Weak::clone(&self.this);
             self.platform.run_in_background(Box::new(move || {
-                this.upgrade().iter().for_each(|shared| shared.survey(db, false))
+                this.upgrade().iter().for_each(|shared| shared.survey(db, false));
             }));
         }
     }

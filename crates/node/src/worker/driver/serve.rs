@@ -376,9 +376,9 @@ fn run_routed(
     let mode = connection.session.reply_mode;
     let mut buffer = room_for_reply(connection);
     let reply_to = worker.env.reply_to(Owner::Connection(conn_id), connection.next_slot());
-    // What a script calls is checked where it runs.
-    let is_script = matches!(command.run, Run::Script(_));
-    let caller = if is_script { worker.scripts.caller_of(&worker.env, connection) } else { None };
+    // What a script calls, and what a search finds, is checked where it runs.
+    let has_caller = matches!(command.run, Run::Script(_) | Run::Search(_));
+    let caller = if has_caller { worker.scripts.caller_of(&worker.env, connection) } else { None };
     let session = &connection.session;
     let meta = Meta {
         scope: Scope::Keys,

@@ -39,6 +39,8 @@ pub(crate) enum Then {
     Pull(SlabId),
     /// TAG.INVALIDATE or DELPREFIX ends, or goes into its next phase.
     Invalidation(Box<Invalidating>),
+    /// Likewise a search.
+    Search(Box<Searching>),
     /// An EXEC goes on, with the reply of its keyed commands or of one of the others.
     Exec(ExecPlan),
     /// They are the answers to a query.
@@ -84,6 +86,18 @@ pub(crate) struct Recovery {
     pub(crate) routes: Routes,
     pub(crate) is_undecided: bool,
     pub(crate) participants: Vec<PartitionId>,
+}
+
+/// A search whose parts are in flight.
+pub(crate) struct Searching {
+    pub(crate) request: Request,
+    pub(crate) deadline: Mono,
+    pub(crate) index: u64,
+    pub(crate) schema: std::sync::Arc<search::Schema>,
+    pub(crate) parsed: Option<search::Request>,
+    pub(crate) phase: crate::wire::search::Phase,
+    /// `Some` while the part is the deletion of the keys that were found.
+    pub(crate) has_more_keys: Option<bool>,
 }
 
 /// An invalidation whose parts are in flight.

@@ -60,6 +60,9 @@ fn finish_fan_out(worker: &mut Worker, key: SlabId) {
         }
         Then::Pull(connection) => return crate::worker::feed::pull_answered(worker, connection, parts),
         Then::Invalidation(state) => return invalidation_answered(worker, &state, reply_to, &parts),
+        Then::Search(state) => {
+            return crate::worker::route::search::search_answered(worker, state, reply_to, parts);
+        }
         Then::Exec(plan) => return finish_exec(worker, plan, reply_to, version, parts),
         Then::Answers(after) => {
             let repeat = repeat.expect("every query is repeated");

@@ -48,7 +48,7 @@ pub(super) fn attempt_agreed(
         }
     };
     if let Some(request) = plan.store {
-        return change_stores(worker, call, request);
+        return change_stores(worker, reply_to, request);
     }
     let mut bytes = Vec::new();
     plan.answer.write(&mut Reply::new(&mut bytes, meta.version));

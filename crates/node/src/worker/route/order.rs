@@ -180,7 +180,8 @@ pub(crate) fn must_wait(
 pub(crate) fn follows_replies(command: &Command, connection: &Connection) -> bool {
     match command.run {
         // Users and functions change on all nodes at once: requests in flight must still see the old ones.
-        Run::Agree(_) => connection.in_flight > 0 && connection.transaction.is_none(),
+        // A search must see them.
+        Run::Agree(_) | Run::Search(_) => connection.in_flight > 0 && connection.transaction.is_none(),
         // Tokens of a pipelined WATCH that come later would outlive it.
         _ => command.has(Properties::RESETS_CONNECTION) && connection.watches_to_come > 0,
     }

@@ -16,7 +16,7 @@ use stdx::stores::StoreRequest;
 /// Begins the change that a client asks for; `None` before there is a cluster.
 pub(super) fn change_stores(
     worker: &mut Worker,
-    call: &Invocation<'_>,
+    reply_to: crate::base::ReplyTo,
     request: StoreRequest,
 ) -> Option<Outcome> {
     if worker.env.routing.partitions() == 0
@@ -25,8 +25,28 @@ pub(super) fn change_stores(
     {
         return None;
     }
-    worker.stores.asked.push((Proposal::new(&mut worker.env, request), call.reply_to));
+    worker.stores.asked.push((Proposal::new(&mut worker.env, request), reply_to));
     Some(Outcome::Deferred)
+}
+
+/// As in Redis, a flush drops the indexes of its databases. True while it has to wait for that.
+#[cold]
+pub(super) fn drops_indexes_first(worker: &mut Worker, call: &Invocation<'_>) -> bool {
+    let Invocation { command, args, meta, .. } = *call;
+    let is_flush = matches!((command.name, command.run), ("flushdb" | "flushall", commands::Run::Partitions { validate, .. }) if validate(args).is_ok());
+    // The source of a standby tells it which indexes to have.
+    if !is_flush || meta.scope != crate::wire::Scope::Keys || worker.env.shared.is_standby() {
+        return false;
+    }
+    let indexes = worker.env.routing.map.stores().indexes().iter();
+    let ids: Vec<u64> = indexes
+        .filter(|(_, it)| command.only_database(meta.db).is_none_or(|db| db == it.db))
+        .map(|(id, _)| *id)
+        .collect();
+    if worker.stores.for_flush.is_none() && !ids.is_empty() {
+        worker.stores.for_flush = Some(Proposal::new(&mut worker.env, StoreRequest::DropIndexes(ids)));
+    }
+    worker.stores.for_flush.is_some()
 }
 
 /// Applies what the new map has changed about stores.
@@ -54,6 +74,8 @@ pub(crate) fn advance_stores(worker: &mut Worker) {
         worker.stores.configured.advance(&mut worker.env);
     }
     worker.env.is_configuring = worker.env.shared.shortcuts.has(Reason::ConfiguringStores);
+    // If it has failed, the flush proposes it again until its own time is up.
+    worker.stores.for_flush.take_if(|proposal| proposal.advance(&worker.env, true).is_some());
     for (mut proposal, reply_to) in std::mem::take(&mut worker.stores.asked) {
         match proposal.advance(&worker.env, worker.stores.asked.is_empty()) {
             None => worker.stores.asked.push((proposal, reply_to)),

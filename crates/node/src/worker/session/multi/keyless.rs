@@ -74,15 +74,20 @@ fn run_rest(worker: &mut Worker, mut plan: ExecPlan, reply_to: ReplyTo, version:
         // An earlier HELLO may have changed it.
         let version = worker.clients.get(connection).map_or(version, |it| it.session.version);
         let op = worker.fan_outs.begin(reply_to, version, Then::Exec(plan), 1);
-        let request = Request {
-            scope: Scope::Keys,
-            db,
-            version,
-            touch: true,
-            partitions: Vec::new(),
-            argv,
-            caller: None,
-        };
+        let mut caller = None;
+        if matches!(command.run, Run::Search(_)) {
+            // Without its client there is no user to check the keys against.
+            let Some(client) = worker.clients.get(connection) else {
+                let part = worker.env.reply_to(Owner::FanOut(op), 0);
+                return worker
+                    .queues
+                    .deliveries
+                    .push_back((part, Delivery::Bytes(crate::base::errors::TRY_AGAIN.to_vec())));
+            };
+            caller = worker.scripts.caller_of(&worker.env, client);
+        }
+        let request =
+            Request { scope: Scope::Keys, db, version, touch: true, partitions: Vec::new(), argv, caller };
         let deferred = route_part(worker, op, 0, command, &request, worker.env.deadline());
         if deferred && let Some(connection) = worker.clients.get_mut(connection) {
             connection.set_deferred(reply_to.slot, true);

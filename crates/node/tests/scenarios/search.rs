@@ -1,0 +1,132 @@
+//! What a search sees, and who may see it. `accept search` compares its results with a scan.
+
+use crate::harness::client::{ClientId, text};
+use crate::harness::{Cluster, Setup};
+use std::time::Duration;
+
+const ALL: &str = "FT.SEARCH i * NOCONTENT";
+
+fn with_index(seed: u64) -> (Cluster, [ClientId; 3]) {
+    let mut cluster = Cluster::settled(Setup { seed, ..Setup::default() });
+    let clients = [0, 1, 2].map(|node| cluster.connect(node));
+    cluster.check(clients[0], "FT.CREATE i SCHEMA n NUMERIC t TEXT", "OK");
+    (cluster, clients)
+}
+
+#[test]
+fn an_acknowledged_write_is_found_through_any_node() {
+    let (mut cluster, clients) = with_index(1);
+    for n in 0..30 {
+        cluster.call(clients[n % 3], &format!("HSET k n {n}"));
+        cluster.check(
+            clients[n / 10],
+            &format!("FT.SEARCH i @n:[{n}]"),
+            &format!(r#"[(1) "k" ["n" "{n}"]]"#),
+        );
+    }
+}
+
+#[test]
+fn so_is_a_transaction_whose_participants_have_not_heard_of_its_commit() {
+    for seed in 0..4 {
+        let (mut cluster, clients) = with_index(seed);
+        let [a, b] = [1, 2].map(|node| cluster.key_on(node, "k"));
+        for n in 0..10 {
+            for command in ["MULTI", &format!("HSET {a} n {n}"), &format!("HSET {b} n {n}"), "EXEC"] {
+                cluster.call(clients[0], command);
+            }
+            cluster.net.stall(0, 1, true);
+            cluster.send(clients[1], &format!("FT.SEARCH i @n:[{n}] LIMIT 0 0"));
+            cluster.run(Duration::from_millis(10));
+            cluster.net.stall(0, 1, false);
+            assert_eq!(text(&cluster.wait(clients[1])), "[(2)]");
+        }
+    }
+}
+
+#[test]
+fn these_tests_find_their_bugs() {
+    assert!(stdx::planted::fails_with(
+        "search-a-stale-index",
+        an_acknowledged_write_is_found_through_any_node
+    ));
+    assert!(stdx::planted::fails_with(
+        "search-past-prepared-writes",
+        so_is_a_transaction_whose_participants_have_not_heard_of_its_commit
+    ));
+}
+
+#[test]
+fn a_reply_waits_for_the_replicas_of_what_it_shows() {
+    let (mut cluster, clients) = with_index(1);
+    let key = cluster.key_on(0, "k");
+    let replica = cluster.replicas_of(&key)[0];
+    cluster.net.stall(0, replica, true);
+    for (client, command) in [(clients[0], &*format!("HSET {key} n 1")), (clients[3 - replica], ALL)] {
+        cluster.send(client, command);
+        cluster.run(Duration::from_millis(100));
+        assert_eq!(cluster.reply(client), None);
+    }
+    cluster.net.stall(0, replica, false);
+    assert_eq!(text(&cluster.wait(clients[3 - replica])), format!(r#"[(1) "{key}"]"#));
+}
+
+#[test]
+fn a_pipeline_keeps_its_order() {
+    let (mut cluster, clients) = with_index(1);
+    for client in clients {
+        ["HSET k n 1", ALL, "DEL k", ALL].into_iter().for_each(|command| cluster.send(client, command));
+        assert_eq!([0; 4].map(|_| text(&cluster.wait(client))), ["(1)", r#"[(1) "k"]"#, "(1)", "[(0)]"]);
+    }
+}
+
+#[test]
+fn a_user_finds_and_deletes_only_its_keys() {
+    let (mut cluster, [admin, user, _]) = with_index(1);
+    ["own", "read", "secret"]
+        .into_iter()
+        .for_each(|key| cluster.check(admin, &format!("HSET {key} n 1"), "(1)"));
+    cluster.check(
+        admin,
+        "ACL SETUSER u on nopass +@search +@transaction +select ~own %R~read (+get ~secret)",
+        "OK",
+    );
+    for (command, expected) in [
+        ("AUTH u x", "OK"),
+        (ALL, r#"[(2) "own" "read"]"#),
+        ("MULTI", "OK"),
+        ("FT.AGGREGATE i * GROUPBY 0 REDUCE SUM 1 n AS s", "QUEUED"),
+        ("EXEC", r#"[[(1) ["s" "2"]]]"#),
+        ("SELECT 1", "OK"),
+        (ALL, "-ERR i: no such index"),
+        ("SELECT 0", "OK"),
+        ("FT.DROPINDEX i DD", "OK"),
+    ] {
+        cluster.check(user, command, expected);
+    }
+    cluster.check(admin, "EXISTS own own read secret", "(2)");
+}
+
+#[test]
+fn an_index_counts_for_its_store_and_goes_with_it_or_with_a_flush() {
+    let (mut cluster, [client, other, _]) = with_index(1);
+    ["STORE CREATE s PLACEMENT together", "SELECT s"]
+        .into_iter()
+        .for_each(|command| cluster.check(client, command, "OK"));
+    cluster.call(client, "HSET k n 1");
+    let mut used_after = |command| {
+        cluster.check(client, command, "OK");
+        cluster.run(Duration::from_millis(200));
+        let info = text(&cluster.call(client, "STORE INFO s"));
+        info.split_once("\"used_memory\" (").unwrap().1.split_once(')').unwrap().0.parse::<u64>().unwrap()
+    };
+    let [before, with, after] =
+        ["SELECT s", "FT.CREATE i SCHEMA n TAG", "FT.DROPINDEX i"].map(&mut used_after);
+    assert!(with > before + 100 && after == before, "{before} {with} {after}");
+    for (command, expected) in
+        [("FT.CREATE i SCHEMA n TAG", "OK"), (ALL, r#"[(1) "k"]"#), ("FLUSHDB", "OK"), ("FT._LIST", "[]")]
+    {
+        cluster.check(client, command, expected);
+    }
+    cluster.check(other, "FT.CREATE i SCHEMA n TAG", "-Index already exists");
+}
