@@ -3,7 +3,7 @@
 use crate::import::progress::{Progress, bytes};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use commands::generic::payload::backup::{
-    ERROR_FIELD, FORMAT, FORMAT_FIELD, KEYS_FIELD, STORE_FIELD, USER_FIELD, has_field_ttls,
+    ERROR_FIELD, FORMAT, FORMAT_FIELD, INDEX_FIELD, KEYS_FIELD, STORE_FIELD, USER_FIELD, has_field_ttls,
 };
 use commands::generic::payload::{RdbReader, Record};
 use commands::stores::definition;
@@ -23,6 +23,7 @@ pub(crate) struct Contents {
     pub(crate) databases: BTreeSet<usize>,
     /// The stores, by database.
     pub(crate) stores: BTreeMap<usize, StoreDefinition>,
+    pub(crate) indexes: Vec<stdx::stores::IndexDefinition>,
     pub(crate) libraries: Vec<Vec<u8>>,
     /// Name and rules of each.
     pub(crate) users: Vec<Vec<u8>>,
@@ -59,6 +60,9 @@ impl Contents {
                             definition::parse_line(&value).map_err(|why| anyhow!("a store: {why}"))?;
                         contents.stores.insert(store.db.context("a store has no database")?.into(), store);
                     }
+                    Ok(INDEX_FIELD) => contents
+                        .indexes
+                        .push(commands::search::decode(&value).map_err(|why| anyhow!("an index: {why}"))?),
                     Ok(KEYS_FIELD) => expected = protocol::parse_i64(&value).unwrap_or_default(),
                     Ok(ERROR_FIELD) => bail!("the cluster aborted it: {}", value.escape_ascii()),
                     _ => {}

@@ -115,11 +115,36 @@ impl Checked {
         );
         let mut outcome = import.outcome(target, None, progress);
         outcome.text += &stores_report;
+        outcome.text += &restore_indexes(target, &contents)?;
         if let Some(kept) = kept {
             outcome.text += &restore_users(target, &contents.users, kept)?;
         }
         Ok(outcome)
     }
+}
+
+/// An index of the same name is replaced, unless existing things are to be kept.
+fn restore_indexes(target: &mut Target, contents: &Contents) -> Result<String> {
+    for index in &contents.indexes {
+        let name = index.name.as_bytes();
+        let keeps_existing = target.refusals.keeps_existing;
+        let mut ask = |command: &[&[u8]]| {
+            target.ask_in(index.db.into(), command).with_context(|| format!("the index {:?}", index.name))
+        };
+        if matches!(ask(&[b"FT._LIST"])?, Value::Array(names) if names.iter().any(|it| it.as_bytes() == Some(name)))
+        {
+            if keeps_existing {
+                continue;
+            }
+            ask(&[b"FT.DROPINDEX", name])?;
+        }
+        ask(&commands::search::create_command(index))?;
+    }
+    Ok(if contents.indexes.is_empty() {
+        String::new()
+    } else {
+        format!("indexes restored: {}\n", contents.indexes.len())
+    })
 }
 
 /// A restore must neither lock its operator out, nor open a cluster whose default user is closed.

@@ -314,6 +314,13 @@ impl Target {
         Ok(())
     }
 
+    /// Sends a command to where the snapshot's database `db` goes.
+    pub(crate) fn ask_in(&mut self, db: usize, command: &[&[u8]]) -> Result<Value> {
+        let connection = self.connections.get_mut(self.current).context(NO_CONNECTION)?;
+        connection.select(*self.store_databases.get(&db).unwrap_or(&db), &mut self.refusals)?;
+        self.ask(command)
+    }
+
     /// Deletes all keys of all databases.
     pub(crate) fn flush(&mut self) -> Result<()> {
         self.ask(&[b"FLUSHALL"]).map(drop)

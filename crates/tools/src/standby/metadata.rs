@@ -13,6 +13,7 @@ pub(super) fn adopt(node: &LocalNode, backup: &[u8]) -> Result<()> {
     let contents = Contents::read(backup, "", &mut Progress::silent())?;
     let link = &mut Link::connect(&node.address)?;
     adopt_stores(node, link, &contents)?;
+    adopt_indexes(node, link, &contents)?;
     let libraries = dump_libraries(contents.libraries.iter().map(Vec::as_slice));
     if link.ask(&["FUNCTION", "DUMP"])?.as_bytes() != Some(&libraries[..]) {
         link.ask(&[&b"FUNCTION"[..], b"RESTORE", &libraries, b"FLUSH"])?;
@@ -43,6 +44,21 @@ fn adopt_stores(node: &LocalNode, link: &mut Link, contents: &Contents) -> Resul
             Some(_) => drop(run(format!("STORE SET {name} {rules}"))?),
             None => drop(run(format!("STORE CREATE {name} DB {db} {rules}"))?),
         }
+    }
+    Ok(())
+}
+
+fn adopt_indexes(node: &LocalNode, link: &mut Link, contents: &Contents) -> Result<()> {
+    let stores = node.shared.stores();
+    let own = || stores.indexes().values();
+    let drops = own()
+        .filter(|it| !contents.indexes.contains(it))
+        .map(|it| (it, vec![b"FT.DROPINDEX", it.name.as_bytes()]));
+    let new = contents.indexes.iter().filter(|it| !own().any(|own| own == *it));
+    for (index, command) in drops.chain(new.map(|it| (it, commands::search::create_command(it)))) {
+        link.ask(&["SELECT", &index.db.to_string()])?;
+        link.ask(&command).with_context(|| format!("the index {:?}", index.name))?;
+        link.ask(&["SELECT", "0"])?;
     }
     Ok(())
 }
