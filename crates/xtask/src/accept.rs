@@ -18,6 +18,7 @@ const BENCHES: &[(&str, &str)] = &[
     ("http", "http"),
     ("lua", "lua"),
     ("standby", "standby-speed"),
+    ("vectors", "vector-speed"),
     ("compression", "compression-speed"),
     ("capacity", "compression"),
     ("memory", "idle-memory"),
@@ -78,7 +79,7 @@ fn simulate(root: &Path, arguments: &[String]) -> Result<()> {
 /// Runs one of the benches.
 pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
     let (name, rest) = arguments.split_first().ok_or(
-        "which bench: latency, http, lua, memory, standby, capacity, compression, peers, hitratio, durability, expiry, queues, \
+        "which bench: latency, http, lua, memory, standby, capacity, compression, vectors, peers, hitratio, durability, expiry, queues, \
          transactions or backup?",
     )?;
     match name.as_str() {

@@ -19,13 +19,22 @@ const CORE_SCENARIOS: &[&str] = &[
     "differential",
     "command-table",
     "followers",
+    "search",
     "openapi",
 ];
 
-/// `--full` runs every scenario but these. The first five measure speed ratios, so on a busy machine they
+/// `--full` runs every scenario but these. The first six measure speed ratios, so on a busy machine they
 /// would fail spuriously. The others are campaigns.
-const NOT_IN_TESTS: &[&str] =
-    &["latency", "http", "lua", "standby-speed", "compression-speed", "migration", "false-failovers"];
+const NOT_IN_TESTS: &[&str] = &[
+    "latency",
+    "http",
+    "lua",
+    "standby-speed",
+    "vector-speed",
+    "compression-speed",
+    "migration",
+    "false-failovers",
+];
 
 /// Clusters that are simulated, each with faults of its own.
 const SIMULATED: &str = "50";

@@ -205,6 +205,20 @@ pub(crate) fn install_from_conda(root: &Path, server: &CondaServer) -> Result<()
     from_conda(root, server.dir, &[server.package]).map(drop)
 }
 
+/// Installs the libraries that build on search, in an environment of their own.
+pub(crate) fn install_search_libraries(root: &Path) -> Result<()> {
+    const PACKAGES: &[&str] = &[
+        "redisvl==0.30.0",
+        "langchain-redis==0.2.6",
+        "langgraph==1.3.6",
+        "langgraph-checkpoint-redis==0.5.2",
+        "redis-om==1.2.0",
+        "litellm==1.115.1",
+        "redis==8.2.1",
+    ];
+    from_pypi(root, "search-libraries", "python", PACKAGES).map(drop)
+}
+
 /// Installs Schemathesis, in an environment of its own.
 pub(crate) fn install_schemathesis(root: &Path) -> Result<()> {
     from_pypi(root, "schemathesis", "schemathesis", SCHEMATHESIS_PACKAGES).map(drop)

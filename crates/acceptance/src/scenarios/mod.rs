@@ -37,6 +37,7 @@ mod pause;
 mod redis_benchmark;
 mod redis_tests;
 mod restart;
+mod search;
 mod severed;
 mod shared_lines;
 mod sites;
@@ -229,6 +230,22 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         name: "compression-speed",
         what: "what compression costs reads and writes",
         run: compression::speed::run,
+    },
+    Scenario {
+        name: "search",
+        what: "random documents, changes and queries against a plain scan, through faults",
+        run: search::model::run,
+    },
+    Scenario {
+        name: "search-libraries",
+        what: "RedisVL, LangChain, LangGraph, redis-om and LiteLLM",
+        run: search::run_libraries,
+    },
+    Scenario { name: "vectors", what: "recall and memory on real embeddings", run: search::vectors::run },
+    Scenario {
+        name: "vector-speed",
+        what: "nearest neighbours beside Redis's vector sets",
+        run: search::vectors::run_speed,
     },
     Scenario {
         name: "store-limits",
