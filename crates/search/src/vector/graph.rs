@@ -47,7 +47,7 @@ impl Near {
 struct Node {
     point: Point,
     /// By level; none until it is linked.
-    links: Vec<Vec<u32>>,
+    links: Box<[Vec<u32>]>,
 }
 
 pub(crate) struct Vectors {
@@ -79,7 +79,7 @@ impl Vectors {
 
     /// Sets the vector of a document, and returns its memory. An unchanged one keeps its links.
     pub(crate) fn set(&mut self, id: u32, vector: Vec<f32>) -> usize {
-        let point = Point::new(vector, &self.field);
+        let point = Point::stored(vector, &self.field);
         let link_bytes = if self.field.has_graph {
             2 * size_of::<Vec<u32>>() + self.links_max(0) * size_of::<u32>()
         } else {
@@ -89,7 +89,7 @@ impl Vectors {
         if self.point(id) != Some(&point) {
             self.remove(id);
             self.nodes.resize_with(self.nodes.len().max(id as usize + 1), || None);
-            self.nodes[id as usize] = Some(Node { point, links: Vec::new() });
+            self.nodes[id as usize] = Some(Node { point, links: Box::default() });
             self.unlinked.insert(id);
         }
         bytes
@@ -147,7 +147,7 @@ impl Vectors {
             .enumerate()
             .flat_map(|(level, all)| all.iter().map(move |other| (*other, level)))
             .collect();
-        self.nodes[id as usize].as_mut().expect("it was just read").links = links;
+        self.nodes[id as usize].as_mut().expect("it was just read").links = links.into();
         self.by_level.insert((top as u8, id));
         back.into_iter().for_each(|(other, level)| self.add_link(other, id, level));
     }

@@ -16,6 +16,8 @@ pub(crate) struct Point {
     /// Empty if it is not quantized.
     bytes: Box<[i8]>,
     scale: f32,
+    /// Half of its squared length, if it is [`Point::stored`] under inner product.
+    half_square: Option<f32>,
     metric: Metric,
 }
 
@@ -28,7 +30,14 @@ impl Point {
         let scale = quantized.iter().fold(0.0, |most, it| it.abs().max(most)) / f32::from(i8::MAX);
         let bytes =
             quantized.iter().map(|it| ((it / scale + 0.5f32.copysign(*it)) as i8).max(-i8::MAX)).collect();
-        Point { exact: exact[..].into(), bytes, scale, metric: field.metric }
+        Point { exact: exact[..].into(), bytes, scale, half_square: None, metric: field.metric }
+    }
+
+    /// One for a graph, which is linked by Euclidean distance under inner product. By that product, only the longest
+    /// vectors would get links, and no walk would reach the others once those are removed.
+    pub(super) fn stored(exact: Vec<f32>, field: &VectorField) -> Point {
+        let half_square = (field.metric == Metric::InnerProduct).then(|| dot(&exact, &exact) / 2.0);
+        Point { half_square, ..Point::new(exact, field) }
     }
 
     pub(crate) fn distance(&self, other: &Point) -> f32 {
@@ -45,10 +54,15 @@ impl Point {
 
     #[inline]
     pub(super) fn rough_distance(&self, other: &Point) -> f32 {
+        let base = self.half_square.zip(other.half_square).map(|(a, b)| a + b);
         if self.bytes.is_empty() {
-            return self.distance(other);
+            return if base.is_some() {
+                squared_distance(&self.exact, &other.exact)
+            } else {
+                self.distance(other)
+            };
         }
-        1.0 - dot_of_bytes(&self.bytes, &other.bytes) as f32 * self.scale * other.scale
+        base.unwrap_or(1.0) - dot_of_bytes(&self.bytes, &other.bytes) as f32 * self.scale * other.scale
     }
 
     /// About the nanoseconds of a distance.
