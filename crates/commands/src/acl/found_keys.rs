@@ -25,6 +25,11 @@ impl FoundKeys {
             .then_some(FoundKeys { selectors, access: Access { read: !write, write } })
     }
 
+    /// Whether all keys with this prefix are among them.
+    pub fn allows_prefix(&self, prefix: &[u8]) -> bool {
+        self.selectors.iter().any(|selector| selector.allows_prefix(prefix, self.access))
+    }
+
     /// Whether this is one of them.
     pub fn allows(&self, key: &[u8]) -> bool {
         self.selectors.iter().any(|selector| selector.allows_key(key, self.access))

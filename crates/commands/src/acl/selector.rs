@@ -216,7 +216,7 @@ impl Selector {
 
     /// Whether one pattern covers every key with this prefix: it matches the prefix, and ends with a
     /// wildcard.
-    fn allows_prefix(&self, prefix: &[u8], wanted: Access) -> bool {
+    pub(super) fn allows_prefix(&self, prefix: &[u8], wanted: Access) -> bool {
         let Some(patterns) = &self.keys else { return true };
         let is_open = |it: &[u8]| it.ends_with(b"*") && !it.ends_with(b"\\*") && !it.contains(&b'[');
         patterns.iter().any(|(access, pattern)| {

@@ -82,13 +82,15 @@ fn a_pipeline_keeps_its_order() {
 
 #[test]
 fn a_user_finds_and_deletes_only_its_keys() {
+    const DENIED: &str =
+        "-NOPERM creating or dropping an index needs write access to all keys with its prefixes";
     let (mut cluster, [admin, user, _]) = with_index(1);
     ["own", "read", "secret"]
         .into_iter()
         .for_each(|key| cluster.check(admin, &format!("HSET {key} n 1"), "(1)"));
     cluster.check(
         admin,
-        "ACL SETUSER u on nopass +@search +@transaction +select ~own %R~read (+get ~secret)",
+        "ACL SETUSER u on nopass +@search +@transaction +select ~own* %R~read (+get ~secret)",
         "OK",
     );
     for (command, expected) in [
@@ -100,7 +102,10 @@ fn a_user_finds_and_deletes_only_its_keys() {
         ("SELECT 1", "OK"),
         (ALL, "-ERR i: no such index"),
         ("SELECT 0", "OK"),
-        ("FT.DROPINDEX i DD", "OK"),
+        ("FT.DROPINDEX i", DENIED),
+        ("FT.CREATE j PREFIX 2 own read SCHEMA n TAG", DENIED),
+        ("FT.CREATE j PREFIX 1 own SCHEMA n TAG", "OK"),
+        ("FT.DROPINDEX j DD", "OK"),
     ] {
         cluster.check(user, command, expected);
     }

@@ -14,10 +14,12 @@ use crate::worker::Worker;
 use crate::worker::fan_out::then::{Searching, Then};
 use crate::worker::fan_out::{FanOut, Parts};
 use crate::worker::request::{Invocation, Outcome, refuse};
+use commands::acl::FoundKeys;
 use commands::search::{definition, request_of};
 use commands::table::SearchOp;
 use protocol::{Reply, Value};
-use search::Partial;
+use search::{Partial, Schema};
+use std::sync::Arc;
 use stdx::stores::StoreRequest;
 
 /// How many keys of each primary `FT.DROPINDEX ... DD` deletes at a time.
@@ -30,6 +32,13 @@ pub(super) fn attempt_search(
     out: &mut Vec<u8>,
 ) -> Option<Outcome> {
     let Invocation { args, meta, reply_to, .. } = *call;
+    if is_forbidden(worker, call, op) {
+        return Some(refuse(
+            "NOPERM creating or dropping an index needs write access to all keys with its prefixes",
+            meta,
+            out,
+        ));
+    }
     let (env, stores) = (&worker.env, worker.env.routing.map.stores());
     // Without a lease this node may lack the newest definitions.
     if env.routing.partitions() == 0 || !env.shared.may_serve(env.now) {
@@ -69,7 +78,7 @@ pub(super) fn attempt_search(
         }
         _ => Phase::Results,
     };
-    let schema = std::sync::Arc::clone(&index.schema);
+    let schema = Arc::clone(&index.schema);
     let state = Searching {
         request: meta.request(args),
         deadline: meta.deadline,
@@ -83,6 +92,24 @@ pub(super) fn attempt_search(
     ask_primaries(worker, Box::new(state), shares, &[], reply_to);
     // It may be sent again, so the client's later commands wait for its end.
     Some(Outcome::Deferred)
+}
+
+/// Whether it would create or drop an index over keys of other users.
+fn is_forbidden(worker: &mut Worker, call: &Invocation<'_>, op: SearchOp) -> bool {
+    let Invocation { command, args, meta, .. } = *call;
+    let Some(caller) = meta.caller else { return false };
+    let schema = match op {
+        SearchOp::Create => Schema::parse(args.tail(2)).ok().map(Arc::new),
+        SearchOp::Drop => {
+            let id = worker.env.routing.map.stores().index_named(meta.db, args.at(1));
+            id.and_then(|id| worker.env.shared.indexes.get(id)).map(|index| Arc::clone(&index.schema))
+        }
+        _ => return false,
+    };
+    let user = worker.scripts.read_caller(&worker.env, caller).user;
+    FoundKeys::of(&user, meta.db, command, args).zip(schema).is_some_and(|(allowed, schema)| {
+        !schema.prefixes.iter().all(|prefix| allowed.allows_prefix(prefix.as_bytes()))
+    })
 }
 
 fn shares(worker: &Worker, db: u8) -> Option<Vec<Vec<stdx::PartitionId>>> {
