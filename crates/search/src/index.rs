@@ -3,7 +3,7 @@
 use crate::document::{Extracted, Values};
 use crate::info::Counts;
 use crate::schema::{Field, FieldKind, INDEX_EMPTY, NO_STEM, Schema};
-use crate::terms::Terms;
+use crate::terms::{Charges, Terms};
 use crate::vector::Vectors;
 use roaring::RoaringBitmap;
 use slab::Slab;
@@ -19,7 +19,7 @@ const POSTING_BYTES: usize = 7;
 const NUMBER_BYTES: usize = 36;
 /// About the nanoseconds to index or remove a document, and each of its terms.
 const DOCUMENT_COST: usize = 3_000;
-const TERM_COST: usize = 300;
+const TERM_COST: usize = 500;
 
 /// A key as it was indexed.
 pub(crate) struct Entry {
@@ -77,6 +77,8 @@ pub struct Index {
     pub(crate) lookups: Vec<Lookup>,
     parts: BTreeMap<PartitionId, Part>,
     due: BTreeSet<(Wall, u32)>,
+    /// The partitions whose counts have changed. A change in one may move the memory of a term to another.
+    recounted: BTreeSet<PartitionId>,
     /// Why a key could not be indexed.
     pub(crate) last_failure: Option<(Arc<[u8]>, String)>,
 }
@@ -97,13 +99,14 @@ impl Index {
             all: RoaringBitmap::new(),
             parts: BTreeMap::new(),
             due: BTreeSet::new(),
+            recounted: BTreeSet::new(),
             last_failure: None,
         }
     }
 
     /// Indexes a key as it is now, or removes it. Returns about the nanoseconds that this took.
     pub fn update(&mut self, partition: PartitionId, key: &[u8], document: Option<Extracted>) -> usize {
-        let known = self.parts.get(&partition).and_then(|part| part.ids.get(key)).copied();
+        let known = self.id(partition, key);
         let mut cost = DOCUMENT_COST;
         if let Some(id) = known {
             self.set_due(id, document.as_ref().and_then(|it| it.due_at));
@@ -122,6 +125,16 @@ impl Index {
             (None, None) => {}
         }
         cost
+    }
+
+    /// Whether it has the key with just this content.
+    pub fn has(&self, partition: PartitionId, key: &[u8], document: &Extracted) -> bool {
+        self.id(partition, key).is_some_and(|id| self.entry(id).digest == document.digest)
+    }
+
+    /// The partitions whose [`Index::counts`] have changed since the last call.
+    pub fn take_recounted(&mut self) -> BTreeSet<PartitionId> {
+        std::mem::take(&mut self.recounted)
     }
 
     /// The keys of a partition after this one, in order.
@@ -168,7 +181,18 @@ impl Index {
         self.lookups.iter_mut().flat_map(|it| &mut it.vectors)
     }
 
+    fn id(&self, partition: PartitionId, key: &[u8]) -> Option<u32> {
+        self.parts.get(&partition)?.ids.get(key).copied()
+    }
+
+    fn charge(&mut self, charges: Charges) {
+        for (id, bytes) in charges {
+            self.part_of(id).counts.bytes += bytes;
+        }
+    }
+
     fn part_of(&mut self, id: u32) -> &mut Part {
+        self.recounted.insert(self.partitions[id as usize]);
         self.parts.entry(self.partitions[id as usize]).or_default()
     }
 
@@ -194,7 +218,7 @@ impl Index {
         let entry = self.entries.remove(id as usize);
         self.part_of(id).ids.remove(&entry.key);
         if self.entries.is_empty() {
-            *self = Index::new(Arc::clone(&self.schema));
+            *self = Index { recounted: self.take_recounted(), ..Index::new(Arc::clone(&self.schema)) };
         }
     }
 
@@ -249,20 +273,23 @@ impl Index {
             numbers.extend(values.numbers.iter().map(|number| (ordered(*number), id)));
             return Stored::Numbers(values.numbers[..].into());
         }
-        let mut ids = Vec::new();
+        let (mut ids, mut charges) = (Vec::new(), Charges::new());
         for text in &values.texts {
             if let FieldKind::Tag { separator } = field.kind {
                 let tags = text
                     .split(|it| Some(it) == separator)
                     .map(str::trim)
                     .filter(|tag| !tag.is_empty() || field.has(INDEX_EMPTY));
-                ids.extend(tags.map(|tag| terms.insert(&field.tag(tag), id, bytes)));
+                ids.extend(tags.map(|tag| terms.insert(&field.tag(tag), id, &mut charges)));
             } else {
                 ids.extend(ids.last().map(|_| GAP));
                 let empty = (text.is_empty() && field.has(INDEX_EMPTY)).then(String::new);
-                ids.extend(self.schema.words(text).chain(empty).map(|word| terms.insert(&word, id, bytes)));
+                ids.extend(
+                    self.schema.words(text).chain(empty).map(|word| terms.insert(&word, id, &mut charges)),
+                );
             }
         }
+        self.charge(charges);
         if values.texts.is_empty() { Stored::Missing } else { Stored::Terms(ids[..].into()) }
     }
 
@@ -270,13 +297,15 @@ impl Index {
     fn unindex(&mut self, id: u32) -> usize {
         let entry = &self.entries[id as usize];
         let (counts, mut cost) = (entry.counts(), entry.terms_len() * TERM_COST);
+        let mut charges = Charges::new();
         for (stored, lookup) in entry.fields.iter().zip(&mut self.lookups) {
-            stored.terms().iter().for_each(|term| lookup.terms.remove(*term, id));
+            stored.terms().iter().for_each(|term| lookup.terms.remove(*term, id, &mut charges));
             stored.numbers().iter().for_each(|number| _ = lookup.numbers.remove(&(ordered(*number), id)));
             cost += lookup.vectors.as_ref().map_or(0, |vectors| vectors.removal_cost(id));
         }
         self.last_failure.take_if(|(key, _)| *key == entry.key);
         self.all.remove(id);
+        self.charge(charges);
         self.part_of(id).counts.add(counts, -1);
         cost
     }

@@ -241,6 +241,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         what: "RedisVL, LangChain, LangGraph, redis-om and LiteLLM",
         run: search::run_libraries,
     },
+    Scenario {
+        name: "search-memory",
+        what: "an index that is larger than maxmemory",
+        run: search::memory::run,
+    },
     Scenario { name: "vectors", what: "recall and memory on real embeddings", run: search::vectors::run },
     Scenario {
         name: "vector-speed",

@@ -1,6 +1,7 @@
 //! Search: against a plain scan, on real embeddings, and under the libraries that use it.
 
 mod documents;
+pub(crate) mod memory;
 pub(crate) mod model;
 pub(crate) mod vectors;
 

@@ -16,8 +16,8 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use stdx::{Mono, PartitionId};
 
-/// `FT.INFO` helps with so many steps of indexing, and then reports the progress.
-const INFO_STEPS_MAX: usize = 64;
+/// `FT.INFO` helps with indexing for so long, and then reports the progress.
+const INFO_WAIT_MAX: Duration = Duration::from_millis(50);
 /// A result may take this share of `maxmemory`, within these bounds.
 const RESULT_SHARE: u64 = 16;
 const RESULT_BYTES_MIN: u64 = 8 << 20;
@@ -89,7 +89,10 @@ impl SearchJob {
             Poll::Pending => {
                 let progress = self.search.index.progress();
                 let is_behind = !self.search.status.has_begun.load(Relaxed) && progress < 1.0;
-                let cause = if is_behind {
+                let cause = if is_behind && self.search.index.lacks_room(&self.search.shared) {
+                    ": the index does not fit in maxmemory; raise that, delete keys, or drop the index"
+                        .to_owned()
+                } else if is_behind {
                     format!(
                         ": the index is being built ({:.0}% at one node), see FT.INFO",
                         (100.0 * progress).floor()
@@ -117,16 +120,16 @@ impl Search {
             self.status.is_waiting.store(true, Relaxed);
             pace.pause().await;
         }
-        let (ticket, mut steps) = (self.index.ticket(self.shared.clock.wall()), 0);
+        let (ticket, began) = (self.index.ticket(self.shared.clock.wall()), self.shared.clock.mono());
         let (index, built) = loop {
             match self.index.try_share(&self.shared, ticket) {
                 Ok(index) => break (index, 1.0),
-                Err(_) if self.request.is_none() && steps == INFO_STEPS_MAX => {
+                Err(_) if self.request.is_none() && self.shared.clock.mono().since(began) > INFO_WAIT_MAX => {
                     break (self.index.share_now(), self.index.progress().min(0.99));
                 }
-                Err(why) => self.status.is_waiting.store(why == NotYet::InUse, Relaxed),
+                Err(why) => self.status.is_waiting.store(why != NotYet::Behind, Relaxed),
             }
-            steps += 1;
+
             pace.pause().await;
         };
         self.status.has_begun.store(true, Relaxed);

@@ -46,7 +46,8 @@ pub(super) struct Indexed {
     keys: Arc<IndexedKeys>,
     partition: PartitionId,
     changes: Option<IndexChanges>,
-    /// Its memory as last reported, and the mean for a key.
+    /// Its keys and memory as last reported, and the mean for a key.
+    documents: i64,
     bytes: i64,
     key_bytes: i64,
     /// Keys that have been added, less those removed: before the changes were taken, and since. They count with the
@@ -87,6 +88,7 @@ impl Partition {
                     keys: Arc::clone(keys),
                     partition: id,
                     changes: None,
+                    documents: 0,
                     bytes: 0,
                     key_bytes: 0,
                     taken_keys: 0,
@@ -106,12 +108,20 @@ impl Partition {
         indexed.changes.take()
     }
 
-    /// The index has worked through those changes, and now has so much memory for this partition's `documents`.
-    pub fn set_index_bytes(&mut self, keys: &Arc<IndexedKeys>, bytes: i64, documents: i64) {
+    /// The index has so much memory for this partition's `documents`. It has worked through the changes that it took,
+    /// except for new keys if it `is_scanning`.
+    pub fn set_index_bytes(
+        &mut self,
+        keys: &Arc<IndexedKeys>,
+        bytes: i64,
+        documents: i64,
+        is_scanning: bool,
+    ) {
         // Keys of other types may have the prefix too.
         let candidates = if keys.has(b"") { self.len(keys.db) as i64 } else { 0 };
         if let Some(indexed) = self.indexed_mut(keys) {
-            (indexed.bytes, indexed.taken_keys) = (bytes, 0);
+            let left = if is_scanning { indexed.taken_keys - (documents - indexed.documents) } else { 0 };
+            (indexed.documents, indexed.bytes, indexed.taken_keys) = (documents, bytes, left.max(0));
             indexed.key_bytes = bytes / documents.max(candidates).max(1);
         }
     }
@@ -135,7 +145,7 @@ impl Partition {
     pub(super) fn reset_indexes(&mut self, db: u8) {
         for indexed in self.indexed.iter_mut().filter(|it| it.keys.db == db) {
             *indexed.changes() = IndexChanges::All;
-            (indexed.bytes, indexed.taken_keys, indexed.new_keys) = (0, 0, 0);
+            (indexed.documents, indexed.bytes, indexed.taken_keys, indexed.new_keys) = (0, 0, 0, 0);
         }
     }
 

@@ -1,0 +1,68 @@
+//! The memory of an index over words that hardly repeat, such as the ids in a log.
+
+use super::model::{call, exchange, text, words};
+use harness::Result;
+use harness::cluster::{Cluster, Options};
+use harness::context::Context;
+use harness::report::Report;
+use harness::resp_client::RespClient;
+use std::time::{Duration, Instant};
+use stdx::Random;
+
+const LIMIT_BYTES: f64 = 24.0 * 1024.0 * 1024.0;
+/// Their index takes three times the limit, so a fifth of them fit.
+const KEYS: u64 = 5_000;
+const TIMEOUT: Duration = Duration::from_secs(60);
+const CREATE: &str = "FT.CREATE i SCHEMA t TEXT";
+const COUNT: &str = "FT.SEARCH i * LIMIT 0 0";
+
+pub(crate) fn run(context: &Context) -> Result<Report> {
+    let cluster = Cluster::formed(&context.binary, &Options::nodes(1))?;
+    let client = &mut RespClient::connect(cluster.nodes[0].address.resp, TIMEOUT)?;
+    let percent = |client: &mut RespClient, name| -> Result<f64> {
+        Ok(100.0 * client.figure("memory", name)? as f64 / LIMIT_BYTES)
+    };
+    let mut report = Report::default();
+    call(client, &format!("CONFIG SET maxmemory {LIMIT_BYTES}"))?;
+
+    (0..KEYS).try_for_each(|key| write(client, key, key))?;
+    call(client, CREATE)?;
+    let reply = count_past(client, "being built")?;
+    report.require("an index that cannot fit says so", reply.contains("does not fit"), &reply);
+    report.require_ok("FT.INFO answers", call(client, "FT.INFO i").map(drop));
+    report.at_most("memory under noeviction", percent(client, "used_memory")?, 115.0, "%");
+
+    call(client, "CONFIG SET maxmemory-policy allkeys-lru")?;
+    report.at_least("keys found under allkeys-lru", count_past(client, "Timeout")?.parse()?, 700.0, "");
+
+    // Each word outlives the first key that had it.
+    call(client, "FLUSHALL SYNC")?;
+    call(client, CREATE)?;
+    (0..800).try_for_each(|key| write(client, key, key % 400))?;
+    for (deleted, left) in [(0..400, "400"), (400..790, "10")] {
+        count_past(client, "Timeout")?;
+        deleted.into_iter().try_for_each(|key| call(client, &format!("DEL {key}")).map(drop))?;
+        let found = count_past(client, "Timeout")?;
+        report.require(&format!("{left} keys are found"), found == left, &found);
+        let uncounted = percent(client, "used_memory")? - percent(client, "used_memory_dataset")?;
+        report.at_most(&format!("memory beside the data of {left} keys"), uncounted, 25.0, "%");
+    }
+    Ok(report)
+}
+
+fn write(client: &mut RespClient, key: u64, seed: u64) -> Result<()> {
+    let mut random = Random::seeded(seed);
+    let ids: Vec<_> = (0..100).map(|_| format!("{:x}", random.below(1 << 32))).collect();
+    call(client, &format!("HSET {key} t {}", ids.join(","))).map(drop)
+}
+
+/// The first reply to a search that is no error with these words.
+fn count_past(client: &mut RespClient, error: &str) -> Result<String> {
+    let began = Instant::now();
+    loop {
+        let reply = text(&exchange(client, &[words(COUNT)])?[0]);
+        if !reply.contains(error) || began.elapsed() > TIMEOUT {
+            return Ok(reply);
+        }
+    }
+}
