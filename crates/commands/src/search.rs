@@ -50,7 +50,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "ft.info",
-        arity: -2,
+        arity: 2,
         complexity: "O(1)",
         summary: "Returns the definition, size and progress of an index.",
         run: Run::Search(SearchOp::Info),

@@ -50,7 +50,7 @@ fn flags_agree_with_what_runs() {
         match run {
             Run::Write(_) => assert!(write && !read, "{name}"),
             Run::Read(_) => assert!(read && !write, "{name}"),
-            Run::Scan | Run::Partitions { .. } => assert!(write != read, "{name}"),
+            Run::Search(_) | Run::Scan | Run::Partitions { .. } => assert!(write != read, "{name}"),
             Run::Agree(_) => {}
             // Refused, whatever its keys.
             _ => assert!(!write || ["migrate", "trimslots", "cluster|flushslot"].contains(&name), "{name}"),

@@ -106,6 +106,8 @@ fn no_field_of_info_comes_twice() {
         Some(LoadingInfo { started: Wall(NOW.0 - 3_000), total_bytes: 400, loaded_bytes: 100 });
     let text = client.text("INFO everything");
     let mut names: Vec<&str> = lines(&text).iter().filter_map(|line| Some(line.split_once(':')?.0)).collect();
+    // As in Redis, each module has a line of this name.
+    names.retain(|name| *name != "module");
     let all = names.len();
     names.sort_unstable();
     names.dedup();
@@ -419,7 +421,7 @@ fn acl() {
     let mut client = Client::new();
     client.check("ACL WHOAMI", "$7\r\ndefault\r\n");
     client.check("ACL USERS", "*1\r\n$7\r\ndefault\r\n");
-    assert!(client.send("ACL CAT").starts_with("*24\r\n$8\r\nkeyspace\r\n$4\r\nread\r\n"));
+    assert!(client.send("ACL CAT").starts_with("*25\r\n$8\r\nkeyspace\r\n$4\r\nread\r\n"));
     assert!(client.send("ACL CAT connection").contains("$11\r\nclient|list\r\n"));
     client.check("ACL CAT foo", "-ERR Unknown category 'foo'\r\n");
     assert_eq!(client.text("ACL GENPASS").len(), 64);
