@@ -83,7 +83,8 @@ fn a_stalled_backup_stops_neither_writes_nor_handovers_and_a_lost_node_fails_it(
     succeeds(&mut restore(&file, target));
     (0..VALUES).for_each(|key| target.client().check(&[(&format!("GETRANGE {key} -1 -1"), "a")]));
 
-    let small = &cluster(1, &["--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru"])[0];
+    let small =
+        &cluster(1, &["--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru", "--compression", "no"])[0];
     fails(&mut restore(&file, small), "were evicted");
 
     let stalled = Stalled::begin(&nodes[0]);

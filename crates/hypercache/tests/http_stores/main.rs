@@ -100,7 +100,7 @@ fn stores_are_created_changed_and_dropped() {
     assert_eq!(created.header("location"), Some("/api/stores/web"));
     let mut config = json!({
         "db": 7, "eviction_policy": "volatile-ttl", "max_memory": "1GB", "default_ttl": "30m",
-        "persistence": "enabled", "placement": "spread",
+        "persistence": "enabled", "placement": "spread", "compression": "default",
     });
     assert_eq!(created.json()["config"], config);
     api.expect(409, "POST /api/stores", "", body);
