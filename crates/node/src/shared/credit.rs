@@ -40,6 +40,8 @@ const IDLE_TOLERANCE_MS: u64 = 150;
 const IDLE_RESOLUTION_MS: u64 = 1_000;
 /// Victims are much warmer than others with so many times their idle time.
 const MUCH: u64 = 4;
+/// The share of a replica's victims that count as its cold ones.
+const COLD_SHARE: u64 = 4;
 
 /// A lowered limit comes into force in steps of this share of the excess. If every node evicted all its excess,
 /// while the others shrink its replicas too, much more than that would go.
@@ -174,6 +176,14 @@ impl Credits {
     /// The greatest [`Credit::excess`].
     pub(crate) fn excess(&self) -> Option<i64> {
         self.of_replicas.read().values().filter_map(|account| account.credit.excess()).max()
+    }
+
+    /// Whether a replica needs so many of its few victims evicted that warm ones are among them.
+    pub(super) fn need_warm_victims(&self) -> bool {
+        self.of_replicas
+            .read()
+            .values()
+            .any(|it| it.credit.excess() > Some((it.victims.bytes / COLD_SHARE).cast_signed()))
     }
 
     /// Whether some [`Credit::has_run_out`].

@@ -419,7 +419,8 @@ impl Shared {
         let from = if matches!(pool, Pool::Store(_)) { pool } else { self.largest_pool(&evictors) };
         let Some((evictor, databases)) = evictors.of(from) else { return Attempt::NothingLeft };
         let partition_locks = self.partition_locks();
-        let spares = pool == Pool::Replicated && self.memory_kept() < limit - limit / IDLE_SHARE;
+        let spares = pool == Pool::Replicated
+            && (self.memory_kept() < limit - limit / IDLE_SHARE || self.credits.need_warm_victims());
         let search = Search { databases, spares, now, wall: self.clock.wall() };
         evictor.digest();
         let keys_max = if self.config.workers > 1 { RUN_KEYS_MAX } else { 1 };
