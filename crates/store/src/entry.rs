@@ -45,7 +45,7 @@ impl<'a> EntryRef<'a> {
     }
 
     /// The value; for a hash, without its expired fields.
-    #[inline]
+    #[inline(always)]
     pub fn value(&self) -> ValueRef<'a> {
         if let Some(frame) = self.record.frame() {
             return self.compressed_value(frame);

@@ -51,7 +51,7 @@ impl Partition {
     }
 
     /// Frees the plain copies that reads of compressed hashes and documents have left.
-    #[inline]
+    #[inline(always)]
     pub fn free_plain_copies(&mut self, db: u8) {
         if self.compressor.is_some()
             && let Some(database) = self.databases.get_mut(db)
