@@ -50,7 +50,8 @@ pub(crate) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "ft.info",
-        arity: 2,
+        // The share of a primary has further arguments.
+        arity: -2,
         complexity: "O(1)",
         summary: "Returns the definition, size and progress of an index.",
         run: Run::Search(SearchOp::Info),

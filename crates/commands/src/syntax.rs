@@ -233,8 +233,9 @@ mod tests {
         assert_eq!(LINES.len(), all().len());
         let mut wrong = Vec::new();
         // These accept arguments that are ignored, or count them themselves.
-        let is_exact =
-            |command: &&Command| !["quit", "psync", "replconf", "hotkeys|start"].contains(&command.name);
+        let is_exact = |command: &&Command| {
+            !["ft.info", "quit", "psync", "replconf", "hotkeys|start"].contains(&command.name)
+        };
         for command in all().iter().filter(|command| command.subcommands.is_empty()).filter(is_exact) {
             let (least, may_vary) = words_of(&arguments_of(command));
             let least = (least + 1 + command.name.matches('|').count()) as i32;

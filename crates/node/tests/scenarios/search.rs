@@ -72,6 +72,15 @@ fn a_reply_waits_for_the_replicas_of_what_it_shows() {
 }
 
 #[test]
+fn info_counts_the_documents_of_all_nodes() {
+    let (mut cluster, [client, ..]) = with_index(1);
+    (0..20).for_each(|key| cluster.check(client, &format!("HSET {key} n 1"), "(1)"));
+    let info = text(&cluster.call(client, "FT.INFO i"));
+    assert!(info.contains(r#""num_docs" (20)"#), "{info}");
+    cluster.check(client, "FT.INFO i more", "-ERR syntax error");
+}
+
+#[test]
 fn a_pipeline_keeps_its_order() {
     let (mut cluster, clients) = with_index(1);
     for client in clients {
