@@ -123,9 +123,13 @@ impl<'a> Filter<'a> {
                     tested(within, VISIT_COST, pace, |id| matches!(stored(id, field), Stored::Missing)).await;
             }
             Condition::Within(target, radius) => {
-                let cost = self.query.targets[*target].point.cost();
+                let target = &self.query.targets[*target];
+                let (vectors, cost) = (self.index.vectors(target.field), target.point.cost());
                 found = tested(within, cost, pace, |id| {
-                    self.distance(*target, id).is_some_and(|it| it <= *radius)
+                    vectors
+                        .point(id)
+                        .and_then(|it| it.distance_within(&target.point, f64::from(*radius)))
+                        .is_some()
                 })
                 .await;
             }

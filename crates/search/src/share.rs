@@ -171,7 +171,7 @@ impl Share<'_> {
         for id in &matches {
             ahead.next().and_then(|id| vectors.point(id)).inspect(|point| point.prefetch());
             if let Some(distance) =
-                vectors.point(id).map(|it| f64::from(it.distance(&target.point))).filter(|it| *it <= farthest)
+                vectors.point(id).and_then(|it| it.distance_within(&target.point, farthest))
             {
                 best.offer(id, Cell::Number(distance));
                 farthest = best.last().and_then(Cell::number).unwrap_or(farthest);

@@ -7,6 +7,8 @@ use stdx::prefetch::prefetch_address;
 
 /// With fewer, the errors of rounding do not cancel out.
 const QUANTIZED_DIMENSIONS_MIN: usize = 128;
+/// More than floating-point arithmetic can change a cosine by.
+const ROUNDING_MAX: f32 = 1e-3;
 const LINE_BYTES: usize = 64;
 const PREFETCHED_BYTES_MAX: usize = 512;
 
@@ -24,8 +26,8 @@ pub(crate) struct Point {
 impl Point {
     pub(crate) fn new(exact: Vec<f32>, field: &VectorField) -> Point {
         // Under L2, vectors may be far longer than they are apart.
-        let is_quantized =
-            field.has_graph && field.metric != Metric::L2 && exact.len() >= QUANTIZED_DIMENSIONS_MIN;
+        let is_quantized = (field.metric == Metric::Cosine || field.has_graph && field.metric != Metric::L2)
+            && exact.len() >= QUANTIZED_DIMENSIONS_MIN;
         let quantized = if is_quantized { &exact[..] } else { &[] };
         let scale = quantized.iter().fold(0.0, |most, it| it.abs().max(most)) / f32::from(i8::MAX);
         let bytes =
@@ -65,14 +67,33 @@ impl Point {
         base.unwrap_or(1.0) - dot_of_bytes(&self.bytes, &other.bytes) as f32 * self.scale * other.scale
     }
 
+    /// The distance, if it is at most `most`. Most cosines are ruled out by the bytes, a quarter of the memory.
+    pub(crate) fn distance_within(&self, other: &Point, most: f64) -> Option<f64> {
+        if self.has_error_bound() {
+            // Each component is off by at most half of the scale. By Cauchy and Schwarz, for unit vectors:
+            let half_root = (self.bytes.len() as f32).sqrt() / 2.0;
+            let (a, b) = (self.scale * half_root, other.scale * half_root);
+            if f64::from(self.rough_distance(other) - (a + b + a * b + ROUNDING_MAX)) > most {
+                return None;
+            }
+        }
+        Some(f64::from(self.distance(other))).filter(|distance| *distance <= most)
+    }
+
+    #[inline]
+    fn has_error_bound(&self) -> bool {
+        self.metric == Metric::Cosine && !self.bytes.is_empty()
+    }
+
     /// About the nanoseconds of a distance.
     pub(crate) fn cost(&self) -> usize {
         20 + self.exact.len() / 3
     }
 
+    /// For [`Point::distance_within`].
     #[inline]
     pub(crate) fn prefetch(&self) {
-        prefetch(&self.exact);
+        if self.has_error_bound() { prefetch(&self.bytes) } else { prefetch(&self.exact) }
     }
 
     #[inline]
@@ -89,5 +110,25 @@ impl Point {
 pub(super) fn prefetch<T>(items: &[T]) {
     for offset in (0..size_of_val(items).min(PREFETCHED_BYTES_MAX)).step_by(LINE_BYTES) {
         prefetch_address(items.as_ptr().cast::<u8>().wrapping_add(offset));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::arguments::Arguments;
+
+    #[test]
+    fn the_bytes_rule_out_no_vector_that_is_near_enough() {
+        let words =
+            ["FLAT", "6", "TYPE", "FLOAT32", "DIM", "256", "DISTANCE_METRIC", "COSINE"].map(str::as_bytes);
+        let field = VectorField::parse(&mut Arguments(&words)).unwrap();
+        // Beside a first component of 127, all others are rounded in the same direction.
+        let points = [0.0, 0.49, -0.51, 1.49, 63.49, 127.0, -127.0]
+            .map(|rest| Point::new(field.prepared([vec![127.0], vec![rest; 255]].concat()).unwrap(), &field));
+        for (a, b) in points.iter().flat_map(|a| points.iter().map(move |b| (a, b))) {
+            let exact = f64::from(a.distance(b));
+            assert_eq!([exact, exact - 1e-6].map(|most| a.distance_within(b, most)), [Some(exact), None]);
+        }
     }
 }
