@@ -544,7 +544,7 @@ async fn welcome(core: Arc<Core>, greeting: Greeting) {
         Kind::Data { worker } => adopt(&core, usize::from(worker), link, false),
         Kind::Control => {
             let serving = Arc::clone(&core);
-            let served = rpc::serve_link(link, move |asker, request| {
+            let served = rpc::serve_link(link, core.clock.clone(), move |asker, request| {
                 let core = Arc::clone(&serving);
                 async move { relay::serve(&core, asker, request).await }
             });

@@ -188,7 +188,7 @@ struct Waiting {
 /// Uses a link until it breaks or is not wanted any more.
 async fn converse(link: Link, clock: &Clock, first: Outgoing, inbox: &mut mpsc::Receiver<Outgoing>) {
     let (mut reader, mut writer) = split(link.carrier.into_stream());
-    let checked = timeout(SILENCE_MAX, check_path(&mut reader, &mut writer)).await;
+    let checked = timeout(SILENCE_MAX, check_path(&mut reader, &mut writer, clock)).await;
     if let Err(error) = checked.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         return fail(first, &error);
     }
@@ -209,8 +209,9 @@ async fn converse(link: Link, clock: &Clock, first: Outgoing, inbox: &mut mpsc::
 async fn check_path(
     reader: &mut (impl AsyncRead + Unpin),
     writer: &mut (impl AsyncWrite + Unpin),
+    clock: &Clock,
 ) -> io::Result<()> {
-    writer.write_all(&Padding::default().apply(Request::Probe.encode(u64::MAX)?)).await?;
+    writer.write_all(&Padding::default().apply(Request::Probe.encode(u64::MAX)?, clock.wall())).await?;
     writer.flush().await?;
     read_frame(reader).await?.map(drop).ok_or_else(|| io::ErrorKind::ConnectionReset.into())
 }
@@ -248,7 +249,7 @@ async fn ask(
                 }
                 waiting.answers.insert(id, answer);
             }
-            writer.write_all(&padding.apply(frame)).await?;
+            writer.write_all(&padding.apply(frame, clock.wall())).await?;
             writer.flush().await?;
         }
         next = inbox.recv().await;

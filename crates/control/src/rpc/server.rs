@@ -5,6 +5,7 @@ use std::future::Future;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::Clock;
 use tokio::io::{AsyncWrite, AsyncWriteExt, BufReader, split};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
@@ -16,7 +17,7 @@ use super::{Answer, Asker, OUTBOX_FRAMES_MAX, REQUESTS_MAX, Request, read_frame}
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// Answers the requests of a link by `serve`, each in a task of its own, until the link ends.
-pub(in super::super) async fn serve_link<F, A>(link: Link, serve: F) -> io::Result<()>
+pub(in super::super) async fn serve_link<F, A>(link: Link, clock: Clock, serve: F) -> io::Result<()>
 where
     F: Fn(Asker, Request) -> A,
     A: Future<Output = Answer> + Send + 'static,
@@ -48,17 +49,18 @@ where
     };
     tokio::select! {
         ended = reading => ended,
-        ended = write(writer, inbox) => ended,
+        ended = write(writer, inbox, &clock) => ended,
     }
 }
 
 async fn write(
     mut writer: impl AsyncWrite + Unpin,
     mut inbox: mpsc::Receiver<io::Result<Vec<u8>>>,
+    clock: &Clock,
 ) -> io::Result<()> {
     let mut padding = Padding::default();
     while let Some(frame) = inbox.recv().await {
-        writer.write_all(&padding.apply(frame?)).await?;
+        writer.write_all(&padding.apply(frame?, clock.wall())).await?;
         writer.flush().await?;
     }
     Ok(())

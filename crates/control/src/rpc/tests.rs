@@ -36,7 +36,7 @@ async fn node_two(listener: TcpListener) {
                     let (close, closed) = tokio::sync::mpsc::unbounded_channel::<()>();
                     let mut closed = closed;
                     tokio::select! {
-                        ended = serve_link(link, |asker, request| answer(asker, request, close.clone())) => drop(ended),
+                        ended = serve_link(link, stdx::Clock::system(), |asker, request| answer(asker, request, close.clone())) => drop(ended),
                         _ = closed.recv() => {}
                     }
                 });
