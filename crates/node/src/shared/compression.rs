@@ -129,6 +129,10 @@ impl Compression {
         self.is_outdated.load(Relaxed)
     }
 
+    pub(super) fn is_running(&self) -> bool {
+        self.is_running.load(Relaxed)
+    }
+
     /// Whether [`Shared::compress_for`] has work at this usage.
     #[inline]
     pub(crate) fn is_urgent_at(&self, used: u64) -> bool {
@@ -148,7 +152,7 @@ impl Compression {
     pub(super) fn info(&self, values: CompressedTotals, mode: stdx::stores::Compression) -> CompressionInfo {
         CompressionInfo {
             mode: mode.name(),
-            is_running: self.is_running.load(Relaxed),
+            is_running: self.is_running(),
             values,
             hot_bytes: self.compressor.hot_bytes(),
             dictionaries: self.compressor.dictionaries(),

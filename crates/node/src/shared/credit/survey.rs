@@ -19,6 +19,8 @@ use crate::wire::credit::Victims;
 
 /// Longest wait for a partition: a script may hold it, and the next survey comes soon.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(1);
+/// For so long after a new limit, compression may hold the locks that a measurement of the overhead needs.
+const FIRST_PASS_MAX: Duration = Duration::from_secs(10);
 /// The idle time of victims is the mean of the oldest few in a sample of keys.
 const SAMPLES: u64 = 64;
 const OLDEST: usize = 4;
@@ -53,10 +55,14 @@ impl Shared {
             let writes = state.primary()?.last().counter as u32;
             Some((*id, writes.wrapping_add(state.store.look_ups())))
         };
+        // Until each node has told its overhead from what is in transit, the last to do so would look the emptiest.
+        let is_unmeasured = self.compression.is_running()
+            && self.clock.mono().since(Mono(self.credits.limit_set_at.load(Relaxed))) < FIRST_PASS_MAX;
+        let used = self.memory_kept() + if is_unmeasured { self.transit_bytes() } else { 0 };
         Some(MemoryReport {
             requests: self.routing().held.iter().filter_map(requests).collect(),
             limit: limits.memory_bytes_max,
-            overhead: self.memory_kept().saturating_sub(self.memory.data.bytes.load(Relaxed)),
+            overhead: used.saturating_sub(self.memory.data.bytes.load(Relaxed)),
             partitions: self.routing().held.iter().filter_map(size).collect(),
         })
     }
