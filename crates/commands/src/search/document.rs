@@ -17,6 +17,8 @@ pub fn has_type_of(entry: EntryRef<'_>, schema: &Schema) -> bool {
 pub fn with_document(entry: EntryRef<'_>, schema: &Schema, visit: &mut dyn FnMut(&dyn Document)) {
     if has_type_of(entry, schema) {
         entry.read_once(|plain| match plain.value() {
+            // Its last field has expired, and the sweep has not come yet.
+            ValueRef::Hash(hash) if hash.iter().next().is_none() => {}
             ValueRef::Hash(hash) => visit(&HashDocument { hash, schema, expire_at: entry.expire_at() }),
             ValueRef::Json(json) => visit(&JsonDocument { root: json.root(), expire_at: entry.expire_at() }),
             _ => {}
@@ -47,7 +49,9 @@ impl Document for HashDocument<'_> {
 
     fn due_at(&self) -> Option<Wall> {
         let indexed = self.schema.paths().map(str::as_bytes).filter(|field| self.hash.get(field).is_some());
-        indexed.filter_map(|field| self.hash.deadline(field)).chain(self.expire_at).min()
+        // The key lasts at least as long as any one of its fields.
+        let any = self.hash.iter().next().map(|(field, _)| field);
+        indexed.chain(any).filter_map(|field| self.hash.deadline(field)).chain(self.expire_at).min()
     }
 }
 

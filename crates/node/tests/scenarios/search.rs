@@ -81,6 +81,17 @@ fn info_counts_the_documents_of_all_nodes() {
 }
 
 #[test]
+fn a_hash_whose_last_field_has_expired_is_not_found() {
+    let (mut cluster, [client, ..]) = with_index(1);
+    for field in ["n", "unindexed"] {
+        cluster.check(client, &format!("HSET k {field} 1"), "(1)");
+        cluster.call(client, &format!("HPEXPIRE k 10 FIELDS 1 {field}"));
+        cluster.run(Duration::from_millis(11));
+        cluster.check(client, "FT.SEARCH i * LIMIT 0 0", "[(0)]");
+    }
+}
+
+#[test]
 fn a_pipeline_keeps_its_order() {
     let (mut cluster, clients) = with_index(1);
     for client in clients {
