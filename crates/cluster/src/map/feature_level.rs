@@ -37,8 +37,10 @@ impl FeatureLevel {
     pub const REPLICA_READS: FeatureLevel = FeatureLevel(7);
     /// All that release 0.2.0 adds to 0.1.0, whose level is [`FeatureLevel::REPLICA_READS`].
     pub const V0_2: FeatureLevel = FeatureLevel(8);
+    /// All that release 0.3.0 adds to 0.2.0.
+    pub const V0_3: FeatureLevel = FeatureLevel(9);
     /// The highest level that this build supports.
-    pub const LATEST: FeatureLevel = FeatureLevel::V0_2;
+    pub const LATEST: FeatureLevel = FeatureLevel::V0_3;
 
     /// Its number.
     pub const fn number(self) -> u32 {

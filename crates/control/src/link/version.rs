@@ -18,12 +18,20 @@ impl Version {
     pub(in super::super) const OLDEST: Version = Version(13);
     /// That of release 0.2.0.
     pub(in super::super) const V0_2: Version = Version(14);
+    /// That of release 0.3.0.
+    pub(in super::super) const V0_3: Version = Version(15);
     /// The newest that this build speaks.
-    pub(in super::super) const LATEST: Version = Version::V0_2;
+    pub(in super::super) const LATEST: Version = Version::V0_3;
 
     /// The highest feature level that both ends of such a link support.
     pub(in super::super) fn feature_level(self) -> FeatureLevel {
-        if self >= Version::V0_2 { FeatureLevel::V0_2 } else { FeatureLevel::REPLICA_READS }
+        if self >= Version::V0_3 {
+            FeatureLevel::V0_3
+        } else if self >= Version::V0_2 {
+            FeatureLevel::V0_2
+        } else {
+            FeatureLevel::REPLICA_READS
+        }
     }
 
     /// Its name in the `Upgrade` header and in MACs.
