@@ -41,7 +41,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("http-api", &["stdx", "protocol", "store", "commands", "cluster", "node", "process", "net", "control"]),
-    ("tools", &["stdx", "node", "protocol", "commands", "process", "config", "net"]),
+    ("site", &["stdx", "protocol", "commands"]),
+    ("tools", &["stdx", "node", "protocol", "commands", "process", "config", "net", "site"]),
     (
         "hypercache",
         &[
