@@ -3,22 +3,33 @@
 //!
 //! Each is the log of `node-1` in a cluster with `node-2` and a witness, 16 partitions, a user `app` and a
 //! library `kept`. A log with a snapshot has had over a thousand entries, from repeated changes of that user.
+//! The files with `all` in their names are the exception: [`writer`] makes them, and they have every command.
+
+mod coverage;
+mod writer;
 
 use cluster::{ClusterMap, FeatureLevel};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::{RAFT_LOG, RaftLog};
 
 /// The SHA-256 of `fixture`.
 const PASSWORD_DIGEST: &str = "f16d05ec6b29248d2c61adb1e9263f78e4f7bace1b955014a2d17872cfe4064d";
 
-/// The map in a copy of the fixture: opening a log may write to it.
-fn map_of(fixture: &str) -> ClusterMap {
+fn directory() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/raft-log")
+}
+
+/// Gives `read` a copy of the fixture, since opening a log may write to it.
+fn with_copy<T>(fixture: &str, read: impl FnOnce(&RaftLog) -> T) -> T {
     let dir = tempfile::tempdir().expect("a directory");
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
     let copy = dir.path().join(RAFT_LOG);
-    std::fs::copy(fixtures.join("raft-log").join(fixture), &copy).expect("the fixture exists");
-    cluster::raft::last_map(&RaftLog::new(copy)).expect("it opens")
+    std::fs::copy(directory().join(fixture), &copy).expect("the fixture exists");
+    read(&RaftLog::new(copy))
+}
+
+fn map_of(fixture: &str) -> ClusterMap {
+    with_copy(fixture, |log| cluster::raft::last_map(log).expect("it opens"))
 }
 
 fn check_stores(map: &ClusterMap) {
