@@ -100,6 +100,29 @@ fn the_first_format_is_restored_and_existing_keys_need_a_flag() {
     check_all(node);
 }
 
+/// Release 0.2.0 wrote both files from the same data, the second for a Valkey.
+#[test]
+fn stored_backups_with_stores_indexes_and_tags_are_restored() {
+    for name in ["format-1-stores.rdb", "format-1-valkey.rdb"] {
+        let node = &cluster(1, &[])[0];
+        succeeds(&mut restore(std::path::Path::new(FIXTURE).with_file_name(name), node));
+        let mut client = node.client();
+        let pages = client.ask(&["STORE", "INFO", "pages"]);
+        assert!(pages.contains("compression always"), "{name}: {pages}");
+        client.check(&[
+            ("FT.SEARCH titles kept NOCONTENT", "1 doc:1"),
+            ("TAG.LIST tagged", "t"),
+            ("OBJECT CONTENTTYPE tagged", "a/b"),
+            ("HPEXPIRETIME session FIELDS 2 f g", "9999999999999 -1"),
+            ("XPENDING saved g", "3 1-1 1-3 a 1 b 2"),
+            ("SELECT jobs", "OK"),
+            ("LRANGE queue 0 -1", "job"),
+            ("SELECT pages", "OK"),
+            ("GET page", "v"),
+        ]);
+    }
+}
+
 #[test]
 fn keys_in_the_way_of_a_placement_are_named_before_anything_changes() {
     let (source, target, file) = (&cluster(1, &[])[0], &cluster(1, &[])[0], scratch_file());

@@ -82,3 +82,15 @@ fn write(dir: &Path, path: &Path, port: u16) -> io::Result<()> {
     fs::rename(temporary, path)?;
     File::open(dir)?.sync_all()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ports_that_release_0_2_noted_are_read() {
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/persistence/fixtures/level-8/ports");
+        let ports = ["http-port", "gossip-port"].map(|name| read(&dir.join(name)).expect("a port"));
+        assert_eq!(ports, [Some(18_080), Some(17_946)]);
+    }
+}
