@@ -17,7 +17,6 @@ const READS: Command = Command {
     properties: Properties::NEEDS_STORES,
     since: "1.0.0",
     complexity: "O(N) where N is the number of documents that it looks at.",
-    is_new: |_| true,
     ..Command::BLANK
 };
 const WRITES: Command = Command { flags: Flags::WRITE.with(Flags::NOSCRIPT), ..READS };

@@ -77,7 +77,7 @@ pub struct Command {
     /// How it runs when its keys have several primaries.
     pub cross_shard: CrossShard,
     /// Whether the previous release lacks this command, or an option among these arguments. Such a call is
-    /// refused until every member is upgraded.
+    /// refused until every member is upgraded. Rows lose it when the next feature level is opened.
     pub is_new: fn(Args<'_>) -> bool,
     /// First version of Redis that has it.
     pub since: &'static str,

@@ -21,7 +21,6 @@ const REPLICAOF: Command = Command {
     flags: Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::STALE).with(Flags::NO_ASYNC_LOADING),
     since: "5.0.0",
     summary: "Makes the cluster a standby of another or of a Redis, or promotes it.",
-    is_new: |_| true,
     run: Run::Agree(replicaof),
     ..EMPTY
 };
@@ -37,7 +36,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         keys: Keys(&[KeySpec::at(1, KeyFlags::RW.with(KeyFlags::UPDATE))]),
         since: "0.2.0",
         summary: "An internal command by which a standby or a restore applies changes.",
-        is_new: |_| true,
         run: Run::Write(replay),
         ..EMPTY
     },

@@ -22,3 +22,19 @@ fn a_pattern_of_a_selector_may_end_in_a_parenthesis_once_all_nodes_read_it() {
     cluster.check(other, "ACL DRYRUN u GET f(1)", "OK");
     assert_ne!(text(&cluster.call(other, "ACL DRYRUN u GET f(1")), "OK");
 }
+
+#[test]
+fn the_commands_of_the_previous_release_work_during_an_upgrade_from_it() {
+    let mut cluster = Cluster::settled(Setup { is_upgrading: true, ..Setup::default() });
+    raise(&mut cluster, FeatureLevel::V0_2);
+    let client = cluster.connect(0);
+    for (command, expected) in [
+        ("FT.CREATE i SCHEMA n NUMERIC", "OK"),
+        ("HSET k n 1", "(1)"),
+        ("FT.SEARCH i * NOCONTENT", r#"[(1) "k"]"#),
+        ("REPLAY k PART x", "-ERR the effects are damaged, or not those of this key"),
+        ("REPLICAOF NO ONE", "OK"),
+    ] {
+        cluster.check(client, command, expected);
+    }
+}

@@ -43,6 +43,16 @@ pub(super) const ALL: &[Conversation] = &[
         ],
     },
     Conversation {
+        name: "search",
+        steps: &[
+            Ask(0, "FT.CREATE $a PREFIX 1 $b SCHEMA title TEXT", "OK"),
+            Ask(1, "HSET $b title kept", "1"),
+            Ask(0, "FT.SEARCH $a kept NOCONTENT", "[1 $b]"),
+            Ask(1, "FT.DROPINDEX $a DD", "OK"),
+            Ask(0, "EXISTS $b", "0"),
+        ],
+    },
+    Conversation {
         name: "messages",
         steps: &[
             Ask(1, "SUBSCRIBE $a", "[subscribe $a 1]"),
