@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! dialer                                                            acceptor
-//!   GET /internal/link, Upgrade: hypercache-link/13, newest version,
+//!   GET /internal/link, Upgrade: hypercache-link/14, newest version,
 //!     cluster, from, from incarnation, to, to incarnation, kind,
 //!     encrypted, nonce A, proof = MAC("hello", all of these)  ---->  400/401/403/409/426 with a reason, or
 //!                         <----  101: version, incarnation, nonce B
@@ -369,6 +369,12 @@ impl Links {
         Links { versions: Versions { max, ..self.versions }, ..self }
     }
 
+    /// The links of a release that also speaks versions from `min` on.
+    #[cfg(test)]
+    pub(super) fn down_to(self, min: Version) -> Links {
+        Links { versions: Versions { min, ..self.versions }, ..self }
+    }
+
     /// From now on only nodes of this cluster, and those of none, are talked to.
     pub(super) fn set_cluster(&self, cluster: u64) {
         self.cluster.store(cluster, Ordering::Release);
@@ -401,8 +407,8 @@ impl Links {
     /// The reason to refuse a node that is older than the previous release; logged once per incarnation.
     fn refuse_unsupported(&self, node: NodeId, incarnation: u64) -> String {
         let reason = format!(
-            "node {} is refused: its build is too old for a rolling upgrade to this release. Upgrade all nodes to 0.1.0 \
-             (feature level 7) first, or stop all nodes and start them with this release. See docs/upgrading.md",
+            "node {} is refused: its build is too old for a rolling upgrade to this release. Upgrade all nodes to 0.2.0 \
+             (feature level 8) first, or stop all nodes and start them with this release. See docs/upgrading.md",
             hex::node(node)
         );
         self.warn_once(node, incarnation, reason)

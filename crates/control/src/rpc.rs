@@ -238,8 +238,8 @@ impl Request {
             | Request::Goodbye
             | Request::KeyCounts
             | Request::Memory(_)
-            | Request::Password { .. } => Version::V0_2,
-            Request::Raft(_)
+            | Request::Password { .. }
+            | Request::Raft(_)
             | Request::FeatureLevel
             | Request::RequireFeatureLevel(_)
             | Request::OlderCopies(_)

@@ -7,8 +7,8 @@ use crate::tools::{Stamp, note_missing, tools_dir};
 use std::fs;
 use std::path::Path;
 
-/// The previous release, 0.1.0.
-const COMMIT: &str = "2d6257e";
+/// The previous release, 0.2.0.
+const COMMIT: &str = "f6eb9dd";
 
 /// Its name under `.tools` and `.tools/missing`.
 const NAME: &str = "released";

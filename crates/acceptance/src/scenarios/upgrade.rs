@@ -33,7 +33,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Long enough for two attempts of the leader to raise the level.
 const RAISE_WINDOW: Duration = Duration::from_millis(1_200);
 /// The feature level of the released server.
-const RELEASED_LEVEL: u64 = 7;
+const RELEASED_LEVEL: u64 = 8;
 const SAMPLES_MAX: usize = 10;
 
 /// Upgrades three clusters: in memory, with an append-only log, and with encrypted links.

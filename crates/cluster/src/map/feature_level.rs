@@ -5,8 +5,8 @@
 //! member supports the next one, and no command lowers it.
 //!
 //! Levels below that of the previous release are found only in old directories. Every node that can open a
-//! link to this one supports them all, so their features are on whatever the map says. The exception is reads
-//! at replicas, which are safe only if the other nodes' maps have that level too.
+//! link to this one supports them all. The features of levels up to 6 are on whatever the map says. Those of
+//! later levels wait for the map, since some are safe only if the other nodes' maps have that level too.
 
 use std::fmt;
 

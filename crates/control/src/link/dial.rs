@@ -10,7 +10,7 @@ use super::{
     Versions, header, hex, mac_bytes, nonce,
 };
 
-/// How the builds before 0.1.0 begin their answer to an offer of versions that they do not speak.
+/// How release 0.1.0 and earlier builds begin their answer to an offer of versions that they do not speak.
 const OLD_BUILD_REFUSAL: &str = "not a request for hypercache-link/6";
 /// Longest head of an answer.
 const HEAD_BYTES_MAX: u64 = 4 * 1024;

@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
-const PROTOCOL: &str = "hypercache-link/13";
+const PROTOCOL: &str = "hypercache-link/14";
 const ACCEPTOR: NodeId = NodeId(2);
 const DIALER: NodeId = NodeId(1);
 

@@ -14,10 +14,11 @@ const PROTOCOL_PREFIX: &str = "hypercache-link/";
 pub(in super::super) struct Version(pub(super) u32);
 
 impl Version {
-    /// That of release 0.1.0, and the oldest that this build speaks.
-    pub(in super::super) const OLDEST: Version = Version(13);
-    /// That of release 0.2.0.
-    pub(in super::super) const V0_2: Version = Version(14);
+    /// That of release 0.1.0, which this build refuses.
+    #[cfg(test)]
+    pub(in super::super) const V0_1: Version = Version(13);
+    /// That of release 0.2.0, and the oldest that this build speaks.
+    pub(in super::super) const OLDEST: Version = Version(14);
     /// That of release 0.3.0.
     pub(in super::super) const V0_3: Version = Version(15);
     /// The newest that this build speaks.
@@ -25,13 +26,7 @@ impl Version {
 
     /// The highest feature level that both ends of such a link support.
     pub(in super::super) fn feature_level(self) -> FeatureLevel {
-        if self >= Version::V0_3 {
-            FeatureLevel::V0_3
-        } else if self >= Version::V0_2 {
-            FeatureLevel::V0_2
-        } else {
-            FeatureLevel::REPLICA_READS
-        }
+        if self >= Version::V0_3 { FeatureLevel::V0_3 } else { FeatureLevel::V0_2 }
     }
 
     /// Its name in the `Upgrade` header and in MACs.

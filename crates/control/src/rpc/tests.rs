@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Node 2: answers Raft requests with the same bytes, `Stats` never, `Propose` by closing the link.
 async fn node_two(listener: TcpListener) {
-    let links = links(NodeId(2), 20);
+    let links = Arc::new(links(NodeId(2), 20).down_to(Version::V0_1));
     let mut connections = JoinSet::new();
     while let Ok((stream, _)) = listener.accept().await {
         let links = Arc::clone(&links);
@@ -63,13 +63,12 @@ async fn answer(asker: Asker, request: Request, close: tokio::sync::mpsc::Unboun
     }
 }
 
-fn links(node: NodeId, incarnation: u64) -> Arc<Links> {
-    let encryption = Encryption::new(true);
-    Arc::new(Links::new(node, incarnation, "hush", false, encryption))
+fn links(node: NodeId, incarnation: u64) -> Links {
+    Links::new(node, incarnation, "hush", false, Encryption::new(true))
 }
 
 fn node_one() -> Peers {
-    Peers::new(links(NodeId(1), 10), Clock::system())
+    Peers::new(Arc::new(links(NodeId(1), 10)), Clock::system())
 }
 
 async fn listening() -> (Target, TcpListener) {
@@ -135,7 +134,7 @@ async fn a_peer_that_is_not_there_fails_at_once_and_is_found_when_it_comes() {
 async fn a_request_that_is_newer_than_its_link_is_not_sent() {
     let (target, listener) = listening().await;
     tokio::spawn(node_two(listener));
-    let older = Links::new(NodeId(1), 10, "hush", false, Encryption::new(true)).up_to(Version::OLDEST);
+    let older = links(NodeId(1), 10).down_to(Version::V0_1).up_to(Version::V0_1);
     let peers = Peers::new(Arc::new(older), Clock::system());
     let error = peers.ask(target, &Request::KeyCounts, PATIENCE).await.expect_err("too new");
     assert_eq!(error.kind(), io::ErrorKind::Unsupported);

@@ -62,6 +62,7 @@ mod tests {
             ("Bootstrap", FeatureLevel::BASE),
             ("BootstrapAtLevel7", FeatureLevel::REPLICA_READS),
             ("BootstrapAtLevel8", FeatureLevel::V0_2),
+            ("BootstrapAtLevel9", FeatureLevel::V0_3),
         ] {
             let command =
                 MapCommand::Bootstrap { cluster_id: 7, partitions: 4, replication_factor: 2, level };

@@ -11,7 +11,7 @@ fn raised_map() -> ClusterMap {
 #[tokio::test]
 async fn both_ends_use_the_newest_version_that_both_speak() {
     for (dialer_max, acceptor_max, expected) in
-        [(13, 14, 13), (14, 13, 13), (14, 14, 14), (15, 14, 14), (14, 15, 14)]
+        [(14, 15, 14), (15, 14, 14), (15, 15, 15), (16, 15, 15), (15, 16, 15)]
     {
         for (kind, is_encrypted) in
             [(DATA, false), (DATA, true), (Kind::Control, false), (Kind::Control, true)]
@@ -31,7 +31,7 @@ async fn a_dialer_without_a_common_version_is_told_what_is_spoken() {
     let (http, _results) = serve(acceptor("hush", false)).await;
     let later = Links { versions: Versions { min: Version(90), max: Version(91) }, ..dialer(10, "hush", 7) };
     let refused = later.dial(target(http), DATA).await.expect_err("too new").to_string();
-    assert!(refused.contains("hypercache-link/13 to 14: versions 90 to 91 are offered"), "{refused}");
+    assert!(refused.contains("hypercache-link/14 to 15: versions 90 to 91 are offered"), "{refused}");
 }
 
 #[tokio::test]
@@ -53,15 +53,15 @@ async fn an_older_release_is_refused_in_both_directions_once_the_level_has_risen
 
 #[tokio::test]
 async fn only_builds_before_the_previous_release_are_told_how_to_upgrade() {
-    for max in 6..=13 {
+    for max in 6..=14 {
         let versions = Versions { min: Version(6), max: Version(max) };
         for (dialing, accepting) in [(versions, Versions::OWN), (Versions::OWN, versions)] {
             let (http, _results) = serve(Links { versions: accepting, ..acceptor("hush", false) }).await;
             let dialer = Links { versions: dialing, ..dialer(10, "hush", 7) };
             match dialer.dial(target(http), DATA).await {
-                Ok(link) => assert_eq!((max, link.version), (13, Version::OLDEST)),
+                Ok(link) => assert_eq!((max, link.version), (14, Version::OLDEST)),
                 Err(error) => {
-                    assert!(max < 13 && error.to_string().contains("stop all nodes"), "{max}: {error}");
+                    assert!(max < 14 && error.to_string().contains("stop all nodes"), "{max}: {error}");
                 }
             }
         }
