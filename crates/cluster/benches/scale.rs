@@ -217,6 +217,7 @@ fn agreed(nodes: usize) -> Agreed {
         gossip: address(index),
         state: MemberState::Up,
         recovered: Vec::new(),
+        restart: cluster::map::Restart::default(),
     };
     let in_ring = |index: usize| RingMember { node: NodeId(index as u64 + 1), zone: None, weight: 100 };
     let members: Vec<RingMember> = (0..nodes).map(in_ring).collect();

@@ -19,6 +19,7 @@ mod command;
 mod cuts;
 mod feature_level;
 mod last_copy;
+mod lineage;
 mod settings;
 mod stores;
 #[cfg(test)]
@@ -39,6 +40,7 @@ pub use cuts::{LogEnd, VoidCuts};
 pub use command::{Applied, ChangeOutcome, MapCommand, PartitionChange, PartitionOp, Refusal};
 pub use feature_level::FeatureLevel;
 pub use last_copy::LastCopyPolicy;
+pub use lineage::Restart;
 pub use settings::{ClusterSettings, MemberConfig, REPLICATION_FACTOR, Setting};
 pub use stores::{ClosedDatabase, StoreCommand, StoreError};
 
@@ -78,6 +80,9 @@ pub struct Member {
     /// partition last began empty. Used only when the member registers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub recovered: Vec<(PartitionId, Epoch)>,
+    /// How far the copies on its disk can be trusted. Used only when the member registers.
+    #[serde(default, skip_serializing_if = "Restart::is_plain")]
+    pub restart: Restart,
 }
 
 impl Member {
@@ -241,6 +246,12 @@ pub struct ClusterMap {
     hash_key: Option<u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     void_cuts: Vec<VoidCuts>,
+    /// What [`ClusterMap::history`] adds to the `born` epochs.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    setbacks: u64,
+    /// For each partition that has any, oldest first.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    branches: BTreeMap<PartitionId, Vec<lineage::Branch>>,
     #[serde(default, skip_serializing_if = "stores::StoreTable::is_untouched")]
     store_table: stores::StoreTable,
     /// Left out at the base level, so that such a map is encoded exactly as by the first release.
@@ -469,6 +480,10 @@ impl ClusterMap {
             None => Ok(()),
         }
     }
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// A cached derivation: never compared, never encoded, replaced whenever the members change. Clones of the

@@ -204,7 +204,7 @@ async fn keep_newest(core: &Arc<Core>, map: &ClusterMap, stakes: &Stakes) -> Res
     let changes: Vec<PartitionChange> = map
         .iter()
         .filter_map(|(partition, assignment)| {
-            let op = stakes.copies.get(&partition)?.adoption();
+            let op = stakes.copies.get(&partition)?.adoption(map);
             Some(PartitionChange { partition, expected: assignment.epoch, op })
         })
         .collect();

@@ -1,6 +1,6 @@
 //! `on-last-copy-lost`: records each node's setting in the map; the leader finds older copies of lost data.
 
-use cluster::{ClusterMap, LastCopyPolicy, MapCommand, Member, PartitionChange, PartitionOp};
+use cluster::{ClusterMap, FeatureLevel, LastCopyPolicy, MapCommand, Member, PartitionChange, PartitionOp};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -42,8 +42,10 @@ impl NewestCopy {
     }
 
     /// The change that makes its partition continue with it.
-    pub(super) fn adoption(&self) -> PartitionOp {
-        PartitionOp::Adopt { primary: self.node, incarnation: self.incarnation }
+    pub(super) fn adoption(&self, map: &ClusterMap) -> PartitionOp {
+        let (epoch, counter) = self.last;
+        let end = (map.feature_level() >= FeatureLevel::V0_3).then_some(Seq { epoch, counter });
+        PartitionOp::Adopt { primary: self.node, incarnation: self.incarnation, end }
     }
 }
 
@@ -196,7 +198,7 @@ async fn adopt_older_copies(core: &Arc<Core>, map: &ClusterMap, has_waited: bool
     for ((partition, assignment), owners) in
         map.iter().zip(desired.iter()).filter(|((_, assignment), _)| assignment.is_lost)
     {
-        let adopt = newest.get(&partition).map(NewestCopy::adoption);
+        let adopt = newest.get(&partition).map(|copy| copy.adoption(map));
         let assign =
             owners.first().filter(|_| may_begin_empty).map(|&primary| PartitionOp::Assign { primary });
         changes.extend(adopt.or(assign).map(|op| PartitionChange {

@@ -177,7 +177,7 @@ impl Control {
             exit,
         } = start;
         let clock = plane.clock();
-        let me = member(config, disk.node_id, disk.incarnation, addresses, recovered);
+        let me = member(config, disk.node_id, disk.incarnation, addresses, recovered, &*plane);
         let events = Arc::new(EventBus::new(Arc::clone(&plane), clock.clone()));
         let snapshot = disk.gossip_snapshot();
         let knows_others = snapshot.is_some();
@@ -466,6 +466,7 @@ fn member(
     incarnation: u64,
     addresses: Addresses,
     recovered: Vec<(PartitionId, Epoch)>,
+    plane: &dyn Plane,
 ) -> Member {
     Member {
         node,
@@ -478,6 +479,7 @@ fn member(
         gossip: addresses.gossip,
         state: MemberState::Up,
         recovered,
+        restart: cluster::map::Restart { is_behind: plane.is_behind(), unconfirmed: Vec::new() },
     }
 }
 

@@ -110,6 +110,10 @@ pub trait Plane: Send + Sync + 'static {
     fn log_end(&self) -> Option<LogEnd> {
         None
     }
+    /// Whether this process has found a snapshot after which the node went on serving.
+    fn is_behind(&self) -> bool {
+        false
+    }
     /// Whether a loaded copy cannot go back as far as the cluster has.
     fn begins_in_void_cut(&self, _partition: PartitionId, _map: &ClusterMap) -> bool {
         false
@@ -289,6 +293,10 @@ impl Plane for NodePlane {
 
     fn log_end(&self) -> Option<LogEnd> {
         self.shared.log_end()
+    }
+
+    fn is_behind(&self) -> bool {
+        self.shared.is_behind()
     }
 
     fn site_info(&self) -> commands::info::SiteInfo {

@@ -82,7 +82,7 @@ impl Control {
         let Surroundings { config, process, addresses, recovered, raft_log, wire, .. } = surroundings;
         let plane: Arc<dyn Plane> = Arc::new(NodePlane::new(shared));
         let clock = plane.clock();
-        let me = member(config, process.0, process.1, addresses, recovered);
+        let me = member(config, process.0, process.1, addresses, recovered, &*plane);
         let encryption = Encryption::new(false);
         let links = Arc::new(Links::new(me.node, me.incarnation, "", true, encryption));
         let peers = Peers::over(wire, Arc::clone(&links), clock.clone());

@@ -162,8 +162,6 @@ pub struct Persistence {
     snapshot: SnapshotDir,
     /// Whether that was there at the start.
     had_snapshot: bool,
-    /// See [`Persistence::is_behind`].
-    is_behind: AtomicBool,
     policy: SyncPolicy,
     compress: bool,
     threads: usize,
@@ -213,7 +211,6 @@ impl Persistence {
             has_log: config.appendonly,
             had_snapshot: snapshot.exists(),
             snapshot,
-            is_behind: AtomicBool::new(false),
             policy: match config.appendfsync {
                 Fsync::Always => SyncPolicy::Always,
                 Fsync::EverySecond => SyncPolicy::EverySecond,
@@ -254,6 +251,9 @@ impl Persistence {
         self.shared.set_loading(true);
         let whole = if self.has_log {
             if self.had_snapshot {
+                if !self.snapshot.is_final() {
+                    self.shared.restored_behind();
+                }
                 self.snapshot.move_to_log(&self.dir).map_err(|error| self.at_snapshot(error))?;
             }
             let (plan, loaded) = self.load(is_only_here, no_cluster)?;
@@ -280,7 +280,9 @@ impl Persistence {
             whole = self.load(is_only_here, no_cluster)?.1.whole;
         }
         let was_final = self.snapshot.take_final().map_err(|error| self.at_snapshot(error))?;
-        self.is_behind.store(!was_final, Ordering::Relaxed);
+        if self.had_snapshot && !was_final {
+            self.shared.restored_behind();
+        }
         let saver = Saver::new(
             Arc::clone(&self.shared),
             Standalone::new(self.snapshot.clone(), &self.shared),
@@ -329,9 +331,9 @@ impl Persistence {
         Ok((plan, loaded))
     }
 
-    /// Whether the node was loaded from a snapshot after which it had gone on serving.
+    /// Whether the node has no log, and was loaded from a snapshot after which it had gone on serving.
     pub fn is_behind(&self) -> bool {
-        self.is_behind.load(Ordering::Relaxed)
+        !self.has_log && self.shared.is_behind()
     }
 
     /// Whether the node has no log, but a snapshot or save points.
@@ -347,7 +349,7 @@ impl Persistence {
         let Some(running) = self.running().filter(|it| it.journal.is_none()) else { return Ok(()) };
         let summary = running.saver.save_final().map_err(|error| self.at_snapshot(error))?;
         // A node that has not rejoined since its start still holds what it had loaded.
-        if !self.is_behind() || self.shared.map().is_bootstrapped() {
+        if self.had_snapshot && !self.is_behind() || self.shared.map().is_bootstrapped() {
             self.snapshot.mark_final().map_err(|error| self.at_snapshot(error))?;
         }
         tracing::info!(bytes = summary.file_bytes, partitions = summary.partitions, "saved");

@@ -55,6 +55,10 @@ impl SnapshotDir {
         sync(&self.0)
     }
 
+    pub(crate) fn is_final(&self) -> bool {
+        self.0.join(FINAL).exists()
+    }
+
     /// Whether the snapshot was final. It is not afterwards.
     pub(crate) fn take_final(&self) -> io::Result<bool> {
         let was_final = was_there(fs::remove_file(self.0.join(FINAL)))?;

@@ -29,6 +29,7 @@ impl Fixture {
                 gossip: at,
                 state: MemberState::Up,
                 recovered: Vec::new(),
+                restart: crate::map::Restart::default(),
             };
             describe(&mut member);
             map.apply(&MapCommand::Register { member });

@@ -28,6 +28,7 @@ fn member(node: NodeId) -> Member {
         gossip: address,
         state: MemberState::Up,
         recovered: Vec::new(),
+        restart: crate::map::Restart::default(),
     }
 }
 

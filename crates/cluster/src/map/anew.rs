@@ -18,6 +18,7 @@ impl ClusterMap {
         self.users.version += LEAP;
         self.libraries.version += LEAP;
         self.leap_stores();
+        self.note_setback(LEAP);
         for member in self.members.values_mut() {
             member.state = MemberState::Down;
         }

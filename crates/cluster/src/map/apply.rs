@@ -11,7 +11,9 @@ use stdx::{Epoch, MapVersion, NodeId, PartitionId, planted};
 
 use super::agreed::{LIBRARIES_BYTES_MAX, USERS_BYTES_MAX};
 use super::command::{Applied, ChangeOutcome, MapCommand, PartitionChange, PartitionOp, Refusal};
-use super::{Assignment, ClusterMap, DesiredCache, FeatureLevel, LastCopyPolicy, Member, MemberState};
+use super::{
+    Assignment, ClusterMap, DesiredCache, FeatureLevel, LastCopyPolicy, Member, MemberState, Restart,
+};
 
 /// What a command has done so far.
 #[derive(Default)]
@@ -151,6 +153,7 @@ impl ClusterMap {
         let node = member.node;
         let mut next = Member { state: MemberState::Up, ..member.clone() };
         let recovered = std::mem::take(&mut next.recovered);
+        let restart = std::mem::take(&mut next.restart);
         match self.members.get(&node) {
             None if self.members.len() >= NODES_MAX => return Err(Refusal::TooManyMembers),
             None => {}
@@ -169,7 +172,7 @@ impl ClusterMap {
                 }
             }
             Some(_) if planted("keep-the-old-membership") => {}
-            Some(_) => self.begin_incarnation(node, &recovered, effects),
+            Some(_) => self.begin_incarnation(node, &recovered, &restart, effects),
         }
         self.members.insert(node, next);
         self.desired = DesiredCache::default();
@@ -189,8 +192,15 @@ impl ClusterMap {
 
     /// Removes every role from a node that has lost its memory, except in partitions that it `recovered` from
     /// disk and that no other live member has: those continue there, under a new primary epoch.
-    fn begin_incarnation(&mut self, node: NodeId, recovered: &[(PartitionId, Epoch)], effects: &mut Effects) {
+    fn begin_incarnation(
+        &mut self,
+        node: NodeId,
+        recovered: &[(PartitionId, Epoch)],
+        restart: &Restart,
+        effects: &mut Effects,
+    ) {
         let mut primaries = self.primaries();
+        let unconfirmed: BTreeMap<_, _> = restart.unconfirmed.iter().copied().collect();
         let policy = self.last_copy_policy().max(self.last_copy_policy_of(node));
         for index in 0..self.assignments.len() {
             let assignment = &self.assignments[index];
@@ -202,6 +212,10 @@ impl ClusterMap {
             if assignment.in_sync.contains(&node) && !others_live && is_recovered {
                 self.assignments[index].continue_at(node);
                 self.assignments[index].reign = self.assignments[index].epoch;
+                self.note_setback(restart.is_behind.into());
+                if let Some(end) = unconfirmed.get(&partition_id(index)) {
+                    self.note_branch(partition_id(index), *end);
+                }
             } else if assignment.in_sync == [node] && policy != LastCopyPolicy::Empty {
                 self.assignments[index].lose();
             } else if assignment.in_sync == [node] {
@@ -352,9 +366,12 @@ impl ClusterMap {
         if let Err(reason) = self.permits(assignment, change.op) {
             return ChangeOutcome::Refused { reason, epoch };
         }
-        let assignment = &mut self.assignments[index];
-        assignment.perform(change.op);
-        ChangeOutcome::Applied { epoch: assignment.epoch }
+        self.assignments[index].perform(change.op);
+        if let PartitionOp::Adopt { end, .. } = change.op {
+            self.note_setback(1);
+            end.into_iter().for_each(|end| self.note_branch(change.partition, end));
+        }
+        ChangeOutcome::Applied { epoch: self.assignments[index].epoch }
     }
 
     fn permits(&self, assignment: &Assignment, op: PartitionOp) -> Result<(), Refusal> {
@@ -376,7 +393,7 @@ impl ClusterMap {
             require(assignment.primary.is_none(), Refusal::WrongRole)?;
             return require(self.may_hold(primary), Refusal::NotServing);
         }
-        if let PartitionOp::Adopt { primary, incarnation } = op {
+        if let PartitionOp::Adopt { primary, incarnation, .. } = op {
             let is_given_up = self.feature_level >= FeatureLevel::V0_2
                 && assignment.primary.is_some_and(|holder| !self.is_alive(holder));
             require(assignment.is_lost || is_given_up, Refusal::WrongRole)?;

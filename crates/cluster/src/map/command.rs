@@ -167,6 +167,9 @@ pub enum PartitionOp {
         primary: NodeId,
         /// Its process, which has the copy.
         incarnation: u64,
+        /// Where the copy ends. From [`FeatureLevel::V0_3`] on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        end: Option<stdx::Seq>,
     },
     /// The primary reports on its only replica: that is slow, or (`None`) confirms writes again.
     ReportReplica(Option<SlowReplica>),

@@ -16,6 +16,7 @@ pub(super) fn member(id: u64, incarnation: u64) -> Member {
         gossip: address(7946),
         state: MemberState::Up,
         recovered: Vec::new(),
+        restart: Restart::default(),
     }
 }
 
@@ -37,13 +38,13 @@ fn change(map: &mut ClusterMap, partition: u16, op: PartitionOp) -> ChangeOutcom
     applied.outcomes[0]
 }
 
-fn done(map: &mut ClusterMap, partition: u16, op: PartitionOp) {
+pub(super) fn done(map: &mut ClusterMap, partition: u16, op: PartitionOp) {
     let outcome = change(map, partition, op);
     assert!(matches!(outcome, ChangeOutcome::Applied { .. }), "{op:?}: {outcome:?}");
 }
 
 /// Partition 0 with node 1 as primary and the others given in sync.
-fn with_in_sync(members: u64, others: &[u64]) -> ClusterMap {
+pub(super) fn with_in_sync(members: u64, others: &[u64]) -> ClusterMap {
     let mut map = cluster(members, 4);
     done(&mut map, 0, PartitionOp::Assign { primary: NodeId(1) });
     for node in others {
@@ -64,7 +65,7 @@ fn refused(outcome: ChangeOutcome) -> Option<Refusal> {
 fn an_older_copy_replaces_only_a_primary_that_is_down() {
     let mut map = with_in_sync(2, &[]);
     done(&mut map, 0, PartitionOp::AddLearner(NodeId(2)));
-    let adopt = PartitionOp::Adopt { primary: NodeId(2), incarnation: 1 };
+    let adopt = PartitionOp::Adopt { primary: NodeId(2), incarnation: 1, end: None };
     assert_eq!(refused(change(&mut map, 0, adopt)), Some(Refusal::WrongRole));
     map.apply(&MapCommand::NodesDown(vec![(NodeId(1), 1)]));
 

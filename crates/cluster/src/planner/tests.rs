@@ -20,6 +20,7 @@ fn member(id: u64, incarnation: u64) -> Member {
         gossip: address,
         state: MemberState::Up,
         recovered: Vec::new(),
+        restart: crate::map::Restart::default(),
     }
 }
 

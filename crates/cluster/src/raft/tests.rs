@@ -66,6 +66,7 @@ fn member(id: u64) -> Member {
         gossip: address,
         state: MemberState::Up,
         recovered: Vec::new(),
+        restart: crate::map::Restart::default(),
     }
 }
 

@@ -132,6 +132,7 @@ mod tests {
                 gossip: address,
                 state: MemberState::Up,
                 recovered: Vec::new(),
+                restart: crate::map::Restart::default(),
             };
             map.apply(&MapCommand::Register { member });
             match state {

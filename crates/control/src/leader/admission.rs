@@ -1,6 +1,7 @@
 //! Whether and with which copies a process may register: finds out what `returning` needs to decide that.
 
-use cluster::Member;
+use cluster::map::Restart;
+use cluster::{FeatureLevel, Member};
 use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
@@ -25,7 +26,15 @@ pub(crate) async fn admissible(core: &Core, member: Member) -> Option<Member> {
     let now = core.clock.mono();
     let map = core.raft.map();
     match with_leader_term(core, leadership, |leader_term| leader_term.admission(&map, &member, now)) {
-        Admission::Granted(recovered) => return Some(Member { recovered, ..member }),
+        Admission::Granted(recovered) => {
+            let mut restart = Restart::default();
+            if map.feature_level() >= FeatureLevel::V0_3 {
+                restart.is_behind = member.restart.is_behind;
+                restart.unconfirmed =
+                    with_leader_term(core, leadership, |it| it.returning.unconfirmed_of(&member));
+            }
+            return Some(Member { recovered, restart, ..member });
+        }
         Admission::After(command) => {
             if let Err(error) = core.raft.propose(*command).await {
                 tracing::debug!(%error, "the cut to go back to is not agreed yet");

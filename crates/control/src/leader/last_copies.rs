@@ -37,7 +37,7 @@ pub(super) async fn compare_last_copies(core: &Core, term: u64, member: &Member)
         let copy = survey.newest.get(partition).filter(|copy| copy.is_beyond(*end))?;
         Some((
             copy,
-            PartitionChange { partition: *partition, expected: assignment.epoch, op: copy.adoption() },
+            PartitionChange { partition: *partition, expected: assignment.epoch, op: copy.adoption(&map) },
         ))
     });
     let (copies, changes): (Vec<&NewestCopy>, Vec<PartitionChange>) = better.unzip();

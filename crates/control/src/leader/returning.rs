@@ -9,7 +9,8 @@
 //! - all holders have been failed over, and the others are back with older copies or have had their time.
 //!
 //! It registers without the copies that another holder has newer. A copy that alone is in sync is first
-//! compared with those of all other members (`last_copies`).
+//! compared with those of all other members (`last_copies`). Where it continues with a copy that no second one
+//! has confirmed, the map records where that ends: a node that returns later with more sets its own aside.
 
 mod rewind;
 #[cfg(test)]
@@ -60,6 +61,8 @@ struct Asker {
     log_end: Option<LogEnd>,
     /// The partitions that had no other in-sync copy when it first asked, until they have been compared.
     last_copies: Vec<PartitionId>,
+    /// Where the copies end that it would continue with on their own word, as of its last request.
+    unconfirmed: Vec<(PartitionId, Seq)>,
     /// When it asked first, and last.
     since: Mono,
     at: Mono,
@@ -73,6 +76,8 @@ struct Asker {
 enum Verdict {
     /// The map decides: the node gives it up if another holder is alive, and else continues with it.
     Offer,
+    /// The node continues with it, although no second copy agrees.
+    OfferUnconfirmed,
     /// Another holder has a newer one.
     Withdraw,
     Wait,
@@ -141,6 +146,12 @@ impl Returning {
         self.askers.entry(node).and_modify(|asker| asker.last_copies.clear());
     }
 
+    /// Where the copies of a node end that it may register with, although no second copy agrees.
+    pub(super) fn unconfirmed_of(&self, member: &Member) -> Vec<(PartitionId, Seq)> {
+        let asker = self.askers.get(&member.node).filter(|asker| asker.incarnation == member.incarnation);
+        asker.map(|asker| asker.unconfirmed.clone()).unwrap_or_default()
+    }
+
     /// Notes that a node is loading its data, so that it will ask soon.
     pub(super) fn note_loading(&mut self, node: NodeId, now: Mono) {
         self.loading_at.insert(node, now);
@@ -165,6 +176,7 @@ impl Returning {
             positions: None,
             log_end: None,
             last_copies: last_copies(map, member),
+            unconfirmed: Vec::new(),
             since: now,
             at: now,
             waits: false,
@@ -172,6 +184,7 @@ impl Returning {
         });
         let mut offered = asker.copies.clone();
         let mut absent = BTreeSet::new();
+        asker.unconfirmed.clear();
         let mut waits = !asker.last_copies.is_empty() && now.since(asker.since) < asker.patience();
         for (partition, assignment) in map.iter() {
             let copy = (partition, assignment.born);
@@ -189,6 +202,10 @@ impl Returning {
             }
             match self.compare(&asker, partition, assignment, &others, now) {
                 Verdict::Offer => {}
+                Verdict::OfferUnconfirmed => {
+                    let end = asker.position(partition).map(|end| (partition, end));
+                    asker.unconfirmed.extend(end);
+                }
                 Verdict::Withdraw => drop(offered.remove(&copy)),
                 Verdict::Wait => {
                     waits = true;
@@ -249,8 +266,11 @@ impl Returning {
             self.successor(other, now).is_none()
                 && waited < if is_loading { LOADING_MAX } else { LATE_START_MAX }
         };
-        let is_confirmed = best.is_some_and(|best| best.is_eq());
-        if !is_confirmed && others.iter().any(is_expected) { Verdict::Wait } else { Verdict::Offer }
+        match best.is_some_and(|best| best.is_eq()) {
+            true if !rivals.iter().any(is_unknown) => Verdict::Offer,
+            false if others.iter().any(is_expected) => Verdict::Wait,
+            _ => Verdict::OfferUnconfirmed,
+        }
     }
 
     /// The process that has replaced the registered one, if it has asked a moment ago.

@@ -54,6 +54,7 @@ fn map() -> ClusterMap {
         gossip: address,
         state: MemberState::Up,
         recovered: Vec::new(),
+        restart: cluster::map::Restart::default(),
     };
     map.apply(&MapCommand::Register { member });
     map

@@ -198,6 +198,7 @@ fn sole_member() -> ClusterMap {
         gossip: address(7300),
         state: MemberState::Up,
         recovered: Vec::new(),
+        restart: cluster::map::Restart::default(),
     };
     let mut map = ClusterMap::default();
     for command in [MapCommand::bootstrap(1, 16, 1), MapCommand::Register { member }] {

@@ -26,6 +26,8 @@ pub(crate) struct Durability {
     pub(crate) durable_up_to: AtomicU64,
     /// Held while partitions are notified of a new durable position.
     telling: Mutex<()>,
+    /// See [`Shared::is_behind`].
+    is_behind: AtomicBool,
 }
 
 impl Shared {
@@ -120,6 +122,16 @@ impl Shared {
         // Workers may come here in another order than that of their positions.
         let at = held.partition_point(|other| other.position <= answer.position);
         held.insert(at, answer);
+    }
+
+    /// Before the first map: notes that the node went on serving after the snapshot that it has found.
+    pub fn restored_behind(&self) {
+        self.durability.is_behind.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether this process has started from a snapshot that may lack acknowledged writes.
+    pub fn is_behind(&self) -> bool {
+        self.durability.is_behind.load(Ordering::Relaxed)
     }
 
     /// Before the first map: creates a cluster's partitions, so that their data can be restored.

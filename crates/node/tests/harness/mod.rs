@@ -152,6 +152,7 @@ pub(crate) fn member(index: usize) -> Member {
         gossip: address(7300),
         state: MemberState::Up,
         recovered: Vec::new(),
+        restart: cluster::map::Restart::default(),
     }
 }
 

@@ -159,5 +159,6 @@ fn member(node: usize) -> Member {
         gossip: address(7300),
         state: MemberState::Up,
         recovered: Vec::new(),
+        restart: cluster::map::Restart::default(),
     }
 }

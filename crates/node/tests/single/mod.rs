@@ -57,5 +57,6 @@ pub(crate) fn member(incarnation: u64, recovered: Vec<(PartitionId, Epoch)>) -> 
         gossip: address(7946),
         state: MemberState::Up,
         recovered,
+        restart: cluster::map::Restart::default(),
     }
 }

@@ -28,6 +28,7 @@ pub(in super::super) fn member(node: NodeId) -> Member {
         gossip: address,
         state: MemberState::Up,
         recovered: Vec::new(),
+        restart: cluster::map::Restart::default(),
     }
 }
 
