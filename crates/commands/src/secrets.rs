@@ -13,6 +13,7 @@ pub const REDACTED: &[u8] = b"(redacted)";
 pub const DIRECTIVES: &[&str] = &[
     "backup-s3-access-key",
     "backup-s3-secret-key",
+    "backup-s3-session-token",
     "masterauth",
     "masteruser",
     "cluster-secret",

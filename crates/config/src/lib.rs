@@ -21,6 +21,7 @@ pub mod redis_names;
 pub mod redis_only;
 mod relations;
 mod rewrite;
+pub mod s3;
 mod save_points;
 pub mod schedule;
 mod source;

@@ -1,6 +1,7 @@
 //! Values that are valid alone but conflict: checked at start, by `config check`, and before CONFIG SET.
 
 use crate::acl_file::read_users;
+use crate::s3;
 use commands::acl::described;
 use std::net::IpAddr;
 
@@ -16,14 +17,26 @@ const SECRET_OPTIONAL: usize = index_of("cluster-secret-optional");
 const TLS_CLUSTER: usize = index_of("tls-cluster");
 
 fn site(settings: &Settings, report: &mut impl FnMut(&[usize], String)) {
-    let indices @ [source, schedule, location] =
-        const { [index_of("replicaof"), index_of("backup-schedule"), index_of("backup-location")] };
-    let [address, times, place] = indices.map(|index| settings.value(index).to_string());
+    let source = const { index_of("replicaof") };
+    let address = settings.value(source).to_string();
     let (host, port) = address.split_once(' ').unwrap_or_default();
     if !address.is_empty()
         && commands::server::standby::parse_source(host.as_bytes(), port.as_bytes()).is_err()
     {
         report(&[source], format!("replicaof expects HOST PORT, got {address:?}"));
+    }
+}
+
+fn backups(settings: &Settings, report: &mut impl FnMut(&[usize], String)) {
+    let indices @ [schedule, location] = const { [index_of("backup-schedule"), index_of("backup-location")] };
+    let [times, place] = indices.map(|index| settings.value(index).to_string());
+    let (access, is_s3) = (s3::Access::of(settings), place.starts_with(s3::SCHEME));
+    // These are checked without a schedule too: CONFIG SET can add one, but only a restart can correct them.
+    if is_s3 && let Err(why) = s3::split_url(&place) {
+        report(&[location], format!("backup-location {why}"));
+    }
+    if let Err(why) = access.endpoint_url() {
+        report(&[const { index_of("backup-s3-endpoint") }], format!("backup-s3-endpoint {why}"));
     }
     if times.is_empty() {
         return;
@@ -31,14 +44,16 @@ fn site(settings: &Settings, report: &mut impl FnMut(&[usize], String)) {
     if let Err(why) = crate::schedule::next(&times, 0) {
         report(&[schedule], format!("backup-schedule {times:?} is not in the syntax of cron: {why}"));
     }
-    let keys = const { [index_of("backup-s3-access-key"), index_of("backup-s3-secret-key")] };
-    if !place.starts_with("s3://") && !place.starts_with('/') {
-        report(
-            &[location, schedule],
-            "backup-schedule needs backup-location: an absolute path, or s3://BUCKET/PREFIX".to_owned(),
-        );
-    } else if place.starts_with("s3://") && keys.iter().any(|key| settings.secret(*key).is_empty()) {
-        report(&[location], "S3 needs backup-s3-access-key and backup-s3-secret-key".to_owned());
+    if !is_s3 && !place.starts_with('/') {
+        let text = "backup-schedule needs backup-location: an absolute path, or s3://BUCKET/PREFIX";
+        report(&[location, schedule], text.to_owned());
+    }
+    if is_s3 && matches!(&access.credentials, s3::Credentials::Keys(keys) if !keys.are_usable()) {
+        let text = "S3 needs backup-s3-access-key and backup-s3-secret-key, without spaces, or a role in backup-s3-credentials";
+        report(&[location], text.to_owned());
+    }
+    if is_s3 && access.region.is_empty() {
+        report(&[const { index_of("backup-s3-region") }], "S3 needs backup-s3-region".to_owned());
     }
 }
 
@@ -55,6 +70,7 @@ pub(super) fn contradictions(settings: &Settings) -> Vec<Mistake> {
     ports(settings, &mut report);
     tls(settings, &mut report);
     site(settings, &mut report);
+    backups(settings, &mut report);
     if settings.value(TLS_CLUSTER) == &Value::Bool(true) && settings.secret(SECRET).is_empty() {
         let text = "tls-cluster needs cluster-secret, with which nodes authenticate each other";
         report(&[TLS_CLUSTER, SECRET], text.to_owned());

@@ -139,6 +139,7 @@ impl Directive {
     pub(crate) fn parse(&self, text: &str, current: Option<&Value>) -> Result<Value, Refusal> {
         let text = match self.name {
             crate::origins::NAME => return crate::origins::parse(text),
+            "backup-location" if text.starts_with('~') => &crate::value::path(text)?.display().to_string(),
             "hz" => {
                 let hz = self.kind.parse(text, current)?.bits().cast_signed();
                 return Ok(Value::Number(hz.clamp(1, HZ_MAX)));
@@ -582,13 +583,22 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Persistence, "backup-schedule", Kind::Text, "",
         "When the cluster takes a backup, in the syntax of cron and in UTC: `0 3 * * *`, `@hourly`. Empty means never.").live(),
     Directive::new(Persistence, "backup-location", Kind::Text, "",
-        "Where those go: `s3://BUCKET/PREFIX`, or the absolute path of a directory that all nodes share."),
+        "Where scheduled backups go: `s3://BUCKET/PREFIX`, or a directory that all nodes share, beginning with `/` or `~/`."),
     Directive::new(Persistence, "backup-keep", Kind::Number { min: 0, max: 100_000 }, "7",
-        "How many of them stay. Older ones of this cluster are deleted after a new one is complete. 0 keeps all.").live(),
+        "How many scheduled backups stay, beside [the last before a loss](persistence.md#retention). 0 keeps all.").live(),
     Directive::new(Persistence, "backup-s3-endpoint", Kind::Text, "", "The URL of the S3 server. Empty means AWS."),
     Directive::new(Persistence, "backup-s3-region", Kind::Name, "us-east-1", "The region of the bucket."),
-    Directive::new(Persistence, "backup-s3-access-key", Kind::Secret, "", "The id of the key for S3."),
-    Directive::new(Persistence, "backup-s3-secret-key", Kind::Secret, "", "That key. CONFIG GET never shows it."),
+    Directive::new(Persistence, "backup-s3-credentials", Kind::Enum(crate::s3::CREDENTIALS), "keys",
+        "Whether requests to S3 are signed with the given keys, or with those of [a role](persistence.md#s3)."),
+    Directive::new(Persistence, "backup-s3-access-key", Kind::Secret, "", "The access key id for S3."),
+    Directive::new(Persistence, "backup-s3-secret-key", Kind::Secret, "", "The secret key for S3. CONFIG GET never shows it."),
+    Directive::new(Persistence, "backup-s3-session-token", Kind::Secret, "", "The session token, if the keys for S3 are temporary."),
+    Directive::new(Persistence, "backup-s3-virtual-hosted", Kind::Bool, "no",
+        "Whether the bucket is named in the host, as `BUCKET.ENDPOINT`, instead of the path."),
+    Directive::new(Persistence, "backup-s3-kms-key-id", Kind::Text, "",
+        "The id, ARN or alias of the key for SSE-KMS. Empty means the bucket's default encryption."),
+    Directive::new(Persistence, "backup-s3-checksums", Kind::Bool, "yes",
+        "Whether each part of an upload carries a SHA-256 checksum, which Object Lock needs."),
     Directive::new(Diagnostics, "loglevel", Kind::Enum(&["debug", "verbose", "notice", "warning"]), "notice",
         "Verbosity of the log.").live().redis(),
     Directive::new(Diagnostics, "logfile", Kind::Path, "",

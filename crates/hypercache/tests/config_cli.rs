@@ -38,6 +38,42 @@ fn a_file_is_checked() {
 }
 
 #[test]
+fn the_place_of_backups_is_checked() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path().join("hypercache.conf");
+    let (name, home) =
+        (path.to_str().expect("a UTF-8 path"), directory.path().to_str().expect("a UTF-8 path"));
+    let keys = "backup-s3-access-key id\nbackup-s3-secret-key key";
+    let endpoint = |url: &str| format!("{keys}\nbackup-s3-endpoint {url}");
+    for (location, more, mistake) in [
+        ("~/backups", String::new(), ""),
+        ("s3://bucket/a/b/", endpoint("https://s3.example:9000/"), ""),
+        ("s3://bucket", "backup-s3-credentials web-identity".to_owned(), ""),
+        ("backups", String::new(), "an absolute path"),
+        ("~other/backups", String::new(), "an absolute path"),
+        ("s3:/bucket", keys.to_owned(), "an absolute path"),
+        ("s3://bucket", String::new(), "S3 needs backup-s3-access-key"),
+        ("s3://", keys.to_owned(), "the name of a bucket"),
+        ("s3:///prefix", keys.to_owned(), "the name of a bucket"),
+        ("s3://host:9000/bucket", keys.to_owned(), "the name of a bucket"),
+        ("s3://id:hunter2@bucket", keys.to_owned(), "a user or a password"),
+        ("s3://bucket/a//b", keys.to_owned(), "in its path"),
+        ("s3://bucket", endpoint("s3.example:9000"), "expects http://"),
+        ("s3://bucket", endpoint("s3.example"), "expects http://"),
+        ("s3://bucket", endpoint("http://"), "expects http://"),
+        ("s3://bucket", endpoint("https://id:hunter2@s3.example"), "a user or a password"),
+        ("s3://bucket", endpoint("http://127.0.0.1\nbackup-s3-virtual-hosted yes"), "needs a host name"),
+    ] {
+        std::fs::write(&path, format!("backup-schedule @daily\nbackup-location {location}\n{more}\n"))
+            .expect("a file");
+        let output = hypercache(&["config", "check", name], &[("HOME", home)]);
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.success(), mistake.is_empty(), "{location} {more}: {error}");
+        assert!(error.contains(mistake) && !error.contains("hunter2"), "{location} {more}: {error}");
+    }
+}
+
+#[test]
 fn a_server_with_wrong_values_ends_before_it_opens_a_port() {
     // The ports are held: a server that had tried to open them would say so instead.
     let held = TcpListener::bind("127.0.0.1:0").expect("some port is free");

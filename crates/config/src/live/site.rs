@@ -64,23 +64,8 @@ impl Directives {
         self.text(const { index_of("backup-location") })
     }
 
-    /// Empty for AWS.
-    pub fn backup_s3_endpoint(&self) -> String {
-        self.text(const { index_of("backup-s3-endpoint") })
-    }
-
-    /// The region of the bucket.
-    pub fn backup_s3_region(&self) -> String {
-        self.text(const { index_of("backup-s3-region") })
-    }
-
-    /// The id of the key for S3.
-    pub fn backup_s3_access_key(&self) -> Secret {
-        self.read().secret(const { index_of("backup-s3-access-key") }).clone()
-    }
-
-    /// That key.
-    pub fn backup_s3_secret_key(&self) -> Secret {
-        self.read().secret(const { index_of("backup-s3-secret-key") }).clone()
+    /// How the bucket of scheduled backups is reached.
+    pub fn backup_s3(&self) -> crate::s3::Access {
+        crate::s3::Access::of(&self.read())
     }
 }

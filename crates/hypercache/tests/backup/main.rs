@@ -5,6 +5,8 @@ mod failures;
 #[path = "../quorum/process.rs"]
 #[allow(dead_code, reason = "shared with other tests")]
 mod process;
+mod s3;
+mod schedule;
 #[path = "../support/mod.rs"]
 mod support;
 mod transfers;

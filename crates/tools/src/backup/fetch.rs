@@ -10,13 +10,11 @@ use crate::import::primary::Primary;
 use crate::import::progress::Progress;
 use crate::import::{members, primary::VALKEY_VERSION};
 use anyhow::{Context, Result, anyhow, ensure};
-use commands::generic::payload::RdbError;
-use commands::generic::payload::backup::ERROR_FIELD;
-use std::time::Duration;
-
+use commands::generic::payload::backup::{ERROR_FIELD, KEYS_FIELD};
+use commands::generic::payload::{RdbError, RdbReader, Record};
 use std::io::{self, BufRead, BufWriter, IsTerminal, Read, Write};
-
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 /// The last bytes of a failed backup, in which the node gives the reason.
 const TAIL_BYTES: usize = 512;
@@ -35,6 +33,14 @@ pub(super) struct Request<'a> {
     pub(super) stop: &'a AtomicBool,
 }
 
+/// Where a backup goes.
+#[derive(Clone, Copy)]
+pub(super) enum Destination<'a> {
+    Fixed(&'a Location),
+    /// The function is given the number of keys, once the backup's point in time is fixed.
+    Named(&'a dyn Fn(u64) -> Result<Location>),
+}
+
 /// A failure that another attempt may not meet.
 #[derive(Debug, thiserror::Error)]
 #[error("{0:#}")]
@@ -47,8 +53,10 @@ pub(super) fn run(location: &Location, request: &Request<'_>) -> Result<Outcome>
         !(is_piped && io::stdout().is_terminal()),
         "standard output is a terminal: redirect it to a file"
     );
-    let fetched = match save(location, request, &mut progress) {
-        Err(error) if error.is::<NoRoom>() => save(&Location::Stream, request, &mut progress),
+    let fetched = match save(Destination::Fixed(location), request, &mut progress) {
+        Err(error) if error.is::<NoRoom>() => {
+            save(Destination::Fixed(&Location::Stream), request, &mut progress)
+        }
         fetched => fetched,
     };
     progress.end_line();
@@ -62,12 +70,16 @@ pub(super) fn run(location: &Location, request: &Request<'_>) -> Result<Outcome>
 }
 
 /// Starts again, through any node, if the cluster loses data that was not read yet.
-pub(super) fn save(location: &Location, request: &Request<'_>, progress: &mut Progress) -> Result<Contents> {
+pub(super) fn save(
+    destination: Destination<'_>,
+    request: &Request<'_>,
+    progress: &mut Progress,
+) -> Result<Contents> {
     let mut link = Link::connect_within(request.source, SILENCE_MAX)?;
     let nodes = members::of(&mut link)?;
     let mut attempt = 1;
     loop {
-        let error = match location.replace(|out| fetch(link, request, out, progress)) {
+        let error = match save_once(link, destination, request, progress) {
             Err(error) if error.to_string().contains(node::TOO_MANY_BACKUPS) => return Err(error),
             Err(error) if error.is::<Unfinished>() && attempt < ATTEMPTS_MAX => error,
             outcome => return outcome,
@@ -85,31 +97,68 @@ pub(super) fn save(location: &Location, request: &Request<'_>, progress: &mut Pr
     }
 }
 
-fn fetch(
-    mut link: Link,
+/// The number of keys that the fields at the beginning of a backup announce.
+pub(super) fn announced_keys(input: impl BufRead) -> Result<u64> {
+    let mut reader = RdbReader::of_backup(input);
+    while let Record::Field(name, value) = reader.next_record()? {
+        if name == KEYS_FIELD.as_bytes() {
+            return Ok(std::str::from_utf8(&value)?.parse()?);
+        }
+    }
+    Err(anyhow!("it does not say how many keys it has"))
+}
+
+fn save_once(
+    link: Link,
+    destination: Destination<'_>,
     request: &Request<'_>,
-    out: &mut dyn Write,
     progress: &mut Progress,
 ) -> Result<Contents> {
-    let (Request { has_users, stop, .. }, source) = (*request, link.name().to_owned());
+    match destination {
+        // A location that cannot be written then fails before the cluster begins any work.
+        Destination::Fixed(location) => {
+            location.replace(|out| copy(begin(link, request)?, &[], request.stop, out, progress))
+        }
+        Destination::Named(location_for) => {
+            let (mut primary, mut head) = (begin(link, request)?, Vec::new());
+            let mut tee = Tee::new(&mut primary.link, &mut head, request.stop);
+            let keys = announced_keys(&mut tee);
+            tee.finish()?;
+            location_for(keys.map_err(Unfinished)?)?
+                .replace(|out| copy(primary, &head, request.stop, out, progress))
+        }
+    }
+}
+
+/// Returns once the cluster has fixed the backup's point in time.
+fn begin(mut link: Link, request: &Request<'_>) -> Result<Primary> {
     if request.is_for_valkey {
         link.ask(&["REPLCONF", "version", VALKEY_VERSION])?;
     }
     link.ask(&["REPLCONF", "capa", "eof", "rdb-only", "1"])?;
-    if has_users {
+    if request.has_users {
         link.ask(&["REPLCONF", "rdb-users", "1"]).map_err(|error| anyhow!("{error}; see --no-users"))?;
     }
-    let mut primary = Primary::sync(link).map_err(|error| {
+    Primary::sync(link).map_err(|error| {
         let is_final = ["answers: ERR", "answers: NO"].iter().any(|it| error.to_string().contains(it));
         if is_final { error } else { Unfinished(error).into() }
-    })?;
-    let out = BufWriter::with_capacity(BUFFER_BYTES, out);
-    let mut tee = Tee { link: &mut primary.link, out, tail: Vec::new(), failure: None, stop };
-    let read = Contents::read(&mut tee, "saving", progress);
+    })
+}
+
+/// Checks the backup while it is copied to `out`. `head` is what has been read of it already.
+fn copy(
+    mut primary: Primary,
+    head: &[u8],
+    stop: &AtomicBool,
+    out: &mut dyn Write,
+    progress: &mut Progress,
+) -> Result<Contents> {
+    let source = primary.link.name().to_owned();
+    out.write_all(head).context("cannot write it")?;
+    let mut tee = Tee::new(&mut primary.link, out, stop);
+    let read = Contents::read(head.chain(&mut tee), "saving", progress);
     let reason = read.as_ref().is_err_and(|error| error.is::<RdbError>()).then(|| tee.reason()).flatten();
-    tee.failure.take().map_or_else(|| tee.out.flush(), Err).context("cannot write it")?;
-    drop(tee);
-    ensure!(!stop.load(Ordering::Relaxed), "interrupted");
+    tee.finish()?;
     let contents = read
         .map_err(|error| match error.downcast() {
             Ok(_) if let Some(reason) = reason => anyhow!("{reason}"),
@@ -132,7 +181,20 @@ struct Tee<'a, W: Write> {
     stop: &'a AtomicBool,
 }
 
-impl<W: Write> Tee<'_, W> {
+impl<'a, W: Write> Tee<'a, W> {
+    fn new(link: &'a mut Link, out: W, stop: &'a AtomicBool) -> Tee<'a, W> {
+        Tee { link, out: BufWriter::with_capacity(BUFFER_BYTES, out), tail: Vec::new(), failure: None, stop }
+    }
+
+    /// Fails if it has ended early.
+    fn finish(mut self) -> Result<()> {
+        let written = self.failure.take().map_or_else(|| self.out.flush(), Err);
+        // A buffer that is dropped would try a failed write again.
+        let (_, _unwritten) = self.out.into_parts();
+        ensure!(!self.stop.load(Ordering::Relaxed), "interrupted");
+        written.context("cannot write it")
+    }
+
     /// The reason that a node has appended to a value that it could not finish.
     fn reason(&mut self) -> Option<String> {
         // The node closes the connection after it, which the link reports as an error.

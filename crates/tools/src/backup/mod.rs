@@ -7,6 +7,7 @@ pub mod command;
 pub(crate) mod contents;
 mod fetch;
 mod location;
+mod pick;
 mod restore;
 mod s3;
 pub mod schedule;

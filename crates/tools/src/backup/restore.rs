@@ -2,7 +2,8 @@
 
 use super::BUFFER_BYTES;
 use super::contents::Contents;
-use super::location::Location;
+use super::location::{Input, Location};
+use super::pick::{self, Wanted};
 use super::stores::Stores;
 use crate::import::address::Address;
 use crate::import::progress::Progress;
@@ -11,8 +12,7 @@ use crate::import::{Existing, Import, Outcome};
 use anyhow::{Context, Result, anyhow, ensure};
 use commands::generic::payload::RdbReader;
 use protocol::Value;
-use std::fs::File;
-use std::io::{BufRead, BufReader, Seek};
+use std::io::{BufRead, BufReader};
 
 const DEFAULT_USER: &[u8] = b"default";
 const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
@@ -27,31 +27,26 @@ pub(super) struct Options {
 
 /// A file that was read to its end without damage.
 pub(super) struct Checked {
-    file: BufReader<File>,
+    file: BufReader<Input>,
     pub(super) contents: Contents,
 }
 
 impl Checked {
-    pub(super) fn open(location: &Location) -> Result<Checked> {
+    pub(super) fn open(location: &Location, wanted: Wanted<'_>) -> Result<Checked> {
         let mut progress = Progress::begin();
-        let checked = Checked::read(location, &mut progress);
+        let checked =
+            pick::file_in(location, wanted, &progress).and_then(|file| Checked::read(&file, &mut progress));
         progress.end_line();
         checked.with_context(|| format!("{location} cannot be restored, and nothing was changed"))
     }
 
     fn read(location: &Location, progress: &mut Progress) -> Result<Checked> {
-        let file = match location.scheduled()?.last() {
-            Some(newest) => {
-                progress.warn(&format!("the newest backup is {newest}"));
-                location.join(newest).open()?
-            }
-            None => location.open()?,
-        };
-        let mut file = BufReader::with_capacity(BUFFER_BYTES, file);
+        let mut file = BufReader::with_capacity(BUFFER_BYTES, location.open()?);
         ensure!(!file.fill_buf()?.starts_with(GZIP_MAGIC), "it is compressed: run gunzip first");
         let contents = Contents::read(&mut file, "checking", progress)?;
         ensure!(file.fill_buf()?.is_empty(), "at byte {}: there is data after its end", contents.bytes);
-        file.rewind()?;
+        // The buffer is empty here.
+        file.get_mut().rewind()?;
         Ok(Checked { file, contents })
     }
 

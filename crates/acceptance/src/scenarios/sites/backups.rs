@@ -134,7 +134,7 @@ pub(crate) fn run_all(context: &Context) -> Result<Report> {
     drop(cluster);
     for location in ["s3://cache/scheduled".to_owned(), s3.dir.join("scheduled").display().to_string()] {
         let last = take_on_schedule(&binary, &s3, &location)?;
-        tool(format!("restore {location} --flush --to {to}"))?;
+        tool(format!("restore {location} --cluster any --flush --to {to}"))?;
         report.require_ok("the newest scheduled backup is restored", expect(to, "GET round", &last));
     }
     Ok(report)
