@@ -7,6 +7,8 @@ rbac:
   create: true
 # An existing account for the pods. Empty means one of the chart's own, or without rbac.create the default one.
 serviceAccountName: ""
+# For the chart's own account, such as eks.amazonaws.com/role-arn.
+serviceAccountAnnotations: {}
 
 image:
   # Where you have pushed the image of `cargo xtask dist`.
@@ -68,8 +70,16 @@ backup:
   # Empty means AWS.
   s3Endpoint: ""
   s3Region: us-east-1
+  # `keys` from s3Secret, or a role: `web-identity` (IAM roles for service accounts), `container` (EKS Pod Identity) or `instance`.
+  s3Credentials: keys
   # A Secret with the keys `access-key` and `secret-key`.
   s3Secret: ""
+  # Whether the bucket is named in the host instead of the path.
+  s3VirtualHosted: false
+  # The key for SSE-KMS. Empty means the bucket's default encryption.
+  s3KmsKeyId: ""
+  # Object Lock needs checksums. Turn them off for a server that refuses them.
+  s3Checksums: true
 
 zones:
   # What the copies of a partition are kept apart by: the Kubernetes `node`, its `zone`, or `none`.

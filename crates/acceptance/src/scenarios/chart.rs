@@ -50,6 +50,13 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
         .yaml
         .contains("HYPERCACHE_BACKUP_S3_SECRET_KEY");
     report.require("the pods get the keys for backups", has_backups, has_backups);
+    let backup = json!({"schedule": "@daily", "location": "s3://bucket", "s3Credentials": "web-identity"});
+    let values =
+        json!({"backup": backup, "serviceAccountAnnotations": {"eks.amazonaws.com/role-arn": "backups"}});
+    let yaml = Manifests::render(context, &values)?.yaml;
+    let has_role =
+        ["HYPERCACHE_BACKUP_S3_CREDENTIALS", "role-arn: backups"].iter().all(|it| yaml.contains(it));
+    report.require("the pods get a role for backups without a Secret", has_role, has_role);
     let tls = Certificate::new(&format!("DNS:{SERVER_NAME}"))?;
     for (name, has_volumes, zones, certificate) in [
         ("tls", true, "none", Some(&tls)),

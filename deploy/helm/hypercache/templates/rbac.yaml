@@ -1,3 +1,6 @@
+{{- if and .Values.serviceAccountAnnotations (or .Values.serviceAccountName (not (include "hypercache.rbac" .))) }}
+{{- fail "serviceAccountAnnotations are for the chart's own account: it needs rbac.create, and no serviceAccountName" }}
+{{- end }}
 {{- if include "hypercache.rbac" . }}
 {{- $name := include "hypercache.name" . }}
 # Lets the pre-stop hook tell a scale-down from a restart.
@@ -27,6 +30,10 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   {{- include "hypercache.metadata" . | nindent 2 }}
+  {{- with .Values.serviceAccountAnnotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 {{- with (lookup "v1" "ServiceAccount" .Release.Namespace "default").imagePullSecrets }}
 imagePullSecrets:
   {{- toYaml . | nindent 2 }}

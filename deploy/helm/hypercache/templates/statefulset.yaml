@@ -97,10 +97,23 @@ spec:
             {{- if hasPrefix "s3://" .location }}
             - {name: HYPERCACHE_BACKUP_S3_ENDPOINT, value: {{ quote .s3Endpoint }}}
             - {name: HYPERCACHE_BACKUP_S3_REGION, value: {{ quote .s3Region }}}
+            {{- if .s3VirtualHosted }}
+            - {name: HYPERCACHE_BACKUP_S3_VIRTUAL_HOSTED, value: "yes"}
+            {{- end }}
+            {{- with .s3KmsKeyId }}
+            - {name: HYPERCACHE_BACKUP_S3_KMS_KEY_ID, value: {{ quote . }}}
+            {{- end }}
+            {{- if not (dig "s3Checksums" true .) }}
+            - {name: HYPERCACHE_BACKUP_S3_CHECKSUMS, value: "no"}
+            {{- end }}
+            {{- if ne (.s3Credentials | default "keys") "keys" }}
+            - {name: HYPERCACHE_BACKUP_S3_CREDENTIALS, value: {{ quote .s3Credentials }}}
+            {{- else }}
             {{- range list "access" "secret" }}
             - name: HYPERCACHE_BACKUP_S3_{{ upper . }}_KEY
               valueFrom:
-                secretKeyRef: {name: {{ required "S3 needs backup.s3Secret" $backup.s3Secret | quote }}, key: {{ . }}-key}
+                secretKeyRef: {name: {{ required "S3 needs backup.s3Secret, or a role in backup.s3Credentials" $backup.s3Secret | quote }}, key: {{ . }}-key}
+            {{- end }}
             {{- end }}
             {{- end }}
             {{- end }}
