@@ -79,8 +79,8 @@ fn the_last_backup_before_all_nodes_restart_empty_stays_and_restore_points_it_ou
     wait_backups(&nodes[0], 1);
     let output = restore(&location, &nodes[0]).arg("--check").output().expect("the binary runs");
     assert!(output.status.success() && String::from_utf8_lossy(&output.stderr).contains(&file), "{output:?}");
-    // Three by count, the last of two earlier histories, and one whose predecessor is about to be deleted.
-    assert!(names_in(location.path()).len() <= 3 + 2 + 1, "{:?}", names_in(location.path()));
+    let names = names_in(location.path());
+    assert!(!names.iter().any(|it| it.contains("-n1-")), "retention has deleted nothing: {names:?}");
 }
 
 #[test]

@@ -112,8 +112,7 @@ impl Driver<'_> {
         let file_for = |keys| {
             let site = node.shared.site();
             ensure!(!site.is_syncing, "this standby is loading the data of its source");
-            let name =
-                draft.name(node.shared.map().assignments.iter().map(|it| it.born.0).sum(), &site, keys);
+            let name = draft.name(node.shared.map().history(), &site, keys);
             chosen.set(Some(name));
             Ok(location.join(&name))
         };
