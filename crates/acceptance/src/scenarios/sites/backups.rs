@@ -168,6 +168,11 @@ fn take_on_schedule(binary: &Path, s3: &S3, location: &str) -> Result<String> {
         cluster.nodes[victim].start()?;
         cluster.wait_settled(3, TIMEOUT)?;
     }
+    for node in &cluster.nodes {
+        if node.logged("abandoned uploads cannot be cleared away")? > 0 {
+            return Err("the server refuses to list or abort open uploads".into());
+        }
+    }
     if check(&format!("{location}/{first}")).is_ok() {
         Err("the oldest backup stays".into())
     } else {
