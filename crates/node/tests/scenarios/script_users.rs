@@ -2,7 +2,11 @@
 
 use crate::harness::client::{ClientId, text};
 use crate::harness::{Cluster, Setup};
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
+use tracing::span;
 
 fn eval(cluster: &mut Cluster, client: ClientId, script: &str, key: &str) -> String {
     cluster.send_words(client, &[b"EVAL", script.as_bytes(), b"1", key.as_bytes()]);
@@ -137,4 +141,63 @@ fn users_with_limits_run_scripts_over_several_nodes() {
         let reply = text(&cluster.call(client, "EXEC"));
         assert!(reply.starts_with("[\"x\" -ERR ACL failure"), "{reply}");
     }
+}
+
+/// Keeps what scripts write to the server's log.
+#[derive(Clone, Default)]
+struct ScriptLog(Arc<Mutex<Vec<String>>>);
+
+impl tracing::Subscriber for ScriptLog {
+    fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {
+        metadata.target() == "script"
+    }
+
+    fn event(&self, event: &tracing::Event<'_>) {
+        event.record(&mut |_: &tracing::field::Field, line: &dyn std::fmt::Debug| {
+            self.0.lock().push(format!("{line:?}"));
+        });
+    }
+
+    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
+        span::Id::from_u64(1)
+    }
+
+    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
+    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
+    fn enter(&self, _: &span::Id) {}
+    fn exit(&self, _: &span::Id) {}
+}
+
+#[test]
+fn no_script_is_handed_the_value_of_another_user_as_a_guess() {
+    const SCRIPT: &str = "local value = redis.call('get', KEYS[2]) redis.call('incr', KEYS[1]) \
+        redis.log(redis.LOG_WARNING, ARGV[1] .. ' saw ' .. tostring(value)) return value";
+    const USERS: [&str; 3] = ["alice", "bob", "default"];
+    let log = ScriptLog::default();
+    tracing::subscriber::set_global_default(log.clone()).expect("no other test sets one");
+    let mut cluster = Cluster::settled(Setup { workers: 1, ..Setup::default() });
+    let (operator, counter) = (cluster.connect(0), cluster.key_on(1, "counter"));
+    // The key at the clients' node is read at once, and that reply is at hand when the next script needs a guess.
+    let keys = [0, 1, 2].map(|node| cluster.key_on(node, USERS[node]));
+    for (user, key) in USERS.iter().zip(&keys) {
+        cluster.check(operator, &format!("SET {key} {user}"), "OK");
+        if *user != "default" {
+            cluster.check(operator, &format!("ACL SETUSER {user} on nopass +@all ~{key} ~{counter}"), "OK");
+        }
+    }
+    let mut clients: Vec<_> = (0..12).map(|at| (cluster.connect(0), USERS[at % 3], &keys[at % 3])).collect();
+    clients.iter().for_each(|(client, user, _)| cluster.check(*client, &format!("AUTH {user} x"), "OK"));
+    for _ in 0..clients.len() {
+        clients.rotate_left(1);
+        for (client, user, key) in &clients {
+            cluster.send_words(*client, &["EVAL", SCRIPT, "2", &counter, key, user].map(str::as_bytes));
+        }
+        for (client, user, _) in &clients {
+            assert_eq!(text(&cluster.wait(*client)), format!("\"{user}\""));
+        }
+    }
+    let lines = log.0.lock();
+    let seen: BTreeSet<_> = lines.iter().filter_map(|line| line.split_once(" saw ")).collect();
+    assert!(seen.iter().any(|(user, value)| user != value), "no script ran on a guess: {seen:?}");
+    assert!(seen.iter().all(|(user, value)| user == value || !USERS.contains(value)), "{seen:?}");
 }

@@ -7,6 +7,7 @@ use crate::execute::script::Called;
 use crate::transaction::plan::Answer;
 use crate::transaction::round::Rounds;
 use crate::transaction::timers::{Spent, Timer};
+use crate::worker::transaction::member::Member;
 use crate::worker::transaction::predictions::{CallSite, PredictionCache, Predictions, site_of};
 use commands::Command;
 use std::collections::{BTreeMap, VecDeque};
@@ -69,6 +70,8 @@ pub(crate) struct Guesses {
     guesses_repetitions: bool,
     /// The number of scripts; 0 if none may guess.
     scripts: usize,
+    /// For each request, the first one of the same user. Empty if no user is restricted.
+    users: Vec<usize>,
     /// What the participants have run or are about to, in order.
     log: Vec<Logged>,
     log_bytes: usize,
@@ -98,8 +101,14 @@ pub(crate) struct Guesses {
 }
 
 impl Guesses {
-    pub(super) fn for_scripts(scripts: usize, guesses_repetitions: bool) -> Guesses {
-        Guesses { is_on: true, guesses_repetitions, scripts, ..Guesses::default() }
+    pub(super) fn for_scripts(members: &[Member], guesses_repetitions: bool) -> Guesses {
+        let user =
+            |at: usize| members[at].statements[0].caller.as_ref().map(|it| (&it.user, &it.permissions));
+        let first_alike = |at| (0..at).find(|other| user(*other) == user(at)).unwrap_or(at);
+        let scripts = members.len();
+        let is_restricted = (0..scripts).any(|at| user(at).is_some());
+        let users = if is_restricted { (0..scripts).map(first_alike).collect() } else { Vec::new() };
+        Guesses { is_on: true, guesses_repetitions, scripts, users, ..Guesses::default() }
     }
 
     /// Uses the last run of the script with this hash, which all requests run.
@@ -200,9 +209,12 @@ impl Guesses {
         let (predicted, reply) = prediction.map(|(site, reply)| (site, reply.to_vec())).unzip();
         self.awaits_last = !is_repetition && predicted.is_none();
         let reply = reply.or_else(|| self.take_former(&call)).unwrap_or_else(|| {
+            // A script can log its guess, so it never gets the reply to another user's call.
+            let user = |call: &Call| self.users.get(usize::from(call.member));
             let is_alike = |it: &&Logged| {
                 it.call.command.index() == call.command.index()
                     && it.call.called.version == call.called.version
+                    && user(&it.call) == user(&call)
             };
             self.log
                 .iter()

@@ -11,6 +11,9 @@
 //! ```
 //! So what commits is always a run that has seen only true replies, and has made exactly the calls that were
 //! executed. `TIME`, `math.random` and draws such as `SPOP` are the same in all runs of an attempt.
+//!
+//! A run on a wrong guess can still write to the server's log. So a restricted user's guesses come only from the
+//! replies to that same user.
 
 use super::execution::Pause;
 use super::guesses::Call;
@@ -76,8 +79,8 @@ impl ScriptHistory {
         }
         let script = first_script(env, group);
         let is_paused = self.is_paused(script);
-        let mut guesses = Guesses::for_scripts(group.members.len(), !is_paused);
-        // A restricted user's script must not see what another was answered.
+        let mut guesses = Guesses::for_scripts(&group.members, !is_paused);
+        // Predictions are kept by script alone, so restricted users neither get nor teach them.
         let is_alike =
             |it: &Member| it.statements[0].caller.is_none() && script_of(it) == script_of(&group.members[0]);
         if (is_paused || group.members.len() < SCRIPTS_MIN) && group.members.iter().all(is_alike) {
