@@ -3,6 +3,7 @@
 mod document;
 
 pub use self::document::{has_type_of, with_document};
+use crate::acl::Permission;
 use crate::json::path::Path;
 use crate::table::{Categories, Command, Flags, Group, Properties, Run, SearchOp};
 use ::search::{Request, Schema};
@@ -35,6 +36,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         arity: -2,
         since: "2.0.0",
         summary: "Deletes an index, and with DD its keys.",
+        permission: Permission::DeletesWithOption,
         run: Run::Search(SearchOp::Drop),
         ..WRITES
     },

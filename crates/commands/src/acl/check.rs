@@ -4,7 +4,7 @@
 //! command. If none allows it, the error names the check that got furthest (channel, then key, then command),
 //! as in Redis's `ACLCheckAllUserCommandPerm`.
 
-use super::selector::{Access, ChannelUse, KeyUse, Reason, Selector};
+use super::selector::{Access, ChannelUse, KeyUse, LACKS_DEL, Reason, Selector};
 use super::user::User;
 use crate::flags::KeyFlags;
 use crate::session::{ChannelKind, Subscriptions};
@@ -28,10 +28,14 @@ pub enum Permission {
     KeyPatterns,
     /// Like `Keys`, and as a database every number from this argument on.
     DatabasesFrom(u8),
-    /// Read or write access, as the command does, to all keys: any of them may have a tag.
+    /// Read or write access, as the command does, to all keys: any of them may have a tag. A command that
+    /// writes deletes them, as under `Prefix`.
     AnyKey,
-    /// Write access to all keys that begin with argument 1.
+    /// Write access to all keys that begin with argument 1. The command deletes them, so a selector must
+    /// allow it by name, or else also allow DEL or UNLINK.
     Prefix,
+    /// Permission for DEL or UNLINK too, if argument 2 is DD (FT.DROPINDEX).
+    DeletesWithOption,
     /// Every database.
     AllDatabases,
     /// Every database, because the reply may name keys of any.
@@ -78,6 +82,9 @@ fn check(user: &User, db: u8, command: &Command, args: Args<'_>) -> Result<(), D
             Ok(()) => return check_patterns(user, db, command, args),
             Err(found) => worst = worst.max(found),
         }
+    }
+    if worst == LACKS_DEL {
+        return Err(Denial { reason: Reason::Command, object: b"del".to_vec(), command: "del", text: None });
     }
     let (reason, at) = worst;
     let object = match reason {
@@ -327,6 +334,34 @@ mod tests {
         check("+@all;~a\\*", "delprefix a*", &denied("a**"));
         check("+@all;%W~a", "set a 1 tags 1 get", "OK");
         check("+@all;%W~a", "set a 1 tags 1 t get", &denied("a"));
+    }
+
+    #[test]
+    fn keys_that_are_not_named_are_deleted_only_by_users_who_may_delete() {
+        const DENIED: &str = "User u has no permissions to run the 'del' command";
+        for line in ["ft.dropindex i DD", "delprefix a", "tag.invalidate t"] {
+            check("+@all;-@dangerous;-del;-unlink;~*", line, DENIED);
+            for rules in ["+@all;-@dangerous;~*", "+@all;-del;~*", "+@all;-unlink;~*", "+@write;~*"] {
+                check(rules, line, "OK");
+            }
+        }
+        for rules in ["+@search;~*", "+ft.dropindex;~*"] {
+            check(rules, "ft.dropindex i dd", DENIED);
+            check(rules, "ft.dropindex i", "OK");
+        }
+        for rules in ["+delprefix", "+delprefix|a", "+@all;-del;-unlink;+DELPREFIX"] {
+            check(&format!("{rules};~*"), "delprefix a", "OK");
+        }
+        check("+tag.invalidate;~*", "tag.invalidate t", "OK");
+        check("+@all;-del;-unlink;~*", "tag.keys t 0", "OK");
+    }
+
+    #[test]
+    fn following_another_server_replaces_all_databases() {
+        for line in ["replicaof host 1", "slaveof host 1", "replicaof no one"] {
+            check("+@all;~*;db=0,1", line, "User u has no permissions to access database *");
+            check("+@admin", line, "OK");
+        }
     }
 
     #[test]

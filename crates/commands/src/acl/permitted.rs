@@ -56,6 +56,14 @@ impl Permitted {
             })
     }
 
+    /// Whether a rule allows this command by its name, and not just through a category.
+    pub(super) fn names(&self, command: &Command) -> bool {
+        let allowed = self.rules.iter().filter_map(|rule| rule.strip_prefix(b"+"));
+        allowed
+            .filter_map(|rule| rule.split(|byte| *byte == b'|').next())
+            .any(|it| it == command.name.as_bytes())
+    }
+
     /// `+command`, `+command|argument`, `-command`, `+@category` or `-@category`.
     pub(super) fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         let (allow, name) = match rule {

@@ -38,6 +38,9 @@ pub(super) type KeyUse = (usize, Access);
 /// A channel that a command names, by its index, and whether it is a pattern.
 pub(super) type ChannelUse = (usize, bool);
 
+/// Why a selector denies a command that it would allow if it also allowed DEL.
+pub(super) const LACKS_DEL: (Reason, usize) = (Reason::Command, 1);
+
 /// What a description is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Form {
@@ -187,6 +190,9 @@ impl Selector {
         if !command.flags.has(Flags::NO_AUTH) && !self.commands.allows(command, args.get(1)) {
             return Err((Reason::Command, 0));
         }
+        if self.lacks_del_for(command, args) {
+            return Err(LACKS_DEL);
+        }
         if let Some(index) = self.databases.as_ref().and_then(|allowed| allowed.denied(db, command, args)) {
             return Err((Reason::Database, index));
         }
@@ -207,6 +213,21 @@ impl Selector {
             Some((index, _)) => Err((Reason::Channel, *index)),
             None => Ok(()),
         }
+    }
+
+    /// Whether the command deletes keys that it does not name, and the rules have not asked for that.
+    fn lacks_del_for(&self, command: &Command, args: Args<'_>) -> bool {
+        let needs_del = match command.permission {
+            Permission::DeletesWithOption => args.is(2, "dd"),
+            Permission::AnyKey | Permission::Prefix => {
+                command.flags.has(Flags::WRITE) && !self.commands.names(command)
+            }
+            _ => false,
+        };
+        let allows = |name: &str| {
+            crate::table::lookup(name.as_bytes()).is_some_and(|row| self.commands.allows(row, None))
+        };
+        needs_del && !allows("del") && !allows("unlink")
     }
 
     pub(super) fn allows_key(&self, key: &[u8], wanted: Access) -> bool {

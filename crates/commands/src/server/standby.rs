@@ -21,6 +21,7 @@ const REPLICAOF: Command = Command {
     flags: Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::STALE).with(Flags::NO_ASYNC_LOADING),
     since: "5.0.0",
     summary: "Makes the cluster a standby of another or of a Redis, or promotes it.",
+    permission: crate::acl::Permission::AllDatabases,
     run: Run::Agree(replicaof),
     ..EMPTY
 };

@@ -110,7 +110,7 @@ fn a_user_finds_and_deletes_only_its_keys() {
         .for_each(|key| cluster.check(admin, &format!("HSET {key} n 1"), "(1)"));
     cluster.check(
         admin,
-        "ACL SETUSER u on nopass +@search +@transaction +select ~own* %R~read (+get ~secret)",
+        "ACL SETUSER u on nopass +@search +@transaction +select +unlink ~own* %R~read (+get ~secret)",
         "OK",
     );
     for (command, expected) in [
@@ -125,11 +125,32 @@ fn a_user_finds_and_deletes_only_its_keys() {
         ("FT.DROPINDEX i", DENIED),
         ("FT.CREATE j PREFIX 2 own read SCHEMA n TAG", DENIED),
         ("FT.CREATE j PREFIX 1 own SCHEMA n TAG", "OK"),
+        ("FT._LIST", r#"["j"]"#),
+        ("FT.INFO i", "-NOPERM FT.INFO needs read access to all keys with the prefixes of the index"),
         ("FT.DROPINDEX j DD", "OK"),
     ] {
         cluster.check(user, command, expected);
     }
     cluster.check(admin, "EXISTS own own read secret", "(2)");
+}
+
+#[test]
+fn a_user_who_may_not_delete_keys_may_drop_an_index_but_not_its_documents() {
+    const DENIED: &str = "-NOPERM User u has no permissions to run the 'del' command";
+    let (mut cluster, [admin, user, _]) = with_index(1);
+    cluster.check(admin, "HSET k n 1", "(1)");
+    cluster.check(admin, "ACL SETUSER u on nopass +@all -@dangerous -del -unlink ~*", "OK");
+    cluster.check(user, "AUTH u x", "OK");
+    assert!(text(&cluster.call(user, "FT.INFO i")).contains("num_docs"));
+    for (command, expected) in [
+        ("FT._LIST", r#"["i"]"#),
+        ("FT.DROPINDEX i DD", DENIED),
+        ("DELPREFIX k", DENIED),
+        ("FT.DROPINDEX i", "OK"),
+        ("EXISTS k", "(1)"),
+    ] {
+        cluster.check(user, command, expected);
+    }
 }
 
 #[test]

@@ -24,6 +24,9 @@ use stdx::stores::StoreRequest;
 
 /// How many keys of each primary `FT.DROPINDEX ... DD` deletes at a time.
 const DELETED_KEYS: &[u8] = b"4096";
+const NEEDS_WRITE_ACCESS: &str =
+    "NOPERM creating or dropping an index needs write access to all keys with its prefixes";
+const NEEDS_READ_ACCESS: &str = "NOPERM FT.INFO needs read access to all keys with the prefixes of the index";
 
 pub(super) fn attempt_search(
     worker: &mut Worker,
@@ -31,21 +34,31 @@ pub(super) fn attempt_search(
     op: SearchOp,
     out: &mut Vec<u8>,
 ) -> Option<Outcome> {
-    let Invocation { args, meta, reply_to, .. } = *call;
-    if is_forbidden(worker, call, op) {
-        return Some(refuse(
-            "NOPERM creating or dropping an index needs write access to all keys with its prefixes",
-            meta,
-            out,
-        ));
+    let Invocation { command, args, meta, reply_to, .. } = *call;
+    let allowed = meta.caller.and_then(|caller| {
+        FoundKeys::of(&worker.scripts.read_caller(&worker.env, caller).user, meta.db, command, args)
+    });
+    // An index tells about all keys with its prefixes. Only a search can leave out those of other users.
+    let is_foreign = |schema: &Schema| {
+        allowed
+            .as_ref()
+            .is_some_and(|it| !schema.prefixes.iter().all(|prefix| it.allows_prefix(prefix.as_bytes())))
+    };
+    if op == SearchOp::Create
+        && allowed.is_some()
+        && Schema::parse(args.tail(2)).is_ok_and(|it| is_foreign(&it))
+    {
+        return Some(refuse(NEEDS_WRITE_ACCESS, meta, out));
     }
     let (env, stores) = (&worker.env, worker.env.routing.map.stores());
     // Without a lease this node may lack the newest definitions.
     if env.routing.partitions() == 0 || !env.shared.may_serve(env.now) {
         return None;
     } else if op == SearchOp::List {
-        let names =
-            stores.indexes().values().filter(|it| it.db == meta.db).map(|it| Value::bulk(it.name.as_bytes()));
+        let is_hidden =
+            |id| allowed.is_some() && env.shared.indexes.get(id).is_none_or(|it| is_foreign(&it.schema));
+        let shown = stores.indexes().iter().filter(|(id, it)| it.db == meta.db && !is_hidden(**id));
+        let names = shown.map(|(_, it)| Value::bulk(it.name.as_bytes()));
         Value::Set(names.collect()).encode(&mut Reply::new(out, meta.version));
         return Some(Outcome::Ready);
     } else if op == SearchOp::Create {
@@ -60,7 +73,27 @@ pub(super) fn attempt_search(
     else {
         return Some(refuse(&commands::search::unknown_index(op, args.at(1)), meta, out));
     };
-    let parsed = match request_of(op, args.as_slice(), &index.schema) {
+    if matches!(op, SearchOp::Drop | SearchOp::Info) && is_foreign(&index.schema) {
+        return Some(refuse(
+            if op == SearchOp::Drop { NEEDS_WRITE_ACCESS } else { NEEDS_READ_ACCESS },
+            meta,
+            out,
+        ));
+    }
+    begin_search(worker, call, op, id, Arc::clone(&index.schema), out)
+}
+
+/// Runs a command on the index `id`, which the user may do.
+fn begin_search(
+    worker: &mut Worker,
+    call: &Invocation<'_>,
+    op: SearchOp,
+    id: u64,
+    schema: Arc<Schema>,
+    out: &mut Vec<u8>,
+) -> Option<Outcome> {
+    let (Invocation { args, meta, reply_to, .. }, env) = (*call, &worker.env);
+    let parsed = match request_of(op, args.as_slice(), &schema) {
         Ok(parsed) => parsed,
         Err(why) => return Some(refuse(&format!("ERR {why}"), meta, out)),
     };
@@ -78,7 +111,6 @@ pub(super) fn attempt_search(
         }
         _ => Phase::Results,
     };
-    let schema = Arc::clone(&index.schema);
     let state = Searching {
         request: meta.request(args),
         deadline: meta.deadline,
@@ -92,24 +124,6 @@ pub(super) fn attempt_search(
     ask_primaries(worker, Box::new(state), shares, &[], reply_to);
     // It may be sent again, so the client's later commands wait for its end.
     Some(Outcome::Deferred)
-}
-
-/// Whether it would create or drop an index over keys of other users.
-fn is_forbidden(worker: &mut Worker, call: &Invocation<'_>, op: SearchOp) -> bool {
-    let Invocation { command, args, meta, .. } = *call;
-    let Some(caller) = meta.caller else { return false };
-    let schema = match op {
-        SearchOp::Create => Schema::parse(args.tail(2)).ok().map(Arc::new),
-        SearchOp::Drop => {
-            let id = worker.env.routing.map.stores().index_named(meta.db, args.at(1));
-            id.and_then(|id| worker.env.shared.indexes.get(id)).map(|index| Arc::clone(&index.schema))
-        }
-        _ => return false,
-    };
-    let user = worker.scripts.read_caller(&worker.env, caller).user;
-    FoundKeys::of(&user, meta.db, command, args).zip(schema).is_some_and(|(allowed, schema)| {
-        !schema.prefixes.iter().all(|prefix| allowed.allows_prefix(prefix.as_bytes()))
-    })
 }
 
 fn shares(worker: &Worker, db: u8) -> Option<Vec<Vec<stdx::PartitionId>>> {
