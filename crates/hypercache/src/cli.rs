@@ -8,6 +8,7 @@ mod cluster;
 mod manual;
 mod multi_node_demo;
 mod redis_flags;
+mod secrets;
 mod top;
 mod watch;
 mod witness;
@@ -20,6 +21,7 @@ use std::process::ExitCode;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
+pub use self::secrets::hide_secrets;
 use crate::{daemon, server};
 use config::{Config, DIRECTIVES, Directive, Kind, Mistake};
 use process::console::{complain, print};

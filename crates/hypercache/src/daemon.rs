@@ -43,7 +43,7 @@ fn is_daemon() -> bool {
 
 fn spawn() -> io::Result<ExitCode> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(std::env::args_os().skip(1)).env(MARKER, "1");
+    command.args(process::command_line::original().iter().skip(1)).env(MARKER, "1");
     let mut daemon = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
     for line in BufReader::new(daemon.stderr.take().expect("it is piped")).lines() {
         match line?.as_str() {

@@ -19,5 +19,6 @@ fn main() -> ExitCode {
         delay_purges: allocator::delay_purges,
         report: allocator::report,
     };
-    hypercache::cli::run(std::env::args_os(), allocator)
+    hypercache::cli::hide_secrets();
+    hypercache::cli::run(process::command_line::original().to_vec(), allocator)
 }

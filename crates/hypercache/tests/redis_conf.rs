@@ -110,6 +110,36 @@ fn a_node_leaves_the_socket_and_pidfile_of_another_alone() {
     assert!(second.0.exists());
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn passwords_in_flags_work_but_leave_the_process_list() {
+    let listed = |pid: &str| {
+        let arguments = std::fs::read_to_string(format!("/proc/{}/cmdline", pid.trim())).expect("it runs");
+        arguments.trim_end_matches('\0').replace('\0', " ")
+    };
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let (daemon, [port, ..]) = (Daemon(dir.path().join("pid")), free_ports());
+    let text = "daemonize yes\ndir .\npidfile pid\nhttp-port 0\ngossip-port 0";
+    let flags = format!("--requirepass hunter2 --cluster-secret=hunter3hunter3hunter3 --port {port}");
+    assert_eq!(run(dir.path(), text, &format!("server conf {flags}"), &[]).0, Some(0));
+    let shown = listed(&std::fs::read_to_string(&daemon.0).expect("a pidfile"));
+    assert!(
+        shown.ends_with(&format!(" server conf --requirepass * --cluster-secret=* --port {port}")),
+        "{shown}"
+    );
+    Client::connect(port).expect("it listens").check(&[("AUTH hunter2", "OK")]);
+
+    // This server never answers, so the tool runs until it is killed.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = silent.local_addr().expect("bound").to_string();
+    let arguments = ["backup", "file.rdb", "--from", &address, "--requirepass", "app:hunter2"];
+    let mut tool = program().current_dir(&dir).args(arguments).spawn().expect("it runs");
+    let _connection = silent.accept().expect("it connects");
+    let shown = listed(&tool.id().to_string());
+    tool.kill().and_then(|()| tool.wait()).expect("a child of ours");
+    assert!(shown.ends_with(&format!("{address} --requirepass *")), "{shown}");
+}
+
 #[test]
 fn check_agrees_with_the_server() {
     let dir = tempfile::tempdir().expect("a temporary directory");

@@ -3,6 +3,7 @@
 //! Must not know keys or directives.
 
 pub mod allocator;
+pub mod command_line;
 pub mod console;
 pub mod critical_thread;
 #[cfg(target_os = "linux")]
