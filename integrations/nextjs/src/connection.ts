@@ -23,7 +23,10 @@ function open({ url, memberId }: Connection, { store, timeoutMs }: Settings, onE
       throw new Error("another server is at its address");
     }
     if (store) await client.sendCommand(["SELECT", store]);
-  }).catch((cause: unknown) => {
+  }).catch((error: unknown) => {
+    // A cluster that has never had a store refuses its name as Redis does.
+    const lacksStore = error instanceof ErrorReply && error.message.includes("not an integer");
+    const cause = lacksStore ? new ErrorReply(`ERR no such store '${store}'`) : error;
     throw memberId ? new Error(`the member at ${url.host} cannot be used: ${cause}`, { cause }) : cause;
   });
   return { client, ready };

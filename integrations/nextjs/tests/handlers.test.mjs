@@ -300,6 +300,11 @@ test("revalidateTag and res.revalidate() fail in an outage, and are delivered af
   await until(async () => (await entries()) === 0);
 });
 
+test("a cluster without any store lacks the one that is asked for", async (t) => {
+  const [first] = await ownCluster(t);
+  await assert.rejects(instance(`redis://${first.resp}`).request().revalidateTag("t"), /no such store/);
+});
+
 test("mistakes are named, without the password", async () => {
   assert.throws(() => createCacheHandler({ stor: "x" }), /unknown option stor/);
   assert.throws(() => createCacheHandler({ leaseMs: 0 }), /leaseMs must be/);

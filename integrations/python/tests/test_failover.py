@@ -21,7 +21,7 @@ from hypercache import Cache, cached
 from hypercache.django import HyperCache
 from redis.backoff import NoBackoff
 from redis.retry import Retry
-from support import NODES, PATIENCE, STORE, dead_node, default_store, store
+from support import NODES, PATIENCE, STORE, dead_node, default_store, store, until
 
 TIMEOUT = 3
 SECRET = "s" * 32
@@ -102,6 +102,18 @@ class Failover(SimpleTestCase):
         self.assertEqual([count(), self.client.get("/visits").content], [1, b"2"])
         cache.invalidate("t")
         self.assertEqual([count(), count(), caches["default"].incr("n")], [2, 2, 2])
+
+    def test_a_cluster_without_any_store_is_bypassed_until_it_has_the_store(self) -> None:
+        first, *_ = self.enterContext(own_cluster())
+        url = f"redis://{first['resp']}"
+        cache = Cache(url, store=STORE)
+        count = counter(cache)
+        self.assertEqual([count(), count()], [1, 2])
+        self.assertRegex(self.logs[0], "not cached.*no such store")
+        self.assertRaisesRegex(redis.ResponseError, "no such store", cache.invalidate, "t")
+        with redis.Redis.from_url(url) as admin:
+            admin.execute_command("STORE", "CREATE", STORE)
+        until(lambda: count() == count())
 
     def test_a_hung_node_costs_one_timeout(self) -> None:
         first, *_ = self.enterContext(own_cluster())

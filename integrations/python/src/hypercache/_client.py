@@ -4,6 +4,7 @@ import math
 import pickle
 import time
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from typing import Any, Protocol
 
 import redis
@@ -88,7 +89,18 @@ def _pool_settings(url: str, store: str | None, options: dict[str, Any]) -> dict
             raise ValueError("give either a store or a database number, not both")
         # redis-py passes this to SELECT on every new connection.
         settings["db"] = store
+        settings["redis_connect_func"] = partial(_open_session, store, settings.get("redis_connect_func"))
     return settings
+
+
+def _open_session(store: str, own_function: Callable[[Any], None] | None, connection: Any) -> None:
+    """Logs in and selects the store. A cluster that has never had one refuses its name as Redis does."""
+    try:
+        (own_function or type(connection).on_connect)(connection)
+    except redis.ResponseError as error:
+        if "not an integer" not in str(error):
+            raise
+        raise redis.ResponseError(f"no such store '{store}'") from error
 
 
 def _in_store(client: redis.Redis, request: Callable[[Any], Any]) -> Any:
