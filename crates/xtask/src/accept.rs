@@ -70,7 +70,7 @@ pub(crate) fn accept(root: &Path, arguments: &[String]) -> Result<()> {
     run(root, build.program("acceptance")?, &arguments)
 }
 
-/// With the profile of tests, which is a little optimised and checks debug assertions.
+/// With the profile of tests, which optimises `node` and the crates below it a little, and checks debug assertions.
 fn simulate(root: &Path, arguments: &[String]) -> Result<()> {
     let build = Build::run(root, &["--package", "sim", "--features", "simulator"])?;
     run(root, build.program("simulate")?, &arguments.iter().map(String::as_str).collect::<Vec<_>>())
