@@ -36,15 +36,20 @@ jobs:
       - run: sudo apt-get update -q && sudo apt-get install -q -y valgrind
       - run: .ci/run ${{ matrix.options }}
 
-  # The README's first command.
-  demo:
+  # The README's two commands, as a user without root on a machine with only Rust and a C compiler.
+  readme:
+    strategy:
+      fail-fast: false
+      matrix:
+        command: [cargo run --release -- demo --once, cargo xtask test]
     runs-on: ubuntu-24.04
-    timeout-minutes: 20
-    env:
-      RUSTUP_TOOLCHAIN: stable
+    timeout-minutes: 60
+    container:
+      image: rust:slim-bookworm
+      # This user owns the runner's workspace.
+      options: --user 1001
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: cargo run --release -- demo --once
+      - run: ${{ matrix.command }}

@@ -99,7 +99,7 @@ impl Drop for Server {
 
 fn openssl(dir: &Path, arguments: &str) {
     let output = Command::new("openssl").current_dir(dir).args(arguments.split(' ')).output();
-    let output = output.expect("openssl is installed by `cargo xtask test`");
+    let output = output.expect("`cargo xtask ci` installs openssl");
     assert!(output.status.success(), "openssl {arguments}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
@@ -118,6 +118,7 @@ fn certify(dir: &Path, name: &str) {
 }
 
 #[test]
+#[ignore = "needs the program openssl"]
 fn clients_with_a_certificate_are_served_and_others_are_not() {
     let server = Server::start("yes", LOOPS[0]);
     assert_eq!(server.ask(server.resp, false, b"PING\r\n", 7), None);
@@ -129,6 +130,7 @@ fn clients_with_a_certificate_are_served_and_others_are_not() {
 
 /// The server sees whose connection it is, and a client that has said all it wants to say gets all replies.
 #[test]
+#[ignore = "needs the program openssl"]
 fn a_half_closed_client_gets_every_reply() {
     LOOPS.into_iter().for_each(|kind| half_closed(&Server::start("no", kind)));
 }
@@ -155,6 +157,7 @@ fn half_closed(server: &Server) {
 }
 
 #[test]
+#[ignore = "needs the program openssl"]
 fn a_new_certificate_is_noticed() {
     let server = Server::start("no", LOOPS[0]);
     let certificate = || {
@@ -181,6 +184,7 @@ fn a_new_certificate_is_noticed() {
 }
 
 #[test]
+#[ignore = "needs the program openssl"]
 fn config_set_loads_a_key_that_could_not_be_read_before() {
     let server = Server::start("no", LOOPS[0]);
     let certificate = || {
@@ -200,6 +204,7 @@ fn config_set_loads_a_key_that_could_not_be_read_before() {
 }
 
 #[test]
+#[ignore = "needs the program openssl"]
 fn import_uses_tls_to_source_and_target() {
     let (source, target) = (Server::start("yes", LOOPS[0]), Server::start("no", LOOPS[1]));
     assert_eq!(source.ask(source.resp, true, b"SET moved over\r\n", 5), Some(b"+OK\r\n".to_vec()));
@@ -228,6 +233,7 @@ fn rest(client: &mut StreamOwned<ClientConnection, TcpStream>) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs the program openssl"]
 fn the_last_reply_is_followed_by_the_end_of_the_session() {
     for kind in LOOPS {
         let server = Server::start("no", &format!("{kind} --maxclients 2 --io-threads 1"));
@@ -248,6 +254,7 @@ fn the_last_reply_is_followed_by_the_end_of_the_session() {
 }
 
 #[test]
+#[ignore = "needs the program openssl"]
 fn records_may_arrive_in_any_pieces() {
     for kind in LOOPS {
         let server = Server::start("no", kind);
@@ -281,6 +288,7 @@ fn records_may_arrive_in_any_pieces() {
 }
 
 #[test]
+#[ignore = "needs the program openssl"]
 fn a_client_that_does_not_read_is_disconnected_and_blocks_no_other() {
     for kind in LOOPS {
         let server = Server::start("no", &format!("{kind} --io-threads 1"));
@@ -312,6 +320,7 @@ fn a_client_that_does_not_read_is_disconnected_and_blocks_no_other() {
 }
 
 #[test]
+#[ignore = "needs the program openssl"]
 fn backup_and_restore_speak_tls() {
     for more in LOOPS {
         let server = Server::start("yes", more);
@@ -336,6 +345,7 @@ fn backup_and_restore_speak_tls() {
 }
 
 #[test]
+#[ignore = "needs the program openssl"]
 fn a_version_1_certificate_is_explained() {
     const VERSION_3: [u8; 5] = [0xa0, 3, 2, 1, 2];
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -355,6 +365,7 @@ fn a_version_1_certificate_is_explained() {
 }
 
 #[test]
+#[ignore = "needs the program openssl"]
 fn the_shard_port_of_a_node_without_a_plain_port_uses_tls() {
     for backend in LOOPS {
         let [port, ..] = free_ports();

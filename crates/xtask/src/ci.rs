@@ -1,27 +1,24 @@
-//! The jobs that continuous integration is made of, in two tiers: a quick one for every change, and `--full`.
+//! The tiers of tests. Each includes the one before it:
+//!
+//! - `test`, the quick tier, needs only Rust and a C compiler, and installs nothing;
+//! - `ci` adds lints, instruction counts, and the tests that need other programs, for which a missing one is an error;
+//! - `--full` adds all that takes long.
 
-use crate::artifacts::{Build, Executable};
+use crate::artifacts::Build;
 use crate::command::{cargo, cargo_output, output_of, run};
+use crate::runner::{self, Selection};
 use crate::summary::Summary;
 use crate::toolchain::Toolchain;
-use crate::{Result, dist, frameworks, instructions, integrations, released, runner, tidy, tools};
+use crate::{Result, dist, frameworks, instructions, integrations, released, tidy, tools, web_clients};
 use std::path::Path;
 
-/// The scenarios of the quick tier. They need no root, and no program but Redis, Valkey and Schemathesis.
-const CORE_SCENARIOS: &[&str] = &[
-    "form",
-    "cross-node",
-    "kill",
-    "restart",
-    "transactions",
-    "stampede",
-    "store-limits",
-    "differential",
-    "command-table",
-    "followers",
-    "search",
-    "openapi",
-];
+/// The scenarios of the quick tier. They need no root, and no program but our own.
+const QUICK_SCENARIOS: &[&str] =
+    &["form", "cross-node", "kill", "restart", "transactions", "stampede", "store-limits", "search"];
+
+/// The further scenarios of `ci`. They need Redis, Valkey, Schemathesis, Upstash's SDKs or a browser.
+const CI_SCENARIOS: &[&str] =
+    &["differential", "command-table", "followers", "openapi", "upstash", "console"];
 
 /// `--full` runs every scenario but these. The first six measure speed ratios, so on a busy machine they
 /// would fail spuriously. The others are campaigns.
@@ -36,25 +33,19 @@ const NOT_IN_TESTS: &[&str] = &[
     "false-failovers",
 ];
 
-/// Clusters that are simulated, each with faults of its own.
+/// How many clusters the quick tier simulates of each kind, each with faults of its own.
 const SIMULATED: &str = "50";
-const SIMULATED_IN_FULL: &str = "500";
-
-/// For the quick tier, which builds from scratch: optimising the top crates takes longer than it saves.
-const UNOPTIMISED: &[&str] = &[
-    "hypercache-process",
-    "hypercache-config",
-    "hypercache-net",
-    "hypercache-control",
-    "hypercache-durability",
-    "hypercache-http-api",
-    "hypercache-tools",
-    "hypercache",
-    "sim",
-    "hypercache-harness",
-    "acceptance",
-    "bench",
-    "instructions",
+/// Those kinds, with the simulator's options.
+const SIMULATIONS: &[(&str, &[&str])] = &[
+    ("simulated clusters", &[]),
+    ("clusters whose clients never retry", &["--only", "failover"]),
+    ("clusters that lose power", &["--only", "power"]),
+];
+/// What `--full` simulates besides: the kind, how many, and the options.
+const SIMULATIONS_IN_FULL: &[(&str, &str, &[&str])] = &[
+    ("simulated clusters", "500", &[]),
+    ("clusters whose clients never retry", "500", &["--only", "failover"]),
+    ("clusters with memory limits", "50", &["--only", "memory"]),
 ];
 
 /// Features that no server for users may have.
@@ -132,7 +123,7 @@ impl CompilerChecks {
     }
 }
 
-/// Format, house rules and lints, then [`test`] and the instruction counts. Without `--full` a failure skips
+/// Format, house rules and lints, then all tests and the instruction counts. Without `--full` a failure skips
 /// the long builds.
 pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
     let options = Options::parse(arguments)?;
@@ -146,11 +137,7 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
     summary.step("format", || cargo(root, &["fmt", "--all", "--check"]));
     summary.step("tidy", || tidy::tidy(root));
     integrations::lint_steps(root, &mut summary);
-    // Without these, `test` skips the comparison with them, which must not count as a pass.
-    summary.step("Redis is installed", || tools::install_from_conda(root, &tools::REDIS));
-    summary.step("Upstash's SDKs are installed", || crate::web_clients::install_sdks(root));
-    summary.step("Valkey is installed", || tools::install_from_conda(root, &tools::VALKEY));
-    summary.step("Schemathesis is installed", || tools::install_schemathesis(root));
+    install(root, options.full, &mut summary);
     if checks.counts_instructions {
         summary.step("valgrind is installed", || instructions::install_valgrind(root));
     }
@@ -163,13 +150,10 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
         summary.step("clippy", || cargo(root, &clippy));
     }
     if goes_on(&summary) {
-        let unoptimised = |name| format!("--config=profile.dev.package.{name}.opt-level=0");
-        let profile: Vec<String> = UNOPTIMISED.iter().filter(|_| !options.full).map(unoptimised).collect();
-        let profile: Vec<&str> = profile.iter().map(String::as_str).collect();
         std::thread::scope(|scope| {
             // It needs an optimised build, which gets the time in which tests wait for their servers.
             let count = checks.counts_instructions.then(|| scope.spawn(|| instructions::count(root)));
-            run_tests(root, options, &profile, &mut summary);
+            all_tests(root, options, &mut summary);
             let Some(count) = count else { return };
             summary.step(INSTRUCTIONS, || {
                 let counts = count.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
@@ -180,11 +164,19 @@ pub(crate) fn ci(root: &Path, arguments: &[String]) -> Result<()> {
     summary.finish()
 }
 
-/// Unit and integration tests, simulated clusters and scenarios. A failed step does not stop the others.
+/// The quick tier, or with `--full` all tests. A failed step does not stop the others.
 pub(crate) fn test(root: &Path, arguments: &[String]) -> Result<()> {
     let options = Options::parse(arguments)?;
     let mut summary = Summary::default();
-    run_tests(root, options, &[], &mut summary);
+    if options.full {
+        install(root, true, &mut summary);
+        all_tests(root, options, &mut summary);
+    } else {
+        if let Some(build) = build_tests(root, &mut summary) {
+            quick_tier(root, &build, &mut summary);
+        }
+        summary.skip("tests that need other programs", "`cargo xtask ci` installs those and runs them");
+    }
     summary.finish()
 }
 
@@ -197,37 +189,51 @@ pub(crate) fn setup(root: &Path) -> Result<()> {
     summary.finish()
 }
 
-fn run_tests(root: &Path, options: Options, profile: &[&str], summary: &mut Summary) {
-    install(root, options.full, summary);
+fn build_tests(root: &Path, summary: &mut Summary) -> Option<Build> {
     summary.step("no test features in the server", || check_server_features(root));
-    // One invocation, so that cargo settles on one set of features and compiles every crate once.
-    let targets = [&["--workspace", "--bins", "--tests"], profile].concat();
-    if let Some(build) = summary.step("build", || Build::run(root, &targets)) {
-        test_executables(root, &build, summary);
-        let documentation = [&["test", "--workspace", "--locked", "--doc"], profile].concat();
-        summary.step("documentation tests", || cargo(root, &documentation));
-        let seeds = if options.full { SIMULATED_IN_FULL } else { SIMULATED };
-        let simulate = || run(root, build.program("simulate")?, &["--seeds", seeds]);
-        summary.step(&format!("{seeds} simulated clusters"), simulate);
-        let fail = || run(root, build.program("simulate")?, &["--seeds", seeds, "--only", "failover"]);
-        summary.step(&format!("{seeds} clusters whose clients never retry"), fail);
-        let lose_power = || run(root, build.program("simulate")?, &["--seeds", SIMULATED, "--only", "power"]);
-        summary.step(&format!("{SIMULATED} clusters that lose power"), lose_power);
-        if options.full {
-            let fill = || run(root, build.program("simulate")?, &["--seeds", SIMULATED, "--only", "memory"]);
-            summary.step(&format!("{SIMULATED} clusters with memory limits"), fill);
-        }
+    summary.step("build", || {
+        let (cargo, _wrapper) = crate::wrapper::wrapping_cargo(root)?;
+        // One invocation, so that cargo settles on one set of features and compiles every crate once.
+        Build::run_with(cargo, &["--workspace", "--bins", "--tests"])
+    })
+}
+
+/// Runs what needs no program but those of the build. Returns the tests that are left because they need others.
+fn quick_tier<'a>(root: &Path, build: &'a Build, summary: &mut Summary) -> Vec<Selection<'a>> {
+    let mut left = Vec::new();
+    summary.step("unit and integration tests", || runner::run_plain(build.tests(), &mut left));
+    summary.step("documentation tests", || cargo(root, &["test", "--workspace", "--locked", "--doc"]));
+    for (what, options) in SIMULATIONS {
+        summary.step(&format!("{SIMULATED} {what}"), || simulate(root, build, SIMULATED, options));
+    }
+    summary.step("quick scenarios", || scenarios(root, build, build, QUICK_SCENARIOS));
+    left
+}
+
+fn simulate(root: &Path, build: &Build, seeds: &str, options: &[&str]) -> Result<()> {
+    run(root, build.program("simulate")?, &[&["--seeds", seeds], options].concat())
+}
+
+/// The quick tier, and then what needs the programs that [`install`] has provided.
+fn all_tests(root: &Path, options: Options, summary: &mut Summary) {
+    if let Some(build) = build_tests(root, summary) {
+        let left = quick_tier(root, &build, summary);
+        summary.step("tests that need other programs", || {
+            runner::run_left(&left, &tools::path_for_tests(root)?)
+        });
         if let Some(server) = summary.step("server for the adapters", || build.program("hypercache")) {
             integrations::test_steps(root, server, options.full, summary);
         }
         if options.full {
+            for (what, seeds, options) in SIMULATIONS_IN_FULL {
+                summary.step(&format!("{seeds} {what}"), || simulate(root, &build, seeds, options));
+            }
             // Criterion does not measure without `cargo bench`.
             let benches = ["test", "--workspace", "--locked", "--no-fail-fast", "--examples", "--bench", "*"];
             summary.step("each bench once", || cargo(root, &benches));
             all_scenarios(root, &build, summary);
         } else {
-            summary.step("core scenarios", || scenarios(root, &build, &build, CORE_SCENARIOS));
-            summary.step("web clients", || scenarios(root, &build, &build, crate::web_clients::SCENARIOS));
+            summary.step("scenarios with other programs", || scenarios(root, &build, &build, CI_SCENARIOS));
         }
     }
     if !options.full {
@@ -248,42 +254,29 @@ fn run_tests(root: &Path, options: Options, profile: &[&str], summary: &mut Summ
     }
 }
 
-/// Installs what a tier needs, and reports as skipped what depends on something that is unavailable.
+/// Installs what `ci` or `--full` needs. Whatever `ci` needs is an error if it is missing. The tests of the
+/// other frameworks are reported as skipped.
 fn install(root: &Path, full: bool, summary: &mut Summary) {
     if full {
         summary.step("system packages and clients", || tools::install_clients(root));
         summary.step("frameworks and other servers", || frameworks::install(root));
         summary.step("the previous release", || released::install(root));
     } else {
-        summary.step("tools", || frameworks::install_references(root));
+        summary.step("Redis, Valkey and Schemathesis", || frameworks::install_references(root));
     }
-    summary.step("SDKs and browser", || crate::web_clients::install(root));
-    match tools::missing(root) {
-        Ok(missing) => {
-            let is_needed = |name: &str| {
-                full || frameworks::REFERENCES.contains(&name) || crate::web_clients::NAMES.contains(&name)
-            };
-            for (name, reason) in missing.iter().filter(|(name, _)| is_needed(name)) {
-                summary.skip(&format!("what needs {name}"), reason);
-            }
-        }
-        Err(error) => _ = summary.step::<()>("list of missing tools", || Err(error)),
-    }
+    summary.step("SDKs and browser", || web_clients::install(root));
+    let missing = summary.step("list of missing tools", || tools::missing(root));
+    note_missing_tools(&missing.unwrap_or_default(), full, summary);
 }
 
-fn test_executables(root: &Path, build: &Build, summary: &mut Summary) {
-    let has_openssl = tools::has_openssl(root);
-    if !has_openssl {
-        summary.skip("-p hypercache --test tls", "openssl is not installed, nor Redis, which brings one");
+fn note_missing_tools(missing: &[(String, String)], full: bool, summary: &mut Summary) {
+    for (name, reason) in missing {
+        if frameworks::REFERENCES.iter().chain(&web_clients::NAMES).any(|required| required == name) {
+            summary.step::<()>(&format!("{name} is installed"), || Err(reason.clone()));
+        } else if full {
+            summary.skip(&format!("what needs {name}"), reason);
+        }
     }
-    let tests: Vec<&Executable> = build.tests().filter(|test| has_openssl || test.name != "tls").collect();
-    let Some(path) = summary.step("PATH for tests", || tools::path_for_tests(root)) else { return };
-    let mut arguments = Vec::new();
-    if !std::env::split_paths(&path).any(|dir| dir.join("redis-server").is_file()) {
-        summary.skip("-p hypercache --test backup redis_loads", "Redis is not installed");
-        arguments.push("--skip=redis_loads");
-    }
-    summary.step("unit and integration tests", || runner::run_all(&tests, &path, &arguments));
 }
 
 /// Tests the server as it is packaged: optimised, and without debug assertions or test features.
@@ -307,7 +300,7 @@ fn scenarios_in(help: &str) -> Result<Vec<&str>> {
     let rows = help.lines().skip_while(|line| *line != "runs:").skip(1);
     let names = rows.map_while(|row| row.split_whitespace().next());
     let names: Vec<&str> = names.filter(|name| !NOT_IN_TESTS.contains(name)).collect();
-    match CORE_SCENARIOS.iter().find(|core| !names.contains(core)) {
+    match QUICK_SCENARIOS.iter().chain(CI_SCENARIOS).find(|core| !names.contains(core)) {
         Some(core) => Err(format!("acceptance --help does not list {core}")),
         None => Ok(names),
     }
@@ -386,11 +379,23 @@ mod tests {
     }
 
     #[test]
+    fn a_missing_tool_is_an_error_if_ci_needs_it() {
+        let names = ["Redis", "Celery", "Schemathesis", "Chromium"];
+        let missing = names.map(|name| (name.to_owned(), "no such package".to_owned()));
+        for full in [false, true] {
+            let mut summary = Summary::default();
+            note_missing_tools(&missing, full, &mut summary);
+            let failed = ["Redis is installed", "Schemathesis is installed", "Chromium is installed"];
+            assert_eq!(summary.failed(), failed);
+        }
+    }
+
+    #[test]
     fn the_full_tier_has_every_listed_scenario_that_is_not_excepted() {
-        let names = [CORE_SCENARIOS, &["latency", "new"]].concat();
+        let names = [QUICK_SCENARIOS, CI_SCENARIOS, &["latency", "new"]].concat();
         let rows: Vec<String> = names.iter().map(|name| format!("  {name}  what it shows")).collect();
         let help = format!("usage: acceptance\n\nruns:\n{}\n", rows.join("\n"));
-        assert_eq!(scenarios_in(&help), Ok([CORE_SCENARIOS, &["new"]].concat()));
+        assert_eq!(scenarios_in(&help), Ok([QUICK_SCENARIOS, CI_SCENARIOS, &["new"]].concat()));
         assert!(scenarios_in("usage: acceptance").is_err());
     }
 }

@@ -22,7 +22,7 @@ enum Source {
     Tool(fn(&Path) -> Result<()>),
 }
 
-/// What replies are checked with. Every tier of tests installs them.
+/// What replies are checked with. `ci` fails without them.
 pub(crate) const REFERENCES: [&str; 3] = ["Redis", "Valkey", "Schemathesis"];
 
 /// By the names that the scenarios know them by.

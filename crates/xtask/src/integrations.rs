@@ -2,7 +2,7 @@
 //! a cluster. Also the linters and type checkers of all code that is not Rust.
 
 use crate::artifacts::Build;
-use crate::command::{command, on_path, run, run_command};
+use crate::command::{command, run, run_command};
 use crate::files::{at, copy, list, temp_dir, text, write};
 use crate::summary::Summary;
 use crate::{Result, tools};
@@ -58,9 +58,6 @@ pub(crate) fn integrations(root: &Path, arguments: &[String]) -> Result<()> {
 
 /// Tests both adapters. Installing Next.js and building applications with it is left to `full`.
 pub(crate) fn test_steps(root: &Path, server: &str, full: bool, summary: &mut Summary) {
-    if let Some(missing) = ["python3", "npm"].into_iter().find(|program| !on_path(program)) {
-        return summary.skip("adapters", &format!("{missing} is not installed"));
-    }
     summary.step("Python adapter", || test_python(root, server));
     summary.step("Next.js adapter", || test_nextjs(root, server, full));
 }

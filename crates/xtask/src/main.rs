@@ -27,6 +27,7 @@ mod tidy;
 mod toolchain;
 mod tools;
 mod web_clients;
+mod wrapper;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -40,11 +41,11 @@ const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
   ci [--full] [--pinned] [--without-miri] [--without-instructions]
-                             format, tidy, lint, clippy, test, instructions: what continuous integration runs
+                             format, tidy, lint, clippy, test, the tests that need other programs, instructions: what continuous integration runs
                              only the pinned compiler counts instructions and fails on warnings; --pinned refuses any other
-  test                       unit and integration tests, 50 simulated clusters, the adapters and the core scenarios; needs no root
+  test                       unit and integration tests, 150 simulated clusters and the quick scenarios; needs only Rust and a C compiler
   test --full [--without-miri]
-                             also 500 clusters, the other scenarios, dist --check, each bench once, the fuzz targets' check, deny, sanitize, Miri
+                             also the tests of ci, 500 clusters, the other scenarios, dist --check, each bench once, the fuzz targets' check, deny, sanitize, Miri
   instructions [--record]    instructions per request, by callgrind: at most 3% above the baseline, or a new baseline
   sanitize                   tests of the heap and the store under AddressSanitizer
   miri                       unit tests of crates with unsafe code under Miri, which it installs
@@ -90,7 +91,8 @@ usage: cargo xtask COMMAND
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    if let Some(failure) = sanitizer::wrap_compiler(&arguments) {
+    if let Some(failure) = wrapper::wrap_compiler(&arguments).or_else(|| sanitizer::wrap_compiler(&arguments))
+    {
         return failure;
     }
     let root = root();

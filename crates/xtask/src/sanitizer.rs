@@ -24,10 +24,7 @@ const SKIPPED: &[&str] = &["--skip=bloom::", "--skip=cuckoo::", "--skip=eviction
 
 /// `cargo xtask sanitize`.
 pub(crate) fn sanitize(root: &Path) -> Result<()> {
-    // Not `current_exe`: it names a deleted file once a build of the workspace has replaced this program.
-    let started_as = std::env::args_os().next().unwrap_or_default();
-    let wrapper =
-        std::fs::canonicalize(started_as).map_err(|error| format!("cannot find this program: {error}"))?;
+    let wrapper = crate::wrapper::own_path()?;
     let tests = || {
         let mut cargo = command(root, &cargo_program());
         cargo.env("RUSTC_WORKSPACE_WRAPPER", &wrapper).env(WRAPPING, "1");

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 enum Outcome {
     Passed(Duration),
-    Failed(String),
+    Failed(Duration, String),
     Skipped(String),
 }
 
@@ -25,7 +25,7 @@ impl Summary {
             Ok(value) => (Some(value), Outcome::Passed(start.elapsed())),
             Err(reason) => {
                 println!("FAILED {name}: {reason}");
-                (None, Outcome::Failed(reason))
+                (None, Outcome::Failed(start.elapsed(), reason))
             }
         };
         self.steps.push((name.to_owned(), outcome));
@@ -39,7 +39,7 @@ impl Summary {
 
     /// The names of the steps that have failed so far.
     pub(crate) fn failed(&self) -> Vec<&str> {
-        let failed = self.steps.iter().filter(|(_, outcome)| matches!(outcome, Outcome::Failed(_)));
+        let failed = self.steps.iter().filter(|(_, outcome)| matches!(outcome, Outcome::Failed(..)));
         failed.map(|(name, _)| name.as_str()).collect()
     }
 
@@ -49,7 +49,7 @@ impl Summary {
         for (name, outcome) in &self.steps {
             match outcome {
                 Outcome::Passed(took) => println!("passed   {name} ({} s)", took.as_secs()),
-                Outcome::Failed(reason) => println!("FAILED   {name}: {reason}"),
+                Outcome::Failed(took, reason) => println!("FAILED   {name} ({} s): {reason}", took.as_secs()),
                 Outcome::Skipped(reason) => println!("skipped  {name}: {reason}"),
             }
         }

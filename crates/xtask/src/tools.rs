@@ -123,11 +123,6 @@ fn redis_programs(root: &Path) -> PathBuf {
     tools_dir(root).join(REDIS.dir).join("bin")
 }
 
-/// Whether tests find an `openssl` on [`path_for_tests`].
-pub(crate) fn has_openssl(root: &Path) -> bool {
-    on_path("openssl") || redis_programs(root).join("openssl").is_file()
-}
-
 /// Our `PATH`, followed by the programs that are installed in the checkout.
 /// Fails when the path of the checkout cannot be part of a `PATH`.
 pub(crate) fn path_for_tests(root: &Path) -> Result<OsString> {

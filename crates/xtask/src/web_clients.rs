@@ -1,4 +1,4 @@
-//! Installs what the scenarios `upstash` and `console` need. Every tier of tests runs them.
+//! Installs what the scenarios `upstash` and `console` need. `ci` and `--full` run them.
 
 use crate::Result;
 use crate::command::on_path;
@@ -6,7 +6,6 @@ use crate::registries::from_pypi;
 use crate::tools::{from_npm, install_debian_packages, install_node_packages, note_missing};
 use std::path::Path;
 
-pub(crate) const SCENARIOS: &[&str] = &["upstash", "console"];
 /// By which the scenarios find out that one is missing.
 pub(crate) const NAMES: [&str; 2] = ["Upstash", "Chromium"];
 
@@ -21,7 +20,7 @@ pub(crate) fn install(root: &Path) -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn install_sdks(root: &Path) -> Result<()> {
+fn install_sdks(root: &Path) -> Result<()> {
     from_npm(root, "upstash-node", NODE_SDKS)?;
     from_pypi(root, "upstash-python", "clients", PYTHON_SDKS).map(drop)
 }

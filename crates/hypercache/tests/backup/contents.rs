@@ -220,6 +220,7 @@ impl Drop for Redis {
 }
 
 #[test]
+#[ignore = "needs the program redis-server"]
 fn redis_loads_what_redis_cli_fetches() {
     let nodes = cluster(3, &[]);
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -234,7 +235,7 @@ fn redis_loads_what_redis_cli_fetches() {
             .current_dir(&dir)
             .args(["--bind", "127.0.0.1", "--port", &port.to_string()])
             .stdout(Stdio::null());
-        let _redis = Redis(server.spawn().expect("`cargo xtask test` installs it"));
+        let _redis = Redis(server.spawn().expect("`cargo xtask ci` installs it"));
         let wait = Wait::begin();
         while Client::connect(port).is_none_or(|mut client| client.ask(&["DBSIZE"]) != keys) {
             assert!(wait.has_time_left(), "Redis does not load the file of {option}");

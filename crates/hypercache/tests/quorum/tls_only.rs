@@ -61,6 +61,7 @@ impl Certificates {
 }
 
 #[test]
+#[ignore = "needs the program openssl"]
 fn a_tls_only_cluster_is_administered_over_tls() {
     let files = Certificates::new();
     let a = files.start("a", None, true, ENCRYPTED_LINKS);
@@ -95,6 +96,7 @@ fn a_tls_only_cluster_is_administered_over_tls() {
 }
 
 #[test]
+#[ignore = "needs the program openssl"]
 fn the_command_line_checks_the_certificate() {
     let files = Certificates::new();
     let node = files.start("a", None, true, "--tls-auth-clients no");
@@ -114,6 +116,7 @@ fn the_command_line_checks_the_certificate() {
 }
 
 #[test]
+#[ignore = "needs the program openssl"]
 fn plain_http_stays_unless_all_else_is_encrypted_or_it_is_turned_off() {
     let files = Certificates::new();
     for (has_https, flags, status) in [
