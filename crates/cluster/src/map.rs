@@ -20,6 +20,7 @@ mod cuts;
 mod feature_level;
 mod last_copy;
 mod lineage;
+mod saves;
 mod settings;
 mod stores;
 #[cfg(test)]
@@ -41,6 +42,7 @@ pub use command::{Applied, ChangeOutcome, MapCommand, PartitionChange, Partition
 pub use feature_level::FeatureLevel;
 pub use last_copy::LastCopyPolicy;
 pub use lineage::Restart;
+pub use saves::{SaveAbort, SaveCommand, SavePart, Saves};
 pub use settings::{ClusterSettings, MemberConfig, REPLICATION_FACTOR, Setting};
 pub use stores::{ClosedDatabase, StoreCommand, StoreError};
 
@@ -246,6 +248,8 @@ pub struct ClusterMap {
     hash_key: Option<u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     void_cuts: Vec<VoidCuts>,
+    #[serde(default, skip_serializing_if = "Saves::is_untouched")]
+    saves: Saves,
     /// What [`ClusterMap::history`] adds to the `born` epochs.
     #[serde(default, skip_serializing_if = "is_zero")]
     setbacks: u64,

@@ -155,7 +155,7 @@ async fn stakes(core: &Arc<Core>, map: &ClusterMap, gone: NodeId, survey: Survey
     let is_orphan =
         |partition: &PartitionId| map.assignment(*partition).is_some_and(|it| it.in_sync == [gone]);
     let orphans = map.iter().filter(|(partition, _)| is_orphan(partition)).count();
-    let Survey { newest: mut copies, obstacle } = survey;
+    let Survey { newest: mut copies, obstacle, .. } = survey;
     copies.retain(|partition, _| is_orphan(partition));
     let Some(counts) = key_counts(core, map).await else {
         return Stakes { orphans, copies, keys_in_copies: None, keys_without_copy: None, obstacle };

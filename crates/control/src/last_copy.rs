@@ -1,11 +1,11 @@
 //! `on-last-copy-lost`: records each node's setting in the map; the leader finds older copies of lost data.
 
 use cluster::{ClusterMap, FeatureLevel, LastCopyPolicy, MapCommand, Member, PartitionChange, PartitionOp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use stdx::{Epoch, MapVersion, Mono, NodeId, PartitionId, Seq};
+use stdx::{Epoch, MapVersion, Mono, NodeId, PartitionId, Seq, planted};
 use tokio::time::sleep;
 
 use super::core::Core;
@@ -53,6 +53,8 @@ impl NewestCopy {
 #[derive(Default)]
 pub(super) struct Survey {
     pub(super) newest: BTreeMap<PartitionId, NewestCopy>,
+    /// The partitions that a member has told of which the last save counts on for them.
+    saved: BTreeSet<PartitionId>,
     /// Why a member has not told its copies, if one has not.
     pub(super) obstacle: Option<RoundError>,
 }
@@ -66,7 +68,18 @@ impl Survey {
             let offer = NewestCopy { last: copy.last, node, incarnation };
             let best = self.newest.entry(copy.partition).or_insert(offer);
             *best = offer.max(*best);
+            if map.saves().part_of(node).is_some_and(|part| part.partitions.contains(&copy.partition)) {
+                self.saved.insert(copy.partition);
+            }
         }
+    }
+
+    /// Whether only members that are down have the partition as it was last saved.
+    fn awaits_snapshot(&self, map: &ClusterMap, partition: PartitionId) -> bool {
+        let is_down = |node| map.member(node).is_some_and(|member| !member.is_alive());
+        !self.saved.contains(&partition)
+            && map.saves().holders_of(partition).any(is_down)
+            && !planted("do-without-the-saved-copy")
     }
 }
 
@@ -85,21 +98,29 @@ pub(super) fn tell(core: &Core, before: &ClusterMap, map: &ClusterMap) {
         adopted += usize::from(old.is_lost && !new.is_lost && new.born == old.born);
         emptied += usize::from((old.primary.is_some() || old.is_lost) && new.born != old.born);
     }
-    if lost > 0 {
-        let next = match map.last_copy_policy() {
-            LastCopyPolicy::Wait => {
-                "they are not served until on-last-copy-lost is older-copy or empty on every node"
-            }
-            _ => "searching for older copies",
-        };
-        core.events.error(format!("the last in-sync copy of {lost} partitions is lost; {next}"));
-    }
+    tell_lost(core, map, lost);
     if adopted > 0 {
         core.events
             .error(format!("{adopted} partitions continue from an older copy: their latest writes are lost"));
     }
     if emptied > 0 {
         core.events.error(begin_empty(emptied));
+    }
+}
+
+/// Reports what happens next to so many lost partitions, if there are any.
+pub(super) fn tell_lost(core: &Core, map: &ClusterMap, lost: usize) {
+    if lost > 0 {
+        let next = match map.last_copy_policy() {
+            LastCopyPolicy::Wait => {
+                "they are not served until on-last-copy-lost is older-copy or empty on every node"
+            }
+            _ if map.saves().has_parts() => {
+                "they continue from the last save, once a node that has it is up. To do without such a node, forget it"
+            }
+            _ => "searching for older copies",
+        };
+        core.events.error(format!("the last in-sync copy of {lost} partitions is lost; {next}"));
     }
 }
 
@@ -145,6 +166,10 @@ pub(super) async fn older_copies(core: &Core, version: MapVersion) -> Answer {
     if !settings::await_map(core, version).await {
         return Answer::Busy;
     }
+    // A process that asks to register is asked for version 0, and has no map to search by.
+    if version > MapVersion(0) && !core.off_thread(|plane| plane.restore_unavailable()).await {
+        return Answer::Busy;
+    }
     let (copies, log_end) = core.off_thread(|plane| (plane.older_copies(), plane.log_end())).await;
     let map = core.raft.map();
     let is_in_sync = |id| map.assignment(id).is_some_and(|it| it.in_sync.contains(&core.me.node));
@@ -185,10 +210,11 @@ pub(super) async fn survey_copies(core: &Arc<Core>, map: &ClusterMap) -> Survey 
 }
 
 /// As the leader: gives each lost partition to the living member with its newest copy. If there is none
-/// it begins empty, once no member is down or the leader `has_waited` for them.
+/// it begins empty, once no member is down or the leader `has_waited` for them. Members that alone have it as
+/// it was last saved are waited for until they are back or forgotten.
 async fn adopt_older_copies(core: &Arc<Core>, map: &ClusterMap, has_waited: bool) -> Result<(), RoundError> {
-    let Survey { newest, obstacle } = survey_copies(core, map).await;
-    if let Some(obstacle) = obstacle {
+    let mut survey = survey_copies(core, map).await;
+    if let Some(obstacle) = survey.obstacle.take() {
         return Err(obstacle);
     }
     let may_begin_empty =
@@ -198,7 +224,10 @@ async fn adopt_older_copies(core: &Arc<Core>, map: &ClusterMap, has_waited: bool
     for ((partition, assignment), owners) in
         map.iter().zip(desired.iter()).filter(|((_, assignment), _)| assignment.is_lost)
     {
-        let adopt = newest.get(&partition).map(|copy| copy.adoption(map));
+        if survey.awaits_snapshot(map, partition) {
+            continue;
+        }
+        let adopt = survey.newest.get(&partition).map(|copy| copy.adoption(map));
         let assign =
             owners.first().filter(|_| may_begin_empty).map(|&primary| PartitionOp::Assign { primary });
         changes.extend(adopt.or(assign).map(|op| PartitionChange {
@@ -212,4 +241,36 @@ async fn adopt_older_copies(core: &Arc<Core>, map: &ClusterMap, has_waited: bool
     }
     core.raft.propose(MapCommand::Changes(changes)).await?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::leader::member;
+    use cluster::map::SaveCommand;
+
+    const PARTITION: PartitionId = PartitionId(0);
+
+    /// Node 1 has saved the partition and is down; node 2 offers an older copy.
+    fn waits(change: impl FnOnce(&mut ClusterMap, &mut Survey, &[OlderCopy])) -> bool {
+        let mut map = ClusterMap::default();
+        map.apply(&MapCommand::bootstrap(7, 1, 2));
+        map.apply(&MapCommand::Register { member: member(NodeId(1)) });
+        map.apply(&MapCommand::Save(SaveCommand::SavedAlone { node: NodeId(1) }));
+        map.apply(&MapCommand::Register { member: member(NodeId(2)) });
+        map.apply(&MapCommand::NodesDown(vec![(NodeId(1), 1)]));
+        let copies = [OlderCopy { partition: PARTITION, born: map.assignments[0].born, last: (Epoch(1), 1) }];
+        let mut survey = Survey::default();
+        survey.add(&map, NodeId(2), 1, &copies);
+        change(&mut map, &mut survey, &copies);
+        survey.awaits_snapshot(&map, PARTITION)
+    }
+
+    #[test]
+    fn a_lost_partition_waits_until_the_node_that_has_saved_it_is_back_or_forgotten() {
+        assert!(waits(|_, _, _| {}));
+        assert!(!waits(|map, survey, copies| survey.add(map, NodeId(1), 2, copies)));
+        assert!(!waits(|map, _, _| drop(map.apply(&MapCommand::Forget { node: NodeId(1) }))));
+        assert!(stdx::planted::fails_with("do-without-the-saved-copy", || assert!(waits(|_, _, _| {}))));
+    }
 }

@@ -22,6 +22,8 @@ use super::rpc::{Answer, Asker, Request};
 use crate::{relay, upgrade};
 use leader_term::Action;
 pub(super) use leader_term::LeaderTerm;
+#[cfg(test)]
+pub(super) use leader_term::tests::member;
 use stopping::{Presence, Stopping};
 
 /// Time between steps, unless there is a new map to plan for first.

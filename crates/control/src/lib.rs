@@ -94,7 +94,7 @@ pub use link::LINK_PATH;
 pub use plane::{DataLinks, Plane, Sample};
 pub use settings::DifferingSettings;
 pub use stats::{NodeStats, Percentiles, RequestStats};
-pub use status::{MemberStatus, RingEntry, Status};
+pub use status::{MemberStatus, RingEntry, SetAside, Status};
 
 /// Timeout for a stopping node's hand-over of its primaries, and the polling interval.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);

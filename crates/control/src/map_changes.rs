@@ -26,13 +26,20 @@ impl Follower {
         }
         let settled = is_known_settled(map);
         match self.before.replace(Arc::clone(map)) {
-            None => core.events.info(format!(
-                "cluster {} has {} members and {} partitions (map version {})",
-                hex::number(map.cluster_id),
-                map.members.len(),
-                map.partitions,
-                map.version
-            )),
+            None => {
+                core.events.info(format!(
+                    "cluster {} has {} members and {} partitions (map version {})",
+                    hex::number(map.cluster_id),
+                    map.members.len(),
+                    map.partitions,
+                    map.version
+                ));
+                super::last_copy::tell_lost(
+                    core,
+                    map,
+                    map.assignments.iter().filter(|it| it.is_lost).count(),
+                );
+            }
             Some(before) => {
                 members_changed(core, &before, map);
                 super::last_copy::tell(core, &before, map);
@@ -95,6 +102,12 @@ fn members_changed(core: &Core, before: &ClusterMap, map: &ClusterMap) {
                 .error(format!("the disk of {} is full: others take over what they can", member.name)),
             (true, false) => core.events.info(format!("the disk of {} has space again", member.name)),
             _ => {}
+        }
+        let known = before.set_aside_at(member.node);
+        for path in map.set_aside_at(member.node).iter().filter(|path| !known.contains(path)) {
+            let name = &member.name;
+            core.events
+                .error(format!("the cluster has continued without writes that {name} keeps in {path}"));
         }
     }
     for node in map.draining.difference(&before.draining) {

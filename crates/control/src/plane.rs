@@ -102,6 +102,14 @@ pub trait Plane: Send + Sync + 'static {
     fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
         Vec::new()
     }
+    /// Adds to the older copies what snapshots have of partitions that nobody serves. False if that goes on.
+    fn restore_unavailable(&self) -> bool {
+        true
+    }
+    /// The directories with copies that the cluster has continued without. Never waits.
+    fn paths_set_aside(&self) -> Vec<String> {
+        Vec::new()
+    }
     /// The cluster as a standby and as a source.
     fn site_info(&self) -> commands::info::SiteInfo {
         commands::info::SiteInfo::default()
@@ -289,6 +297,14 @@ impl Plane for NodePlane {
 
     fn older_copies(&self) -> Vec<(PartitionId, Epoch, Seq)> {
         self.shared.older_copies()
+    }
+
+    fn restore_unavailable(&self) -> bool {
+        self.shared.restore_unavailable()
+    }
+
+    fn paths_set_aside(&self) -> Vec<String> {
+        self.shared.paths_set_aside()
     }
 
     fn log_end(&self) -> Option<LogEnd> {

@@ -41,6 +41,9 @@ pub(super) async fn run(core: Arc<Core>, directives: Arc<Directives>) {
         config.has_full_disk =
             core.plane.is_disk_full() && map.feature_level() >= cluster::FeatureLevel::V0_2;
         config.is_log_overflowing = config.has_full_disk && core.plane.is_log_overflowing();
+        if map.feature_level() >= cluster::FeatureLevel::V0_3 {
+            config.set_aside = core.plane.paths_set_aside();
+        }
         config.shard_port = directives.advertised_shard_port();
         config.tls_port =
             u16::try_from(directives.tls_port()).ok().filter(|port| *port != 0 && directives.port() != 0);

@@ -49,6 +49,18 @@ pub struct Status {
     pub members: Vec<MemberStatus>,
     /// Partitions with fewer copies than there can be.
     pub under_replicated: usize,
+    /// Copies that the cluster has continued without.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub set_aside: Vec<SetAside>,
+}
+
+/// A directory with writes that the cluster has continued without.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct SetAside {
+    /// The name of the member that has it.
+    pub node: String,
+    /// Its path there.
+    pub path: String,
 }
 
 /// One member.
@@ -144,7 +156,13 @@ pub(super) fn status(core: &Core) -> Status {
         failure: core.failure.get().cloned(),
         members: members.collect(),
         under_replicated,
+        set_aside: map.members.values().flat_map(|member| set_aside(&map, member)).collect(),
     }
+}
+
+fn set_aside(map: &ClusterMap, member: &Member) -> Vec<SetAside> {
+    let paths = map.set_aside_at(member.node).iter();
+    paths.map(|path| SetAside { node: member.name.clone(), path: path.clone() }).collect()
 }
 
 pub(super) fn ring(core: &Core) -> Vec<RingEntry> {

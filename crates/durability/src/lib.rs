@@ -13,11 +13,13 @@
 //!
 //! Must not know sockets or Raft.
 
+mod archive;
 mod cuts;
 pub mod extract;
 mod journal;
 mod load;
 mod saver;
+mod set_aside;
 #[cfg(feature = "test-support")]
 pub mod simulated;
 mod snapshot_dir;
@@ -44,7 +46,9 @@ use unfinished_log::UnfinishedLog;
 use cluster::ClusterMap;
 use config::{Config, Directives, Fsync};
 use load::{Loaded, Read};
+pub use saver::SaveScope;
 use saver::{Saver, Standalone};
+use set_aside::SetAside;
 use snapshot_dir::SnapshotDir;
 
 /// A segment of the log that is longer is ended.
@@ -91,7 +95,7 @@ fn unreadable(dir: &Path, error: &RecoveryError) -> String {
 /// returns whether to try again. No other process may be using the directory.
 pub fn make_room(config: &Config) -> bool {
     if !config.appendonly {
-        return SnapshotDir(config.dir.clone()).tidy().is_ok();
+        return SnapshotDir::within(&config.dir).tidy().is_ok();
     }
     let dir = config.dir.join(&config.appenddirname);
     let removed = RealDisk::open(&dir).map(|disk| persistence::make_room(&disk));
@@ -119,7 +123,7 @@ fn is_of_redis(file: &std::fs::DirEntry) -> bool {
 /// Whether the node has a log or a snapshot of its own.
 pub fn has_data(config: &Config) -> bool {
     config.dir.join(&config.appenddirname).join(persistence::MANIFEST).exists()
-        || SnapshotDir(config.dir.clone()).exists()
+        || SnapshotDir::within(&config.dir).exists()
 }
 
 /// The log that this node kept at its last run is not in the configured directory.
@@ -162,6 +166,7 @@ pub struct Persistence {
     snapshot: SnapshotDir,
     /// Whether that was there at the start.
     had_snapshot: bool,
+    set_aside: Arc<SetAside>,
     policy: SyncPolicy,
     compress: bool,
     threads: usize,
@@ -183,7 +188,7 @@ impl Persistence {
     /// is out of date, and the cluster would never take it back.
     pub fn new(config: &Config, shared: &Arc<Shared>) -> Result<Option<Arc<Persistence>>, AnyError> {
         let dir = config.dir.join(&config.appenddirname);
-        let unfinished = UnfinishedLog { dir: dir.clone(), former: SnapshotDir(config.dir.clone()) };
+        let unfinished = UnfinishedLog { dir: dir.clone(), former: SnapshotDir::within(&config.dir) };
         unfinished.tidy().map_err(|error| format!("{}: {error}", dir.display()))?;
         if !config.appendonly {
             return match has_files(&dir) {
@@ -205,12 +210,13 @@ impl Persistence {
     }
 
     fn of(config: &Config, shared: &Arc<Shared>) -> Arc<Persistence> {
-        let snapshot = SnapshotDir(config.dir.clone());
+        let snapshot = SnapshotDir::within(&config.dir);
         Arc::new(Persistence {
             dir: if config.appendonly { config.dir.join(&config.appenddirname) } else { snapshot.path() },
             has_log: config.appendonly,
             had_snapshot: snapshot.exists(),
             snapshot,
+            set_aside: Arc::new(SetAside::within(&config.dir)),
             policy: match config.appendfsync {
                 Fsync::Always => SyncPolicy::Always,
                 Fsync::EverySecond => SyncPolicy::EverySecond,
@@ -236,33 +242,37 @@ impl Persistence {
     /// cluster; clients get LOADING meanwhile. Returns the complete partitions, each with the epoch in which
     /// it last began empty.
     /// Fails if the directory is unusable; if a damaged partition `is_only_here`, so that no replica can
-    /// help; or if there are keys although this node has `no_cluster` yet, whose partitions would replace
+    /// help; or if there are keys although its `last_map` has no cluster yet, whose partitions would replace
     /// them.
     pub fn start(
         self: &Arc<Self>,
         is_only_here: OnlyHere<'_>,
-        no_cluster: bool,
+        last_map: &ClusterMap,
     ) -> Result<Vec<(PartitionId, Epoch)>, AnyError> {
+        self.shared.set_archive(Box::new(archive::NodeFiles(Arc::downgrade(self))));
+        let listed = self.set_aside.list(&self.shared);
+        listed.map_err(|error| format!("{}: {error}", self.set_aside.path().display()))?;
         if !self.has_log && !self.had_snapshot {
             // There is nothing to load, so no client gets LOADING.
-            return self.start_without_log(is_only_here, no_cluster);
+            return self.start_without_log(is_only_here, last_map);
         }
         *self.loading_since.lock() = Some(self.shared.clock().wall());
         self.shared.set_loading(true);
         let whole = if self.has_log {
+            self.snapshot.refuse_undecided().map_err(|error| self.at_snapshot(error))?;
             if self.had_snapshot {
                 if !self.snapshot.is_final() {
                     self.shared.restored_behind();
                 }
                 self.snapshot.move_to_log(&self.dir).map_err(|error| self.at_snapshot(error))?;
             }
-            let (plan, loaded) = self.load(is_only_here, no_cluster)?;
+            let (plan, loaded) = self.load(is_only_here, last_map)?;
             let log = plan.begin(&loaded.lost, self.log_options()).map_err(|error| error.to_string())?;
             load::allow_rewind(plan, &self.shared, self.threads, loaded.cuts);
             self.run_with_log(log, loaded.read, None)?;
             loaded.whole
         } else {
-            self.start_without_log(is_only_here, no_cluster)?
+            self.start_without_log(is_only_here, last_map)?
         };
         *self.loading_since.lock() = None;
         self.shared.set_loading(false);
@@ -272,22 +282,21 @@ impl Persistence {
     fn start_without_log(
         self: &Arc<Self>,
         is_only_here: OnlyHere<'_>,
-        no_cluster: bool,
+        last_map: &ClusterMap,
     ) -> Result<Vec<(PartitionId, Epoch)>, AnyError> {
         self.snapshot.tidy().map_err(|error| self.at_snapshot(error))?;
         let mut whole = Vec::new();
         if self.had_snapshot {
-            whole = self.load(is_only_here, no_cluster)?.1.whole;
+            whole = self.load(is_only_here, last_map)?.1.whole;
         }
         let was_final = self.snapshot.take_final().map_err(|error| self.at_snapshot(error))?;
         if self.had_snapshot && !was_final {
             self.shared.restored_behind();
         }
         let saver = Saver::new(
-            Arc::clone(&self.shared),
-            Standalone::new(self.snapshot.clone(), &self.shared),
-            Arc::clone(&self.directives),
-            self.snapshot.0.clone(),
+            self,
+            Standalone::new(self.snapshot.clone(), &self.shared, was_final),
+            self.snapshot.parent().to_owned(),
             Read::default(),
         );
         self.run_without_log(saver)?;
@@ -298,7 +307,7 @@ impl Persistence {
         format!("{}: {error}", self.snapshot.path().display())
     }
 
-    fn load(&self, is_only_here: OnlyHere<'_>, no_cluster: bool) -> Result<(Plan, Loaded), AnyError> {
+    fn load(&self, is_only_here: OnlyHere<'_>, last_map: &ClusterMap) -> Result<(Plan, Loaded), AnyError> {
         let disk = RealDisk::open(&self.dir).map_err(|error| format!("{}: {error}", self.dir.display()))?;
         let plan = Plan::read(Arc::new(disk.with_space(Arc::clone(&self.space))), Arc::clone(&self.progress))
             .map_err(|error| unreadable(&self.dir, &error))?;
@@ -320,13 +329,18 @@ impl Persistence {
         let loaded = load::load(&plan, &self.shared, &self.dir, self.threads, is_only_here)?;
         let keys = self.shared.keys_held();
         self.keys_loaded.store(keys, Ordering::Relaxed);
-        if no_cluster && keys > 0 {
+        if !last_map.is_bootstrapped() && keys > 0 {
             let dir = self.dir.display();
             return Err(format!(
                 "{dir} holds {keys} keys of a cluster that this node does not know: raft.log beside it is missing. Put all files of the \
                  node's directory back, or save the keys with `hypercache check {dir} --extract FILE` and move {dir} away"
             )
             .into());
+        }
+        if loaded.is_damaged {
+            self.set_aside.hold_damaged(&self.dir, last_map.history()).map_err(|error| {
+                format!("the damaged files cannot be kept in {}: {error}", self.set_aside.path().display())
+            })?;
         }
         Ok((plan, loaded))
     }
@@ -384,10 +398,10 @@ impl Persistence {
         }
     }
 
-    /// Starts a save of all data; `ended` is called with its outcome.
-    pub fn save(&self, ended: Option<Ended>) -> Result<(), SaveError> {
+    /// Starts a save; `ended` is called with its outcome. With a log, it covers only this node.
+    pub fn save(&self, scope: SaveScope, ended: Option<Ended>) -> Result<(), SaveError> {
         match self.running() {
-            Some(running) => running.saver.request(ended),
+            Some(running) => running.saver.request(scope, ended),
             None => Err(SaveError::Failed("the data is still being loaded".to_owned())),
         }
     }

@@ -20,6 +20,8 @@ pub(super) struct Loaded {
     pub(super) whole: Vec<(PartitionId, Epoch)>,
     /// Partitions that are not taken over.
     pub(super) lost: Vec<PartitionId>,
+    /// Whether any of them is damaged.
+    pub(super) is_damaged: bool,
     pub(super) read: Read,
     pub(super) cuts: Found,
 }
@@ -112,8 +114,13 @@ pub(super) fn load(
     {
         return Err(last_copy_damaged(dir, damage));
     }
-    let mut loaded =
-        Loaded { whole: Vec::new(), lost: Vec::new(), cuts: Found::default(), read: Read::default() };
+    let mut loaded = Loaded {
+        whole: Vec::new(),
+        lost: Vec::new(),
+        is_damaged: !plan.refused().is_empty(),
+        cuts: Found::default(),
+        read: Read::default(),
+    };
     for (recovered, states, read, found) in replay(plan, shared, threads, None)? {
         loaded.cuts.absorb(found);
         loaded.read.from_snapshot += read.from_snapshot;
@@ -166,6 +173,7 @@ impl Loaded {
             None => {
                 if let Some(damage) = damage {
                     tracing::error!(%damage, "a partition cannot be loaded");
+                    self.is_damaged = true;
                 }
                 shared.restore_nothing(found.partition);
                 self.lost.push(found.partition);

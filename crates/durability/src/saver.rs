@@ -1,23 +1,28 @@
 //! Snapshots of all partitions, written at a bounded rate while commands run, on request or when due.
 
 mod beside_log;
+mod cluster_save;
+mod failure;
 mod standalone;
 
 pub(crate) use beside_log::BesideLog;
+use failure::SaveFailure;
 pub(crate) use standalone::Standalone;
 
 use commands::host::SaveError;
 use commands::info::SavingInfo;
 use node::{Ended, LiveCopy, NoCopy, Shared, Tail};
 use parking_lot::{Condvar, Mutex};
-use persistence::{Failure, RecoveryError, SnapshotError, SnapshotSummary, SnapshotWriter};
+use persistence::{Failure, SnapshotError, SnapshotSummary, SnapshotWriter};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use stdx::{Mono, PartitionId, Seq, Wall};
 
+use super::Persistence;
 use super::load::Read;
+use super::set_aside::SetAside;
 use super::state::PartitionState;
 use config::Directives;
 
@@ -37,25 +42,27 @@ const FREE_SHARE: u64 = 8;
 /// partition that grows faster than the limit would never finish.
 const WRITTEN_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// Why a save that had begun did not complete.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum SaveFailure {
-    #[error(transparent)]
-    Io(#[from] std::io::Error),
-    #[error(transparent)]
-    Directory(#[from] RecoveryError),
-    #[error(transparent)]
-    Log(#[from] Failure),
-    #[error(transparent)]
-    Snapshot(#[from] SnapshotError),
-    #[error("partition {0} has been syncing for {PARTITION_TIMEOUT:?}")]
-    Syncing(PartitionId),
-    #[error("aborted because the server is stopping")]
-    Stopping,
-    #[error("cancelled")]
-    Cancelled,
-    #[error("the disk is nearly full: the remaining space is reserved for the log")]
-    DiskFull,
+/// What a save has to cover to count as a success.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SaveScope {
+    /// All partitions of the cluster.
+    Cluster,
+    /// Those of this node, if the cluster cannot save.
+    Node,
+}
+
+/// Why a save has begun.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Cause {
+    /// A client has asked for it.
+    Asked(SaveScope),
+    /// A save point is reached, the log has grown, or an earlier save has failed.
+    #[default]
+    Due,
+    /// Another node has begun it.
+    Awaited,
+    /// The last save no longer fits the cluster's nodes.
+    Outdated,
 }
 
 /// Where snapshots go: beside the append-only log, or to a directory of their own.
@@ -78,6 +85,18 @@ pub(crate) trait Destination: Send + Sync {
     }
     /// Whether other nodes are saving, and wait for this one.
     fn is_awaited(&self, _saver: &Saver) -> bool {
+        false
+    }
+    /// Whether the cluster needs a save although no save point is reached.
+    fn is_outdated(&self, _saver: &Saver) -> bool {
+        false
+    }
+    /// Whether the save in progress is one of the cluster, and has been given up.
+    fn is_aborted(&self) -> bool {
+        false
+    }
+    /// Whether the save in progress is one of the cluster, which has other copies of what is being synced here.
+    fn is_part(&self) -> bool {
         false
     }
     /// Runs a few times a second between saves. Returns whether this is still where snapshots go.
@@ -104,14 +123,15 @@ pub(crate) struct Saver {
     shared: Arc<Shared>,
     destination: Box<dyn Destination>,
     directives: Arc<Directives>,
+    set_aside: Arc<SetAside>,
     desk: Mutex<SaverState>,
     changed: Condvar,
     partitions_done: AtomicU64,
     has_saved: AtomicBool,
 }
 
-/// The callback for the outcome of a save, if its client waits.
-type Request = Option<Ended>;
+/// A client's request, with the callback for the outcome if the client waits.
+type Request = (SaveScope, Option<Ended>);
 
 /// Save requests and their outcomes.
 #[derive(Default)]
@@ -125,8 +145,11 @@ struct SaverState {
     running: Option<Mono>,
     /// The callback for the outcome of the requested save.
     tell: Option<Ended>,
-    /// The running save was begun by another node, and a client has asked for one more.
-    is_joined: bool,
+    /// Why the requested or running save has begun.
+    cause: Cause,
+    /// What the running save lacks of the cluster's data.
+    shortfall: Option<String>,
+    /// A request that waits for a save which neither a client nor a save point of this node has begun.
     next: Option<Request>,
     saves: u64,
     failure: Option<SaveFailure>,
@@ -147,17 +170,17 @@ struct SaverState {
 
 impl Saver {
     pub(crate) fn new(
-        shared: Arc<Shared>,
+        persistence: &Persistence,
         destination: impl Destination + 'static,
-        directives: Arc<Directives>,
         dir: PathBuf,
         read: Read,
     ) -> Saver {
         Saver {
             dir,
-            shared,
+            shared: Arc::clone(&persistence.shared),
             destination: Box::new(destination),
-            directives,
+            directives: Arc::clone(&persistence.directives),
+            set_aside: Arc::clone(&persistence.set_aside),
             desk: Mutex::new(SaverState {
                 base_bytes: read.from_snapshot,
                 found_bytes: read.from_log,
@@ -170,10 +193,10 @@ impl Saver {
     }
 
     /// Requests a save. The saver thread calls `ended` with its outcome.
-    pub(crate) fn request(&self, ended: Option<Ended>) -> Result<(), SaveError> {
+    pub(crate) fn request(&self, scope: SaveScope, ended: Option<Ended>) -> Result<(), SaveError> {
         let mut desk = self.desk.lock();
-        if desk.is_joined && desk.next.is_none() {
-            desk.next = Some(ended);
+        if matches!(desk.cause, Cause::Awaited | Cause::Outdated) && desk.next.is_none() {
+            desk.next = Some((scope, ended));
             return Ok(());
         }
         if desk.requested || desk.running.is_some() {
@@ -182,7 +205,7 @@ impl Saver {
         if desk.stopping {
             return Err(SaveError::Failed("the server stops".to_owned()));
         }
-        (desk.requested, desk.tell) = (true, ended);
+        (desk.requested, desk.cause, desk.tell) = (true, Cause::Asked(scope), ended);
         self.changed.notify_all();
         Ok(())
     }
@@ -246,6 +269,7 @@ impl Saver {
             if !self.directives.save().0.is_empty() {
                 self.destination.refresh();
             }
+            self.set_aside.review(&self.shared);
             let is_awaited = self.destination.is_awaited(self);
             let mut desk = self.desk.lock();
             if !desk.requested && !desk.stopping && !is_awaited {
@@ -259,10 +283,14 @@ impl Saver {
                 }
                 return false;
             }
-            desk.is_joined = is_awaited && !desk.requested;
-            if !desk.requested && !is_awaited && (self.shared.may_rewind() || !self.is_due(&desk, started)) {
-                continue;
-            }
+            desk.cause = match () {
+                () if desk.requested => desk.cause,
+                () if is_awaited => Cause::Awaited,
+                () if self.shared.may_rewind() => continue,
+                () if self.is_due(&desk, started) => Cause::Due,
+                () if self.has_paused(&desk) && self.destination.is_outdated(self) => Cause::Outdated,
+                () => continue,
+            };
             desk.requested = true;
             let now = self.now();
             (desk.running, desk.begun_at) = (Some(now), Some(now));
@@ -280,7 +308,7 @@ impl Saver {
 
     /// `stop-writes-on-bgsave-error`, which as in Redis needs save points.
     fn stops_writes(&self, desk: &SaverState) -> bool {
-        desk.failure.as_ref().is_some_and(|it| !matches!(it, SaveFailure::Syncing(_) | SaveFailure::Stopping))
+        desk.failure.as_ref().is_some_and(SaveFailure::is_of_disk)
             && self.directives.stop_writes_on_bgsave_error()
             && !self.directives.save().0.is_empty()
     }
@@ -294,10 +322,15 @@ impl Saver {
         self.destination.written().1.saturating_sub(desk.log_bytes) + desk.found_bytes
     }
 
+    /// Whether the last save began long enough ago for another that nobody has asked for.
+    fn has_paused(&self, desk: &SaverState) -> bool {
+        desk.begun_at.is_none_or(|at| self.now().since(at) >= FAILURE_PAUSE)
+    }
+
     fn is_due(&self, desk: &SaverState, started: Mono) -> bool {
         let now = self.now();
         let since = now.since(desk.saved_at.map_or(started, |(at, _)| at));
-        if desk.failure.is_some() && desk.begun_at.is_some_and(|at| now.since(at) < FAILURE_PAUSE) {
+        if desk.failure.is_some() && !self.has_paused(desk) {
             return false;
         }
         let changes = self.destination.written().0 - desk.records;
@@ -319,9 +352,16 @@ impl Saver {
         let mut desk = self.desk.lock();
         let took = desk.running.take().map(|began| self.now().since(began));
         let next = desk.next.take();
-        (desk.requested, desk.cancelled, desk.is_joined) = (next.is_some(), false, false);
-        let tell = std::mem::replace(&mut desk.tell, next.flatten());
+        (desk.requested, desk.cancelled) = (next.is_some(), false);
+        let cause =
+            std::mem::replace(&mut desk.cause, next.as_ref().map_or(Cause::Due, |it| Cause::Asked(it.0)));
+        let tell = std::mem::replace(&mut desk.tell, next.and_then(|it| it.1));
         desk.took = took;
+        let shortfall = desk.shortfall.take().inspect(|shortfall| tracing::warn!("{shortfall}"));
+        let error = match &outcome {
+            Ok(_) => shortfall.filter(|_| cause == Cause::Asked(SaveScope::Cluster)),
+            Err(failure) => Some(failure.to_string()),
+        };
         match outcome {
             Ok(summary) => {
                 desk.saves += 1;
@@ -329,6 +369,7 @@ impl Saver {
                 desk.failure = None;
                 (desk.records, desk.log_bytes, desk.base_bytes) = (records, bytes, summary.effect_bytes);
                 desk.found_bytes = 0;
+                desk.saved_at = Some((self.now(), self.shared.clock().wall()));
                 tracing::info!(
                     snapshot = summary.number,
                     bytes = summary.file_bytes,
@@ -337,7 +378,13 @@ impl Saver {
                     "saved"
                 );
             }
-            Err(SaveFailure::Cancelled) => return tracing::info!("saving cancelled"),
+            Err(SaveFailure::Cancelled) => tracing::info!("saving cancelled"),
+            // The node that has begun the save tries again.
+            Err(SaveFailure::Interrupted) if cause == Cause::Awaited => tracing::info!("saving interrupted"),
+            // Writes stay refused until this disk has taken a save.
+            Err(failure) if !failure.is_of_disk() && self.stops_writes(&desk) => {
+                tracing::info!(%failure, "saving failed");
+            }
             Err(failure) => {
                 if desk.stopping {
                     tracing::info!(%failure, "saving ended");
@@ -347,15 +394,10 @@ impl Saver {
                 desk.failure = Some(failure);
             }
         }
-        desk.saved_at = match desk.failure {
-            None => Some((self.now(), self.shared.clock().wall())),
-            Some(_) => desk.saved_at,
-        };
-        let failure = desk.failure.as_ref().map(ToString::to_string);
         self.shared.set_save_failed(self.stops_writes(&desk));
         drop(desk);
         if let Some(tell) = tell {
-            tell(failure.map_or(Ok(()), Err));
+            tell(error.map_or(Ok(()), Err));
         }
     }
 
@@ -390,7 +432,11 @@ impl Saver {
     }
 
     /// Waits until the other nodes are as far, unless this one is cut off from them.
-    fn await_cluster(&self, log: &mut dyn MarkedLog, is_done: impl Fn() -> bool) -> Result<(), SaveFailure> {
+    fn await_cluster(
+        &self,
+        log: &mut dyn MarkedLog,
+        mut is_done: impl FnMut() -> bool,
+    ) -> Result<(), SaveFailure> {
         while !is_done() && !self.desk.lock().is_final && self.shared.may_serve(self.now()) {
             self.check_can_continue()?;
             log.after_step()?;
@@ -425,7 +471,9 @@ impl Saver {
                     began = self.now();
                 }
                 Err(NoCopy::NotHeld) => return Ok(()),
-                Err(NoCopy::NotNow) if self.desk.lock().is_final => return Ok(()),
+                Err(NoCopy::NotNow) if self.desk.lock().is_final || self.destination.is_part() => {
+                    return Ok(());
+                }
                 Err(NoCopy::NotNow) => log.after_step()?,
             }
             if self.now().since(began) >= PARTITION_TIMEOUT {
@@ -473,6 +521,9 @@ impl Saver {
         }
         if self.desk.lock().cancelled {
             return Err(SaveFailure::Cancelled);
+        }
+        if self.destination.is_aborted() {
+            return Err(SaveFailure::Interrupted);
         }
         if self.disk_is_nearly_full() {
             return Err(SaveFailure::DiskFull);

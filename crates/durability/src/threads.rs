@@ -86,13 +86,7 @@ impl Persistence {
             snapshots: snapshots.into(),
             unfinished: unfinished.into(),
         };
-        let saver = Arc::new(Saver::new(
-            Arc::clone(&self.shared),
-            destination,
-            Arc::clone(&self.directives),
-            self.log_dir.clone(),
-            read,
-        ));
+        let saver = Arc::new(Saver::new(self, destination, self.log_dir.clone(), read));
         let shared = Arc::downgrade(&self.shared);
         self.space.watch(move |is_full| shared.upgrade().iter().for_each(|it| it.set_disk_full(is_full)));
         let (persistence, writing, saving) = (Arc::clone(self), Arc::clone(&journal), Arc::clone(&saver));

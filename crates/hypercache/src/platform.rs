@@ -14,7 +14,7 @@ use commands::stream::idempotence::IdempotenceLimits;
 use config::redis_only::{self, Verdict};
 use config::{BufferLimit, Directives, SetError, acl_file, redis_names};
 use control::Control;
-use durability::Persistence;
+use durability::{Persistence, SaveScope};
 use net::io::{self, Backend};
 use net::tls::Tls;
 use node::{Ended, Fragmentation, Limits, Platform, ProposalAnswer, ProposalOutcome, SoftLimit};
@@ -197,6 +197,13 @@ impl ServerPlatform {
     pub fn set_io(&self, threads: &io::Threads) {
         if self.io.set((threads.backend(), threads.handle())).is_err() {
             tracing::error!("the io threads were set twice");
+        }
+    }
+
+    fn request_save(&self, scope: SaveScope, ended: Option<Ended>) -> Result<(), SaveError> {
+        match self.persistence.get() {
+            Some(persistence) => persistence.save(scope, ended),
+            None => Err(SaveError::Failed("this node keeps nothing on disk".to_owned())),
         }
     }
 }
@@ -465,10 +472,7 @@ impl Platform for ServerPlatform {
     }
 
     fn save(&self, ended: Option<Ended>) -> Result<(), SaveError> {
-        match self.persistence.get() {
-            Some(persistence) => persistence.save(ended),
-            None => Err(SaveError::Failed("this node keeps nothing on disk".to_owned())),
-        }
+        self.request_save(SaveScope::Cluster, ended)
     }
 
     fn cancel_save(&self) -> bool {
@@ -488,7 +492,7 @@ impl Platform for ServerPlatform {
             }
             shutdown.saved(mode.now, outcome.is_err() && !mode.force);
         };
-        match self.save(Some(Box::new(saved))) {
+        match self.request_save(SaveScope::Node, Some(Box::new(saved))) {
             Ok(()) => {}
             Err(SaveError::Failed(reason)) => {
                 tracing::error!(%reason, "SHUTDOWN SAVE could not save");

@@ -34,6 +34,7 @@ pub use base::proposal::{ProposalAnswer, ProposalOutcome, replace_users};
 pub use base::slab::{SlabId, SlabId as Key};
 pub use base::stats;
 pub use partition::journal::{Journal, Tail};
+pub use shared::archive::{Archive, WholeCopy};
 pub use shared::backup::{BackupStats, TOO_MANY_BACKUPS};
 pub use shared::coordinator::Coordinator;
 pub use shared::cuts::Recovery;

@@ -150,6 +150,8 @@ pub(crate) struct State {
     /// The last record of complete data that is held without a role: restored at startup, or kept when the
     /// role ended because it is likely to be needed again.
     unowned: Option<Seq>,
+    /// The store has the beginning of a copy that is being read from a snapshot while the node runs.
+    pub(crate) is_restoring: bool,
     /// Where the bytes of the store are counted, and how many are.
     pub(crate) meter: Arc<DataMeter>,
     pub(crate) counted_bytes: u64,
@@ -222,6 +224,7 @@ impl State {
             outrun_snapshots: 0,
             uses_logged_in: Epoch(0),
             unowned: None,
+            is_restoring: false,
             meter: Arc::new(DataMeter::unused()),
             pooled: None,
             unpersisted: Box::default(),
@@ -267,6 +270,13 @@ impl State {
     pub(crate) fn restored(&mut self, born: Epoch, at: Seq) {
         debug_assert!(matches!(self.role, Role::None), "data is restored before the partition has a role");
         (self.born, self.unowned) = (born, Some(at));
+    }
+
+    /// Drops the beginning of a copy that was being read from a snapshot, if there is one.
+    pub(crate) fn abandon_restore(&mut self) {
+        if std::mem::take(&mut self.is_restoring) {
+            self.store.clear();
+        }
     }
 
     /// Drops data that is held without a role, if any, and returns it to be freed.

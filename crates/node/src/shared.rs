@@ -1,5 +1,6 @@
 //! What the workers of a node share: partitions, routing, lease, subscriptions, statistics, mailboxes.
 
+pub(crate) mod archive;
 pub(crate) mod backup;
 mod big_keys;
 pub(crate) mod clients;
@@ -189,6 +190,7 @@ pub struct Shared {
     pub(crate) telemetry: Telemetry,
     pub(crate) backups: BackupState,
     cuts: cuts::Cuts,
+    archived: archive::Archived,
     followers: followers::Followers,
     /// On a standby: the source's time up to which it has all changes, in Unix milliseconds.
     followed_up_to: AtomicU64,
@@ -230,6 +232,7 @@ impl Shared {
             telemetry: Telemetry::new(config.workers),
             backups: BackupState::default(),
             cuts: cuts::Cuts::default(),
+            archived: archive::Archived::default(),
             followers: followers::Followers::default(),
             followed_up_to: AtomicU64::new(0),
             has_gaps: false.into(),

@@ -5,7 +5,7 @@
 
 use stdx::{Epoch, MapVersion};
 
-use super::{ClusterMap, DesiredCache, MemberState};
+use super::{ClusterMap, DesiredCache, FeatureLevel, MemberState};
 
 /// The jump applied to every monotonic counter.
 pub(crate) const LEAP: u64 = 1_000_000_000;
@@ -19,6 +19,9 @@ impl ClusterMap {
         self.libraries.version += LEAP;
         self.leap_stores();
         self.note_setback(LEAP);
+        if self.feature_level >= FeatureLevel::V0_3 {
+            self.saves.leap();
+        }
         for member in self.members.values_mut() {
             member.state = MemberState::Down;
         }

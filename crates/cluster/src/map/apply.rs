@@ -34,6 +34,7 @@ impl ClusterMap {
             self.version = MapVersion(self.version.0 + 1);
             self.raise_primary_epochs(&before);
             self.open_confirmed_database();
+            self.saves.interrupt_if(|node| !self.members.get(&node).is_some_and(Member::is_alive));
             if self.store_homes() != store_homes {
                 self.desired = DesiredCache::default();
             }
@@ -70,6 +71,7 @@ impl ClusterMap {
                 self.report_config(*node, config, *hash_key).map(|it| effects.changed |= it)
             }
             MapCommand::Stores(command) => self.change_stores(command).map(|it| effects.changed |= it),
+            MapCommand::Save(command) => self.change_saves(command).map(|it| effects.changed |= it),
             MapCommand::Register { member } => self.register(member, effects),
             MapCommand::NodesDown(nodes) => self.nodes_down(nodes, effects),
             MapCommand::Leave { node } => self.leave(*node, effects),
@@ -201,6 +203,11 @@ impl ClusterMap {
     ) {
         let mut primaries = self.primaries();
         let unconfirmed: BTreeMap<_, _> = restart.unconfirmed.iter().copied().collect();
+        self.saves.interrupt_if(|awaited| awaited == node);
+        if restart.is_behind && self.feature_level >= FeatureLevel::V0_3 {
+            // Its snapshot is an older copy, although the process may have ended before it could say so.
+            self.last_copy_policies.entry(node).or_insert(LastCopyPolicy::OlderCopy);
+        }
         let policy = self.last_copy_policy().max(self.last_copy_policy_of(node));
         for index in 0..self.assignments.len() {
             let assignment = &self.assignments[index];

@@ -117,6 +117,8 @@ pub enum MapCommand {
         /// The relative share of each member that was considered. Without any, the ring decides again.
         shares: Vec<(NodeId, u64)>,
     },
+    /// A step of a save of nodes without a log. From [`FeatureLevel::V0_3`] on.
+    Save(super::SaveCommand),
 }
 
 impl MapCommand {

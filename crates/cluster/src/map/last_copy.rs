@@ -18,10 +18,11 @@ pub enum LastCopyPolicy {
 }
 
 impl ClusterMap {
-    /// The policy in force: the most cautious that a living member has set.
+    /// The policy in force: the most cautious that a living member has set. Snapshots count as older copies.
     pub fn last_copy_policy(&self) -> LastCopyPolicy {
         let living = self.last_copy_policies.iter().filter(|(node, _)| self.is_alive(**node));
-        living.map(|(_, policy)| *policy).max().unwrap_or_default()
+        let least = if self.saves.has_parts() { LastCopyPolicy::OlderCopy } else { LastCopyPolicy::Empty };
+        living.map(|(_, policy)| *policy).fold(least, Ord::max)
     }
 
     /// How many partitions have lost their last in-sync copy since the map `before`.

@@ -97,7 +97,7 @@ impl ClusterMap {
 mod tests {
     use super::super::tests::{done, member, with_in_sync};
     use super::*;
-    use crate::{MapCommand, Member, PartitionOp};
+    use crate::{MapCommand, Member, MemberConfig, PartitionOp};
     use stdx::NodeId;
 
     const PARTITION: PartitionId = PartitionId(0);
@@ -136,7 +136,11 @@ mod tests {
 
     #[test]
     fn the_history_grows_whenever_acknowledged_writes_may_be_gone() {
-        let losses: [fn(&mut ClusterMap); 4] = [
+        let losses: [fn(&mut ClusterMap); 5] = [
+            |map| {
+                let config = MemberConfig { set_aside: vec!["a".to_owned()], ..MemberConfig::default() };
+                map.apply(&MapCommand::ReportConfig { node: NodeId(2), config, hash_key: 1 });
+            },
             |map| drop(map.apply(&MapCommand::Register { member: member(1, 2) })),
             |map| restart_alone(map, Restart { is_behind: true, unconfirmed: Vec::new() }),
             |map| {

@@ -79,6 +79,9 @@ pub struct MemberConfig {
     /// It has no memory for more of its log either, so its replicas cannot wait to be replaced.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_log_overflowing: bool,
+    /// The directories in which it keeps copies that the cluster has continued without. From feature level 9 on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub set_aside: Vec<String>,
 }
 
 impl ClusterMap {
@@ -97,9 +100,14 @@ impl ClusterMap {
         self.config_of(node).is_some_and(|it| it.has_full_disk)
     }
 
-    /// Whether that of any member does.
+    /// Whether the log of any member lacks space.
     pub fn has_full_disks(&self) -> bool {
         self.member_configs.values().any(|it| it.has_full_disk)
+    }
+
+    /// The directories in which `node` keeps copies that the cluster has continued without.
+    pub fn set_aside_at(&self, node: NodeId) -> &[String] {
+        self.config_of(node).map_or(&[], |it| &it.set_aside)
     }
 
     /// The name by which cluster clients reach `node`, if it has one.
@@ -141,6 +149,8 @@ impl ClusterMap {
         if config.has_full_disk != self.has_full_disk(node) {
             self.desired = DesiredCache::default();
         }
+        // Only now is it known that a partition has lost writes at one of its branches.
+        self.note_setback(config.set_aside.iter().any(|path| !self.set_aside_at(node).contains(path)).into());
         Ok(self.member_configs.insert(node, config.clone()).as_ref() != Some(config))
     }
 }

@@ -264,12 +264,14 @@ impl LeaderTerm {
     /// A member that is down, has no vote, and either has a namesake in its place or has long been down. Last
     /// copies are given up only for a namesake, and only if they were in memory alone.
     fn gone_for_good(&self, map: &ClusterMap, now: Mono) -> Option<NodeId> {
+        let has_saved = |id, node| map.saves().holders_of(id).any(|holder| holder == node);
         let is_gone = |member: &Member, since: Mono| match map.is_replaced(member) {
             true => !self.keeps_log || drained(map, member.node),
             false => {
                 now.since(since) >= self.forget_after
                     && !map.draining.contains(&member.node)
                     && drained(map, member.node)
+                    && !map.iter().any(|(id, it)| it.is_lost && has_saved(id, member.node))
             }
         };
         let mut down = self.down_since.iter().filter(|(node, _)| !self.voters.contains(node));

@@ -33,6 +33,9 @@ impl Destination for BesideLog {
         if self.journal.space.is_full() && !saver.disk_is_nearly_full() {
             self.journal.space.recheck();
         }
+        if !self.lacks_base() {
+            super::cluster_save::answer_with_log(&saver.shared);
+        }
         true
     }
 

@@ -67,6 +67,7 @@ pub(crate) fn status() -> Value {
         "partitions": "integer", "settled": "boolean", "misplaced": "integer", "leader": ["string", "null"],
         "node": "string", "id": "string", "quorum": "boolean", "failure?": "string", "members": member_list(),
         "feature_level": "integer", "feature_level_supported": "integer", "differing_settings": "object",
+        "set_aside?": array(&object(&json!({"node": "string", "path": "string"}))),
         "full_disks?": "array", "followers?": "array", "backup_error?": "string",
         "standby?": object(&json!({
             "source": "string", "syncing": "boolean", "error": ["string", "null"], "lag_ms": ["integer", "null"],

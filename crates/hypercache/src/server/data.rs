@@ -2,7 +2,7 @@
 
 use super::AnyError;
 use crate::shutdown::Shutdown;
-use cluster::{ClusterMap, LastCopyPolicy};
+use cluster::{ClusterMap, FeatureLevel, LastCopyPolicy};
 use config::Config;
 use durability::Persistence;
 use std::net::TcpListener;
@@ -49,12 +49,13 @@ pub(super) fn load(
         Some(assignment) => assignment.in_sync == [me],
         None => !last_map.is_bootstrapped(),
     };
-    let loaded = persistence.start(&is_only_here, !last_map.is_bootstrapped())?;
+    let loaded = persistence.start(&is_only_here, last_map)?;
     // An old snapshot must not displace a replica that is merely out of reach. The leader turns to it once
     // no in-sync copy is left.
     let is_older_copy = persistence.is_behind()
         && !last_map.is_sole_member(me)
-        && last_map.last_copy_policy_of(me) != LastCopyPolicy::Empty;
+        && (last_map.feature_level() >= FeatureLevel::V0_3
+            || last_map.last_copy_policy_of(me) != LastCopyPolicy::Empty);
     Ok(if is_older_copy { Vec::new() } else { loaded })
 }
 

@@ -210,7 +210,9 @@ fn mark(dir: &Path, marker: Option<&str>) -> Result<(), String> {
 fn save(persistence: &Persistence) -> Result<(), AnyError> {
     loop {
         let (tell, outcome) = mpsc::channel();
-        match persistence.save(Some(Box::new(move |saved| drop(tell.send(saved))))) {
+        match persistence
+            .save(durability::SaveScope::Node, Some(Box::new(move |saved| drop(tell.send(saved)))))
+        {
             Ok(()) => return Ok(outcome.recv()??),
             Err(SaveError::InProgress) => std::thread::sleep(POLL_PERIOD),
             Err(SaveError::Failed(reason)) => return Err(reason.into()),

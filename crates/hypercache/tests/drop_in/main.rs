@@ -1,5 +1,6 @@
 //! Real nodes with the directives, data files and large requests of a Redis installation.
 
+mod cluster_saves;
 mod dialect;
 mod limits;
 #[path = "../quorum/process.rs"]

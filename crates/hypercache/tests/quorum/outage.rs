@@ -1,11 +1,10 @@
 //! All nodes end, and one disk comes back worse or not at all: the best copy of every partition wins.
 
-use crate::process::{Process, cluster, is_ready, wait_formed, wait_until};
-use crate::support::Wait;
+use crate::process::{Process, cluster, copy_directory, is_ready, wait_formed, wait_until};
+use crate::support::{Wait, program};
 use crate::with_witness_and;
 use std::fs;
 use std::ops::Range;
-use std::path::Path;
 
 const FLAGS: &[&str] = &["--appendonly", "yes", "--appendfsync", "always", "--partitions", "16"];
 const KEYS: usize = 120;
@@ -49,17 +48,6 @@ fn change_log(node: &Process, change: impl FnOnce(&mut Vec<u8>, usize)) {
     fs::write(&path, bytes).expect("a writable directory");
 }
 
-fn copy_directory(from: &Path, to: &Path) {
-    fs::create_dir(to).expect("a writable directory");
-    for entry in fs::read_dir(from).expect("a directory").map(|entry| entry.expect("readable")) {
-        if entry.path().is_dir() {
-            copy_directory(&entry.path(), &to.join(entry.file_name()));
-        } else {
-            fs::copy(entry.path(), to.join(entry.file_name())).expect("a writable directory");
-        }
-    }
-}
-
 #[test]
 fn nothing_is_lost_if_the_last_to_stop_never_returns() {
     let mut nodes = filled_cluster();
@@ -78,6 +66,45 @@ fn nothing_is_lost_if_the_last_to_stop_has_a_flipped_bit() {
     nodes.iter_mut().for_each(Process::restart);
     wait_formed(&nodes.iter().collect::<Vec<_>>());
     check_all(&nodes[0]);
+    wait_until(&nodes[0], |node| {
+        fs::read_dir(node.data_dir().join("set-aside")).into_iter().flatten().count() == 0
+    });
+}
+
+#[test]
+fn damaged_logs_are_set_aside_if_no_node_has_a_sound_one() {
+    const DAMAGED: &[u8] = b"in all copies";
+    let mut nodes = filled_cluster();
+    assert_eq!(nodes[0].client().ask(&["SET", "damaged", str::from_utf8(DAMAGED).expect("text")]), "OK");
+    // Later records tell damage from a torn end.
+    write(&nodes[0], 0..KEYS);
+    nodes.iter().for_each(Process::pause);
+    nodes.iter_mut().for_each(Process::kill);
+    for node in &nodes {
+        change_log(node, |bytes, _| {
+            let place = bytes.windows(DAMAGED.len()).position(|it| it == DAMAGED);
+            place.into_iter().for_each(|place| bytes[place] ^= 1);
+        });
+    }
+    nodes.iter_mut().for_each(Process::restart);
+    wait_formed(&nodes.iter().collect::<Vec<_>>());
+    assert!(nodes[0].client().ask(&["DBSIZE"]).parse::<usize>().expect("a number") < KEYS);
+    wait_until(&nodes[0], |node| node.status()["set_aside"].as_array().is_some_and(|it| it.len() == 2));
+    load_what_is_set_aside(&nodes[0], 1);
+    check_all(&nodes[0]);
+}
+
+/// Extracts the first directory that the status names, and loads its keys. `check` has to exit with this code.
+fn load_what_is_set_aside(node: &Process, code: i32) {
+    let path = node.status()["set_aside"][0]["path"].as_str().expect("a path").to_owned();
+    let file = node.data_dir().with_file_name("rescued.resp");
+    let output = program().args(["check", &path, "--extract"]).arg(&file).output().expect("it runs");
+    assert_eq!(output.status.code(), Some(code), "{output:?}");
+    let mut client = node.client();
+    client.send(&[fs::read(file).expect("it is written"), b"ECHO end\r\n".to_vec()].concat()).expect("sent");
+    for reply in std::iter::repeat_with(|| client.reply()).take_while(|reply| reply != "end") {
+        assert!(!reply.starts_with('-'), "{reply}");
+    }
 }
 
 /// Whichever node registers last, one of the rounds gives it the short log.
@@ -118,6 +145,85 @@ fn an_older_directory_loses_against_its_replicas() {
     wait_formed(&nodes.iter().collect::<Vec<_>>());
     check_all(&nodes[0]);
     nodes[0].client().check(&[("ACL USERS", "default later")]);
+}
+
+/// Starts all nodes but the second, and that one only once they serve every key without it.
+fn start_with_a_late_node(nodes: &mut [Process]) {
+    nodes[0].restart();
+    nodes[2].restart();
+    wait_until(&nodes[0], |node| {
+        let serves = |number| !node.client().ask(&["GET", &format!("key:{number}")]).starts_with('-');
+        node.has_clients_port() && (0..KEYS).all(serves)
+    });
+    nodes[1].restart();
+    wait_formed(&nodes.iter().collect::<Vec<_>>());
+}
+
+/// The first node returns with an old directory, so that only the second has some of the keys.
+fn lose_the_keys_of_the_second_node(nodes: &mut [Process]) {
+    let data = nodes[0].data_dir();
+    let backup = data.with_extension("old");
+    write(&nodes[0], 0..KEYS / 2);
+    nodes[0].pause();
+    copy_directory(&data, &backup);
+    nodes[0].resume();
+    write(&nodes[0], KEYS / 2..KEYS);
+    nodes.iter().for_each(Process::pause);
+    nodes.iter_mut().for_each(Process::kill);
+    fs::remove_dir_all(&data).and_then(|()| fs::rename(&backup, &data)).expect("a writable directory");
+}
+
+#[test]
+fn a_late_node_sets_aside_the_writes_that_the_cluster_has_continued_without() {
+    let mut nodes = cluster(&["one", "two", "three"], FLAGS);
+    lose_the_keys_of_the_second_node(&mut nodes);
+    start_with_a_late_node(&mut nodes);
+    assert_ne!(nodes[0].client().ask(&["DBSIZE"]), KEYS.to_string());
+    wait_until(&nodes[2], |node| node.status()["set_aside"][0]["node"] == "two");
+    let path = nodes[2].status()["set_aside"][0]["path"].as_str().expect("a path").to_owned();
+    assert!(nodes[2].command(&["cluster", "status"]).contains(&path) && nodes[1].log().contains(&path));
+
+    nodes[1].kill();
+    nodes[1].restart();
+    wait_formed(&nodes.iter().collect::<Vec<_>>());
+    assert_eq!(nodes[2].status()["set_aside"].as_array().map(Vec::len), Some(1));
+    load_what_is_set_aside(&nodes[0], 0);
+    check_all(&nodes[0]);
+    fs::remove_dir_all(path).expect("a writable directory");
+    wait_until(&nodes[2], |node| node.status()["set_aside"].is_null());
+}
+
+#[test]
+fn a_late_node_that_cannot_set_its_writes_aside_keeps_them_and_does_not_serve() {
+    let mut nodes = cluster(&["one", "two", "three"], FLAGS);
+    lose_the_keys_of_the_second_node(&mut nodes);
+    let obstacle = nodes[1].data_dir().join("set-aside/incomplete");
+    fs::create_dir(nodes[1].data_dir().join("set-aside"))
+        .and_then(|()| fs::write(&obstacle, ""))
+        .expect("written");
+    nodes[0].restart();
+    nodes[2].restart();
+    wait_until(&nodes[0], |node| {
+        node.has_clients_port() && node.client().ask(&["DBSIZE"]).parse::<u64>().is_ok()
+    });
+    nodes[1].restart();
+    wait_until(&nodes[1], |node| {
+        node.status()["failure"].as_str().is_some_and(|it| it.contains("set aside"))
+    });
+    nodes[1].kill();
+    fs::remove_file(obstacle).expect("removed");
+    nodes[1].restart();
+    wait_until(&nodes[2], |node| node.status()["set_aside"][0]["node"] == "two");
+}
+
+#[test]
+fn a_late_node_without_further_writes_sets_nothing_aside() {
+    let mut nodes = filled_cluster();
+    nodes.iter().for_each(Process::pause);
+    nodes.iter_mut().for_each(Process::kill);
+    start_with_a_late_node(&mut nodes);
+    check_all(&nodes[1]);
+    assert!(nodes.iter().all(|node| !node.data_dir().join("set-aside").exists()));
 }
 
 #[test]

@@ -196,6 +196,18 @@ impl Drop for Process {
     }
 }
 
+/// Copies a directory with all that is in it.
+pub(crate) fn copy_directory(from: &Path, to: &Path) {
+    std::fs::create_dir(to).expect("a writable directory");
+    for entry in std::fs::read_dir(from).expect("a directory").map(|entry| entry.expect("readable")) {
+        if entry.path().is_dir() {
+            copy_directory(&entry.path(), &to.join(entry.file_name()));
+        } else {
+            std::fs::copy(entry.path(), to.join(entry.file_name())).expect("a writable directory");
+        }
+    }
+}
+
 fn log_in(dir: &Path) -> String {
     std::fs::read_to_string(dir.join("stderr")).unwrap_or_default()
 }

@@ -105,6 +105,7 @@ pub(crate) struct Copying {
     pub(crate) written: Vec<u8>,
     /// Rather than keep more of them, it starts again.
     pub(crate) written_bytes_max: Option<usize>,
+    /// It has had more of them than that, or its tail has records beyond the last cut.
     pub(crate) is_outrun: bool,
     /// Set once the last chunk is taken, if later records belong to the snapshot too.
     pub(crate) tail: Option<Tail>,

@@ -160,7 +160,8 @@ impl State {
         self.awaited.clear();
         self.open_cuts.clear();
         self.readers = Readers::default();
-        self.copying = None;
+        // A tail goes on in any role, as the journal does, for as long as the data stays.
+        self.copying.take_if(|it| it.tail.is_none() || void || stage == FollowerStage::Syncing);
         if void || next == MapRole::None {
             self.watches.clear();
             self.backlog = None;

@@ -401,6 +401,10 @@ impl Coordinator {
 
 /// The change that drops a replica which the ring does not want.
 fn surplus(map: &ClusterMap, partition: PartitionId, assignment: &Assignment) -> Option<PartitionOp> {
+    // A save in progress may have read the partition only from the nodes that had it at first.
+    if map.saves().running().is_some() {
+        return None;
+    }
     let node = planner::surplus_replica(assignment, map.known_desired()?.get(usize::from(partition.0))?)?;
     (!map.has_full_disk(node) || assignment.replicas().count() > 1).then_some(PartitionOp::DropInSync(node))
 }

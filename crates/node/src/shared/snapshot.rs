@@ -9,6 +9,7 @@ use crate::partition::{Copying, PartitionLocks};
 use crate::shared::Shared;
 use crate::wire::Route;
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use stdx::{Cursor, Epoch, PartitionId, Seq};
 
@@ -89,16 +90,25 @@ impl Shared {
         }
     }
 
-    /// Ends the snapshots of all partitions at one moment.
-    pub fn end_copies(&self) {
-        let partition_locks = self.partition_locks();
+    /// Ends the snapshots of all partitions at one moment. Returns the in-sync copies whose tails have had
+    /// every record up to their last cut; `None` if any tail has gone beyond it.
+    pub fn end_copies(&self) -> Option<BTreeSet<PartitionId>> {
+        let (partition_locks, map) = (self.partition_locks(), self.map());
         let routes: Vec<_> = partition_locks
             .iter()
             .map(|handle| Route { partition: handle.id, primary_epoch: Epoch(0) })
             .collect();
-        if let Some(mut locked) = partition_locks.lock(&routes) {
-            locked.states(&routes).into_iter().for_each(|(_, state)| state.copying = None);
+        let mut locked = partition_locks.lock(&routes)?;
+        let mut exact = BTreeSet::new();
+        let mut is_outrun = false;
+        for (id, state) in locked.states(&routes) {
+            let Some(copying) = state.copying.take().filter(|it| it.tail.is_some()) else { continue };
+            is_outrun |= copying.is_outrun;
+            if map.assignment(id).is_some_and(|it| it.in_sync.contains(&self.me())) {
+                exact.insert(id);
+            }
         }
+        (!is_outrun).then_some(exact)
     }
 
     /// The id of the cluster whose data this node holds, and its number of partitions; known before any map.
@@ -156,7 +166,7 @@ impl LiveCopy {
     }
 
     /// Like [`LiveCopy::take`]. `at_end` gets the last record's sequence, and may ask for all later records
-    /// until [`Shared::end_copies`] or a change of role.
+    /// until [`Shared::end_copies`] or until the data is dropped.
     pub fn take_with_tail(
         &mut self,
         at_end: impl FnOnce(Seq) -> Option<Tail>,

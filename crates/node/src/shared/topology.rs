@@ -76,6 +76,9 @@ impl Shared {
         self.make_partitions(map.cluster_id, map.partitions);
         self.follow_stores(&map);
         let before = self.map();
+        if !self.set_losing_copies_aside(&before, &map) {
+            return;
+        }
         self.rewind(&before, &map);
         self.follow_cuts(&map);
         self.note_return(&before, &map);
@@ -169,6 +172,7 @@ impl Shared {
             let given_up: Vec<_> = if is_short { state.give_up_replies().collect() } else { Vec::new() };
             let is_discarded =
                 state.born() != assignment.born && state.is_whole().is_some() && !state.store.is_empty();
+            state.abandon_restore();
             self.observe_cut(state.store.cut());
             self.note_gaps(&mut state, before.assignment(handle.id), assignment);
             let mut change = state.assign(self.me(), assignment, keep, is_alone, now, self.clock.wall());

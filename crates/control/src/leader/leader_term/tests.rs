@@ -15,7 +15,7 @@ fn at(ms: u64) -> Mono {
 }
 
 /// A member as it first registers.
-pub(in super::super) fn member(node: NodeId) -> Member {
+pub(crate) fn member(node: NodeId) -> Member {
     let address = SocketAddr::from(([127, 0, 0, 1], 1));
     Member {
         node,

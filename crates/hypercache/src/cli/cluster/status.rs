@@ -88,7 +88,20 @@ fn render(status: &Value) -> String {
     for name in status["full_disks"].as_array().into_iter().flatten() {
         out += &format!("\nThe disk of {name} is full.\n");
     }
-    out + &memory(&status["memory"]) + &differing_settings(status)
+    out + &set_aside(status) + &memory(&status["memory"]) + &differing_settings(status)
+}
+
+/// A line for each directory with writes that the cluster lacks.
+fn set_aside(status: &Value) -> String {
+    let mut out = String::new();
+    for copy in status["set_aside"].as_array().into_iter().flatten() {
+        let (node, path) = (text(&copy["node"]), text(&copy["path"]));
+        out += &format!(
+            "\nThe cluster has continued without writes that {node} has SET ASIDE. To get them, run `hypercache check \
+             {path} --extract FILE` there; then remove that directory.\n"
+        );
+    }
+    out
 }
 
 fn standby(standby: &Value) -> String {

@@ -1,10 +1,18 @@
 //! Nodes without a log save together, so that their snapshots end with the same cut.
+//!
+//! The map says which save is in progress and whom it waits for. Below feature level 9 it cannot, so there
+//! the nodes that keep snapshots [offer](Shared::offer_saves) to take part, and join a save that they hear of.
 
 use super::Progress;
 use crate::shared::Shared;
+use crate::wire::cuts::Report;
+use cluster::MapCommand;
+use cluster::map::SaveCommand;
 
 /// That cut comes so many after the last node has read its partitions. All must know it before it begins.
 const NOTICE_CUTS: u64 = 12;
+/// The notice doubles with each save that fails, in case a node has learned the cut too late; but only so often.
+const NOTICE_DOUBLINGS_MAX: u64 = 4;
 
 impl Progress {
     /// The number of a save that other nodes have begun without this one.
@@ -22,37 +30,57 @@ impl Shared {
         takes_part && progress.save_of_others().is_some()
     }
 
-    /// Begins or joins a save; false if no other node would take part.
-    pub fn begin_common_save(&self) -> bool {
-        let mut progress = self.cuts.progress.lock();
-        let Some(theirs) = progress.peers.values().filter_map(|it| it.save).max() else { return false };
-        let next = theirs.max(progress.own.save.unwrap_or(0)) + 1;
-        progress.own.save = Some(progress.save_of_others().unwrap_or(next));
-        (progress.own.copied, progress.own.is_saving, progress.own.wanted) = (0, true, self.present_cut());
-        self.choose_marks(&progress);
-        true
+    /// The number of the save to begin or join, by the offers; `None` if no other node would take part.
+    pub fn offered_save(&self) -> Option<u64> {
+        let progress = self.cuts.progress.lock();
+        let theirs = progress.peers.values().filter_map(|it| it.save).max()?;
+        Some(progress.save_of_others().unwrap_or(theirs.max(progress.own.save.unwrap_or(0)) + 1))
     }
 
-    /// Once this node has read its partitions: whether their tails have all records of the common cut, and no more.
-    pub fn has_reached_common_cut(&self) -> bool {
+    /// Proposes a step of a save. The map shows whether it was taken.
+    pub fn propose_save(&self, command: SaveCommand) {
+        let answer = |outcome| tracing::debug!(?outcome, "a step of a save was proposed");
+        self.platform.propose(MapCommand::Save(command), Box::new(answer));
+    }
+
+    /// Before this node reads its partitions for the save `number`.
+    pub fn begin_common_save(&self, number: u64) {
+        let mut progress = self.cuts.progress.lock();
+        progress.own.save = Some(number);
+        (progress.own.copied, progress.own.is_saving, progress.own.wanted) = (0, true, self.present_cut());
+        self.choose_marks(&progress);
+    }
+
+    /// Once this node has read its partitions: the common cut, if their tails have all records up to it.
+    pub fn reached_common_cut(&self) -> Option<u64> {
+        let map = self.map();
+        let saves = map.saves();
         let mut progress = self.cuts.progress.lock();
         if progress.own.copied == 0 {
             progress.own.copied = self.present_cut();
         }
         let own = progress.own;
         if own.wanted > own.copied {
-            return progress.closed() >= own.wanted;
+            return (progress.closed() >= own.wanted).then_some(own.wanted);
         }
-        let partners = || progress.reports().filter(|it| it.save.is_some() && it.save <= own.save);
-        if partners().all(|it| it.save == own.save && it.copied > 0) {
-            let cut = partners().map(|it| it.copied).fold(0, u64::max) + NOTICE_CUTS;
+        let has_read = |it: &Report| it.save == own.save && it.copied > 0;
+        let have_all_read = match saves.running() {
+            Some(_) => saves.awaited().all(|node| progress.peers.get(&node).is_none_or(has_read)),
+            None => progress.reports().filter(|it| it.save.is_some() && it.save <= own.save).all(has_read),
+        };
+        if have_all_read {
+            let last_read =
+                progress.reports().filter(|it| has_read(it)).map(|it| it.copied).fold(0, u64::max);
+            let cut = last_read + (NOTICE_CUTS << saves.failures().min(NOTICE_DOUBLINGS_MAX));
             progress.own.wanted = cut;
             drop(progress);
             for handle in self.partition_locks().iter() {
-                handle.state.lock().copying.iter_mut().for_each(|copying| copying.last_cut = Some(cut));
+                let mut state = handle.state.lock();
+                let is_late = state.store.cut() > cut;
+                state.copying.iter_mut().for_each(|it| (it.last_cut, it.is_outrun) = (Some(cut), is_late));
             }
         }
-        false
+        None
     }
 
     /// The save has its data, or has failed.
