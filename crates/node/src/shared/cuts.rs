@@ -166,7 +166,13 @@ impl Shared {
     fn seal(&self, progress: &mut Progress, now: Mono) {
         let Some(durable) = progress.own.durable else { return self.write_last_seal(progress) };
         let cut = if planted("seal-what-is-not-closed") { self.present_cut() } else { progress.closed() };
-        if cut > progress.seal.cut
+        // Once writes have stopped, one more seal says that all of them are settled. Otherwise an old disk
+        // could take the cluster back behind them, however long ago they were.
+        let has_settled = progress.settled > progress.seal.settled
+            && progress.settled >= progress.seal.cut
+            && !planted("leave-the-last-seal-unsettled");
+        let cut = cut.max(progress.seal.cut);
+        if (cut > progress.seal.cut || has_settled)
             && let Some(position) = self.write_seal(
                 progress,
                 Seal { cut, settled: progress.settled, is_last: false, boot: self.platform.boot_id() },
