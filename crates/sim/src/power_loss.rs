@@ -2,6 +2,9 @@
 //!
 //! Each client goes round four counters: two in a MULTI that also moves money, then one after the other. Afterwards
 //! they must show a prefix of its writes, with all that are older than [`WINDOW`], and no money may be missing.
+//! Some nodes start late. Half of the runs end with an old disk beside a late node (`old_disk`).
+
+mod old_disk;
 
 use crate::run::is_settled;
 use crate::setup::{Report, Setup};
@@ -19,6 +22,8 @@ const WORK_MAX: Duration = Duration::from_secs(3);
 const THINK_TIME_MAX: Duration = Duration::from_millis(30);
 /// The machines do not all fail in the same instant.
 const STAGGER_MAX: Duration = Duration::from_millis(30);
+/// A late node starts so long after the others, which have stopped waiting for it by then.
+const LATE_BY: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
@@ -48,7 +53,10 @@ pub(crate) fn simulate(setup: Setup) -> Report {
     });
     let began = world.now;
     let mut run = Run { world, clients: Vec::new(), outage: 0, recovered: Vec::new(), answered: 0 };
-    let failure = run.heal().and_then(|()| (0..OUTAGES).try_for_each(|_| run.lose_power())).err();
+    let outages = run.heal().and_then(|()| (0..OUTAGES).try_for_each(|_| run.lose_power()));
+    let has_old_disk = setup.seed.is_multiple_of(2);
+    let failure =
+        outages.and_then(|()| if has_old_disk { run.return_with_an_old_disk() } else { Ok(()) }).err();
     let Run { world, answered, .. } = run;
     Report {
         seed: setup.seed,
@@ -84,10 +92,21 @@ impl Run {
         }
         self.world.faults += 1;
         self.world.crashes += 1;
+        // No cut can be chosen for a partition of which no copy is back.
+        let late = self.world.machines[first].id;
+        let has_last_copy = self.world.invariants.newest.iter().any(|(_, held)| held.in_sync == [late]);
+        if self.world.random.chance(0.3) && !has_last_copy {
+            self.start_all_but(first);
+        }
         self.heal()?;
         self.check(failed_at)?;
         self.outage += 1;
         Ok(())
+    }
+
+    fn start_all_but(&mut self, late: usize) {
+        (0..self.world.setup.nodes).filter(|node| *node != late).for_each(|node| self.world.start(node));
+        self.world.until(LATE_BY, |_| false);
     }
 
     fn heal(&mut self) -> Result<(), String> {

@@ -60,4 +60,6 @@ fn a_wrong_recovery_from_a_power_loss_is_found() {
     };
     assert!(fails_with("keep-what-is-beyond-the-cut"));
     assert!(fails_with("seal-what-is-not-closed"));
+    assert!(fails_with("discard-the-losing-copy"));
+    assert!(fails_with("leave-the-last-seal-unsettled"));
 }

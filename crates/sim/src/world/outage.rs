@@ -94,7 +94,7 @@ impl Backup {
         Some(Backup { id: machine.id, files: machine.disk.files(), raft_records })
     }
 
-    fn restore(&self, machine: &mut Machine) {
+    pub(crate) fn restore(&self, machine: &mut Machine) {
         let raft_log = RaftDisk::default();
         raft_log.replace(&self.raft_records).expect("a disk in memory");
         (machine.raft_log, machine.disk) = (Arc::new(raft_log), SimDisk::with_files(&self.files));
