@@ -178,7 +178,7 @@ fn no_script_is_handed_the_value_of_another_user_as_a_guess() {
     let mut cluster = Cluster::settled(Setup { workers: 1, ..Setup::default() });
     let (operator, counter) = (cluster.connect(0), cluster.key_on(1, "counter"));
     // The key at the clients' node is read at once, and that reply is at hand when the next script needs a guess.
-    let keys = [0, 1, 2].map(|node| cluster.key_on(node, USERS[node]));
+    let keys = USERS.map(|user| cluster.key_on(if user == "alice" { 0 } else { 2 }, user));
     for (user, key) in USERS.iter().zip(&keys) {
         cluster.check(operator, &format!("SET {key} {user}"), "OK");
         if *user != "default" {
