@@ -15,6 +15,8 @@ use tempfile::TempDir;
 
 /// Set while cargo calls this program as that wrapper: to the user's own one, such as sccache, or to nothing.
 const NEXT_WRAPPER: &str = "XTASK_NEXT_RUSTC_WRAPPER";
+/// The unit tests of these crates compute for minutes unless they are optimised.
+const OPTIMISED_TESTS: &[&str] = &["store"];
 
 /// A cargo that calls a copy of this program, which lasts as long as the directory. The build replaces the original.
 pub(crate) fn wrapping_cargo(root: &Path) -> Result<(Command, TempDir)> {
@@ -45,7 +47,10 @@ pub(crate) fn wrap_compiler(arguments: &[String]) -> Option<ExitCode> {
 
 /// A package with a higher level than the profile's keeps it in its tests, which are too slow without.
 fn unoptimised_if_test(arguments: &[String]) -> impl Iterator<Item = &str> {
-    let is_test = arguments.iter().any(|argument| argument == "--test");
+    let is_exempt =
+        |pair: &[String]| pair[0] == "--crate-name" && OPTIMISED_TESTS.contains(&pair[1].as_str());
+    let is_test =
+        arguments.iter().any(|argument| argument == "--test") && !arguments.windows(2).any(is_exempt);
     arguments.iter().map(move |it| if is_test && it == "opt-level=1" { "opt-level=0" } else { it })
 }
 
@@ -57,6 +62,10 @@ mod tests {
     fn only_tests_at_the_level_of_the_profile_lose_their_optimisation() {
         for (given, expected) in [
             ("rustc -C opt-level=1 --test", "rustc -C opt-level=0 --test"),
+            (
+                "rustc --crate-name store -C opt-level=1 --test",
+                "rustc --crate-name store -C opt-level=1 --test",
+            ),
             ("rustc -C opt-level=2 --test", "rustc -C opt-level=2 --test"),
             ("rustc -C opt-level=1 --crate-type lib", "rustc -C opt-level=1 --crate-type lib"),
         ] {
