@@ -505,7 +505,7 @@ fn status_bytes(pid: u32, field: &str) -> Result<u64> {
 pub fn launcher(processor: Option<usize>) -> Vec<String> {
     let mut command: Vec<String> = Vec::new();
     if Path::new("/usr/bin/setpriv").exists() {
-        command.extend(["setpriv", "--pdeathsig", "KILL"].map(str::to_owned));
+        command.extend(["/usr/bin/setpriv", "--pdeathsig", "KILL"].map(str::to_owned));
     }
     if let Some(processor) = processor {
         command.extend(["taskset".to_owned(), "-c".to_owned(), processor.to_string()]);
