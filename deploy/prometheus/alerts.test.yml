@@ -203,6 +203,16 @@ tests:
             exp_annotations: {summary: "A scheduled backup is more than an hour late."}
   - interval: 1m
     input_series:
+      - {series: 'hypercache_standby_stopped{job="hypercache",node="node-1"}', values: 0+0x9 1+0x60}
+    alert_rule_test:
+      - {alertname: HyperCacheStandbyStopped, eval_time: 10m}
+      - alertname: HyperCacheStandbyStopped
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: hypercache}
+            exp_annotations: {summary: "A standby keeps its keys and waits for an operator. INFO replication says what to do."}
+  - interval: 1m
+    input_series:
       - {series: 'hypercache_standby_lag_seconds{job="hypercache",node="node-1"}', values: 1+0x9 4000+0x60}
     alert_rule_test:
       - {alertname: HyperCacheStandbyBehind, eval_time: 14m}

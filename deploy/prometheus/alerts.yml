@@ -112,6 +112,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A scheduled backup is more than an hour late."
+      - alert: HyperCacheStandbyStopped
+        expr: max by (job) (hypercache_standby_stopped) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A standby keeps its keys and waits for an operator. INFO replication says what to do."
       - alert: HyperCacheStandbyBehind
         expr: max by (job) (hypercache_standby > hypercache_standby_link_up or hypercache_standby_lag_seconds > 30)
         for: 5m

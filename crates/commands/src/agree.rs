@@ -38,6 +38,8 @@ pub struct Change {
 pub enum Answer {
     /// `OK`.
     Ok,
+    /// `OK` once what the change has begun is done, or else the reason why it was given up.
+    OkAfter(crate::site::Awaited),
     /// The number of entries affected.
     Count(i64),
     /// The name of the entry.
@@ -73,7 +75,7 @@ impl Answer {
     /// Writes the reply.
     pub fn write(&self, reply: &mut Reply<'_>) {
         match self {
-            Answer::Ok => reply.ok(),
+            Answer::Ok | Answer::OkAfter(_) => reply.ok(),
             Answer::Count(count) => reply.integer(*count),
             Answer::Name(name) => reply.bulk(name),
         }

@@ -71,6 +71,14 @@ pub trait Host {
     fn site(&self) -> Arc<crate::site::Site> {
         Arc::default()
     }
+    /// Answers another cluster's greeting, and proposes what follows from it. The error is the whole error reply.
+    fn meet(&mut self, _other: &crate::site::Greeting) -> Result<crate::site::Greeting, &'static str> {
+        Err("ERR this server is not part of a cluster")
+    }
+    /// What `CLIENT SETNAME` has named the calling connection.
+    fn caller_name(&self) -> Option<Vec<u8>> {
+        None
+    }
     /// Whether a node of this cluster is known to take clients there.
     fn is_own_address(&self, _host: &str, _port: u16) -> bool {
         false

@@ -108,7 +108,7 @@ fn role(ctx: &mut SessionCtx<'_>, _: Args<'_>, reply: &mut Reply<'_>) {
         reply.bulk(b"slave");
         reply.bulk(host.as_bytes());
         reply.integer((*port).into());
-        reply.bulk(if site.is_syncing {
+        reply.bulk(if site.is_in_full_sync() {
             b"sync"
         } else if site.is_linked() {
             b"connected"

@@ -37,6 +37,8 @@ pub struct Session {
     pub authenticated: bool,
     /// The server loads data through it at its start.
     pub is_loader: bool,
+    /// For such a connection: the site's generation when it was opened. Its writes are void in a later one.
+    pub loader_generation: u64,
     /// The user as it was when the node last looked.
     pub user: Arc<User>,
     /// The users' generation at that time, for the node.
@@ -182,6 +184,7 @@ impl Session {
             user: default_user,
             users_seen: 0,
             is_loader: false,
+            loader_generation: 0,
             addr,
             laddr,
             fd: -1,

@@ -141,6 +141,8 @@ impl Directives {
         repl_backlog_size: "repl-backlog-size",
         /// Seconds for which it keeps that for an absent one; 0 is for ever.
         repl_backlog_ttl: "repl-backlog-ttl",
+        /// Seconds of silence after which a follower or a source counts as lost.
+        repl_timeout: "repl-timeout",
         /// The `databases` of Redis replicas.
         repl_redis_databases: "repl-redis-databases",
         /// Scheduled backups that are kept; 0 is all.

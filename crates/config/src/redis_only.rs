@@ -31,7 +31,7 @@ pub(crate) const IGNORED: &str = "
     proc-title-template propagation-error-behavior rdb-del-sync-files rdb-save-incremental-fsync
     rdb-version-check rdbchecksum rdma-bind rdma-completion-vector rdma-rx-size
     repl-disable-tcp-nodelay repl-diskless-load repl-diskless-sync repl-diskless-sync-delay
-    repl-diskless-sync-max-replicas repl-mptcp repl-ping-replica-period repl-ping-slave-period repl-timeout
+    repl-diskless-sync-max-replicas repl-mptcp repl-ping-replica-period repl-ping-slave-period
     replica-announce-ip replica-announce-port replica-announced replica-full-sync-buffer-limit
     replica-ignore-disk-write-errors replica-ignore-maxmemory replica-lazy-flush replica-priority
     replica-read-only replica-serve-stale-data sanitize-dump-payload server-cpulist server_cpulist

@@ -422,6 +422,12 @@ pub const DIRECTIVES: &[Directive] = &[
     Directive::new(Cluster, "replicaof", Kind::Text, "",
         "`HOST PORT` of a HyperCache or Redis that the whole cluster follows as a standby. That replaces its keys. \
          Each value is obeyed once, so a restart does not undo REPLICAOF NO ONE.").redis(),
+    Directive::new(Cluster, "on-source-loss", Kind::Enum(&["stop", "follow"]), "stop",
+        "What a standby does when its source has lost keys that it still has, or another server answers in its place. `stop` keeps \
+         the keys until an operator decides. `follow` replaces them, as suits a pure cache. At a source, it decides the same for Redis replicas.").live(),
+    Directive::new(Cluster, "repl-timeout", Kind::Number { min: 1, max: i32::MAX as i64 }, "60",
+        "The silence after which a standby connects to its source again, and a source drops a follower. A standby of a cluster \
+         tries another node after at most 3 s.").unit("seconds").live().redis(),
     Directive::new(Cluster, "masteruser", Kind::Secret, "",
         "The user with which a standby logs in at its source. Empty means default.").live().redis(),
     Directive::new(Cluster, "masterauth", Kind::Secret, "",

@@ -36,7 +36,7 @@ fn values_are_read_as_they_are_meant() {
     for (text, name, expected) in [
         (&b"maxmemory = 268435456"[..], "maxmemory", "268435456"),
         (b"maxmemory = 0\nmaxmemory-clients = 1_000", "maxmemory-clients", "1000"),
-        (b"# f\xfcr\nport=1\nrepl-timeout = 9", "port", "1"),
+        (b"# f\xfcr\nport=1\nrepl-mptcp = 9", "port", "1"),
         (b"dir = '~/hc'", "dir", &home),
         (b"tls-auth-clients = false", "tls-auth-clients", "no"),
         (b"unixsocketperm = 0o770", "unixsocketperm", "770"),
@@ -119,8 +119,8 @@ fn surprising_values_get_a_warning() {
     }
     assert!(warnings("port 1").contains("listens only on"));
     assert_eq!(
-        warnings("bind ::1\nsave ''\nrequirepass pa$$\nrepl-timeout 1\nrepl-timeout 2\nrdbchecksum yes"),
-        "these Redis directives have no effect here: repl-timeout"
+        warnings("bind ::1\nsave ''\nrequirepass pa$$\nrepl-mptcp 1\nrepl-mptcp 2\nrdbchecksum yes"),
+        "these Redis directives have no effect here: repl-mptcp"
     );
 }
 
@@ -169,7 +169,7 @@ fn includes_are_converted_in_order() {
 #[test]
 fn a_rewrite_keeps_everything_else() {
     let files = Files::new();
-    let path = files.write("a", b"# f\xfcr\r\nhz 1\r\nHZ 2\r\nrepl-timeout  9\r\n");
+    let path = files.write("a", b"# f\xfcr\r\nhz 1\r\nHZ 2\r\nrepl-mptcp  9\r\n");
     std::fs::set_permissions(&path, PermissionsExt::from_mode(0o640)).expect("ours");
     let group = || path.metadata().expect("there").gid();
     // Only root may give a file to any group.
@@ -180,7 +180,7 @@ fn a_rewrite_keeps_everything_else() {
         directives.rewrite_file()
     };
     assert_eq!(rewrite(&[("hz", "3")]), Ok(()));
-    assert_eq!(std::fs::read(&path).expect("there"), b"# f\xfcr\r\nhz 3\r\nrepl-timeout  9\r\n");
+    assert_eq!(std::fs::read(&path).expect("there"), b"# f\xfcr\r\nhz 3\r\nrepl-mptcp  9\r\n");
     assert_eq!(path.metadata().expect("there").permissions().mode() & 0o777, 0o640);
     assert_eq!(group(), group_before);
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use cluster::FeatureLevel;
 use cluster::raft::RaftState;
 use commands::info::SiteInfo;
+use commands::site::Stop;
 use control::{Control, DifferingSettings, OlderCopies, Status};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -51,7 +52,7 @@ impl Admin for Control {
             full_disks: self.full_disks(),
             memory: self.capacity(),
             standby: source.map(
-                |it| json!({"source": it, "syncing": site.is_syncing, "error": site.error, "lag_ms": lag_ms}),
+                |it| json!({"source": it, "syncing": site.is_in_full_sync(), "error": site.error, "lag_ms": lag_ms, "stopped": site.stop.map(Stop::name)}),
             ),
             followers: followers
                 .iter()

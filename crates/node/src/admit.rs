@@ -12,13 +12,14 @@ mod login;
 pub(crate) mod pause;
 mod replicas;
 pub(crate) mod script_flags;
-mod standby;
+pub(crate) mod standby;
 mod stores;
 
 use crate::base::{Limits, OUT_OF_MEMORY, Queued, SlabId};
 use crate::partition::NO_REPLICAS;
 use crate::shared::{Routing, Shared};
 use commands::acl::{Refused, User};
+use commands::server::standby::announces_deletions;
 use commands::server::{debug, monitor};
 use commands::session::Session;
 use commands::{Args, Command, ConnectionOp, Flags, Run, pubsub};
@@ -132,13 +133,13 @@ pub(crate) fn check(
     if is_new && node.shared.is_loading() && !command.flags.has(Flags::LOADING) && !is_loader {
         return reject(LOADING);
     }
-    if is_loader || node.shared.is_standby() {
-        standby::check(node, source, command)?;
+    if is_loader || node.shared.shortcuts.concern_site() {
+        standby::check(node, source, command, args)?;
     }
     if node.shared.topology.is_too_new(command, args) {
         return reject(crate::base::errors::TOO_NEW);
     }
-    if needs_memory(source, command) && is_full() {
+    if needs_memory(source, command) && is_full() && !frees_memory(source, command, args) {
         return reject(OUT_OF_MEMORY);
     }
     // Other commands meet the limit of their store at the primary, which can evict or wait first.
@@ -241,6 +242,17 @@ fn needs_memory(source: Source<'_>, command: &Command) -> bool {
     let queue = source.queue_run_by(command).unwrap_or_default();
     !matches!(source.entrance, Entrance::Script { ignores_memory: true, .. })
         && (adds_data(command) || queue.iter().any(|queued| adds_data(queued.command)))
+}
+
+/// Whether a command is part of a standby's transaction that deletes at least as much as it writes.
+#[cold]
+fn frees_memory(source: Source<'_>, command: &Command, args: Args<'_>) -> bool {
+    let first = match source.entrance {
+        Entrance::Connection(client) if client.session.is_loader => client.multi.and_then(<[Queued]>::first),
+        _ => None,
+    };
+    announces_deletions(command, args.as_slice().iter().copied())
+        || first.is_some_and(|it| announces_deletions(it.command, it.argv.iter()))
 }
 
 #[cold]

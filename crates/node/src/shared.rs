@@ -25,7 +25,7 @@ pub(crate) mod mail;
 pub(crate) mod memory;
 pub(crate) mod search;
 pub(crate) mod senders;
-mod site;
+pub(crate) mod site;
 
 mod notifications;
 pub(crate) mod pipe;
@@ -192,10 +192,7 @@ pub struct Shared {
     cuts: cuts::Cuts,
     archived: archive::Archived,
     followers: followers::Followers,
-    /// On a standby: the source's time up to which it has all changes, in Unix milliseconds.
-    followed_up_to: AtomicU64,
-    /// See [`Shared::replace_gaps`].
-    has_gaps: std::sync::atomic::AtomicBool,
+    pub(crate) site_state: site::SiteState,
 }
 
 /// Where a key lives, as this node's map says.
@@ -234,8 +231,7 @@ impl Shared {
             cuts: cuts::Cuts::default(),
             archived: archive::Archived::default(),
             followers: followers::Followers::default(),
-            followed_up_to: AtomicU64::new(0),
-            has_gaps: false.into(),
+            site_state: site::SiteState::new(config.workers),
             durability: Durability::default(),
             events: KeyspaceEvents::default(),
             clients: ClientRegistry::new(config.node, clock.wall_us()),

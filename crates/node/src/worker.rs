@@ -77,6 +77,7 @@ use self::route::pause::{PauseRounds, ask_for_pause};
 use self::route::peer_queries::answer_durable;
 use self::route::reroute::time_out_forwards;
 use self::route::retry::retry_deferred;
+use self::route::site::{Waiter, advance_site, follow_site};
 use self::route::stores::{advance_stores, follow_stores};
 use self::scripts::ScriptRuns;
 use self::send::Sender;
@@ -145,6 +146,7 @@ pub struct Worker {
     backups: Backups,
     feeds: feed::Feeds,
     stores: StoreChanges,
+    site_waiters: Vec<Waiter>,
 }
 
 impl Worker {
@@ -174,6 +176,7 @@ impl Worker {
             backups: Backups::default(),
             feeds: feed::Feeds::default(),
             stores: StoreChanges::new(&env),
+            site_waiters: Vec::new(),
             env,
         }
     }
@@ -369,6 +372,7 @@ impl Worker {
         advance_fan_outs(self);
         ask_about_doubts(self);
         advance_stores(self);
+        advance_site(self);
         self.clients.check_waits(&self.env, &mut self.queues);
         retry_deferred(self);
         self.transaction_runner().retry_transactions();
@@ -483,10 +487,7 @@ impl Worker {
             report_lost_events(&self.env, &before);
             self.eviction.note_down(&self.env, &before.map);
             follow_stores(self, &before);
-            let (was, site) = (&before.site, &self.env.routing.site);
-            if site.source.is_some() && was.source.is_none() || site.is_syncing && !was.is_syncing {
-                self.clients.unblock_all(&self.env);
-            }
+            follow_site(self, &before);
         }
     }
 

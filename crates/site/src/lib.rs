@@ -4,4 +4,7 @@
 //! This crate must not know sockets, files or threads.
 
 pub mod redact;
+pub mod resp;
+pub mod rewrite;
 pub mod schedule;
+pub mod standby;

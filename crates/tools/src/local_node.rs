@@ -7,6 +7,7 @@ use config::Directives;
 use net::tls::Trust;
 use node::{ProposalOutcome, Shared};
 use std::os::fd::OwnedFd;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -14,14 +15,14 @@ use std::time::Duration;
 /// How often a change of the site is made again because another came first, and the pause before that.
 const ATTEMPTS_MAX: usize = 50;
 const PAUSE: Duration = Duration::from_millis(20);
-/// Characters of an error that the cluster map keeps.
-const ERROR_CHARS_MAX: usize = 500;
 
-/// That node.
+/// The node that this process runs, as its own client reaches it.
 pub struct LocalNode {
     pub(crate) shared: Arc<Shared>,
     pub(crate) directives: Arc<Directives>,
     pub(crate) address: Address,
+    /// The node's directory.
+    pub(crate) dir: PathBuf,
     /// For a source with `tls-replication`.
     pub(crate) trust: Trust,
     pub(crate) stop: Arc<AtomicBool>,
@@ -32,6 +33,7 @@ impl LocalNode {
     pub fn new(
         shared: Arc<Shared>,
         directives: Arc<Directives>,
+        dir: PathBuf,
         adopt: impl Fn(OwnedFd) + Send + Sync + 'static,
     ) -> Arc<LocalNode> {
         let trust = Trust {
@@ -42,6 +44,7 @@ impl LocalNode {
             shared,
             directives,
             address: Address::local(adopt),
+            dir,
             trust,
             stop: Arc::default(),
         })
@@ -71,9 +74,4 @@ impl LocalNode {
         }
         bail!("the state of the cluster keeps changing")
     }
-}
-
-/// An error as one line of INFO.
-pub(crate) fn line_of(error: &anyhow::Error) -> String {
-    format!("{error:#}").replace(char::is_control, " ").chars().take(ERROR_CHARS_MAX).collect()
 }

@@ -416,9 +416,12 @@ fn site(out: &mut Text, info: &crate::info::SiteInfo) {
         out.field("master_host", host);
         out.field("master_port", port);
         out.field("master_link_status", if site.is_linked() { "up" } else { "down" });
-        out.field("master_sync_in_progress", u8::from(site.is_syncing));
+        out.field("master_sync_in_progress", u8::from(site.is_in_full_sync()));
         out.field("master_lag_ms", info.lag_ms.map_or(-1, i128::from));
         out.field("master_link_error", site.error.as_deref().unwrap_or_default());
+        out.field("master_link_stopped", site.stop.map_or("no", crate::site::Stop::name));
+        // Sentinel never promotes a replica of priority 0.
+        out.field("slave_priority", 0);
         out.field("slave_read_only", 1);
     }
     out.field("hypercache_cluster_id", format_args!("{:016x}", info.cluster_id));
@@ -459,7 +462,10 @@ fn replication(out: &mut Text, data: &InfoData) {
             ),
         );
     }
-    out.field("master_failover_state", "no-failover");
+    out.field("master_failover_state", replication.site.site.failover_state());
+    if let Some(error) = &replication.site.site.switch_error {
+        out.field("master_failover_error", error);
+    }
     out.field("master_replid", &replication.replid);
     out.field("master_replid2", "0".repeat(40));
     out.field("master_repl_offset", replication.offset);

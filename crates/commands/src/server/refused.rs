@@ -7,13 +7,9 @@ use super::rows::{EMPTY, reply_help};
 use crate::table::Categories;
 use crate::{Command, Flags, Run};
 
-const CONFIGURES: Flags = Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::STALE);
 pub(super) const SYNCS: Flags =
     Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_ASYNC_LOADING).with(Flags::NO_MULTI);
 const LOADS: Flags = Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_ASYNC_LOADING);
-
-const NO_FAILOVER: &str = "ERR FAILOVER is not supported: a node hands its partitions over to others when it is told \
-    to leave, see 'hypercache cluster leave'.";
 
 const NO_MODULES: &str = "ERR MODULE command not allowed. This server loads no modules; see COMMAND LIST for what it has \
     built in.";
@@ -43,15 +39,6 @@ pub(crate) fn absent_type(command: &str) -> Option<&'static str> {
 
 /// The rows.
 pub(crate) const COMMANDS: &[Command] = &[
-    Command {
-        name: "failover",
-        arity: -1,
-        flags: CONFIGURES,
-        since: "6.2.0",
-        summary: "Starts a coordinated failover from a server to one of its replicas.",
-        run: Run::Session(|_, _, reply| reply.error(NO_FAILOVER)),
-        ..EMPTY
-    },
     Command {
         name: "trimslots",
         arity: -5,

@@ -5,6 +5,7 @@ use super::rows::{ADMIN, EMPTY};
 use crate::acl::Permission;
 use crate::acl::check_command;
 use crate::session::{Session, SessionCtx};
+use crate::site::Greeting;
 use crate::{Args, Command, ConnectionOp, Flags, Run, find};
 use protocol::Reply;
 
@@ -69,6 +70,8 @@ pub struct SyncOptions {
     pub acknowledged: Option<u64>,
     /// `drain`, likewise: a standby is being promoted.
     pub wants_rest: bool,
+    /// The history and the term that this connection was told by `site`. It is fed only while they hold.
+    pub lineage: Option<(u64, u64)>,
 }
 
 impl SyncOptions {
@@ -85,9 +88,27 @@ impl SyncOptions {
 
     /// The error if the session's user may not read what these options ask for.
     pub fn refusal_for(self, session: &Session) -> Option<&'static str> {
-        let list = Args::new(&[b"acl", b"list"]);
-        let may_list = find(list).is_ok_and(|row| check_command(&session.user, 0, row, list).is_ok());
-        (self.has_users && !may_list).then_some(NO_USERS)
+        (self.has_users && !may_run(session, &[b"acl", b"list"])).then_some(NO_USERS)
+    }
+}
+
+fn may_run(session: &Session, words: &[&[u8]]) -> bool {
+    let args = Args::new(words);
+    find(args).is_ok_and(|row| check_command(&session.user, 0, row, args).is_ok())
+}
+
+/// `REPLCONF SITE greeting`. It can stop the cluster's writes, so it is only for users that a standby may log in as.
+fn greet(ctx: &mut SessionCtx<'_>, greeting: &[u8], reply: &mut Reply<'_>) {
+    if !may_run(ctx.session, &[b"psync", b"?", b"-1"]) || !may_run(ctx.session, &[b"acl", b"list"]) {
+        return reply.error("NOPERM another site needs the permissions for PSYNC and ACL LIST");
+    }
+    let other = Greeting::decode(greeting).ok_or("ERR the greeting of the other site is malformed");
+    match other.and_then(|it| ctx.host.meet(&it)) {
+        Ok(own) => {
+            ctx.session.sync.lineage = Some((own.lineage.timeline.history, own.lineage.term));
+            reply.bulk(&own.encode());
+        }
+        Err(error) => reply.error(error),
     }
 }
 
@@ -102,6 +123,7 @@ fn replconf(ctx: &mut SessionCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
                 ctx.session.sync.wants_rest |= name == b"drain";
                 return;
             }
+            (b"site", Some(greeting)) => return greet(ctx, greeting, reply),
             (b"ip-address" | b"rdb-no-compress", Some(_)) => {}
             (b"listening-port", Some(_)) => options.listening_port = value.parse().ok(),
             (b"version", Some(_)) => {

@@ -29,6 +29,11 @@ impl Directives {
         self.read().secret(const { index_of("masterauth") }).clone()
     }
 
+    /// Whether a follower replaces its keys when its source has lost them.
+    pub fn follows_source_loss(&self) -> bool {
+        self.text(const { index_of("on-source-loss") }) == "follow"
+    }
+
     /// Whether the source is reached over TLS.
     pub fn tls_replication(&self) -> bool {
         self.number(const { index_of("tls-replication") }) != 0

@@ -71,6 +71,11 @@ fn write_site(text: &mut Text, info: &SiteInfo) {
     for (name, help, value) in [
         ("hypercache_standby", "1: the cluster follows a source.", info.site.source.is_some().into()),
         ("hypercache_standby_link_up", "1: changes of the source arrive.", info.site.is_linked().into()),
+        (
+            "hypercache_standby_stopped",
+            "1: a standby keeps its keys, and waits for an operator.",
+            info.site.stop.is_some().into(),
+        ),
         ("hypercache_followers", "Followers that this node feeds.", info.followers.len() as u64),
         ("hypercache_follower_backlog_bytes", "Changes kept for followers.", info.backlog_bytes),
         (

@@ -71,6 +71,7 @@ pub(crate) fn status() -> Value {
         "full_disks?": "array", "followers?": "array", "backup_error?": "string",
         "standby?": object(&json!({
             "source": "string", "syncing": "boolean", "error": ["string", "null"], "lag_ms": ["integer", "null"],
+            "stopped": ["string", "null"],
         })),
         "memory?": object(&json!({"used_bytes": "integer", "free_bytes": "integer", "fits_after_node_loss": "boolean"})),
     }))

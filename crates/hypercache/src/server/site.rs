@@ -22,9 +22,14 @@ pub(super) fn start(
     config: &Config,
     io: net::io::Handle,
 ) -> std::io::Result<Arc<LocalNode>> {
-    let node = LocalNode::new(Arc::clone(shared), Arc::clone(&config.directives), adopter(shared, io));
-    let (following, saving) = (Arc::clone(&node), Arc::clone(&node));
-    critical_thread::spawn("standby", move || tools::standby::run(&following))?;
+    let node = LocalNode::new(
+        Arc::clone(shared),
+        Arc::clone(&config.directives),
+        config.dir.clone(),
+        adopter(shared, io),
+    );
+    tools::standby::start(&node)?;
+    let saving = Arc::clone(&node);
     critical_thread::spawn("backups", move || tools::backup::schedule::run(&saving))?;
     Ok(node)
 }

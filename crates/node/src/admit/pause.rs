@@ -6,18 +6,24 @@ use crate::base::Queued;
 use commands::host::Pause;
 use commands::{Args, Command, Flags, Properties};
 
-/// Whether a pause suspends this command, or one that it would run as an EXEC. If so, its connection counts
-/// as blocked.
-#[cold]
-pub(crate) fn holds(node: NodeView<'_>, source: Source<'_>, command: &Command, args: Args<'_>) -> bool {
+/// Whether a pause of writes applies to this command, or to one that it would run as an EXEC.
+pub(super) fn writes(node: NodeView<'_>, source: Source<'_>, command: &Command, args: Args<'_>) -> bool {
     let is_write = |command: &Command, args: Args<'_>| {
         command.flags.has_any(Flags::WRITE.with(Flags::MAY_REPLICATE))
             || (may_write(command) && !declares_no_writes(node, command, args))
     };
     let is_queued_write =
         |queued: &Queued| is_write(queued.command, Args::new(&queued.argv.iter().collect::<Vec<_>>()));
+    is_write(command, args)
+        || source.queue_run_by(command).is_some_and(|queue| queue.iter().any(is_queued_write))
+}
+
+/// Whether a pause suspends this command, or one that it would run as an EXEC. If so, its connection counts
+/// as blocked.
+#[cold]
+pub(crate) fn holds(node: NodeView<'_>, source: Source<'_>, command: &Command, args: Args<'_>) -> bool {
     let queue = source.queue_run_by(command);
-    let writes = is_write(command, args) || queue.is_some_and(|queue| queue.iter().any(is_queued_write));
+    let writes = writes(node, source, command, args);
     let mut pauses = node.shared.clients.pauses.lock();
     let holds = match pauses.in_force(node.now) {
         _ if command.has(Properties::ENDS_PAUSE) => false,

@@ -1,11 +1,19 @@
-//! On a standby only the link from its source writes.
+//! On a standby only the link from its source writes. During a planned switch or a promotion, commands wait.
 
-use super::{Entrance, LOADING, NodeView, NotAdmitted, Source, reject};
+use super::{Entrance, LOADING, NodeView, NotAdmitted, Source, pause, reject, script_flags};
+use crate::shared::Shared;
 use commands::server::standby::READ_ONLY;
-use commands::{Command, Flags};
+use commands::session::Session;
+use commands::site::Site;
+use commands::{Args, Command, Flags};
 
 #[cold]
-pub(super) fn check(node: NodeView<'_>, source: Source<'_>, command: &Command) -> Result<(), NotAdmitted> {
+pub(super) fn check(
+    node: NodeView<'_>,
+    source: Source<'_>,
+    command: &Command,
+    args: Args<'_>,
+) -> Result<(), NotAdmitted> {
     let site = &node.routing.site;
     let queue = source.queue_run_by(command).unwrap_or_default();
     let has = |flag| command.flags.has(flag) || queue.iter().any(|it| it.command.flags.has(flag));
@@ -13,17 +21,34 @@ pub(super) fn check(node: NodeView<'_>, source: Source<'_>, command: &Command) -
         || !command.flags.has(Flags::LOADING)
             && !command.flags.has(Flags::ADMIN.with(Flags::STALE))
             && command.name != "ping";
+    let changes_stores = matches!(command.run, commands::Run::Agree(_)) && command.name.starts_with("store");
     let may_write = match source.entrance {
         Entrance::Peer => true,
-        // A node that has hung must not go on with a link that another has taken over.
         Entrance::Connection(client) if client.session.is_loader => {
-            node.shared.is_loading() || site.source.is_some() && node.shared.runs_site_tasks()
+            node.shared.is_loading() || is_current_link(node.shared, site, client.session)
         }
-        Entrance::Script { .. } => false,
+        Entrance::Script { .. } => !node.shared.is_standby(),
         _ if site.is_promoting && (needs_data || command.name == "role") => return Err(NotAdmitted::Wait),
+        _ if site.switch.is_some() && (changes_stores || pause::writes(node, source, command, args)) => {
+            return Err(NotAdmitted::Wait);
+        }
         _ if site.is_syncing && needs_data && !has(Flags::WRITE) => return reject(LOADING),
-        _ => false,
+        _ => !node.shared.is_standby() && site.source.is_none(),
     };
-    let changes_stores = matches!(command.run, commands::Run::Agree(_)) && command.name.starts_with("store");
     if (has(Flags::WRITE) || changes_stores) && !may_write { reject(READ_ONLY) } else { Ok(()) }
+}
+
+/// Whether a connection is the standby's link. A node that has hung must not go on with one that another has taken over.
+pub(crate) fn is_current_link(shared: &Shared, site: &Site, session: &Session) -> bool {
+    session.is_loader
+        && session.loader_generation >= site.generation
+        && site.source.is_some()
+        && shared.runs_site_tasks()
+}
+
+/// Whether a client's command that was admitted earlier would change keys that may no longer change.
+pub(crate) fn must_not_run(site: &Site, command: &Command) -> bool {
+    // On a standby, a script is checked call by call.
+    let writes = command.flags.has(Flags::WRITE) || site.source.is_none() && script_flags::may_write(command);
+    writes && site.has_stopped_writes() && !stdx::planted("retry-a-write-on-a-standby")
 }

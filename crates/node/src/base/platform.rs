@@ -245,6 +245,12 @@ pub struct Limits {
     pub backlog_bytes_max: u64,
     /// `repl-backlog-ttl`.
     pub backlog_ttl: Option<Duration>,
+    /// `repl-timeout`.
+    pub replication_timeout: Duration,
+    /// `tls-replication`.
+    pub replicates_over_tls: bool,
+    /// `on-source-loss follow`.
+    pub follows_loss: bool,
     /// `repl-redis-databases`.
     pub redis_databases: u16,
     /// `repl-redis-json`.
@@ -326,6 +332,9 @@ impl Default for Limits {
             on_last_copy_lost: LastCopyPolicy::Empty,
             holds_upgrade: false,
             copy_delay: Duration::from_secs(60),
+            replication_timeout: Duration::from_secs(60),
+            replicates_over_tls: false,
+            follows_loss: false,
             backlog_bytes_max: 256 << 20,
             backlog_ttl: Some(Duration::from_secs(3_600)),
             redis_databases: 16,

@@ -59,7 +59,7 @@ pub(crate) fn site_of(map: &cluster::ClusterMap) -> Site {
     map.site
         .entries
         .get(site::ENTRY)
-        .and_then(|text| Site::decode(&decode(text.as_ref()?)))
+        .and_then(|text| Some(Site::decode(&decode(text.as_ref()?))))
         .unwrap_or_default()
 }
 

@@ -57,7 +57,9 @@ impl Executor<'_> {
         remove: impl FnOnce(&mut State, &mut Removal<'_>),
     ) {
         // Nothing changes during CLIENT PAUSE, and the source of a standby may yet extend the TTL.
-        if self.shared.is_paused() || self.shared.is_standby() || planted("keep-a-key-that-was-seen-expired")
+        if self.shared.is_paused()
+            || self.shared.shortcuts.concern_site()
+            || planted("keep-a-key-that-was-seen-expired")
         {
             return;
         }

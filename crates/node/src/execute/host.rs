@@ -21,6 +21,7 @@ use commands::host::{
 use commands::info::{CommandStats, InfoData, ReplicationInfo};
 use commands::other_nodes::{Answers, Asked, Question};
 use commands::session::ChannelKind;
+use commands::site::Greeting;
 use commands::top_keys::tracking;
 use commands::{Args, Command, Properties, Run};
 use parking_lot::RwLockReadGuard;
@@ -279,6 +280,14 @@ impl Host for NodeHost<'_> {
 
     fn site(&self) -> std::sync::Arc<commands::site::Site> {
         self.shared.site()
+    }
+
+    fn meet(&mut self, other: &Greeting) -> Result<Greeting, &'static str> {
+        self.shared.meet(other)
+    }
+
+    fn caller_name(&self) -> Option<Vec<u8>> {
+        self.shared.clients.name_of(self.worker, self.connection?)
     }
 
     fn is_own_address(&self, host: &str, port: u16) -> bool {

@@ -42,6 +42,15 @@ pub(crate) struct ClientRegistry {
 }
 
 impl ClientRegistry {
+    /// What `CLIENT SETNAME` has named a worker's connection.
+    pub(crate) fn name_of(&self, worker: u16, connection: SlabId) -> Option<Vec<u8>> {
+        let records = self.records.lock();
+        records
+            .values()
+            .find(|it| (it.worker, it.connection) == (worker, connection))
+            .map(|it| it.info.name.clone())
+    }
+
     /// Ids count up from a random number, which needs no agreement: clients connect before a node has a map.
     /// The ranges of two processes with a million connections each overlap with a chance of 4 in 10^10.
     pub(super) fn new(node: NodeId, started_us: u64) -> ClientRegistry {

@@ -39,6 +39,9 @@ const _: () = assert!(
 const SLOW_MAX: Duration = Duration::from_secs(10);
 /// A worker that has been in one turn for longer reads no acknowledgements.
 const LONG_TURN: Duration = Duration::from_millis(500);
+/// A full standby gives up so many replicas at a time, and then waits until the credits show what that has freed.
+const SHED_REPLICAS_MAX: usize = 4;
+const SHED_PERIOD: Duration = Duration::from_millis(100);
 /// How often the map is looked through for promotions and lagging replicas.
 const LOOK_PERIOD: Duration = Duration::from_millis(20);
 
@@ -73,6 +76,8 @@ pub struct Coordinator {
     /// No silent replica is blamed before this time: without a lease, or with a busy worker, this node was
     /// the unresponsive one, and may have to leave its partitions to that very replica.
     drop_from: Mono,
+    /// No replica is given up for memory before this time.
+    shed_from: Mono,
     /// Replicas that the map calls slow: since when, and what they had confirmed then.
     slow: BTreeMap<PartitionId, (Mono, u64)>,
 }
@@ -91,6 +96,7 @@ impl Coordinator {
             looked_at: now,
             hand_over_from: now + HAND_OVER_PERIOD,
             drop_from: now,
+            shed_from: now,
             slow: BTreeMap::new(),
         }
     }
@@ -192,6 +198,7 @@ impl Coordinator {
         self.slow.retain(|id, _| {
             map.assignment(*id).is_some_and(|it| it.slow.is_some() && it.primary == Some(me))
         });
+        let shed = self.replicas_to_shed(map, now);
         for handle in self.shared.partition_locks().iter() {
             let Some(assignment) = map.assignment(handle.id) else { continue };
             if assignment.primary != Some(me) || self.pending.contains_key(&handle.id) {
@@ -210,6 +217,7 @@ impl Coordinator {
             // Stalled replicas first: a promotion waits for them too, and would time out and retry forever.
             let relief = diverged(primary)
                 .or_else(|| self.out_of_space(map, assignment, now))
+                .or_else(|| shed.get(&handle.id).copied())
                 .map(PartitionOp::DropInSync)
                 .or_else(|| self.relief(handle.id, assignment, primary, now));
             let op = relief
@@ -233,6 +241,18 @@ impl Coordinator {
                 );
             }
         }
+    }
+
+    /// A standby cannot evict, and its source has every key too. So it gives up replicas rather than refuse its link.
+    fn replicas_to_shed(&mut self, map: &ClusterMap, now: Mono) -> BTreeMap<PartitionId, NodeId> {
+        let shared = &self.shared;
+        if !(shared.is_standby() && shared.lacks_credit() && shared.may_serve(now)) || now < self.shed_from {
+            return BTreeMap::new();
+        }
+        self.shed_from = now + SHED_PERIOD;
+        let is_full = |node: &NodeId| shared.is_refused_by(std::iter::once(*node));
+        let led = map.iter().filter(|(_, it)| it.primary == Some(shared.me()) && it.slow.is_none());
+        led.filter_map(|(id, it)| Some((id, it.replicas().find(is_full)?))).take(SHED_REPLICAS_MAX).collect()
     }
 
     /// A replica with a full disk that can take no more writes. Until then it stays unless it is replaced, since the

@@ -82,7 +82,7 @@ impl Progress {
 
 impl Shared {
     /// The present cut. This starts the clock, which needs feature level 8.
-    pub(crate) fn present_cut(&self) -> u64 {
+    pub fn present_cut(&self) -> u64 {
         self.memory.data.clock.advance(self.clock.mono(), self.clock.wall())
     }
 
@@ -136,7 +136,7 @@ impl Shared {
         }
         self.seal(&mut progress, now);
         let follows = self.is_standby() && self.runs_site_tasks();
-        progress.own.followed_up_to = if follows { self.followed_up_to.load(Relaxed) } else { 0 };
+        progress.own.followed_up_to = if follows { self.site_state.followed_up_to.load(Relaxed) } else { 0 };
         let (sent, at) = progress.sent;
         let is_due = sent != progress.own || sent != Report::default() && now.since(at) > REPEAT_PERIOD;
         (is_due && !progress.peers.is_empty()).then(|| {
@@ -154,7 +154,7 @@ impl Shared {
 
     pub(crate) fn take_cut_report(&self, node: NodeId, report: Report, now: Mono) {
         if report.followed_up_to > 0 {
-            self.followed_up_to.store(report.followed_up_to, Relaxed);
+            self.site_state.followed_up_to.store(report.followed_up_to, Relaxed);
         }
         self.observe_cut(report.wanted.max(report.closed));
         let mut progress = self.cuts.progress.lock();

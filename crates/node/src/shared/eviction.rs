@@ -338,6 +338,10 @@ impl Shared {
         if !self.eviction.is_on.load(Ordering::Acquire) || !self.may_serve(now) {
             return self.room_in(pool, limit);
         }
+        if self.shortcuts.concern_site() && !self.is_standby() {
+            // The keys are being handed over as they are. Only writes that were already running still come.
+            return Room::Enough;
+        }
         // Usually the first batch frees enough, so the clock is read only later.
         let mut until = None;
         let is_near = || self.room_in(pool, limit + limit / EXCESS_SHARE) != Room::None;

@@ -39,11 +39,15 @@ pub(crate) struct Followers {
 pub(crate) struct Follower {
     /// The cut behind which it needs the changes.
     acknowledged: Option<u64>,
+    /// The cut up to which it has been sent them.
+    sent: u64,
     heard_at: Mono,
     /// The rest is known only to the node that feeds it: the id of its client, and its address.
     pub(crate) client: Option<(u64, String)>,
     /// It is known to have all up to this cut; 0 during a full sync.
     pub(crate) reached: u64,
+    /// Of a standby: the last cut that it has said it has stored.
+    pub(crate) stored: u64,
     /// Of a Redis: the id of its stream, and the offset at which each unacknowledged batch ends, with its cuts.
     pub(crate) replid: String,
     pub(crate) offsets: VecDeque<(u64, Vec<u64>)>,
@@ -74,7 +78,7 @@ impl Shared {
     }
 
     pub(crate) fn keep_changes_for(&self, follower: u64, after: u64) {
-        self.with_follower(follower, |it| it.acknowledged = Some(after));
+        self.with_follower(follower, |it| (it.acknowledged, it.sent) = (Some(after), 0));
         if !self.followers.exist.load(Relaxed) {
             self.followers.exist.store(true, Relaxed);
         }
@@ -89,6 +93,7 @@ impl Shared {
         // Should this node become a primary, it writes in a later cut.
         self.observe_cut(pull.through + 1);
         self.keep_changes_for(pull.follower, pull.acknowledged);
+        self.with_follower(pull.follower, |it| it.sent = pull.after.iter().copied().min().unwrap_or(0));
         let present = self.present_cut();
         let (mut next, mut upcoming, mut out) = (present - 1, BTreeMap::<u64, usize>::new(), vec![0; 8]);
         for handle in self.partition_locks().iter() {
@@ -137,6 +142,13 @@ impl Shared {
         let mut kept = self.trim_all(bytes_max);
         // They will have grown as much again at the next look.
         let growth = kept.bytes.saturating_sub(before).min(bytes_max / 2);
+        if kept.bytes + growth > bytes_max {
+            // What a follower has been sent is needed again only if its link breaks.
+            for follower in self.followers.known.lock().values_mut() {
+                follower.acknowledged = follower.acknowledged.map(|cut| cut.max(follower.sent));
+            }
+            kept = self.trim_all(bytes_max);
+        }
         while kept.bytes + growth > bytes_max
             && let Some(needed) = self.followers.needed_cut()
         {
@@ -186,6 +198,17 @@ impl Shared {
         self.followers.known.lock().values_mut().for_each(|it| it.acknowledged = None);
         self.partition_locks().iter().for_each(|handle| handle.state.lock().backlog = None);
         self.followers.bytes.store(0, Relaxed);
+    }
+
+    /// Whether a node of this cluster has pulled changes for a standby within this time.
+    pub fn has_fed(&self, standby: u64, within: Duration) -> bool {
+        let known = self.followers.known.lock();
+        known.get(&standby).is_some_and(|it| it.sent > 0 && self.clock.mono().since(it.heard_at) <= within)
+    }
+
+    /// Whether a standby has told this node that it has stored all changes up to a cut.
+    pub fn has_standby_stored(&self, standby: u64, cut: u64) -> bool {
+        self.followers.known.lock().get(&standby).is_some_and(|it| it.client.is_some() && it.stored >= cut)
     }
 
     /// The followers that this node feeds.

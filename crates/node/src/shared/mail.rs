@@ -77,4 +77,6 @@ pub(crate) struct Answered {
     pub(crate) deadline: stdx::Mono,
     /// The reply when all has been done.
     pub(crate) reply: Vec<u8>,
+    /// What else that reply waits for.
+    pub(crate) awaited: Option<commands::site::Awaited>,
 }

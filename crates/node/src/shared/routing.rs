@@ -25,6 +25,8 @@ pub(crate) enum Destination {
 #[derive(Debug)]
 pub(crate) struct Routing {
     pub(crate) site: Arc<commands::site::Site>,
+    /// From feature level 9 on.
+    pub(crate) lineage: Option<commands::site::Lineage>,
     pub(crate) map: Arc<ClusterMap>,
     pub(crate) me: NodeId,
     /// Partitions in which this node has a role.
@@ -74,8 +76,11 @@ impl Routing {
         let copies = map.holders().len().min(map.replication_factor.into());
         let has_unavailable = map.unavailable().next().is_some();
         let led = map.assignments.iter().filter(|a| a.primary == Some(me));
+        let site = Arc::new(crate::base::proposal::site_of(&map));
         Routing {
-            site: Arc::new(crate::base::proposal::site_of(&map)),
+            lineage: (map.feature_level() >= cluster::FeatureLevel::V0_3)
+                .then(|| site.lineage(map.cluster_id, map.history())),
+            site,
             unheld: map.iter().filter(|(_, a)| a.role_of(me) == Role::None).map(|(id, _)| id).collect(),
             awaited: OnceLock::new(),
             held: map.partitions_of(me).map(|(id, _)| id).collect(),

@@ -30,7 +30,7 @@ pub(crate) enum Reason {
     FullDisks,
     /// The last save has failed, and that stops writes.
     FailedSave,
-    /// A standby is syncing in full, or being promoted.
+    /// A standby is syncing in full or being promoted, or a planned switch is about to make the cluster one.
     StandbyBusy,
     /// A client has run MONITOR.
     Monitored,
@@ -72,6 +72,12 @@ impl Shortcuts {
     #[inline]
     pub(crate) fn has(&self, reason: Reason) -> bool {
         self.reasons.load(Ordering::Acquire) & reason.bit() != 0
+    }
+
+    /// Whether the cluster is a standby, or is changing its role. Its keys then neither expire nor are evicted.
+    #[inline]
+    pub(crate) fn concern_site(&self) -> bool {
+        self.reasons.load(Ordering::Acquire) & (Reason::Standby.bit() | Reason::StandbyBusy.bit()) != 0
     }
 
     /// Whether writes are refused because they could not be persisted.

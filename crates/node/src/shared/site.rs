@@ -1,15 +1,45 @@
-//! The cluster as a standby, for the thread that follows the source and for reports.
+//! The cluster as a standby and as a source of standbys, for the machines of the crate `site` and for reports.
 
 use super::Shared;
-use crate::base::proposal::{ProposalAnswer, command_of};
+use super::shortcuts::Reason;
+use crate::base::proposal::{ProposalAnswer, ProposalOutcome, command_of};
 use crate::partition::State;
-use cluster::Assignment;
+use cluster::{Assignment, ClusterMap, FeatureLevel, Member};
 use commands::agree::{Change, Subject};
 use commands::info::SiteInfo;
-use commands::site::Site;
+use commands::site::{Address, Greeting, Lineage, NODES_MAX, Site, Stop};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use stdx::Wall;
+
+/// Within this share of its limit, a node of a standby takes no more replicas, and frees those that it has given up.
+pub(crate) const STANDBY_RESERVE_SHARE: u64 = 16;
+
+/// What this node knows of the site beside the agreed state.
+pub(crate) struct SiteState {
+    /// On a standby: the source's time up to which it has all changes, in Unix milliseconds.
+    pub(super) followed_up_to: AtomicU64,
+    /// See [`Shared::replace_gaps`].
+    has_gaps: AtomicBool,
+    /// For each worker, the number of the last planned switch for which its writes have ended.
+    stopped_for: Box<[AtomicU64]>,
+}
+
+impl SiteState {
+    pub(super) fn new(workers: usize) -> SiteState {
+        let stopped_for = (0..workers).map(|_| AtomicU64::new(0)).collect();
+        SiteState { followed_up_to: AtomicU64::new(0), has_gaps: false.into(), stopped_for }
+    }
+
+    pub(crate) fn note_stopped(&self, worker: usize, switch: u64) {
+        self.stopped_for[worker].store(switch, Release);
+    }
+}
+
+fn data_nodes(map: &ClusterMap) -> impl Iterator<Item = &Member> {
+    map.members.values().filter(|it| !it.is_witness())
+}
 
 impl Shared {
     /// As of the last map.
@@ -17,24 +47,54 @@ impl Shared {
         Arc::clone(&self.routing().site)
     }
 
+    /// The lineage of the cluster's keys; `None` until all members know of lineages.
+    pub fn lineage(&self) -> Option<Lineage> {
+        self.routing().lineage
+    }
+
     /// Whether clients may not write, and keys neither expire nor are evicted.
     #[inline]
     pub(crate) fn is_standby(&self) -> bool {
-        self.shortcuts.has(super::shortcuts::Reason::Standby)
+        self.shortcuts.has(Reason::Standby)
+    }
+
+    /// Applies the site of a map that no worker routes by yet.
+    pub(super) fn follow_site(&self, map: &ClusterMap) {
+        let site = crate::base::proposal::site_of(map);
+        if site.is_syncing {
+            // Its own followers must not see it half loaded.
+            self.drop_backlogs();
+        }
+        if site.stop == Some(Stop::Unreadable) && self.site().stop != site.stop {
+            tracing::error!("{}", site.error.as_deref().unwrap_or_default());
+        }
+        // The former source resumes behind this cut, so no write may fall into it.
+        if let Some(cut) = site.branch.and_then(|it| it.first_cut) {
+            self.observe_cut(cut + 1);
+        }
+        self.shortcuts
+            .set(Reason::StandbyBusy, site.is_syncing || site.is_promoting || site.switch.is_some());
+        if self.shortcuts.set(Reason::Standby, site.source.is_some()) != site.source.is_some() {
+            self.site_state.followed_up_to.store(0, Relaxed);
+            self.limits_version.fetch_add(1, Release);
+        }
     }
 
     /// Whether this is the node that follows the source and takes the scheduled backups.
     pub fn runs_site_tasks(&self) -> bool {
-        // The oldest process, which neither a join nor a move of partitions changes.
-        let map = self.map();
-        let candidates = map.members.values().filter(|it| it.is_alive() && !it.is_witness());
+        // The node that has a snapshot to load, or else the oldest process, which neither a join nor a move changes.
+        let routing = self.routing();
+        let loader = routing.site.snapshot.as_ref().filter(|_| routing.lineage.is_some()).map(|it| it.node);
+        let candidates = data_nodes(&routing.map).filter(|it| it.is_alive());
         self.knows_sites()
-            && candidates.min_by_key(|it| it.incarnation).is_some_and(|it| it.node == self.me())
+            && candidates
+                .min_by_key(|it| (Some(it.node.0) != loader, it.incarnation))
+                .is_some_and(|it| it.node == self.me())
     }
 
     /// Whether all members can be part of a standby.
     pub fn knows_sites(&self) -> bool {
-        self.map().feature_level() >= cluster::FeatureLevel::V0_2
+        self.map().feature_level() >= FeatureLevel::V0_2
     }
 
     /// Other names of the cluster come out when the link is opened.
@@ -53,6 +113,39 @@ impl Shared {
         })
     }
 
+    /// Where another site reaches the nodes with data, in an order that is the same on all nodes.
+    pub fn site_addresses(&self, uses_tls: bool) -> Vec<(stdx::NodeId, Address)> {
+        let map = self.map();
+        let address = |it: &Member| {
+            let host = map.hostname_of(it.node).map_or_else(|| it.resp.ip().to_string(), str::to_owned);
+            let tls_port = map.config_of(it.node).and_then(|it| it.tls_port).filter(|_| uses_tls);
+            (it.node, (host, tls_port.unwrap_or(it.resp.port())))
+        };
+        data_nodes(&map).map(address).collect()
+    }
+
+    /// What this cluster tells another; `None` if this node's map may be out of date, or below feature level 9.
+    pub fn greeting(&self) -> Option<Greeting> {
+        let routing = self.routing();
+        let lineage = routing.lineage.filter(|_| self.may_serve(self.clock.mono()))?;
+        let nodes = self.site_addresses(self.limits().replicates_over_tls).into_iter().map(|it| it.1);
+        Some(routing.site.greeting(lineage, nodes.take(NODES_MAX).collect()))
+    }
+
+    /// Answers a greeting with the present state, and proposes what follows from it. The sender repeats it until it
+    /// sees the effect, so nothing waits for the proposal.
+    pub(crate) fn meet(&self, other: &Greeting) -> Result<Greeting, &'static str> {
+        let own = match self.greeting() {
+            Some(own) => own,
+            None if self.knows_sites() && self.lineage().is_none() => {
+                return Err(crate::base::errors::TOO_NEW);
+            }
+            None => return Err("CLUSTERDOWN this node is not in touch with its cluster"),
+        };
+        self.change_site(|site| site.meet(&own.lineage, other, self.clock.wall().0 / 1_000), Box::new(drop));
+        Ok(own)
+    }
+
     /// Proposes a change, which all living nodes have applied when it is answered. False if it changes nothing.
     pub fn change_site(&self, change: impl FnOnce(&mut Site), answer: ProposalAnswer) -> bool {
         let routing = self.routing();
@@ -61,14 +154,34 @@ impl Shared {
         if site == *routing.site {
             return false;
         }
+        if routing.site.stop == Some(Stop::Unreadable) {
+            answer(ProposalOutcome::Failed("only an operator may replace an unreadable state".to_owned()));
+            return true;
+        }
         let change = Change { subject: Subject::Site, replaces: false, entries: site.entries() };
         self.platform.propose(command_of(&change, routing.map.site.version), answer);
         true
     }
 
+    /// The last cut that a write through this node may be in, once all have ended for the switch with this number.
+    pub fn cut_of_last_write(&self, switch: u64) -> Option<u64> {
+        self.site_state.stopped_for.iter().all(|it| it.load(Acquire) == switch).then(|| self.present_cut())
+    }
+
     /// How many databases clients select by number.
     pub fn databases(&self) -> u16 {
         self.dialect.databases()
+    }
+
+    /// What this node may hold, and how much of that is in use. The limit is 0 if there is none.
+    pub fn memory_limit_and_use(&self) -> (u64, u64) {
+        (self.memory.limit(), self.memory_kept())
+    }
+
+    /// Whether this node is part of a standby, and needs its memory for the link rather than for spare copies.
+    pub(super) fn is_full_standby(&self) -> bool {
+        let limit = self.memory.limit();
+        self.is_standby() && limit > 0 && self.memory_kept() > limit - limit / STANDBY_RESERVE_SHARE
     }
 
     /// Before a partition takes a new role. One that continues from an older or partial copy fits no position.
@@ -77,24 +190,24 @@ impl Shared {
             && (state.unpersisted.is_partial || before.is_some_and(|it| it.is_lost))
         {
             state.backlog = None;
-            self.has_gaps.fetch_or(self.is_standby(), Relaxed);
+            self.site_state.has_gaps.fetch_or(self.is_standby(), Relaxed);
         }
     }
 
     /// Sets whether this node of a standby has lost keys, so that a full sync is due. Returns whether it had.
     pub fn replace_gaps(&self, has_gaps: bool) -> bool {
-        self.has_gaps.swap(has_gaps, Relaxed)
+        self.site_state.has_gaps.swap(has_gaps, Relaxed)
     }
 
     /// The standby has all that its source had at this time.
     pub fn note_followed(&self, at: Wall) {
-        self.followed_up_to.store(at.0, Relaxed);
+        self.site_state.followed_up_to.store(at.0, Relaxed);
     }
 
     /// For INFO, metrics and the dashboard.
     pub fn site_info(&self) -> SiteInfo {
         let site = self.site();
-        let at = self.followed_up_to.load(Relaxed);
+        let at = self.site_state.followed_up_to.load(Relaxed);
         let lag_ms = (site.source.is_some() && at > 0).then(|| self.clock.wall().0.saturating_sub(at));
         let backup_overdue_seconds =
             site.backup_due.as_ref().map_or(0, |it| (self.clock.wall().0 / 1_000).saturating_sub(it.1));

@@ -1,6 +1,5 @@
 //! What a new version of the map means for the partitions of a node.
 
-use super::shortcuts::Reason;
 use crate::base::ReleasedBy;
 use crate::base::{Counter, Delivery, ReplyTo};
 use crate::partition::{Kept, PartitionLocks, RoleChange};
@@ -130,19 +129,6 @@ impl Shared {
         }
     }
 
-    fn follow_site(&self, map: &ClusterMap) {
-        let site = crate::base::proposal::site_of(map);
-        if site.is_syncing {
-            // Its own followers must not see it half loaded.
-            self.drop_backlogs();
-        }
-        self.shortcuts.set(Reason::StandbyBusy, site.is_syncing || site.is_promoting);
-        if self.shortcuts.set(Reason::Standby, site.source.is_some()) != site.source.is_some() {
-            self.followed_up_to.store(0, Ordering::Relaxed);
-            self.limits_version.fetch_add(1, Ordering::Release);
-        }
-    }
-
     /// Gives every partition its role by `map`, which follows on `before`.
     fn take_roles(&self, before: &ClusterMap, map: &ClusterMap, is_alone: bool, mail: &mut Deliveries) {
         let partition_locks = self.partition_locks();
@@ -206,7 +192,8 @@ impl Shared {
         for (handle, keeps) in self.partition_locks().iter().zip(self.topology.keeps.lock().iter_mut()) {
             if *keeps
                 && map.role_of(self.me(), handle.id) == cluster::Role::None
-                && !may_be_wanted(map, self.me(), handle.id)
+                && (!may_be_wanted(map, self.me(), handle.id)
+                    || self.is_full_standby() && map.is_alive(self.me()) && is_served(map, handle.id))
             {
                 let mut state = handle.state.lock();
                 // A backup has yet to read it.
@@ -313,6 +300,11 @@ fn may_be_wanted(map: &ClusterMap, me: NodeId, partition: PartitionId) -> bool {
                 || map.known_desired().is_none_or(|owners| owners[usize::from(partition.0)].contains(&me))
         }
     }
+}
+
+/// Whether a living primary has all of a partition.
+fn is_served(map: &ClusterMap, partition: PartitionId) -> bool {
+    map.assignment(partition).and_then(|it| it.primary).is_some_and(|it| map.is_alive(it))
 }
 
 /// What the replies have waited for that a new assignment lets go: the replica that it drops.

@@ -4,6 +4,7 @@ use crate::base::transaction_id::Mode;
 use crate::partition::WatchToken;
 use crate::wire::frame::Argv;
 use crate::wire::multi::WireCommand;
+use commands::server::standby::announces_deletions;
 use commands::{Args, Command, Flags, Run};
 use stdx::{Epoch, Seq};
 
@@ -43,6 +44,10 @@ impl WirePlan<'_> {
         self.commands
             .iter()
             .any(|queued| queued.command.as_ref().is_ok_and(|it| it.flags.has(Flags::DENYOOM)))
+            && !self.commands.first().is_some_and(|first| {
+                let announces = |it: &&Command| announces_deletions(it, first.argv.iter().copied());
+                first.command.as_ref().is_ok_and(|it| it.flags.has(Flags::ADMIN) && announces(it))
+            })
     }
 
     pub(crate) fn writes(&self) -> bool {

@@ -30,8 +30,8 @@ use store::Reached;
 
 /// No chunk is added while the client has more than this to read.
 pub(super) const UNREAD_BYTES_MAX: usize = 256 * 1024;
-/// A backup fails after this long without progress: Redis's `repl-timeout`.
-pub(super) const STALL_MAX: Duration = Duration::from_secs(60);
+/// A backup fails after this long without progress.
+const STALL_MAX: Duration = Duration::from_secs(60);
 const KEEP_PERIOD: Duration = Duration::from_secs(1);
 const NOT_READY: &str = "CLUSTERDOWN this node has not joined its cluster yet";
 const HAS_MESSAGES: &str = "ERR SYNC is not allowed on a connection that receives messages";
@@ -79,6 +79,10 @@ struct Source {
 }
 
 impl Backups {
+    pub(super) fn has(&self, connection: SlabId) -> bool {
+        self.running.iter().any(|it| it.connection == connection)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.running.is_empty()
     }

@@ -211,6 +211,12 @@ impl BlockedCommands {
         self.by_connection.contains_key(&conn_id)
     }
 
+    /// Whether any of them writes when it is served.
+    pub(crate) fn has_writes(&self) -> bool {
+        let mut all = self.blocked.keys().into_iter().filter_map(|key| self.blocked.get(key));
+        all.any(|it| it.command.flags.has(commands::Flags::WRITE))
+    }
+
     pub(crate) fn has_retries(&self) -> bool {
         !self.retries.is_empty()
     }

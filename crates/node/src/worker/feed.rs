@@ -13,7 +13,7 @@ use crate::base::cut_clock::CUT_PERIOD;
 use crate::base::{Owner, SlabId};
 use crate::wire::Message;
 use crate::wire::feed::Pull;
-use crate::worker::backup::{self, Purpose, STALL_MAX, UNREAD_BYTES_MAX};
+use crate::worker::backup::{self, Purpose, UNREAD_BYTES_MAX};
 use crate::worker::connection::Connection;
 use crate::worker::connection::answers::answer;
 use crate::worker::env::Env;
@@ -42,6 +42,8 @@ const DRAIN_CUTS: u64 = 5;
 /// Partitions empty a store within so many cuts of each other, unless some did before the snapshot.
 const TORN_CUTS_MAX: u64 = 500;
 const OVERRUN: &str = "it is further behind than repl-backlog-size allows";
+const HAS_LOST_KEYS: &str = "NOMASTERLINK this cluster has lost keys that the replica still has. To keep them, run \
+    REPLICAOF NO ONE at the replica. To discard them, then run its REPLICAOF again, or set on-source-loss follow here";
 
 /// The followers that a worker feeds.
 #[derive(Default)]
@@ -61,6 +63,8 @@ struct Feed {
     connection: SlabId,
     client: u64,
     options: SyncOptions,
+    /// The history and term of the cluster that the follower means to copy.
+    lineage: Option<(u64, u64)>,
     stage: Stage,
     /// The next, or the one in flight.
     pull: Pull,
@@ -102,6 +106,7 @@ pub(crate) fn begin_feed(
     let refusal = backup::refusal_of_sync(env, connection)
         .or((env.routing.map.feature_level() < cluster::FeatureLevel::V0_2)
             .then_some(crate::base::errors::TOO_NEW))
+        .or(is_of_lost_history(env, args.at(1)).then_some(HAS_LOST_KEYS))
         .or(is_fed.then_some("ERR this connection is being fed already"))
         .or((env.shared.follower_infos().len() >= FOLLOWERS_MAX)
             .then_some("NOMASTERLINK this node has too many followers: use another"));
@@ -122,7 +127,7 @@ pub(crate) fn begin_feed(
         options.standby.unwrap_or_else(|| stdx::hash::hash64(env.routing.me.0, address.as_bytes()));
     let offset = protocol::parse_i64(args.at(2)).and_then(|it| u64::try_from(it).ok()?.checked_sub(1));
     let after = env.shared.with_follower(follower, |known| {
-        known.client = Some((session.id, address));
+        (known.client, known.stored) = (Some((session.id, address)), 0);
         if options.standby.is_some() {
             return Some(vec![offset?]).filter(|_| {
                 args.at(1) == cluster_replid(env).as_bytes() && offset <= Some(env.shared.present_cut())
@@ -135,6 +140,7 @@ pub(crate) fn begin_feed(
         connection: conn_id,
         client: session.id,
         options,
+        lineage: options.lineage.or(present_lineage(env)),
         stage: if after.is_some() { Stage::Resuming } else { Stage::New },
         pull: first_pull(follower, after.unwrap_or_default()),
         is_asked: false,
@@ -154,6 +160,26 @@ pub(crate) fn begin_feed(
 /// A cut means the same on every node, so a standby can go on at any.
 fn cluster_replid(env: &Env) -> String {
     format!("{:040x}", env.routing.map.cluster_id)
+}
+
+fn present_lineage(env: &Env) -> Option<(u64, u64)> {
+    env.routing.lineage.map(|it| (it.timeline.history, it.term))
+}
+
+/// The id of a Redis's stream begins with the cluster's id and its history, and ends with 16 random digits.
+fn replid_prefix(env: &Env) -> String {
+    let (cluster, history) =
+        env.routing.lineage.map_or((0, 0), |it| (it.timeline.cluster, it.timeline.history));
+    format!("{cluster:016x}{:08x}", stdx::hash::mix64(history) as u32)
+}
+
+/// Whether a Redis has keys that this cluster has lost. It would replace them without asking.
+fn is_of_lost_history(env: &Env, replid: &[u8]) -> bool {
+    let prefix = replid_prefix(env);
+    env.routing.lineage.is_some()
+        && !env.limits.follows_loss
+        && replid.starts_with(&prefix.as_bytes()[..16])
+        && !replid.starts_with(prefix.as_bytes())
 }
 
 fn first_pull(follower: u64, after: Vec<u64>) -> Pull {
@@ -182,6 +208,9 @@ pub(crate) fn advance_feeds(worker: &mut Worker) {
 
 impl Feed {
     fn advance(&mut self, worker: &mut Worker) -> Result<(), String> {
+        if self.lineage != present_lineage(&worker.env) && !stdx::planted("feed-across-a-loss") {
+            return Err("this cluster has lost keys, or has changed its role or feature level".to_owned());
+        }
         self.advance_sync(worker)?;
         let env = &worker.env;
         let connection = worker
@@ -236,8 +265,10 @@ impl Feed {
             (Stage::Checking, Some(Err(text))) => return Err(self.refuse(env, text)),
             (Stage::New, _) | (Stage::Checking, Some(Ok(_))) => {
                 let is_redis = self.options.standby.is_none();
-                let replid =
-                    if is_redis { format!("{:040x}", env.random.next_u64()) } else { cluster_replid(env) };
+                let replid = match is_redis {
+                    true => format!("{}{:016x}", replid_prefix(env), env.random.next_u64()),
+                    false => cluster_replid(env),
+                };
                 env.shared.with_follower(follower, |it| {
                     (it.replid, it.reached, it.offsets) = (replid.clone(), 0, [].into());
                 });
@@ -275,8 +306,8 @@ impl Feed {
             // A Redis finds the end of the file only if nothing follows it.
             self.stage = Stage::Streaming;
         }
-        if env.now.since(self.heard_at) > STALL_MAX {
-            return Err(format!("it has been silent for {STALL_MAX:?}"));
+        if env.now.since(self.heard_at) > env.limits.replication_timeout {
+            return Err("it has been silent for longer than repl-timeout".to_owned());
         }
         if env.shared.serving.is_cut_off() || env.routing.site.is_syncing {
             return Err("this node cannot serve now".to_owned());
@@ -287,6 +318,7 @@ impl Feed {
                 while known.offsets.get(1).is_some_and(|(end, _)| *end <= offset) {
                     known.offsets.pop_front();
                 }
+                known.stored = offset;
                 let sent = self.pull.after.iter().copied().min().unwrap_or(0);
                 let cut = known.offsets.front().and_then(|it| it.1.iter().copied().min()).unwrap_or(offset);
                 self.pull.acknowledged = self.pull.acknowledged.max(cut.min(sent));
@@ -347,7 +379,16 @@ impl Feed {
     fn send_batch(&mut self, env: &Env, batch: &Batch, cut: u64, output: &mut Vec<u8>) -> Result<(), String> {
         let versions = stream::metadata_versions(env);
         let before = self.metadata.replace(versions);
-        let is_drained = self.drained_in.take_if(|it| *it <= cut).is_some();
+        let site = &env.routing.site;
+        // During a planned switch and after it: the cut that has the cluster's last write, once that is known.
+        let last_cut = match (&site.switch, site.origin) {
+            (Some(switch), _) => Some(switch.last_cut.unwrap_or(u64::MAX)),
+            (None, origin) => {
+                origin.filter(|it| it.timeline.cluster == env.routing.map.cluster_id).map(|it| it.cut)
+            }
+        };
+        let has_ended = last_cut.is_some_and(|last| last <= cut);
+        let is_drained = self.drained_in.take_if(|it| *it <= cut && last_cut <= Some(cut)).is_some();
         let has_new_libraries = before.is_none_or(|it| it[0] != versions[0]);
         let mut out = Vec::new();
         if !batch.is_empty() {
@@ -359,6 +400,9 @@ impl Feed {
             }
             if !batch.is_empty() || before.is_none() || env.now.since(self.sent_at) >= HEARTBEAT_PERIOD {
                 stream::write_for_standby(env, batch, cut, &mut out);
+                if has_ended {
+                    encode_command(&mut out, &["REPLCONF", "GETACK", "*"]);
+                }
             }
             if is_drained {
                 encode_command(&mut out, &["REPLCONF", "DRAINED"]);
@@ -413,7 +457,9 @@ impl Feed {
                 .error(&format!("NOMASTERLINK {reason}"));
         }
         connection.closing = true;
-        connection.killed |= connection.unread_bytes() > UNREAD_BYTES_MAX;
+        // A snapshot that is under way must not be completed.
+        connection.killed |=
+            connection.unread_bytes() > UNREAD_BYTES_MAX || worker.backups.has(self.connection);
         worker.clients.flush_now(&mut worker.queues, self.connection);
     }
 }

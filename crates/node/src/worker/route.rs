@@ -23,6 +23,7 @@ pub(crate) mod retry;
 mod scan;
 mod scatter;
 pub(crate) mod search;
+pub(crate) mod site;
 pub(crate) mod stores;
 
 use self::blocking::attempt_blocking;

@@ -1,16 +1,13 @@
 //! Reads a backup to its checksum, and says what it holds.
 
 use crate::import::progress::{Progress, bytes};
-use anyhow::{Context, Result, anyhow, bail, ensure};
-use commands::generic::payload::backup::{
-    ERROR_FIELD, FORMAT, FORMAT_FIELD, INDEX_FIELD, KEYS_FIELD, STORE_FIELD, USER_FIELD, has_field_ttls,
-};
+use anyhow::{Result, bail, ensure};
+use commands::generic::payload::backup::{FORMAT, FORMAT_FIELD, KEYS_FIELD, has_field_ttls};
 use commands::generic::payload::{RdbReader, Record};
-use commands::stores::definition;
-use std::collections::{BTreeMap, BTreeSet};
+use site::standby::Metadata;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io::BufRead;
-use stdx::stores::StoreDefinition;
 
 /// What a sound backup holds.
 #[derive(Default)]
@@ -21,12 +18,7 @@ pub(crate) struct Contents {
     pub(crate) lasting_keys: u64,
     /// The databases that have keys.
     pub(crate) databases: BTreeSet<usize>,
-    /// The stores, by database.
-    pub(crate) stores: BTreeMap<usize, StoreDefinition>,
-    pub(crate) indexes: Vec<stdx::stores::IndexDefinition>,
-    pub(crate) libraries: Vec<Vec<u8>>,
-    /// Name and rules of each.
-    pub(crate) users: Vec<Vec<u8>>,
+    pub(crate) metadata: Metadata,
 }
 
 impl Contents {
@@ -52,22 +44,11 @@ impl Contents {
                 Record::Part(_) => {}
                 // It is too large to keep for a check.
                 Record::Unreadable { db, .. } => contents.count(db, true),
-                Record::Library(code) => contents.libraries.push(code),
-                Record::Field(name, value) => match std::str::from_utf8(&name) {
-                    Ok(USER_FIELD) => contents.users.push(value),
-                    Ok(STORE_FIELD) => {
-                        let store =
-                            definition::parse_line(&value).map_err(|why| anyhow!("a store: {why}"))?;
-                        contents.stores.insert(store.db.context("a store has no database")?.into(), store);
-                    }
-                    Ok(INDEX_FIELD) => contents
-                        .indexes
-                        .push(commands::search::decode(&value).map_err(|why| anyhow!("an index: {why}"))?),
-                    Ok(KEYS_FIELD) => expected = protocol::parse_i64(&value).unwrap_or_default(),
-                    Ok(ERROR_FIELD) => bail!("the cluster aborted it: {}", value.escape_ascii()),
-                    _ => {}
-                },
+                Record::Field(name, value) if name == KEYS_FIELD.as_bytes() => {
+                    expected = protocol::parse_i64(&value).unwrap_or_default();
+                }
                 Record::End => return Ok(Contents { bytes: reader.offset(), ..contents }),
+                record => contents.metadata.note(record)?,
             }
             if let Some(rate) = progress.is_due(contents.keys) {
                 let keys = contents.keys;
@@ -87,7 +68,7 @@ impl Contents {
 
 impl fmt::Display for Contents {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (keys, libraries, users) = (self.keys, self.libraries.len(), &self.users);
+        let (keys, libraries, users) = (self.keys, self.metadata.libraries.len(), &self.metadata.users);
         write!(
             f,
             "keys: {keys}, function libraries: {libraries}, users: {}, {}",

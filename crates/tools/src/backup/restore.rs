@@ -62,7 +62,7 @@ impl Checked {
             "{address} holds {} keys: --flush deletes them first; --replace keeps those that the backup does not have; --missing keeps all",
             target.keys_before
         );
-        let kept = match options.has_users && !self.contents.users.is_empty() {
+        let kept = match options.has_users && !self.contents.metadata.users.is_empty() {
             true => users_to_keep(&mut target).map_err(|error| anyhow!("{error:#}; see --no-users"))?,
             false => Vec::new(),
         };
@@ -112,7 +112,7 @@ impl Checked {
         outcome.text += &stores_report;
         outcome.text += &restore_indexes(target, &contents)?;
         if let Some(kept) = kept {
-            outcome.text += &restore_users(target, &contents.users, kept)?;
+            outcome.text += &restore_users(target, &contents.metadata.users, kept)?;
         }
         Ok(outcome)
     }
@@ -120,7 +120,7 @@ impl Checked {
 
 /// An index of the same name is replaced, unless existing things are to be kept.
 fn restore_indexes(target: &mut Target, contents: &Contents) -> Result<String> {
-    for index in &contents.indexes {
+    for index in &contents.metadata.indexes {
         let name = index.name.as_bytes();
         let keeps_existing = target.refusals.keeps_existing;
         let mut ask = |command: &[&[u8]]| {
@@ -135,10 +135,10 @@ fn restore_indexes(target: &mut Target, contents: &Contents) -> Result<String> {
         }
         ask(&commands::search::create_command(index))?;
     }
-    Ok(if contents.indexes.is_empty() {
+    Ok(if contents.metadata.indexes.is_empty() {
         String::new()
     } else {
-        format!("indexes restored: {}\n", contents.indexes.len())
+        format!("indexes restored: {}\n", contents.metadata.indexes.len())
     })
 }
 

@@ -29,7 +29,7 @@ impl Stores {
     /// Fails if the target has no place for a store or a database. Changes nothing.
     pub(super) fn plan(contents: &Contents, target: &Target, address: &Address) -> Result<Stores> {
         let mut plain = contents.databases.clone();
-        plain.retain(|db| !contents.stores.contains_key(db));
+        plain.retain(|db| !contents.metadata.stores.contains_key(db));
         if let Some(last) = plain.last() {
             ensure!(
                 *last < target.databases,
@@ -40,7 +40,7 @@ impl Stores {
         // Applications select these by number.
         let is_numbered = |db: usize| db < usize::from(DATABASES_DEFAULT) || plain.contains(&db);
         let mut stores = Vec::new();
-        for (&db, store) in &contents.stores {
+        for (&db, store) in &contents.metadata.stores {
             let name = &store.name;
             let other = target.stores.iter().find(|(other, at)| **at == db && *other != DEFAULT_STORE);
             let destination = match (target.stores.get(name), other) {

@@ -3,10 +3,10 @@
 //! Commands are encoded like replies, so both are frames. Complete frames are returned without a copy.
 
 use super::address::Address;
-use super::decompress::Decompressor;
 use super::stream::Stream;
 use anyhow::Context;
 use protocol::{FrameScanner, Value};
+pub(crate) use site::resp::{arguments_of, error_in};
 use std::io::{self, BufRead, ErrorKind, Read, Write};
 use std::net::ToSocketAddrs;
 use std::time::Duration;
@@ -61,7 +61,6 @@ pub(crate) struct Link {
     end: usize,
     taken: usize,
     scanner: FrameScanner,
-    decompressor: Option<Decompressor>,
 }
 
 impl Link {
@@ -88,16 +87,8 @@ impl Link {
             Some(trust) => Stream::over_tls(stream, &address.host, trust)?,
         };
         let buffer = vec![0; BUFFER_BYTES];
-        let mut link = Link {
-            name,
-            stream,
-            buffer,
-            start: 0,
-            end: 0,
-            taken: 0,
-            scanner: FrameScanner::new(),
-            decompressor: None,
-        };
+        let mut link =
+            Link { name, stream, buffer, start: 0, end: 0, taken: 0, scanner: FrameScanner::new() };
         if let Some(password) = &address.password {
             link.authenticate(address.user.as_deref(), password)?;
         }
@@ -218,17 +209,6 @@ impl Link {
         }
     }
 
-    /// All that has not been consumed yet is compressed.
-    pub(crate) fn begin_decompressing(&mut self) {
-        self.decompressor = Some(Decompressor::new(self.buffer[self.start..self.end].to_vec()));
-        self.end = self.start;
-    }
-
-    /// Whether the last read has left nothing in the socket.
-    pub(crate) fn has_drained_socket(&self) -> bool {
-        self.end < self.buffer.len()
-    }
-
     /// Sets how long [`Link::wait`] waits.
     pub(crate) fn set_read_timeout(&mut self, timeout: Duration) -> Result<(), LinkError> {
         self.stream.socket().set_read_timeout(Some(timeout)).map_err(|error| self.lost(error))
@@ -255,11 +235,7 @@ impl Link {
         }
         loop {
             let room = self.buffer.get_mut(self.end..).unwrap_or_default();
-            let read = match &mut self.decompressor {
-                Some(decompressor) => decompressor.read(&mut self.stream, room),
-                None => self.stream.read(room),
-            };
-            match read {
+            match self.stream.read(room) {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
                 Ok(count) => {
                     self.end += count;
@@ -292,30 +268,4 @@ impl BufRead for Link {
     fn consume(&mut self, count: usize) {
         self.start += count;
     }
-}
-
-/// The arguments of an encoded command.
-pub(crate) fn arguments_of(mut command: &[u8]) -> Vec<&[u8]> {
-    let mut words = Vec::new();
-    while let Ok(Some((item, length))) = protocol::item(command) {
-        if let protocol::Item::Bulk { bytes, .. } = item {
-            words.push(bytes);
-        }
-        command = command.get(length..).unwrap_or_default();
-    }
-    words
-}
-
-/// The first error in a reply: the reply itself, or one of a transaction's.
-pub(crate) fn error_in(mut reply: &[u8]) -> Option<String> {
-    if !matches!(reply.first(), Some(b'-' | b'*')) {
-        return None;
-    }
-    while let Ok(Some((item, length))) = protocol::item(reply) {
-        if let protocol::Item::Line { kind: b'-', text } = item {
-            return Some(String::from_utf8_lossy(text).into_owned());
-        }
-        reply = reply.get(length..).unwrap_or_default();
-    }
-    None
 }

@@ -17,7 +17,6 @@ mod aof;
 mod cluster;
 pub mod command;
 mod databases;
-mod decompress;
 pub mod files;
 mod follow;
 pub(crate) mod link;
@@ -28,11 +27,10 @@ pub(crate) mod primary;
 pub(crate) mod progress;
 pub(crate) mod replay;
 mod restore_scan;
-mod rewrite;
 mod scan;
 mod shared;
 mod stores;
-mod stream;
+pub(crate) mod stream;
 pub(crate) mod target;
 mod ttls;
 mod users;
@@ -203,17 +201,11 @@ pub(crate) struct Import {
     replayed: u64,
     /// Set if commands will follow the snapshot.
     delay: Option<Delay>,
-    /// Set for a standby, which loads expired keys too. The flag ends the load.
-    standby: Option<Arc<AtomicBool>>,
 }
 
 impl Import {
     fn new(shared: &Arc<Shared>) -> Import {
         Import { shared: Arc::clone(shared), ..Import::default() }
-    }
-
-    pub(crate) fn of_standby(stop: Arc<AtomicBool>) -> Import {
-        Import { standby: Some(stop), ..Import::default() }
     }
 
     /// Imports all shards at once, because a primary drops a replica that keeps it waiting.
@@ -296,15 +288,12 @@ impl Import {
         target: &mut Target,
         progress: &mut Progress,
     ) -> Result<u64> {
-        let now = if self.standby.is_some() { 0 } else { Clock::system().wall().0 };
+        let now = Clock::system().wall().0;
         let mut next_attributes = Vec::new();
         loop {
             let record =
                 reader.next_record().map_err(|error| anyhow!("the snapshot cannot be read: {error}"))?;
             self.shared.check_can_continue()?;
-            if self.standby.as_ref().is_some_and(|stop| stop.load(std::sync::atomic::Ordering::Relaxed)) {
-                bail!("interrupted");
-            }
             self.shared.flush_once(target)?;
             let field = std::mem::take(&mut next_attributes);
             let attributes = |key: &[u8]| read_attributes(&field).filter(|it| it.0 == key).map(|it| it.1);

@@ -8,13 +8,12 @@
 use super::address::Address;
 use super::link::{Link, LinkError};
 use anyhow::{Context, Result, anyhow, bail, ensure};
+pub(crate) use site::standby::VALKEY_VERSION;
 use std::io::{BufRead, ErrorKind, Read};
 
 /// Longest line before the snapshot.
 const LINE_BYTES_MAX: u64 = 1024;
 const MARK_BYTES: usize = 40;
-/// The newest Valkey whose snapshots we read. It disconnects replicas that seem too old for its data.
-pub(crate) const VALKEY_VERSION: &str = "9.1.0";
 
 const NO_REPLICATION: &str = "if it forbids replication, as most managed services do, try --scan";
 
@@ -38,9 +37,7 @@ impl Primary {
     pub(crate) fn connect(address: &Address) -> Result<Primary> {
         let mut link = Link::connect(address)?;
         announce(&mut link).map_err(suggest_scan)?;
-        let Resync::Full(_, offset) = psync(&mut link, None).map_err(suggest_scan)? else {
-            bail!("{} offers no snapshot", link.name())
-        };
+        let offset = psync(&mut link).map_err(suggest_scan)?;
         Primary::await_snapshot(link, offset)
     }
 
@@ -50,7 +47,7 @@ impl Primary {
         Primary::await_snapshot(link, 0)
     }
 
-    pub(crate) fn await_snapshot(mut link: Link, offset: u64) -> Result<Primary> {
+    fn await_snapshot(mut link: Link, offset: u64) -> Result<Primary> {
         let line = line(&mut link)?;
         let frame = match (line.strip_prefix("$EOF:"), line.strip_prefix('$').map(str::parse)) {
             (Some(mark), _) if mark.len() == MARK_BYTES => Frame::Mark(mark.to_owned()),
@@ -91,14 +88,8 @@ impl Primary {
     }
 }
 
-/// The answer to PSYNC, with the id of the stream.
-pub(crate) enum Resync {
-    Full(String, u64),
-    Partial(Option<String>),
-}
-
 /// Says what this replica can read.
-pub(crate) fn announce(link: &mut Link) -> Result<(), LinkError> {
+fn announce(link: &mut Link) -> Result<(), LinkError> {
     link.ask(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
     match link.ask(&["REPLCONF", "version", VALKEY_VERSION]) {
         // Redis does not know this option.
@@ -107,19 +98,12 @@ pub(crate) fn announce(link: &mut Link) -> Result<(), LinkError> {
     }
 }
 
-/// Asks for what follows an offset of a stream, or for all.
-pub(crate) fn psync(link: &mut Link, known: Option<(&str, u64)>) -> Result<Resync> {
-    let (replid, next) = known.map_or(("?", -1), |(replid, offset)| (replid, i128::from(offset) + 1));
-    let mut command = Vec::new();
-    protocol::encode_command(&mut command, &["PSYNC", replid, &next.to_string()]);
-    link.send(&command)?;
+/// Asks for a full sync, and returns the offset behind its snapshot.
+fn psync(link: &mut Link) -> Result<u64> {
+    link.send(&site::resp::encoded(&["PSYNC", "?", "-1"]))?;
     let text = line(link)?;
-    let mut words = text.split(' ');
-    match (words.next(), words.next().map(str::to_owned), words.next().map(str::parse)) {
-        (Some("+FULLRESYNC"), Some(replid), Some(Ok(offset))) => Ok(Resync::Full(replid, offset)),
-        (Some("+CONTINUE"), replid, None) => Ok(Resync::Partial(replid)),
-        _ => bail!("{} answers PSYNC with {text:?}", link.name()),
-    }
+    let offset = text.strip_prefix("+FULLRESYNC ").and_then(|rest| rest.split(' ').nth(1)?.parse().ok());
+    offset.with_context(|| format!("{} answers PSYNC with {text:?}", link.name()))
 }
 
 /// A primary's current replication offset.

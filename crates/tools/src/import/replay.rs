@@ -1,13 +1,10 @@
 //! Turns the writes of a replication stream or an append-only file into those that the target runs.
 
-use super::rewrite;
 use super::target::{TargetConnection, encoded};
 use super::ttls::Delay;
+use site::rewrite::{self, EMPTY_JSON_IS_DELETED_SINCE};
 
-/// The first major version of Redis, and of its JSON module, whose JSON.DEL deletes a document that it empties.
-const EMPTY_JSON_IS_DELETED_SINCE: u32 = 8;
-
-/// JSON.DEL as those versions run it. Here it leaves `{}` or `[]`, as in RedisJSON 2 and Valkey.
+/// JSON.DEL as Redis 8 runs it. Here it leaves `{}` or `[]`, as in RedisJSON 2 and Valkey.
 const DELETE_JSON_OR_ITS_KEY: &[u8] = b"\
 if redis.call('JSON.DEL', KEYS[1], ARGV[1]) > 0
   and (redis.pcall('JSON.OBJLEN', KEYS[1]) == 0 or redis.pcall('JSON.ARRLEN', KEYS[1]) == 0) then
@@ -31,11 +28,9 @@ impl Replay {
         self.deletes_empty_json = major.is_some_and(|major| major >= EMPTY_JSON_IS_DELETED_SINCE);
     }
 
-    /// Notes a running source's `INFO modules`, which writes version 2.8.4 as 20804.
+    /// Notes a running source's `INFO modules`.
     pub(crate) fn note_modules(&mut self, info: &str) {
-        let rest = info.lines().find_map(|line| line.strip_prefix("module:name=ReJSON,ver="));
-        let version = rest.and_then(|rest| rest.split(',').next()?.parse::<u32>().ok());
-        self.deletes_empty_json = version.is_some_and(|it| it / 10_000 >= EMPTY_JSON_IS_DELETED_SINCE);
+        self.deletes_empty_json = rewrite::deletes_empty_json(info);
     }
 
     /// Adds a write of the source, given as its words and as its bytes, with its TTLs postponed.
@@ -66,21 +61,5 @@ impl Replay {
             }),
             None => push(words, bytes),
         }
-    }
-}
-
-/// The commands that a standby runs in place of one of a Redis, if they differ.
-pub(crate) fn for_standby(words: &[&[u8]], replay: Replay) -> Option<Vec<Vec<Vec<u8>>>> {
-    let owned = |words: &[&[u8]]| words.iter().map(|it| it.to_vec()).collect();
-    match (&words.first()?.to_ascii_uppercase()[..], words) {
-        (b"JSON.DEL" | b"JSON.FORGET", &[_, key, _]) if replay.deletes_empty_json => {
-            Some(vec![owned(words), owned(&[b"REPLAY", key, b"PRUNE"])])
-        }
-        (name, _) => Some(
-            rewrite::replacements(name, words)?
-                .iter()
-                .map(|words| words.iter().map(|it| it.to_vec()).collect())
-                .collect(),
-        ),
     }
 }

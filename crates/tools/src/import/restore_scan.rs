@@ -4,9 +4,10 @@ use super::follow::Route;
 use super::link::{Link, Page};
 use super::margin::MarginFilter;
 use super::target::{BATCH_COMMANDS, encoded};
-use super::ttls::{Delay, count_at};
+use super::ttls::Delay;
 use anyhow::{Result, anyhow};
 use protocol::Value;
+use site::rewrite::count_at;
 
 /// Keys per SCAN call.
 const SCAN_KEYS: &str = "1000";

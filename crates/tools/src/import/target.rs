@@ -12,6 +12,7 @@ use commands::attributes::{Attributes, options_for};
 use commands::generic::payload::replay_parts;
 use commands::generic::payload::{Part, payload_of};
 use protocol::Value;
+pub(crate) use site::resp::encoded;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io::Write;
@@ -38,9 +39,6 @@ const SHOWN_BYTES_MAX: usize = 200;
 
 const NO_CONNECTION: &str = "there is no connection to the target";
 
-/// Temporary errors: the command may be retried.
-const TEMPORARY_ERRORS: &[&str] =
-    &["TRYAGAIN", "CLUSTERDOWN", "INDOUBT", "LOADING", "NOREPLICAS", "MISCONF", "BUSY "];
 /// Errors that every further command would get as well, and advice for each.
 const FATAL_ERRORS: &[(&str, &str)] = &[
     ("OOM", "it has too little memory: raise its maxmemory"),
@@ -94,7 +92,7 @@ pub(crate) struct Failed {
 impl Failed {
     /// Whether a retry may succeed.
     pub(crate) fn is_temporary(&self) -> bool {
-        TEMPORARY_ERRORS.iter().any(|word| self.error.starts_with(word))
+        site::resp::is_temporary(&self.error)
     }
 
     /// Records the command as rejected.
@@ -513,12 +511,6 @@ impl Target {
         }
         Ok(())
     }
-}
-
-pub(crate) fn encoded<A: AsRef<[u8]>>(words: &[A]) -> Vec<u8> {
-    let mut command = Vec::new();
-    protocol::encode_command(&mut command, words);
-    command
 }
 
 /// Bytes of the first of these commands.

@@ -12,6 +12,7 @@
 
 use super::target::encoded;
 use commands::generic::payload::{rdb_value, with_field_deadlines};
+use site::rewrite::count_at;
 use stdx::Random;
 
 const CENTURY_MS: u64 = 100 * 365 * 24 * 3600 * 1000;
@@ -115,11 +116,6 @@ fn expiry_argument(name: &[u8], words: &[&[u8]]) -> Option<(usize, u64)> {
             _ => 1,
         };
     }
-}
-
-/// The argument that counts other arguments of the command.
-pub(super) fn count_at(words: &[&[u8]], at: usize) -> Option<usize> {
-    usize::try_from(protocol::parse_i64(words.get(at)?)?).ok().filter(|count| *count < words.len())
 }
 
 #[cfg(test)]

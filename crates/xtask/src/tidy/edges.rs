@@ -41,8 +41,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("http-api", &["stdx", "protocol", "store", "commands", "cluster", "node", "process", "net", "control"]),
-    ("site", &["stdx", "protocol", "commands"]),
-    ("tools", &["stdx", "node", "protocol", "commands", "process", "config", "net", "site"]),
+    ("site", &["stdx", "protocol", "effect", "commands", "persistence", "node"]),
+    ("tools", &["stdx", "node", "protocol", "commands", "persistence", "process", "config", "net", "site"]),
     (
         "hypercache",
         &[
@@ -80,6 +80,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "config",
             "control",
             "durability",
+            "site",
         ],
     ),
     ("harness", &["stdx"]),

@@ -107,6 +107,7 @@ fn set_aside(status: &Value) -> String {
 fn standby(standby: &Value) -> String {
     let Some(source) = standby["source"].as_str() else { return String::new() };
     let link = match (standby["error"].as_str(), standby["lag_ms"].as_u64()) {
+        (Some(error), _) if standby["stopped"].is_string() => format!("It has STOPPED: {error}"),
         (Some(error), _) => format!("The link is down: {error}"),
         (None, Some(lag)) if standby["syncing"] == false => format!("It is {lag} ms behind."),
         _ => "It is syncing.".to_owned(),

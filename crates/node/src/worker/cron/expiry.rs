@@ -105,7 +105,7 @@ impl Cron {
             if self.expiry.clean >= mine
                 || !env.shared.may_serve(env.now)
                 || env.shared.is_paused()
-                || env.shared.is_standby()
+                || env.shared.shortcuts.concern_site()
             {
                 return self.expiry.end();
             }

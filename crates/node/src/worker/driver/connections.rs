@@ -44,6 +44,7 @@ impl Worker {
         if is_loader {
             (session.is_loader, session.authenticated, session.no_evict) = (true, true, true);
             session.user = Arc::new(commands::acl::User::unrestricted());
+            session.loader_generation = self.env.shared.site().generation;
         }
         let port = session.local_port();
         let connection = self.clients.register(&self.env, &mut clients, Connection::new(session));

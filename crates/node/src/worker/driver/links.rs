@@ -114,6 +114,14 @@ impl Worker {
     pub fn process_link(&mut self, link_id: SlabId) {
         let Some(link) = self.peers.link_mut(link_id) else { return };
         let peer = link.peer;
+        if self.env.shared.shortcuts.concern_site()
+            && self.env.routing.map.member(peer.node).is_some_and(|it| !it.is_alive())
+            && !stdx::planted("take-writes-from-a-failed-node")
+        {
+            // A node that has hung may not know that the cluster takes no writes any more.
+            link.input.clear();
+            return self.peers.drop_links_to(&mut self.queues, peer.node);
+        }
         let unsent = link.output.len();
         let input = std::mem::take(&mut link.input);
         let mut released = std::mem::take(&mut self.queues.released);

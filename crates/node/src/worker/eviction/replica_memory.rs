@@ -3,6 +3,7 @@
 use crate::partition::State;
 use crate::shared::Room;
 use crate::shared::routing::Routing;
+use crate::shared::site::STANDBY_RESERVE_SHARE;
 use crate::worker::env::Env;
 use crate::worker::eviction::Eviction;
 use crate::worker::queues::Queues;
@@ -32,6 +33,8 @@ pub(crate) struct CopyRoom {
     prefers_writes: bool,
     /// That applies to the present partition.
     keeps_room: bool,
+    /// A standby gives up replicas at its limit, so it takes them only well below.
+    is_standby: bool,
 }
 
 impl CopyRoom {
@@ -53,6 +56,7 @@ impl CopyRoom {
     fn begins(self, assignment: &Assignment, state: &State, kept: u64) -> bool {
         let most = match self.is_provisional(assignment) || self.keeps_room {
             true => self.limit - self.limit / SPARE_SHARE,
+            false if self.is_standby => self.limit - self.limit / STANDBY_RESERVE_SHARE,
             false => self.limit.saturating_add(self.limit / LEEWAY_SHARE),
         };
         // An aborted sync needs more than it had received. Doubling bounds the number of attempts.
@@ -71,6 +75,7 @@ impl CopyRoom {
     ) -> Option<Message<'static>> {
         let most = match self.keeps_room {
             true => self.limit - self.limit / SPARE_SHARE / 2,
+            false if self.is_standby => self.limit - self.limit / STANDBY_RESERVE_SHARE / 2,
             false => self.limit.saturating_add(self.limit / LEEWAY_SHARE),
         };
         let is_overfull = !self.makes_room(assignment) && kept > most;
@@ -119,6 +124,7 @@ impl Eviction {
             awaits_member: self.awaits_member(env),
             prefers_writes,
             keeps_room: false,
+            is_standby: env.shared.is_standby(),
         })
     }
 

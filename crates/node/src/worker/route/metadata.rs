@@ -19,10 +19,11 @@ use crate::worker::fan_out::{FanOut, Parts};
 use crate::worker::request::{Invocation, Outcome};
 use crate::worker::route::fan_out::start_fan_out;
 use crate::worker::route::redirect::connection_of;
+use crate::worker::route::site::Waiter;
 use crate::worker::route::stores::change_stores;
 use cluster::FeatureLevel;
 use commands::acl::has_inner_parenthesis;
-use commands::agree::Subject;
+use commands::agree::{Answer, Subject};
 use commands::table::PlanFn;
 use protocol::{Reply, Version};
 use std::sync::Arc;
@@ -69,9 +70,10 @@ pub(super) fn attempt_agreed(
     let index = worker.env.index;
     let request = meta.request(args);
     let deadline = meta.deadline;
+    let awaited = if let Answer::OkAfter(awaited) = plan.answer { Some(awaited) } else { None };
     let answer = Box::new(move |outcome| {
         let agreed = (subject, expected + 1);
-        let answered = Answered { outcome, agreed, request, reply_to, deadline, reply: bytes };
+        let answered = Answered { outcome, agreed, request, reply_to, deadline, reply: bytes, awaited };
         shared.post(index, Mail::Agreed(Box::new(answered)));
     });
     worker.env.shared.platform.propose(command_of(&plan.change, expected), answer);
@@ -80,8 +82,12 @@ pub(super) fn attempt_agreed(
 
 /// A proposal was answered.
 pub(crate) fn take_agreement(worker: &mut Worker, answered: Answered) {
-    let Answered { outcome, agreed: (subject, version), request, reply_to, deadline, reply } = answered;
+    let Answered { outcome, agreed: (subject, version), request, reply_to, deadline, reply, awaited } =
+        answered;
     match outcome {
+        ProposalOutcome::Agreed if let Some(awaited) = awaited => {
+            worker.site_waiters.push(Waiter { awaited, version, reply_to });
+        }
         ProposalOutcome::Agreed => await_followers(worker, subject, version, reply_to, reply),
         ProposalOutcome::Stale => {
             worker.deferred.defer(&worker.env, &mut worker.queues, request, reply_to, deadline);

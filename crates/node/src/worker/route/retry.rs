@@ -26,6 +26,7 @@ use crate::worker::route::notes::charge_wait;
 use crate::worker::route::order::{path_of, path_to};
 use crate::worker::route::outcome::deliver_gated;
 use crate::worker::route::peer_requests::retry_for_link;
+use crate::worker::route::site::is_late_write;
 use commands::Args;
 use smallvec::SmallVec;
 use std::collections::{HashMap, HashSet};
@@ -186,6 +187,9 @@ fn retry_command(
     let meta = meta_of(request, deadline);
     if let Some(error) = refusal_without_auth(worker, reply_to) {
         return Some(refuse(error, &meta, out));
+    }
+    if worker.env.routing.site.has_stopped_writes() && is_late_write(worker, request, reply_to) {
+        return Some(refuse(commands::server::standby::READ_ONLY, &meta, out));
     }
     let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
     let args = Args::new(&argv);

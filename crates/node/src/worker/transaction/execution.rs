@@ -203,6 +203,9 @@ fn should_commit_early(env: &Env, attempt: &Attempt) -> bool {
 fn begin_member(env: &Env, member: &mut Member, rounds: &mut Rounds, context: Context) -> Result<(), Pause> {
     let mut statements = member.statements.iter().take_while(|_| env.shared.store_limits.exist());
     let error = match member.needs_room() && member.is_full {
+        _ if env.shared.shortcuts.concern_site() && member.is_late_write(env) => {
+            Some(commands::server::standby::READ_ONLY.to_owned())
+        }
         true => Some(OUT_OF_MEMORY.to_owned()),
         false => {
             statements.find_map(|it| env.shared.store_refusal(it.command, Args::new(&it.arguments()), it.db))

@@ -1,5 +1,6 @@
 //! A client's request as part of a transaction: one command, or those of a MULTI with its watched keys.
 
+use crate::admit::standby::must_not_run;
 use crate::base::completion::REPLY_BYTES_MAX;
 use crate::base::script_caller::CallerDescription;
 use crate::base::transaction_id::Mode;
@@ -15,6 +16,7 @@ use crate::wire::calls::Calls;
 use crate::worker::env::Env;
 use crate::worker::request::{Invocation, Meta};
 use commands::generic::sort;
+use commands::server::standby::announces_deletions;
 use commands::{Args, Command, ConnectionOp, Flags, Merge, Properties, Run};
 use protocol::{Reply, Version};
 use scripting::Libraries;
@@ -52,6 +54,8 @@ pub(crate) struct Member {
     pub(crate) reply_to: ReplyTo,
     pub(crate) forwarded: Option<Forwarded>,
     pub(crate) arrived_at: Mono,
+    /// The site's generation then.
+    pub(crate) generation: u64,
     /// After this time it is not retried.
     pub(crate) deadline: Mono,
     pub(crate) scope: Scope,
@@ -127,6 +131,7 @@ impl Member {
             command,
             reply_to,
             arrived_at: env.now,
+            generation: env.routing.site.generation,
             // A peer's request carries no deadline.
             deadline: if matches!(reply_to.owner, Owner::Link(_)) { env.deadline() } else { meta.deadline },
             scope: meta.scope,
@@ -170,6 +175,22 @@ impl Member {
     /// Whether it is refused while memory is full.
     pub(crate) fn needs_room(&self) -> bool {
         self.statements.iter().any(|it| it.command.flags.has(Flags::DENYOOM))
+            && !self.statements.first().is_some_and(|it| {
+                it.command.flags.has(Flags::ADMIN) && announces_deletions(it.command, it.argv.iter())
+            })
+    }
+
+    /// Whether it was admitted by a map in which clients could still write, as on a node that has hung.
+    #[cold]
+    pub(crate) fn is_late_write(&self, env: &Env) -> bool {
+        let site = &env.routing.site;
+        // Within one generation of a standby, only its link was admitted. Another node may have a later map.
+        let is_current = if site.source.is_some() {
+            self.generation == site.generation
+        } else {
+            matches!(self.reply_to.owner, Owner::Link(_))
+        };
+        !is_current && self.statements.iter().any(|it| must_not_run(site, it.command))
     }
 
     /// Whether it is worth trying without locks: it only reads, and it is cheap to do so twice.

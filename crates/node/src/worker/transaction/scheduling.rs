@@ -112,6 +112,12 @@ impl Transactions {
             .any(|group| group.members[0].has_scripts())
     }
 
+    /// Whether any may write.
+    pub(crate) fn has_writes(&self) -> bool {
+        let groups = self.groups.keys().into_iter().filter_map(|key| self.group(key));
+        groups.flat_map(|group| group.members.iter().chain(&group.rest)).any(Member::writes)
+    }
+
     /// Whether any has a command for this database.
     pub(crate) fn use_database(&self, db: u8) -> bool {
         let groups = self.groups.keys().into_iter().filter_map(|key| self.group(key));

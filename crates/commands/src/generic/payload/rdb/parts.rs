@@ -43,6 +43,11 @@ pub(super) fn has_parts(code: u8) -> bool {
 }
 
 impl Part<'_> {
+    /// Whether it is a part of a string, and not of a collection.
+    pub fn is_string(&self) -> bool {
+        self.code == TYPE_STRING
+    }
+
     /// The command that returns the sum of the lengths of all parts.
     pub fn length_command(&self) -> [&[u8]; 2] {
         let name = match self.code {

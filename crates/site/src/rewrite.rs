@@ -2,15 +2,43 @@
 //!
 //! A source only sends writes that happened, so their conditions have held and need no second check.
 
-use super::ttls::count_at;
 use commands::stream::idempotence::iid_of;
 use std::borrow::Cow;
 
+/// The first major version of Redis, and of its JSON module, whose JSON.DEL deletes a document that it empties.
+pub const EMPTY_JSON_IS_DELETED_SINCE: u32 = 8;
+
 /// The words of a command.
-type Words<'a> = Vec<Cow<'a, [u8]>>;
+pub type Words<'a> = Vec<Cow<'a, [u8]>>;
+
+/// Whether the server with this `INFO` deletes an emptied JSON document. `INFO` writes version 2.8.4 as 20804.
+pub fn deletes_empty_json(info: &str) -> bool {
+    let rest = info.lines().find_map(|line| line.strip_prefix("module:name=ReJSON,ver="));
+    let version = rest.and_then(|rest| rest.split(',').next()?.parse::<u32>().ok());
+    version.is_some_and(|it| it / 10_000 >= EMPTY_JSON_IS_DELETED_SINCE)
+}
+
+/// Like [`replacements`], for a standby.
+pub(crate) fn for_standby<'a>(
+    name: &[u8],
+    words: &[&'a [u8]],
+    deletes_empty_json: bool,
+) -> Option<Vec<Words<'a>>> {
+    match (name, words) {
+        (b"JSON.DEL" | b"JSON.FORGET", &[_, key, _]) if deletes_empty_json => {
+            Some(vec![joined(&[words]), joined(&[&[b"REPLAY", key, b"PRUNE"]])])
+        }
+        _ => replacements(name, words),
+    }
+}
+
+/// The argument at this index, if it is a count of further arguments.
+pub fn count_at(words: &[&[u8]], at: usize) -> Option<usize> {
+    usize::try_from(protocol::parse_i64(words.get(at)?)?).ok().filter(|count| *count < words.len())
+}
 
 /// The commands to run instead of this one, whose `name` is in upper case; `None` if it runs as it is.
-pub(super) fn replacements<'a>(name: &[u8], words: &[&'a [u8]]) -> Option<Vec<Words<'a>>> {
+pub fn replacements<'a>(name: &[u8], words: &[&'a [u8]]) -> Option<Vec<Words<'a>>> {
     let command = match name {
         b"SET" => {
             let at = 3 + words

@@ -1,0 +1,137 @@
+//! Makes the stores, indexes, functions and users those of the source.
+
+use super::connection::Connection;
+use super::context::Context;
+use anyhow::{Context as _, Result, anyhow, bail};
+use commands::generic::payload::backup::{ERROR_FIELD, INDEX_FIELD, STORE_FIELD, USER_FIELD};
+use commands::generic::payload::{RdbReader, Record, dump_libraries};
+use commands::stores::definition::{self, describe};
+use std::collections::BTreeMap;
+use stdx::stores::{IndexDefinition, StoreDefinition};
+
+/// What a backup holds beside its keys.
+#[derive(Default)]
+pub struct Metadata {
+    /// The stores, by database.
+    pub stores: BTreeMap<usize, StoreDefinition>,
+    /// The definitions of the search indexes.
+    pub indexes: Vec<IndexDefinition>,
+    /// The code of each library of functions.
+    pub libraries: Vec<Vec<u8>>,
+    /// The name and the rules of each user.
+    pub users: Vec<Vec<u8>>,
+}
+
+impl Metadata {
+    /// Takes a record, if it is one of these. Fails if it is damaged, or says that the backup was aborted.
+    pub fn note(&mut self, record: Record<'_>) -> Result<()> {
+        match record {
+            Record::Library(code) => self.libraries.push(code),
+            Record::Field(name, value) => match std::str::from_utf8(&name) {
+                Ok(USER_FIELD) => self.users.push(value),
+                Ok(STORE_FIELD) => {
+                    let store = definition::parse_line(&value).map_err(|why| anyhow!("a store: {why}"))?;
+                    self.stores.insert(store.db.context("a store has no database")?.into(), store);
+                }
+                Ok(INDEX_FIELD) => {
+                    self.indexes
+                        .push(commands::search::decode(&value).map_err(|why| anyhow!("an index: {why}"))?);
+                }
+                Ok(ERROR_FIELD) => bail!("the cluster aborted it: {}", value.escape_ascii()),
+                _ => {}
+            },
+            _ => {}
+        }
+        Ok(())
+    }
+
+    pub(super) fn of_backup(backup: &[u8]) -> Result<Metadata> {
+        let (mut reader, mut metadata) = (RdbReader::of_backup(backup), Metadata::default());
+        loop {
+            match reader.next_record()? {
+                Record::End => return Ok(metadata),
+                record => metadata.note(record)?,
+            }
+        }
+    }
+
+    /// A Redis has only functions, so the rest stays as it is unless the source `is_cluster`.
+    pub(super) async fn adopt(&self, cx: &Context, is_cluster: bool) -> Result<()> {
+        let own = &mut Connection::own(cx)?;
+        let libraries = dump_libraries(self.libraries.iter().map(Vec::as_slice));
+        if own.ask(&["FUNCTION", "DUMP"]).await?.as_bytes() != Some(&libraries[..]) {
+            own.ask(&[&b"FUNCTION"[..], b"RESTORE", &libraries, b"FLUSH"]).await?;
+        }
+        if is_cluster {
+            self.adopt_stores(cx, own).await?;
+            self.adopt_indexes(cx, own).await?;
+            self.adopt_users(cx, own).await?;
+        }
+        Ok(())
+    }
+
+    async fn adopt_stores(&self, cx: &Context, own: &mut Connection<'_>) -> Result<()> {
+        let mut run =
+            async |line: String| own.ask(&line.split(' ').collect::<Vec<_>>()).await.context(line.clone());
+        for store in cx.shared.stores().iter().filter(|it| it.db > 0) {
+            // A store changes its placement only while it is empty.
+            let is_same =
+                |it: &StoreDefinition| it.name == store.name && it.rules.placement == store.rules.placement;
+            if !self.stores.get(&store.db.into()).is_some_and(is_same) {
+                run(format!("STORE DROP {}", store.name)).await?;
+            }
+        }
+        let present = cx.shared.stores();
+        for (db, store) in &self.stores {
+            let (name, rules) = (&store.name, describe(&store.rules));
+            let line = match present.named(name.as_bytes()) {
+                Some(known) if known.rules == store.rules => continue,
+                Some(known) if known.rules.compression.is_some() && store.rules.compression.is_none() => {
+                    format!("STORE SET {name} {rules} COMPRESSION default")
+                }
+                Some(_) => format!("STORE SET {name} {rules}"),
+                None => format!("STORE CREATE {name} DB {db} {rules}"),
+            };
+            run(line).await?;
+        }
+        Ok(())
+    }
+
+    async fn adopt_indexes(&self, cx: &Context, own: &mut Connection<'_>) -> Result<()> {
+        let stores = cx.shared.stores();
+        let present = || stores.indexes().values();
+        let drops = present()
+            .filter(|it| !self.indexes.contains(it))
+            .map(|it| (it, vec![b"FT.DROPINDEX", it.name.as_bytes()]));
+        let new = self.indexes.iter().filter(|it| !present().any(|known| known == *it));
+        for (index, command) in drops.chain(new.map(|it| (it, commands::search::create_command(it)))) {
+            own.ask(&["SELECT", &index.db.to_string()]).await?;
+            own.ask(&command).await.with_context(|| format!("the index {:?}", index.name))?;
+            own.ask(&["SELECT", "0"]).await?;
+        }
+        Ok(())
+    }
+
+    /// The standby keeps its other users, and a default user that has a `requirepass` of its own.
+    async fn adopt_users(&self, cx: &Context, own: &mut Connection<'_>) -> Result<()> {
+        let (present, adopted) = (cx.shared.users(), cx.site().source_users.clone());
+        let is_open = present.default_user().rules().starts_with(b"on nopass ");
+        let mut names = Vec::new();
+        for line in &self.users {
+            let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
+            let Some((&name, rules)) = words.split_first() else { continue };
+            let is_equal = present.get(name).is_some_and(|it| it.rules() == rules.join(&b' '));
+            if name == b"default" && (is_equal || !is_open) && !adopted.iter().any(|it| it == name) {
+                continue;
+            }
+            if !is_equal {
+                own.ask(&[&[&b"ACL"[..], b"SETUSER", name, b"reset"][..], rules].concat()).await?;
+            }
+            names.push(name.to_vec());
+        }
+        for gone in adopted.iter().filter(|name| !names.contains(name)) {
+            own.ask(&[&b"ACL"[..], b"DELUSER", gone]).await?;
+        }
+        cx.change_site(|site| site.source_users.clone_from(&names)).await
+    }
+}
