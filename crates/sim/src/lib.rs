@@ -28,7 +28,7 @@
 //! # Left out
 //!
 //! Concurrent threads: workers take turns. Snapshots of data on disk. Memory limits have
-//! runs of their own (`memory`), since the checkers of histories know no eviction.
+//! runs of their own (`memory`), since the checkers of histories know no eviction. So have standbys and backups (`sites`).
 
 #![cfg(feature = "simulator")]
 
@@ -44,6 +44,7 @@ mod raft_disk;
 mod run;
 mod scale;
 mod setup;
+mod sites;
 mod ttl_keys;
 mod world;
 

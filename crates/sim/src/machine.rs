@@ -33,6 +33,9 @@ const STANDSTILL: Duration = Duration::from_millis(20);
 /// The step between successive node ids of one machine.
 const MACHINES_MAX: u64 = 1_024;
 
+/// The distance between the client ports of two sites.
+const SITE_PORTS: usize = 100;
+
 /// Entries between snapshots where processes crash in Raft.
 const SNAPSHOT_ENTRIES: u64 = 6;
 /// Piece size in bytes, in runs that split even small messages into pieces.
@@ -107,6 +110,11 @@ pub(crate) fn addresses(index: usize) -> Addresses {
     let port =
         |base: u16| SocketAddr::from(([127, 0, 0, 1], base + u16::try_from(index).expect("few nodes")));
     Addresses { resp: port(6_300), http: port(8_300), gossip: port(7_300) }
+}
+
+/// The same at one of two sites. Only clients cross from one to the other.
+pub(crate) fn addresses_of(site: usize, index: usize) -> Addresses {
+    Addresses { resp: addresses(index + site * SITE_PORTS).resp, ..addresses(index) }
 }
 
 /// The id of node `index` on its disk number `disk`, counted from 0: an empty directory means a new id.
@@ -243,7 +251,7 @@ impl Machine {
             workers: setup.workers,
             wait_for_in_sync: true,
             forward_timeout: setup.forward_timeout,
-            resp_port: addresses(self.index).resp.port(),
+            resp_port: addresses_of(setup.site, self.index).resp.port(),
         };
         let platform = Arc::new(platform(setup, self));
         let shared = Shared::new(config, self.clock.clone(), Arc::clone(&platform) as _, HASH_KEY);
@@ -270,7 +278,7 @@ impl Machine {
         let surroundings = Surroundings {
             config: &self.config(setup),
             process: (self.id, incarnation),
-            addresses: addresses(self.index),
+            addresses: addresses_of(setup.site, self.index),
             recovered,
             raft_log: Arc::clone(&self.raft_log) as _,
             wire: Arc::new(QueueWire::new(self.index, incarnation, Arc::clone(outbox))),

@@ -18,7 +18,7 @@ use workload::{Anomaly, Figures};
 static ALLOCATOR: Mimalloc = Mimalloc;
 
 const USAGE: &str = "usage: simulate [--seeds N] [--seed S | --trace S] [--nodes N] [--bug NAME|all]  \
-     [--variation N] [--one-slot PERCENT] [--only outage|memory|failover|power] | --scale N [--seed S]";
+     [--variation N] [--one-slot PERCENT] [--only outage|memory|failover|power|sites] | --scale N [--seed S]";
 /// Violations that are printed in full.
 const SHOWN_MAX: usize = 3;
 /// One in this many seeds runs twice, to check the determinism that debugging a violation depends on.
@@ -42,6 +42,7 @@ struct Arguments {
     fills_memory: bool,
     has_single_failures: bool,
     loses_power: bool,
+    has_two_sites: bool,
 }
 
 impl Arguments {
@@ -56,6 +57,7 @@ impl Arguments {
             fills_memory: self.fills_memory,
             has_single_failures: self.has_single_failures,
             loses_power: self.loses_power,
+            has_two_sites: self.has_two_sites,
             variation: self.variation,
             ..usual
         }
@@ -97,6 +99,7 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             "--only" if value == "memory" => arguments.fills_memory = true,
             "--only" if value == "failover" => arguments.has_single_failures = true,
             "--only" if value == "power" => arguments.loses_power = true,
+            "--only" if value == "sites" => arguments.has_two_sites = true,
             "--nodes" => arguments.nodes = number()?.clamp(3, 63) as usize,
             "--scale" => arguments.scale = Some(number()?.clamp(3, 1_000) as usize),
             "--bug" if value == "all" => arguments.bugs = BUGS.to_vec(),

@@ -49,6 +49,9 @@ fn simulate(setup: Setup) -> Report {
     if setup.fills_memory {
         return crate::memory::simulate(setup);
     }
+    if setup.has_two_sites {
+        return crate::sites::simulate(setup);
+    }
     if setup.loses_power {
         return crate::power_loss::simulate(setup);
     }

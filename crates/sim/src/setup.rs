@@ -55,6 +55,10 @@ pub struct Setup {
     pub has_single_failures: bool,
     /// All machines lose power, with `appendfsync everysec`.
     pub loses_power: bool,
+    /// Two clusters, one the standby of the other, in place of the usual clients and faults.
+    pub has_two_sites: bool,
+    /// Which of those this cluster is.
+    pub site: usize,
     /// The event log lists every operation of every client too.
     pub traces: bool,
 }
@@ -90,6 +94,8 @@ impl Setup {
             fills_memory: false,
             has_single_failures: false,
             loses_power: false,
+            has_two_sites: false,
+            site: 0,
             traces: false,
         }
     }

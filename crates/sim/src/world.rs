@@ -97,6 +97,8 @@ pub(crate) struct World {
     pub(crate) invariants: Invariants,
     /// The clients of a run that drives them itself, and the replies that they have yet to take.
     pub(crate) loaders: Vec<(connection::Connection, Vec<protocol::Value>)>,
+    /// In a run that carries the bytes of its clients itself: what workers have written to them, and whether they close.
+    pub(crate) client_output: Option<Vec<(Place, SlabId, Vec<u8>, bool)>>,
     pub(crate) faults: usize,
     pub(crate) crashes: usize,
     pub(crate) makes_faults: bool,
@@ -128,6 +130,7 @@ impl World {
             multi_key: MultiKeyClients::new(&setup),
             invariants: Invariants::default(),
             loaders: Vec::new(),
+            client_output: None,
             faults: 0,
             crashes: 0,
             makes_faults: false,
@@ -178,6 +181,14 @@ impl World {
             Event::MultiKeyClient(number) => self.multi_key_client(number),
             Event::Fault => self.fault(),
         }
+    }
+
+    /// Lets all happen that is planned up to this time.
+    pub(crate) fn advance_to(&mut self, time: Mono) {
+        while self.events.first_key_value().is_some_and(|((at, _), _)| *at <= time) {
+            self.step();
+        }
+        self.now = time;
     }
 
     /// Lets things happen until `done`; false if it is not within `limit`.
@@ -252,6 +263,9 @@ impl World {
             }
             self.answered(place, key, &bytes, closes);
             self.multi_key_answered(place, key, &bytes, closes);
+            if let Some(output) = &mut self.client_output {
+                output.push((place, key, bytes, closes));
+            }
         }
         self.dial(place, wanted);
         self.call_workers(place.node);

@@ -46,6 +46,7 @@ const SIMULATIONS_IN_FULL: &[(&str, &str, &[&str])] = &[
     ("simulated clusters", "500", &[]),
     ("clusters whose clients never retry", "500", &["--only", "failover"]),
     ("clusters with memory limits", "50", &["--only", "memory"]),
+    ("pairs of sites", "200", &["--only", "sites"]),
 ];
 
 /// Features that no server for users may have.

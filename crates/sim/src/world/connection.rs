@@ -47,10 +47,24 @@ impl World {
 
     /// Connects to a random worker of `node`; `None` if it does not answer.
     pub(crate) fn connect_to(&mut self, node: usize) -> Option<Connection> {
-        let worker = self.random.below(self.setup.workers as u64) as usize;
-        let place = Place { node, worker, incarnation: self.machines[node].process.as_ref()?.incarnation };
-        let key = self.worker(place)?.accept("client".into(), "node".into(), 0).ok()?;
+        let (place, key) = self.accept(node, 0, false)?;
         Some(Connection { place, key, outgoing: Vec::new(), incoming: Vec::new() })
+    }
+
+    /// Has a random worker of `node` take a socket, which may be that of a task within the node.
+    pub(crate) fn accept(
+        &mut self,
+        node: usize,
+        descriptor: i32,
+        is_loader: bool,
+    ) -> Option<(Place, SlabId)> {
+        let worker = self.random.below(self.setup.workers as u64) as usize;
+        let process = self.machines[node].process.as_ref()?;
+        if is_loader {
+            process.shared.expect_loader(descriptor);
+        }
+        let place = Place { node, worker, incarnation: process.incarnation };
+        Some((place, self.worker(place)?.accept("client".into(), "node".into(), descriptor).ok()?))
     }
 
     /// A worker reads what a client has written, if that is anything.

@@ -196,6 +196,16 @@ impl World {
         }
     }
 
+    /// What one node sends on its data links to another does not arrive before `until`.
+    #[cfg(test)]
+    pub(crate) fn hold_links(&mut self, from: usize, to: usize, until: Mono) {
+        let ends =
+            self.links.links.values_mut().filter(|link| link.ends.iter().any(|it| it.place.node == from));
+        ends.flat_map(|link| &mut link.ends)
+            .filter(|it| it.place.node == to)
+            .for_each(|it| it.last_arrival = until);
+    }
+
     /// Each end notices after a delay. Bytes in flight may be lost from some point on.
     fn break_link(&mut self, number: u64) {
         for side in 0..2 {

@@ -1,0 +1,300 @@
+//! Two sites with their clients and backups, and the steps that an operator and a bad day take on them.
+
+use super::NODES;
+use super::backups::{Backups, WINDOW};
+use super::ledger::{AUDIT, Keys, Ledger};
+use super::pair::{Client, Host, Pair, port_of};
+use crate::failover::has_voters;
+use crate::run::is_settled;
+use crate::setup::Setup;
+use commands::site::Site;
+use protocol::Value;
+use std::sync::Arc;
+use std::time::Duration;
+use stdx::Mono;
+
+/// The longest wait for anything once all faults are repaired.
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const THINK_TIME_MAX: Duration = Duration::from_millis(400);
+const LOOK_PERIOD: Duration = Duration::from_millis(20);
+
+pub(super) type Outcome<T = ()> = Result<T, String>;
+
+/// Something that breaks, or is repaired.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Fault {
+    Kill(Host),
+    Hang(Host),
+    Isolate(Host),
+    StallLine,
+    CutLine,
+    RepairLine,
+    /// Resumes and starts all nodes of a site.
+    Repair(usize),
+}
+
+pub(super) struct Run {
+    pub(super) pair: Pair,
+    pub(super) ledger: Ledger,
+    pub(super) backups: Backups,
+    /// The site that takes writes.
+    pub(super) source: usize,
+    pub(super) planned: Vec<(Mono, Fault)>,
+    /// The sites that have lost partitions on purpose.
+    pub(super) has_lost_keys: [bool; 2],
+    pub(super) event_log: Vec<String>,
+    /// The state of each site, as it was logged last.
+    logged: [String; 2],
+}
+
+impl Run {
+    pub(super) fn new(setup: Setup) -> Run {
+        let setup_of = |site: usize| {
+            let usual = Setup::of_seed(setup.seed ^ (site as u64) << 40, NODES);
+            Setup {
+                site,
+                variation: setup.variation,
+                nodes: NODES,
+                partitions: 8 >> site,
+                copies: 2,
+                clients: 0,
+                forward_timeout: Duration::from_secs(5),
+                is_persistent: usual.is_persistent || usual.skews_clocks,
+                loses_power: !usual.is_persistent && usual.skews_clocks,
+                is_unattended: false,
+                crashes_in_raft: false,
+                has_slow_nodes: false,
+                ..usual
+            }
+        };
+        let mut pair = Pair::new([0, 1].map(setup_of));
+        let mut backups = Backups::default();
+        backups.site = pair.random.below(2) as usize;
+        let (ledger, planned, has_lost_keys, event_log, logged) = Default::default();
+        Run { pair, ledger, backups, source: 0, planned, has_lost_keys, event_log, logged }
+    }
+
+    pub(super) fn standby(&self) -> usize {
+        1 - self.source
+    }
+
+    pub(super) fn log(&mut self, what: &str) {
+        self.event_log.push(format!("{:>10.3} {what}", self.pair.now().0 as f64 / 1e6));
+    }
+
+    pub(super) fn draw(&mut self, most: Duration) -> Duration {
+        Duration::from_nanos(self.pair.random.below(most.as_nanos() as u64))
+    }
+
+    pub(super) fn any_host(&mut self, site: usize) -> Host {
+        Host { site, node: self.pair.random.below(NODES as u64) as usize }
+    }
+
+    /// The newest agreed state that any running node of a site has.
+    pub(super) fn state(&self, site: usize) -> Arc<Site> {
+        let nodes = (0..NODES).filter_map(|node| self.pair.shared(Host { site, node }));
+        nodes.max_by_key(|it| it.map().version).map(|it| it.site()).unwrap_or_default()
+    }
+
+    /// The node that runs a site's link.
+    pub(super) fn runner(&self, site: usize) -> Option<Host> {
+        let mut hosts = (0..NODES).map(|node| Host { site, node });
+        hosts.find(|it| self.pair.shared(*it).is_some_and(|it| it.runs_site_tasks()))
+    }
+
+    pub(super) fn inflict(&mut self, fault: Fault) {
+        self.log(&format!("{fault:?}"));
+        let (sites, line) = (&mut self.pair.sites, &mut self.pair.line);
+        sites[0].faults += 1;
+        match fault {
+            Fault::Kill(Host { site, node }) if sites[site].machines[node].process.is_some() => {
+                sites[0].crashes += 1;
+                sites[site].end_process(node);
+            }
+            Fault::Kill(_) => {}
+            Fault::Hang(Host { site, node }) => sites[site].stop(node),
+            Fault::Isolate(Host { site, node }) => sites[site].isolate(node),
+            Fault::StallLine => line.is_stalled = true,
+            Fault::CutLine => line.is_cut = true,
+            Fault::RepairLine => (line.is_stalled, line.is_cut) = (false, false),
+            Fault::Repair(site) => {
+                sites[site].repair_all();
+                sites[site].start_missing(NODES);
+            }
+        }
+    }
+
+    /// Kills the first so many nodes of a site at once, which costs keys unless they are on disk.
+    pub(super) fn kill_together(&mut self, site: usize, count: usize) {
+        (0..count).for_each(|node| self.inflict(Fault::Kill(Host { site, node })));
+        let (setup, now) = (self.pair.sites[site].setup, self.pair.now());
+        if !setup.is_persistent {
+            self.has_lost_keys[site] = true;
+        } else if setup.loses_power {
+            // Nothing stops a standby from going back with its source.
+            (0..2).for_each(|site| self.ledger.excuse_since(site, now - WINDOW));
+            self.backups.power_losses.push(now);
+        }
+    }
+
+    pub(super) fn step(&mut self) -> Outcome {
+        let now = self.pair.now();
+        for (_, fault) in self.planned.extract_if(.., |it| it.0 <= now).collect::<Vec<_>>() {
+            self.inflict(fault);
+        }
+        self.pair.step();
+        self.ledger.work(&mut self.pair);
+        for site in 0..2 {
+            if self.has_lost_keys[site] {
+                // Which of its writes came before the loss cannot be told from outside.
+                self.ledger.excuse(site);
+                self.ledger.excuse_torn_writes();
+            }
+            let violations = std::mem::take(&mut self.pair.sites[site].invariants.violations);
+            let is_expected = |it: &String| self.has_lost_keys[site] && it.contains("has lost its last copy");
+            if let Some(violation) = violations.into_iter().find(|it| !is_expected(it)) {
+                return Err(format!("site {site}: {violation}"));
+            }
+        }
+        self.backups.work(&self.pair, &self.ledger)
+    }
+
+    fn log_states(&mut self) {
+        for site in 0..2 {
+            let it = self.state(site);
+            let (switch, flags) =
+                (it.switch.as_ref().map(|it| it.last_cut), (it.is_syncing, it.is_promoting, it.stop));
+            let text =
+                format!("site {site} follows {:?}: {flags:?}, switch {switch:?}, {:?}", it.source, it.error);
+            if self.logged[site] != text {
+                self.log(&text);
+                self.logged[site] = text;
+            }
+        }
+    }
+
+    /// Goes on until `is_done`, and returns whether that was within `limit`.
+    pub(super) fn within(
+        &mut self,
+        limit: Duration,
+        mut is_done: impl FnMut(&mut Run) -> bool,
+    ) -> Outcome<bool> {
+        let (deadline, mut log_at) = (self.pair.now() + limit, self.pair.now());
+        while self.pair.now() < deadline {
+            if self.pair.now() >= log_at {
+                log_at = self.pair.now() + LOOK_PERIOD;
+                self.log_states();
+            }
+            if is_done(self) {
+                return Ok(true);
+            }
+            self.step()?;
+        }
+        Ok(false)
+    }
+
+    pub(super) fn until(&mut self, what: &str, is_done: impl FnMut(&mut Run) -> bool) -> Outcome {
+        self.within(PATIENCE, is_done)?.then_some(()).ok_or_else(|| format!("it does not happen that {what}"))
+    }
+
+    pub(super) fn work(&mut self, time: Duration) -> Outcome {
+        self.within(time, |_| false).map(drop)
+    }
+
+    /// The reply to the last of some commands; `None` if the connection breaks.
+    pub(super) fn ask(&mut self, host: Host, lines: &str) -> Outcome<Option<Value>> {
+        let mut client = Client::new(self.pair.connect(host, false));
+        let (count, mut replies) = (client.send(lines), None);
+        self.until(&format!("{host:?} answers {lines:.60}"), |_| {
+            replies = client.replies(count);
+            replies.is_some() || client.is_closed
+        })?;
+        Ok(replies.and_then(|mut it| it.pop()))
+    }
+
+    /// An operator's command. The inner error is its error reply, or says that there was none.
+    pub(super) fn order(&mut self, site: usize, line: &str) -> Outcome<Outcome> {
+        let running = (0..NODES).filter(|node| self.pair.sites[site].machines[*node].process.is_some());
+        let running: Vec<usize> = running.collect();
+        let node = running.get(self.pair.random.below(NODES as u64) as usize % running.len().max(1)).copied();
+        let reply = match self.ask(Host { site, node: node.unwrap_or(0) }, line)? {
+            Some(Value::Error(text)) => Err(text.escape_ascii().to_string()),
+            Some(_) => Ok(()),
+            None => Err("no reply".to_owned()),
+        };
+        self.log(&format!("site {site}: {line:.60}: {reply:?}"));
+        Ok(reply)
+    }
+
+    /// The words of `REPLICAOF` and `FAILOVER TO` for a node of a site.
+    pub(super) fn address_of(&mut self, site: usize) -> String {
+        format!("127.0.0.1 {}", port_of(self.any_host(site)))
+    }
+
+    /// Checks that a site has all that it must, and returns its keys; `None` if it serves no reads now.
+    pub(super) fn audit(&mut self, site: usize) -> Outcome<Option<Keys>> {
+        let (host, due) = (self.any_host(site), self.ledger.held[site].clone());
+        match self.ask(host, AUDIT)? {
+            Some(Value::Array(reply)) => self.ledger.audit(site, &reply, &due).map(Some),
+            _ => Ok(None),
+        }
+    }
+
+    /// Repairs all, and waits until a site has all its nodes and replicas.
+    pub(super) fn heal(&mut self, site: usize) -> Outcome {
+        self.inflict(Fault::Repair(site));
+        // A node that is back may still be declared down for its absence.
+        let members = |run: &Run| run.pair.sites[site].invariants.newest.members.clone();
+        loop {
+            self.until(&format!("site {site} settles"), |run| {
+                is_settled(&mut run.pair.sites[site], NODES) && has_voters(&run.pair.sites[site])
+            })?;
+            let before = members(self);
+            self.work(Duration::from_millis(300))?;
+            if members(self) == before {
+                self.has_lost_keys[site] = false;
+                return Ok(());
+            }
+        }
+    }
+
+    /// Starts both sites, with the second as the standby of the first.
+    pub(super) fn begin(&mut self) -> Outcome {
+        self.inflict(Fault::Repair(1));
+        self.heal(0).and_then(|()| self.heal(1))?;
+        self.ledger.think_time_max = Some(THINK_TIME_MAX / 10);
+        self.work(Duration::from_millis(500))?;
+        self.ledger.think_time_max = Some(THINK_TIME_MAX);
+        let address = self.address_of(0);
+        self.order(1, &format!("REPLICAOF {address}"))??;
+        self.until("the first sync ends", |run| run.state(1).is_linked())?;
+        self.ledger.excuse(1);
+        self.await_equal()
+    }
+
+    /// Lets the writers rest until the standby has exactly the keys of its source.
+    pub(super) fn await_equal(&mut self) -> Outcome {
+        let think_time_max = self.ledger.think_time_max.take();
+        self.until("the writers are answered", |run| run.ledger.is_idle())?;
+        let deadline = self.pair.now() + PATIENCE;
+        loop {
+            let (ours, theirs) = (self.audit(self.source)?, self.audit(self.standby())?);
+            if ours.is_some() && ours == theirs && self.state(self.standby()).is_linked() {
+                self.ledger.think_time_max = think_time_max;
+                return Ok(());
+            }
+            if self.pair.now() > deadline {
+                let sizes = [ours, theirs].map(|it| it.map(|it| it.len()));
+                return Err(format!("the sites do not become equal: they have {sizes:?} keys"));
+            }
+            self.work(Duration::from_millis(200))?;
+        }
+    }
+
+    /// Makes the source forget the changes that it keeps, or keep them again.
+    pub(super) fn limit_backlog(&mut self, site: usize, bytes: u64) {
+        for process in self.pair.sites[site].machines.iter().flat_map(|it| &it.process) {
+            process.platform.limits.lock().backlog_bytes_max = bytes;
+        }
+    }
+}

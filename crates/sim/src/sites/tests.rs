@@ -1,0 +1,418 @@
+//! Directed runs of two sites. Each shows one rule, and fails with the bug that is planted to break that rule.
+
+use super::pair::{Client, Host, port_of};
+use super::run::{Fault, Outcome, Run};
+use super::*;
+use crate::machine::index_of;
+use protocol::Value;
+use stdx::planted::fails_with;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// A source and its standby, which keep nothing on disk unless `is_persistent`.
+fn linked(is_persistent: bool) -> Run {
+    let mut run = Run::new(Setup::of_seed(1, NODES));
+    for world in &mut run.pair.sites {
+        (world.setup.is_persistent, world.setup.loses_power, world.setup.workers) = (is_persistent, false, 1);
+        world.setup.sends_pieces = false;
+    }
+    (run.pair.line.delay, run.pair.line.bytes_per_step, run.backups.site) =
+        (Duration::from_millis(5), 1 << 16, 0);
+    run.pair.load_bytes_per_step = 1 << 16;
+    assert_eq!(run.begin(), Ok(()), "{}", run.event_log.join("\n"));
+    run
+}
+
+fn check(is_persistent: bool, play: impl FnOnce(&mut Run) -> Outcome) {
+    let mut run = linked(is_persistent);
+    let outcome = play(&mut run);
+    assert_eq!(outcome, Ok(()), "{}", run.event_log.join("\n"));
+}
+
+fn require(holds: bool, what: &str) -> Outcome {
+    holds.then_some(()).ok_or_else(|| format!("it is not so that {what}"))
+}
+
+fn at(site: usize, node: usize) -> Host {
+    Host { site, node }
+}
+
+fn fill(run: &mut Run, keys: std::ops::Range<u64>, bytes: usize) -> Outcome {
+    let mut value =
+        || (0..bytes / 16).map(|_| format!("{:016x}", run.pair.random.next_u64())).collect::<String>();
+    let lines: Vec<String> = keys.map(|it| format!("SET filler{it} {}", value())).collect();
+    run.order(run.source, &lines.join(";"))?
+}
+
+fn size_of(run: &mut Run, host: Host) -> Outcome<Option<i64>> {
+    Ok(run.ask(host, "DBSIZE")?.and_then(|it| it.as_integer()))
+}
+
+/// Lets the writers rest until both sites have the same number of keys. An audit does not see fillers.
+fn await_size(run: &mut Run) -> Outcome {
+    let think_time_max = run.ledger.think_time_max.take();
+    for _ in 0..50 {
+        if size_of(run, at(0, 0))? == size_of(run, at(1, 0))? {
+            run.ledger.think_time_max = think_time_max;
+            return Ok(());
+        }
+        run.work(SECOND / 5)?;
+    }
+    Err("the standby does not get as many keys as its source".to_owned())
+}
+
+fn limit_memory(run: &mut Run, site: usize, bytes: u64) {
+    for machine in &mut run.pair.sites[site].machines {
+        machine.memory.0 = bytes;
+        if let Some(process) = &machine.process {
+            process.platform.limits.lock().memory_bytes_max = bytes;
+        }
+    }
+}
+
+/// Cuts the line until the source has dropped the changes that the standby lacks.
+fn overrun(run: &mut Run, meanwhile: impl FnOnce(&mut Run) -> Outcome) -> Outcome {
+    run.inflict(Fault::CutLine);
+    run.limit_backlog(0, 1);
+    meanwhile(run)?;
+    run.work(SECOND)?;
+    run.limit_backlog(0, 1 << 28);
+    run.inflict(Fault::RepairLine);
+    Ok(())
+}
+
+#[test]
+fn random_episodes_lose_nothing() {
+    for seed in 0..2 {
+        let report = simulate(Setup::of_seed(seed, NODES));
+        assert_eq!(report.violations, [""; 0], "seed {seed}: {}", report.event_log.join("\n"));
+    }
+}
+
+#[test]
+fn a_switch_waits_for_a_stalled_line_and_needs_no_copy() {
+    check(false, |run| {
+        for is_failover in [false, true] {
+            let generation = run.state(run.source).generation;
+            run.inflict(Fault::StallLine);
+            run.planned.push((run.pair.now() + Duration::from_millis(2_500), Fault::RepairLine));
+            let (old, new) = (run.source, run.standby());
+            switch(run, is_failover)?;
+            require(run.source == new, "the roles have changed")?;
+            require(run.state(old).generation == generation + 1, "the former source has not synced in full")?;
+            run.await_equal()?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_switch_that_is_not_confirmed_is_given_up() {
+    check(false, |run| {
+        // The standby hears nothing, but its address is known and refuses connections.
+        run.inflict(Fault::CutLine);
+        run.work(SECOND)?;
+        let address = run.address_of(1);
+        let reply = run.order(0, &format!("REPLICAOF {address}"))?;
+        require(reply.is_err_and(|it| it.contains("goes on taking writes")), "the switch is given up")?;
+        run.order(0, "SET after v")??;
+        run.inflict(Fault::RepairLine);
+        run.await_equal()
+    });
+}
+
+/// Writes of a client at a node that is slow to reach the others, or that has been failed over meanwhile.
+fn switch_beside(trouble: impl FnOnce(&mut Run, Host) -> Outcome) {
+    check(false, |run| {
+        run.ledger.think_time_max = None;
+        let runner = run.runner(0).ok_or("no node leads")?;
+        let host = at(0, (runner.node + 1) % NODES);
+        let mut clients: Vec<Client> = (0..12).map(|_| Client::new(run.pair.connect(host, false))).collect();
+        run.work(SECOND / 10)?;
+        trouble(run, host)?;
+        for (number, client) in clients.iter_mut().enumerate() {
+            client.send(&if number % 2 == 0 {
+                format!("SET late{number} v")
+            } else {
+                format!("MSET late{number} v other{number} v")
+            });
+        }
+        run.work(SECOND / 100)?;
+        let address = run.address_of(1);
+        let reply = run.ask(runner, &format!("REPLICAOF {address}"))?;
+        require(reply.as_ref().is_some_and(|it| !it.is_error()), &format!("the switch ends: {reply:?}"))?;
+        run.order(1, "REPLICAOF NO ONE")??;
+        run.source = 1;
+        run.heal(0)?;
+        for (number, client) in clients.iter_mut().enumerate() {
+            let is_acknowledged = client.replies(1).is_some_and(|it| !it[0].is_error());
+            let exists = run.ask(at(1, 0), &format!("EXISTS late{number}"))? == Some(Value::Integer(1));
+            require(
+                exists || !is_acknowledged,
+                &format!("the new source has the acknowledged write late{number}"),
+            )?;
+        }
+        run.await_equal()?;
+        require(size_of(run, at(0, 0))? == size_of(run, at(1, 0))?, "the former source has no key of its own")
+    });
+}
+
+#[test]
+fn a_switch_waits_for_writes_in_flight() {
+    check(false, |run| {
+        run.ledger.think_time_max = None;
+        await_size(run)?;
+        // The slow link must not hold up the standby's feed.
+        let port = run.state(1).source.as_ref().map(|it| it.1);
+        let feeder = (0..NODES).find(|it| Some(port_of(at(0, *it))) == port).ok_or("no node feeds")?;
+        let (host, primary) = ((feeder + 1) % NODES, (feeder + 2) % NODES);
+        let map = run.pair.sites[0].invariants.newest.clone();
+        let primary_of = |key: &str| map.primary_of(map.partition_of_slot(stdx::crc16::slot_of(key.as_bytes()))?);
+        let mut keys = (0..100).map(|it| format!("late{it}"));
+        let key = keys.find(|it| primary_of(it).map(index_of) == Some(primary)).ok_or("it is no primary")?;
+        let (mut client, until) =
+            (Client::new(run.pair.connect(at(0, host), false)), run.pair.now() + SECOND);
+        run.pair.sites[0].hold_links(host, primary, until);
+        client.send(&format!("SET {key} v"));
+        run.work(SECOND / 100)?;
+        let address = run.address_of(1);
+        run.order(0, &format!("REPLICAOF {address}"))??;
+        let has_arrived = run.ask(at(1, 0), &format!("EXISTS {key}"))? == Some(Value::Integer(1));
+        run.until("the write is answered", |_| !client.received().is_empty())?;
+        require(
+            client.received() == b"+OK\r\n" && has_arrived,
+            "the standby has the write when the switch ends",
+        )
+    });
+}
+
+#[test]
+fn a_switch_outlasts_a_broken_link_between_nodes() {
+    switch_beside(|run, host| {
+        // Its control plane still reaches the leader, while its requests to the third node wait for a relay.
+        let third =
+            (0..NODES).find(|it| *it != host.node && run.runner(0) != Some(at(0, *it))).ok_or("no third")?;
+        run.pair.sites[0].conditions.cut(host.node, third);
+        run.pair.sites[0].break_links(host.node, third);
+        run.planned.push((run.pair.now() + SECOND, Fault::Repair(0)));
+        Ok(())
+    });
+}
+
+#[test]
+fn a_node_that_has_hung_through_a_switch_writes_nothing() {
+    switch_beside(|run, host| {
+        run.inflict(Fault::Hang(host));
+        Ok(())
+    });
+}
+
+#[test]
+fn a_standby_keeps_its_keys_when_the_source_restarts_empty() {
+    for count in [2, 3] {
+        check(false, |run| {
+            restart(run, 0, count)?;
+            require(run.within(5 * SECOND, |run| run.state(1).stop == Some(Stop::SourceLoss))?, "it stops")?;
+            require(run.audit(1)?.is_some(), "it serves reads")?;
+            run.work(10 * SECOND)?;
+            require(run.backups.files.len() > 2, "the last backup before the loss is kept")?;
+            recover(run)
+        });
+    }
+}
+
+#[test]
+fn a_loss_behind_the_greeting_ends_the_feed() {
+    check(false, |run| {
+        let mut client = Client::new(run.pair.connect(at(0, 2), false));
+        let own = run.pair.shared(at(1, 0)).and_then(|it| it.greeting()).ok_or("no greeting")?;
+        client.send(&format!(
+            "REPLCONF site {};REPLCONF capa eof standby 7",
+            String::from_utf8_lossy(&own.encode())
+        ));
+        run.until("it is greeted", |_| client.replies(2).is_some())?;
+        restart(run, 0, 2)?;
+        client.send("PSYNC ? -1");
+        run.until("it is answered", |_| !client.received().is_empty())?;
+        require(client.received().starts_with(b"-NOMASTERLINK"), "it gets no snapshot of another history")
+    });
+}
+
+#[test]
+fn a_promotion_during_a_full_sync_keeps_all_keys() {
+    for is_loading in [false, true] {
+        check(false, |run| {
+            fill(run, 0..300, 512)?;
+            await_size(run)?;
+            (run.pair.line.bytes_per_step, run.pair.load_bytes_per_step) = (512, 512);
+            overrun(run, |_| Ok(()))?;
+            if is_loading {
+                run.until("the keys are deleted", |run| {
+                    run.state(1).is_syncing
+                        && run.pair.shared(at(1, 0)).is_some_and(|it| it.keys_held() < 100)
+                })?;
+            } else {
+                run.until("a full sync begins", |run| run.state(1).is_in_full_sync())?;
+                run.work(SECOND / 10)?;
+                require(run.audit(1)?.is_some() && !run.state(1).is_syncing, "it serves reads meanwhile")?;
+            }
+            run.kill_together(0, NODES);
+            run.order(1, "REPLICAOF NO ONE")??;
+            require(run.audit(1)?.is_some() && size_of(run, at(1, 0))? > Some(300), "it has all keys")
+        });
+    }
+}
+
+#[test]
+fn a_load_goes_on_after_its_node_has_restarted() {
+    check(false, |run| {
+        overrun(run, |run| fill(run, 0..300, 512))?;
+        run.until("a load begins", |run| run.state(1).snapshot.is_some())?;
+        let holder = run.runner(1).ok_or("no node loads")?;
+        run.inflict(Fault::Kill(holder));
+        run.kill_together(0, NODES);
+        run.work(3 * SECOND)?;
+        let reply = run.order(1, "REPLICAOF NO ONE")?;
+        require(reply.is_err_and(|it| it.contains("start that node")), "a promotion with a part is refused")?;
+        run.heal(1)?;
+        promote(run, 1)?;
+        require(run.audit(1)?.is_some() && size_of(run, at(1, 0))? > Some(300), "it has all keys")
+    });
+}
+
+#[test]
+fn a_standby_that_is_too_small_says_so_and_keeps_its_keys() {
+    check(false, |run| {
+        limit_memory(run, 1, 100_000);
+        overrun(run, |run| fill(run, 0..400, 2_048))?;
+        run.until("the standby stops", |run| run.state(1).stop == Some(Stop::Unfit))?;
+        require(run.state(1).error.as_ref().is_some_and(|it| it.contains("too small")), "it says why")?;
+        require(run.audit(1)?.is_some(), "it serves its keys")?;
+        limit_memory(run, 1, 10_000_000);
+        run.await_equal()
+    });
+}
+
+#[test]
+fn a_full_standby_gives_up_replicas_and_takes_deletions() {
+    check(false, |run| {
+        run.ledger.think_time_max = None;
+        let generation = run.state(1).generation;
+        // One copy fits, and two do not.
+        limit_memory(run, 1, 400_000);
+        (0..8).try_for_each(|round| {
+            fill(run, 50 * round..50 * (round + 1), 2_048).and_then(|()| await_size(run))
+        })?;
+        require(
+            run.pair.sites[1].invariants.newest.assignments.iter().any(|it| it.in_sync.len() == 1),
+            "it lacks replicas",
+        )?;
+        limit_memory(run, 1, 50_000);
+        run.work(SECOND)?;
+        fill(run, 400..410, 2_048)?;
+        run.work(SECOND)?;
+        run.order(
+            0,
+            &format!("DEL {}", (0..400).map(|it| format!("filler{it}")).collect::<Vec<_>>().join(" ")),
+        )??;
+        await_size(run)?;
+        require(run.state(1).generation == generation, "it has not synced in full")
+    });
+}
+
+#[test]
+fn a_command_that_fails_at_the_standby_stops_it() {
+    check(false, |run| {
+        run.ledger.think_time_max = None;
+        run.order(0, "SET damaged a")??;
+        run.await_equal()?;
+        // Its effects cannot be of this key.
+        let mut stream = Vec::new();
+        protocol::encode_command(&mut stream, &["REPLAY", "damaged", "EFFECTS", "not effects"]);
+        let mut blocks = Vec::new();
+        commands::server::sync::SyncOptions { standby: Some(1), ..Default::default() }
+            .write(&stream, &mut blocks);
+        run.pair.inject(&blocks);
+        require(
+            run.within(3 * SECOND, |run| run.state(1).stop == Some(Stop::Diverged))?,
+            "the standby stops",
+        )?;
+        run.work(3 * SECOND)?;
+        require(!run.state(1).is_linked() && run.audit(1)?.is_some(), "it stays so, and serves reads")?;
+        run.order(1, "RESYNC")??;
+        run.await_equal()
+    });
+}
+
+#[test]
+fn a_source_that_returns_after_a_takeover_refuses_writes_and_keeps_its_keys() {
+    check(true, |run| {
+        run.inflict(Fault::CutLine);
+        run.work(SECOND)?;
+        disaster(run, true)?;
+        require(run.order(0, "SET k v")?.is_err_and(|it| it.starts_with("READONLY")), "it refuses writes")?;
+        recover(run)
+    });
+}
+
+#[test]
+fn a_promotion_beside_a_living_source_leaves_that_alone() {
+    check(false, |run| {
+        run.order(1, "REPLICAOF NO ONE")??;
+        run.until("they have forgotten each other", |run| {
+            (0..2).all(|site| run.state(site).peers.is_empty())
+        })?;
+        run.order(0, "SET k v")?
+    });
+}
+
+#[test]
+fn an_unreadable_state_refuses_writes_until_an_operator_decides() {
+    check(false, |run| {
+        let process = run.pair.sites[1].machines[0].process.as_ref().ok_or("it does not run")?;
+        let entries = vec![(commands::site::ENTRY.to_owned(), Some(r#"{"source":7}"#.to_owned()))];
+        let update =
+            cluster::AgreedUpdate { expected: process.shared.map().site.version, replaces: false, entries };
+        process.control.propose(cluster::MapCommand::SetSite(update), Box::new(drop));
+        run.until("it says so", |run| run.state(1).stop == Some(Stop::Unreadable))?;
+        run.work(SECOND)?;
+        require(run.order(1, "SET k v")?.is_err_and(|it| it.starts_with("READONLY")), "it refuses writes")?;
+        run.order(1, "REPLICAOF NO ONE")??;
+        run.order(1, "SET k v")?
+    });
+}
+
+#[test]
+fn planted_bugs_of_switches_are_caught() {
+    let tests: [(&str, fn()); 5] = [
+        ("switch-before-the-confirmation", a_switch_that_is_not_confirmed_is_given_up),
+        ("switch-with-writes-in-flight", a_switch_waits_for_writes_in_flight),
+        ("take-writes-from-a-failed-node", a_node_that_has_hung_through_a_switch_writes_nothing),
+        ("retry-a-write-on-a-standby", a_node_that_has_hung_through_a_switch_writes_nothing),
+        (
+            "write-beside-the-promoted-standby",
+            a_source_that_returns_after_a_takeover_refuses_writes_and_keeps_its_keys,
+        ),
+    ];
+    assert_eq!(
+        tests.into_iter().filter(|(bug, test)| !fails_with(bug, *test)).map(|it| it.0).collect::<Vec<_>>(),
+        [""; 0]
+    );
+}
+
+#[test]
+fn planted_bugs_of_the_link_are_caught() {
+    let tests: [(&str, fn()); 7] = [
+        ("follow-a-source-that-has-lost-keys", a_standby_keeps_its_keys_when_the_source_restarts_empty),
+        ("retention-ignores-history", a_standby_keeps_its_keys_when_the_source_restarts_empty),
+        ("feed-across-a-loss", a_loss_behind_the_greeting_ends_the_feed),
+        ("delete-the-keys-before-the-download", a_promotion_during_a_full_sync_keeps_all_keys),
+        ("promote-during-the-load", a_promotion_during_a_full_sync_keeps_all_keys),
+        ("refuse-deletions-when-full", a_full_standby_gives_up_replicas_and_takes_deletions),
+        ("go-on-after-a-failed-command", a_command_that_fails_at_the_standby_stops_it),
+    ];
+    assert_eq!(
+        tests.into_iter().filter(|(bug, test)| !fails_with(bug, *test)).map(|it| it.0).collect::<Vec<_>>(),
+        [""; 0]
+    );
+}
