@@ -69,7 +69,8 @@ pub struct Target {
     /// The version that it reports.
     pub version: String,
     kind: Kind,
-    program: PathBuf,
+    /// Where its program is.
+    pub program: PathBuf,
 }
 
 impl Target {

@@ -162,6 +162,16 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         run: sites::second_site::run_all,
     },
     Scenario {
+        name: "standby-recovery",
+        what: "a standby through stalls, losses at its source, promotions during a sync, and full memory",
+        run: sites::recovery::run_all,
+    },
+    Scenario {
+        name: "sentinel",
+        what: "a standby of a Redis under Sentinel, and either side restarting empty",
+        run: sites::sentinel::run_all,
+    },
+    Scenario {
         name: "backups",
         what: "backups beside faults, on a schedule, and in S3",
         run: sites::backups::run_all,

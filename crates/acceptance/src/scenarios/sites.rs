@@ -5,7 +5,10 @@ mod bank;
 mod contents;
 pub(super) mod followers;
 pub(super) mod power_loss;
+pub(super) mod recovery;
+mod scripted_source;
 pub(super) mod second_site;
+pub(super) mod sentinel;
 pub(super) mod speed;
 
 use harness::Result;

@@ -16,10 +16,10 @@ use std::time::{Duration, Instant};
 
 const ROUND_TRIP: Duration = Duration::from_millis(80);
 
-struct Site {
-    cluster: Cluster,
+pub(super) struct Site {
+    pub(super) cluster: Cluster,
     /// The way to each node from afar, which is the one that it announces.
-    proxies: Vec<DelayProxy>,
+    pub(super) proxies: Vec<DelayProxy>,
     addresses: Vec<SocketAddr>,
 }
 
@@ -27,14 +27,18 @@ impl Site {
     fn new(context: &Context) -> Result<Site> {
         let options =
             Options { round_trip: Duration::from_millis(1), ..Options::nodes(3).flag("--appendonly", "yes") };
-        let mut cluster = Cluster::formed(&context.binary, &options)?;
+        Site::with(context, &options, ROUND_TRIP)
+    }
+
+    pub(super) fn with(context: &Context, options: &Options, round_trip: Duration) -> Result<Site> {
+        let mut cluster = Cluster::formed(&context.binary, options)?;
         let addresses: Vec<_> = cluster.nodes.iter().map(|it| it.address.resp).collect();
         let mut proxies = Vec::new();
         for (at, address) in addresses.iter().enumerate() {
-            let (proxy, node) = (DelayProxy::start(*address, ROUND_TRIP)?, &mut cluster.nodes[at]);
+            let (proxy, node) = (DelayProxy::start(*address, round_trip)?, &mut cluster.nodes[at]);
             node.command.extend(["--cluster-announce-port".to_owned(), proxy.address.port().to_string()]);
             node.terminate().and_then(|_| node.start())?;
-            cluster.wait_settled(3, FORM_TIMEOUT)?;
+            cluster.wait_settled(options.nodes, FORM_TIMEOUT)?;
             proxies.push(proxy);
         }
         Ok(Site { cluster, proxies, addresses })
@@ -71,6 +75,7 @@ pub(crate) fn run_all(context: &Context) -> Result<Report> {
     switch(&sites[0], &sites[1], &mut report)?;
     run(standby, OWN[1])?;
     switch(&sites[1], &sites[0], &mut report)?;
+    report.exactly("full syncs of the former source", full_syncs(&sites[0].cluster)?, 0);
     outrun(&sites[0], &sites[1], &mut report)?;
 
     sites[0].cluster.nodes[..3].iter().try_for_each(|node| node.pause())?;
