@@ -2,7 +2,7 @@
 name: hypercache
 
 x-node: &node
-  image: ${HYPERCACHE_IMAGE:-hypercache:0.2.0}
+  image: ${HYPERCACHE_IMAGE:-hypercache:0.3.0}
   command:
     - server
     - --bind=0.0.0.0
