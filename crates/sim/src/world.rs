@@ -45,6 +45,9 @@ pub(crate) struct Place {
     pub(crate) incarnation: u64,
 }
 
+/// A client's connection, the bytes written to it, and whether it closes behind them.
+type ClientOutput = (Place, SlabId, Vec<u8>, bool);
+
 /// What happens at some time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Event {
@@ -97,8 +100,8 @@ pub(crate) struct World {
     pub(crate) invariants: Invariants,
     /// The clients of a run that drives them itself, and the replies that they have yet to take.
     pub(crate) loaders: Vec<(connection::Connection, Vec<protocol::Value>)>,
-    /// In a run that carries the bytes of its clients itself: what workers have written to them, and whether they close.
-    pub(crate) client_output: Option<Vec<(Place, SlabId, Vec<u8>, bool)>>,
+    /// In a run that carries the bytes of its clients itself: what workers have written to them.
+    pub(crate) client_output: Option<Vec<ClientOutput>>,
     pub(crate) faults: usize,
     pub(crate) crashes: usize,
     pub(crate) makes_faults: bool,

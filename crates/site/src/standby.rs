@@ -132,8 +132,10 @@ impl Standby {
     }
 }
 
+type Running = Pin<Box<dyn Future<Output = ()>>>;
+
 /// A running task, and what it was started for.
-struct Task<Key>(Option<(Key, Pin<Box<dyn Future<Output = ()>>>)>);
+struct Task<Key>(Option<(Key, Running)>);
 
 impl<Key: PartialEq> Task<Key> {
     /// Advances the task. It is dropped unless it is `wanted`, and starts again if that has changed or it has ended.

@@ -46,6 +46,7 @@ pub(super) struct StoredSnapshot {
 
 /// One record on disk.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "the large one, an entry, is the usual record")]
 pub(super) enum Record {
     /// Whose log this is: always the first.
     Node(u64),

@@ -78,7 +78,7 @@ impl Backups {
                 match action {
                     Action::List => event = Some(Event::Listed(Ok(self.files.keys().copied().collect()))),
                     Action::Delete(names) => {
-                        event = self.delete(&names, ledger).map(|()| Some(Event::Deleted))?
+                        event = self.delete(&names, ledger).map(|()| Some(Event::Deleted))?;
                     }
                     Action::Save(draft) => {
                         let mut client = Client::new(pair.connect(Host { site: self.site, node }, true));

@@ -235,7 +235,7 @@ impl<'c> Changes<'c> {
                     .flatten()
                 {
                     Some(commands) => {
-                        commands.iter().try_for_each(|it| self.unit.push(db, &encoded(it), databases))?
+                        commands.iter().try_for_each(|it| self.unit.push(db, &encoded(it), databases))?;
                     }
                     None => self.unit.push(db, command, databases)?,
                 }

@@ -286,7 +286,7 @@ impl<'c> Link<'c> {
             .cx
             .change_site(|site| {
                 if site.snapshot.as_ref() != Some(snapshot) {
-                    begin(site)
+                    begin(site);
                 }
             })
             .await

@@ -151,7 +151,7 @@ async fn leave_source(cx: &Context, answer: Answer) -> Result<()> {
         (true, _) => tracing::error!("promoted with only a part of the source's keys"),
         (false, true) => tracing::info!("promoted, with all writes of the source"),
         (false, false) => {
-            tracing::warn!("promoted without the last writes of the source, which has not sent them in time")
+            tracing::warn!("promoted without the last writes of the source, which has not sent them in time");
         }
     }
     Ok(())

@@ -69,7 +69,7 @@ impl Driver<'_> {
                     match self.location().and_then(|it| it.join(&name).delete()) {
                         Ok(()) => tracing::info!(file = %name, "an old backup is deleted"),
                         Err(error) => {
-                            tracing::error!(file = %name, "an old backup cannot be deleted: {}", line_of(&error))
+                            tracing::error!(file = %name, "an old backup cannot be deleted: {}", line_of(&error));
                         }
                     }
                 }
