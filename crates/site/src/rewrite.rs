@@ -53,7 +53,10 @@ pub fn replacements<'a>(name: &[u8], words: &[&'a [u8]]) -> Option<Vec<Words<'a>
                 options.iter().copied().filter(|word| !is_any(word, &["NX", "XX"])).collect();
             return Some(pairs.chunks(2).map(|pair| joined(&[&[b"SET"], pair, &options])).collect());
         }
-        b"XADD" => return idempotent_add(words),
+        b"XADD" | b"XTRIM" => match without_limit(words) {
+            Some(words) => return replacements(name, &words).or_else(|| Some(vec![joined(&[&words])])),
+            None => return idempotent_add(words).filter(|_| name == b"XADD"),
+        },
         // Every primary of a cluster sends the same libraries.
         b"FUNCTION" => match *words {
             [function, verb, code] if is_any(verb, &["LOAD"]) => vec![function, verb, b"REPLACE", code],
@@ -77,6 +80,21 @@ fn joined<'a>(parts: &[&[&'a [u8]]]) -> Words<'a> {
     parts.iter().copied().flatten().copied().map(Cow::Borrowed).collect()
 }
 
+/// XADD or XTRIM without its `LIMIT`, if it has one. The source makes the trim exact, and a client may not limit that.
+fn without_limit<'a>(words: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
+    let mut at = 2;
+    loop {
+        at += match words.get(at)?.to_ascii_uppercase().as_slice() {
+            b"LIMIT" => return Some([&words[..at], words.get(at + 2..)?].concat()),
+            b"NOMKSTREAM" | b"KEEPREF" | b"DELREF" | b"ACKED" => 1,
+            b"MAXLEN" | b"MINID" if is_any(words.get(at + 1)?, &["=", "~"]) => 3,
+            b"MAXLEN" | b"MINID" | b"IDMPAUTO" => 2,
+            b"IDMP" => 3,
+            _ => return None,
+        };
+    }
+}
+
 /// XADD with a producer. The source names the entry's id, which a client may not do, so the entry is added
 /// and then recorded. The trim comes last, since it may remove the entry.
 fn idempotent_add<'a>(words: &[&'a [u8]]) -> Option<Vec<Words<'a>>> {
@@ -93,7 +111,7 @@ fn idempotent_add<'a>(words: &[&'a [u8]]) -> Option<Vec<Words<'a>>> {
             b"MAXLEN" | b"MINID" if is_any(rest.get(1)?, &["=", "~"]) => {
                 trim.extend_from_slice(rest.split_off(..3)?);
             }
-            b"MAXLEN" | b"MINID" | b"LIMIT" => trim.extend_from_slice(rest.split_off(..2)?),
+            b"MAXLEN" | b"MINID" => trim.extend_from_slice(rest.split_off(..2)?),
             _ => break,
         }
     }
@@ -131,6 +149,13 @@ mod tests {
             ("XADD s KEEPREF IDMP p i 1-0 IDMP b", Some("XADD s 1-0 IDMP b;XIDMPRECORD s p i 1-0")),
             ("XADD s IDMPAUTO p MAXLEN 0 * a b", Some("")),
             ("XADD s ACKED MINID 5 6-0 IDMP b", None),
+            ("XTRIM s MAXLEN = 5 limit 10 DELREF", Some("XTRIM s MAXLEN = 5 DELREF")),
+            ("XADD s MINID = 5 LIMIT 1 6-0 LIMIT b", Some("XADD s MINID = 5 6-0 LIMIT b")),
+            (
+                "XADD s IDMP p LIMIT MAXLEN = 5 LIMIT 1 1-0 a b",
+                Some("XADD s 1-0 a b;XIDMPRECORD s p LIMIT 1-0;XTRIM s MAXLEN = 5"),
+            ),
+            ("XTRIM LIMIT MAXLEN = 5", None),
             ("XCFGSET s IDMP-DURATION 10", None),
             ("FUNCTION LOAD code", Some("FUNCTION LOAD REPLACE code")),
             ("FUNCTION RESTORE p APPEND", Some("FUNCTION RESTORE p REPLACE")),
