@@ -14,6 +14,7 @@ pub(super) mod speed;
 use harness::Result;
 use harness::cluster::{Cluster, FORM_TIMEOUT};
 use harness::container::eventually;
+use harness::report::Report;
 use harness::resp_client::{Reply, RespClient};
 use harness::servers::{Running, Target};
 use std::net::SocketAddr;
@@ -67,6 +68,11 @@ fn expect(address: SocketAddr, lines: &str, wanted: &str) -> Result<()> {
         let seen = run(address, lines).unwrap_or_else(|error| error.to_string());
         if seen.contains(wanted) { Ok(()) } else { Err(format!("{lines}: {wanted} is not in {seen}").into()) }
     })
+}
+
+/// A row of the report, whatever the outcome.
+fn require(report: &mut Report, name: &str, outcome: Result<()>) {
+    report.require(name, outcome.is_ok(), outcome.map_or_else(|it| it.to_string(), |()| "yes".to_owned()));
 }
 
 fn follow(follower: SocketAddr, source: SocketAddr) -> Result<()> {

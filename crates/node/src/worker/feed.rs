@@ -63,6 +63,8 @@ struct Feed {
     connection: SlabId,
     client: u64,
     options: SyncOptions,
+    /// The node's own promotion has asked, only to begin a backlog.
+    is_own: bool,
     /// The history and term of the cluster that the follower means to copy.
     lineage: Option<(u64, u64)>,
     stage: Stage,
@@ -139,6 +141,7 @@ pub(crate) fn begin_feed(
     worker.feeds.0.push(Feed {
         connection: conn_id,
         client: session.id,
+        is_own: session.is_loader,
         options,
         lineage: options.lineage.or(present_lineage(env)),
         stage: if after.is_some() { Stage::Resuming } else { Stage::New },
@@ -449,7 +452,9 @@ impl Feed {
             .env
             .shared
             .with_follower(self.pull.follower, |it| it.client.take_if(|it| it.0 == self.client));
-        tracing::warn!(follower = client.map(|it| it.1), reason, "a follower is not fed any more");
+        if !self.is_own {
+            tracing::warn!(follower = client.map(|it| it.1), reason, "a follower is not fed any more");
+        }
         let Some(connection) = worker.clients.get_mut(self.connection) else { return };
         if matches!(self.stage, Stage::New | Stage::Resuming | Stage::Checking) {
             // A Redis logs an error with this code, keeps its data, and asks again.

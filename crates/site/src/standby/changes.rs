@@ -7,7 +7,7 @@ use super::applier::{Applier, Batch, Databases, Outcome};
 use super::connection::{Connection, Frames};
 use super::context::{Context, Halt, next_tick, until};
 use super::metadata::Metadata;
-use super::source::Offer;
+use super::source::{Offer, patience};
 use super::spool::Spool;
 use crate::resp::{arguments_of, encoded};
 use crate::rewrite;
@@ -70,6 +70,8 @@ impl<'c> Inbox<'c> {
             has_asked_for_rest &= wants_rest;
             if is_first_request || self.is_ack_due.take() || cx.now() >= ack_at {
                 ack_at = cx.now() + ACK_PERIOD;
+                // `repl-timeout` may have changed.
+                connection.patience = patience(cx, is_cluster);
                 let verb = if is_first_request { "DRAIN" } else { "ACK" };
                 connection
                     .notify(&encoded(&["REPLCONF", verb, &self.acknowledged.get().to_string()]))
@@ -254,7 +256,8 @@ impl<'c> Changes<'c> {
         self.applier.must_have_all_keys()?;
         let is_worth_storing = self.stored.is_none_or(|stored| match is_redis {
             true => self.reached.offset.saturating_sub(stored) > UNSTORED_BYTES_MAX,
-            false => self.news.is_ack_wanted && self.reached.offset > stored,
+            // A snapshot does not say its cut, so only the first batch gives a position to resume from.
+            false => (self.news.is_ack_wanted || stored == 0) && self.reached.offset > stored,
         });
         if self.whole.is_empty() && !is_worth_storing {
             return Ok(true);

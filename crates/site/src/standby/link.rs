@@ -39,6 +39,7 @@ pub(super) async fn run(cx: Rc<Context>, source: Address) {
         let others = site.source_nodes.iter().filter(|it| **it != link.source);
         let places: Vec<&Address> = std::iter::once(&link.source).chain(others).collect();
         let (place, began) = (places[turn % places.len()].clone(), cx.now());
+        let capacity = cx.capacity_bytes();
         let Err(error) = link.attempt(&place).await;
         cx.progress.is_behind.set(false);
         let stop = error.downcast_ref::<Halt>().map(|it| it.0);
@@ -55,11 +56,14 @@ pub(super) async fn run(cx: Rc<Context>, source: Address) {
         let is_fresh = cx.now().since(began) > RETRY_PAUSES[1] || cx.site().promotes_source;
         pause = if is_fresh { RETRY_PAUSES[0] } else { RETRY_PAUSES[1].min(2 * pause) };
         let has_waited = link
-            .wait(match stop {
-                Some(Stop::Unfit) => UNFIT_PAUSE,
-                _ if link.has_begun_sync && !cx.site().is_syncing => SYNC_PAUSE,
-                _ => pause,
-            })
+            .wait(
+                capacity,
+                match stop {
+                    Some(Stop::Unfit) => UNFIT_PAUSE,
+                    _ if link.has_begun_sync && !cx.site().is_syncing => SYNC_PAUSE,
+                    _ => pause,
+                },
+            )
             .await;
         link.starts_anew = stop == Some(Stop::Unfit) && has_waited && !link.starts_anew;
     }
@@ -100,13 +104,15 @@ pub(super) async fn report(cx: &Context, error: &anyhow::Error) {
 
 impl<'c> Link<'c> {
     /// Pauses, unless something changes that the last failure may have depended on. Returns whether nothing has.
-    async fn wait(&self, pause: Duration) -> bool {
+    /// `capacity` is the cluster's when that attempt began.
+    async fn wait(&self, capacity: u64, pause: Duration) -> bool {
         let state = || {
             let site = self.cx.site();
-            (site.consent, site.is_promoting, site.generation, self.cx.capacity_bytes())
+            (site.consent, site.is_promoting, site.generation)
         };
         let before = state();
-        self.cx.within(pause, until(|| (state() != before).then_some(()))).await.is_none()
+        let has_changed = || state() != before || self.cx.capacity_bytes() != capacity;
+        self.cx.within(pause, until(|| has_changed().then_some(()))).await.is_none()
     }
 
     async fn attempt(&mut self, place: &Address) -> Result<Infallible> {
@@ -131,7 +137,7 @@ impl<'c> Link<'c> {
         let known = held.resumable(&offer).cloned().or_else(|| self.position_after_switch(&site, &offer));
         let known = known.filter(|_| !has_diverged && !self.starts_anew);
         // It may be following this cluster, and then both would delete their keys.
-        let is_replica = || anyhow!("{name} is a replica itself: a full sync begins once it is promoted");
+        let is_replica = || anyhow!("{name} is a replica itself, so this cluster waits for its promotion");
         if known.is_none() || site.stop == Some(Stop::SourceLoss) {
             ensure!(known.is_some() || !offer.is_replica, is_replica());
             self.permit(descent, &offer, &mut applier).await?;

@@ -53,9 +53,10 @@ pub(super) fn replid_of(cluster: u64) -> String {
     format!("{cluster:040x}")
 }
 
-/// The longest silence before the kind of a server is known, and that of a cluster.
-pub(super) fn patience(cx: &Context) -> Duration {
-    CLUSTER_SILENCE_MAX.min(cx.shared.limits().replication_timeout)
+/// The longest silence of a source. Until its kind is known, it counts as a cluster, which has other nodes to try.
+pub(super) fn patience(cx: &Context, is_cluster: bool) -> Duration {
+    let timeout = cx.shared.limits().replication_timeout;
+    if is_cluster { CLUSTER_SILENCE_MAX.min(timeout) } else { timeout }
 }
 
 /// Exchanges greetings, and draws the conclusions. `None` if either side is too old for that.
@@ -85,7 +86,7 @@ fn is_too_old(rejected: &Rejected) -> bool {
 
 impl<'c> Source<'c> {
     pub(super) async fn connect(cx: &'c Context, address: &Address) -> Result<Source<'c>> {
-        let mut connection = Connection::open(cx, address, patience(cx)).await?;
+        let mut connection = Connection::open(cx, address, patience(cx, true)).await?;
         let info = connection.ask(&["INFO"]).await?;
         let mut offer =
             Offer::parse(&connection.name, &String::from_utf8_lossy(info.as_bytes().unwrap_or_default()))?;
@@ -96,8 +97,10 @@ impl<'c> Source<'c> {
         );
         if offer.cluster.is_some() {
             offer.greeting = greet(cx, &mut connection).await?;
+            // `INFO` calls it a master as soon as its promotion begins, while its lineage is still the old one.
+            offer.is_replica |= offer.greeting.as_ref().is_some_and(|it| it.is_standby);
         } else {
-            connection.patience = cx.shared.limits().replication_timeout;
+            connection.patience = patience(cx, false);
         }
         Ok(Source { connection, offer })
     }

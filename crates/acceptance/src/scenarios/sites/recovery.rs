@@ -2,7 +2,7 @@
 
 use super::contents::await_equal;
 use super::second_site::Site;
-use super::{TIMEOUT, connect, entrance, expect, follow, full_syncs, run};
+use super::{TIMEOUT, connect, entrance, expect, follow, full_syncs, require, run};
 use harness::Result;
 use harness::cluster::{Cluster, FORM_TIMEOUT, Options};
 use harness::context::Context;
@@ -18,12 +18,12 @@ const STALL: Duration = Duration::from_millis(2_500);
 
 pub(crate) fn run_all(context: &Context) -> Result<Report> {
     let mut report = Report::default();
-    report.require_ok("a planned switch waits for a stalled line", switch_through_a_stall(context));
-    report.require_ok("a standby outlives the keys of its source", lose_the_source(context));
-    report.require_ok("a promotion during a full sync has all keys", promote_during_a_sync(context));
-    report.require_ok("a standby that is too small keeps its keys", outgrow_the_standby(context));
-    report.require_ok("a full standby outlives a node", fill_both(context));
-    report.require_ok("what a Redis may send is handled", super::scripted_source::check(context));
+    require(&mut report, "a planned switch waits for a stalled line", switch_through_a_stall(context));
+    require(&mut report, "a standby outlives the keys of its source", lose_the_source(context));
+    require(&mut report, "a promotion during a full sync has all keys", promote_during_a_sync(context));
+    require(&mut report, "a standby that is too small keeps its keys", outgrow_the_standby(context));
+    require(&mut report, "a full standby outlives a node", fill_both(context));
+    require(&mut report, "what a Redis may send is handled", super::scripted_source::check(context));
     Ok(report)
 }
 

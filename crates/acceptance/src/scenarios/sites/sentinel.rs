@@ -1,7 +1,7 @@
 //! A cluster beside real Redis servers that fail over or restart empty: as their standby, and as their source.
 
 use super::recovery::{fill, must_have};
-use super::{entrance, expect, follow, run, start_peer};
+use super::{entrance, expect, follow, require, run, start_peer};
 use harness::Result;
 use harness::cluster::{Cluster, FORM_TIMEOUT, Options};
 use harness::context::Context;
@@ -42,11 +42,13 @@ pub(crate) fn run_all(context: &Context) -> Result<Report> {
         return Ok(Report::skipped("Redis is not installed"));
     };
     let mut report = Report::default();
-    report.require_ok(
+    require(
+        &mut report,
         "Sentinel redirects a standby, and never changes its role",
         under_sentinel(context, &redis),
     );
-    report.require_ok(
+    require(
+        &mut report,
         "either side keeps its keys when the other restarts empty",
         restart_empty(context, &redis),
     );
