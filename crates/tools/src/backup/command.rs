@@ -69,7 +69,7 @@ pub fn restore_command() -> Command {
                 .long("cluster")
                 .value_name("ID")
                 .value_parser(origin_of)
-                .help("Take the scheduled backups of this cluster, or of `any`, instead of the target's"),
+                .help("Take the scheduled backups of this cluster, or with 'any' of all, instead of the target's"),
         )
         .args(node_arguments("to"))
         .args(loading_arguments())
@@ -136,7 +136,7 @@ fn s3_arguments() -> [Arg; 4] {
     [
         option("s3-endpoint", "URL", "The S3 server, if not AWS [env: AWS_ENDPOINT_URL]"),
         option("s3-region", "NAME", "The region of the bucket [env: AWS_REGION] [default: us-east-1]"),
-        option("s3-credentials", "SOURCE", "A role, or `keys` from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN [default: keys]")
+        option("s3-credentials", "SOURCE", "A role, or 'keys' from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN [default: keys]")
             .value_parser(CREDENTIALS.to_vec()),
         flag("s3-virtual-hosted", "Name the bucket in the host instead of the path"),
     ]
