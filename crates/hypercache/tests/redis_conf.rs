@@ -60,19 +60,19 @@ fn a_daemon_starts_from_a_redis_conf() {
         let text = "daemonize yes\ndir .\npidfile pid\nlogfile log\nunixsocket sock\nunixsocketperm 660\n";
         let arguments = format!(
             "server conf --bind 127.0.0.1 127.0.0.2 -::1 --port {port} --http-port {http} \
-             --gossip-port {gossip} --repl-timeout 5 --tcp-backlog 64 --io-backend {backend}"
+             --gossip-port {gossip} --repl-ping-slave-period 5 --tcp-backlog 64 --io-backend {backend}"
         );
         let daemon = Daemon(file("pid"));
         assert_eq!(run(dir.path(), text, &arguments, &[]), (Some(0), String::new()));
         ping(std::net::TcpStream::connect(("127.0.0.2", port)).expect("it listens"));
         ping(UnixStream::connect(file("sock")).expect("it listens"));
         assert_eq!(file("sock").metadata().expect("there").permissions().mode() & 0o777, 0o660);
-        assert!(read("log").contains("loading ./dump.rdb") && read("log").contains("repl-timeout"));
+        assert!(read("log").contains("loading ./dump.rdb") && read("log").contains("repl-ping-slave-period"));
         assert!(read("log").contains("aof.manifest is not loaded"));
 
         std::fs::rename(file("log"), file("log.1")).expect("rotated");
         let mut client = Client::connect(port).expect("it listens");
-        client.check(&[("CONFIG SET repl-timeout 6 list-compress-depth 1", "OK"); 2]);
+        client.check(&[("CONFIG SET repl-ping-slave-period 6 list-compress-depth 1", "OK"); 2]);
         client.check(&[("CONFIG GET list-compress-depth", "list-compress-depth 0"), ("SET a 1", "OK")]);
         assert!(client.ask(&["CONFIG", "SET", "cluster-enabled", "yes"]).contains("join"));
         assert_eq!(read("log").matches("no effect here: list-compress-depth\n").count(), 1);

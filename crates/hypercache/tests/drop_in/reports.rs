@@ -27,17 +27,17 @@ fn the_log_also_goes_to_syslog() {
 
     let daemon = std::os::unix::net::UnixDatagram::bind(&path).expect("a free path");
     daemon.set_read_timeout(Some(std::time::Duration::from_secs(30))).expect("a socket");
-    client.check(&[("CONFIG SET repl-timeout 6", "OK")]);
+    client.check(&[("CONFIG SET repl-ping-slave-period 6", "OK")]);
     let mut buffer = [0; 8_192];
     let mut messages = std::iter::repeat_with(|| {
         let length = daemon.recv(&mut buffer).expect("a message");
         String::from_utf8_lossy(&buffer[..length]).into_owned()
     });
-    for part in ["lines could not be sent", "repl-timeout"] {
+    for part in ["lines could not be sent", "repl-ping-slave-period"] {
         let message = messages.find(|it| it.contains(part)).expect("it reads until the timeout");
         assert!(message.starts_with("<156>redis["), "a warning of local3: {message}");
     }
-    has(&node.log(), "repl-timeout");
+    has(&node.log(), "repl-ping-slave-period");
 
     client.check(&[
         ("CONFIG SET syslog-ident cache syslog-facility user", "OK"),

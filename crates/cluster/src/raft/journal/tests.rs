@@ -62,7 +62,7 @@ async fn a_snapshot_above_the_base_level_keeps_older_releases_out() {
         journal.save_snapshot(state.to_snapshot()).await.expect("written");
         journal.purge(entry(1).log_id).await.expect("written");
         let records = disk.load().expect("memory");
-        assert_eq!(records.contains(&br#"{"RequiresFeatureLevel":8}"#.to_vec()), is_marked);
+        assert_eq!(records.contains(&br#"{"RequiresFeatureLevel":9}"#.to_vec()), is_marked);
     }
 }
 
