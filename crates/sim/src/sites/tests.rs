@@ -244,7 +244,8 @@ fn a_promotion_during_a_full_sync_keeps_all_keys() {
         check(false, |run| {
             fill(run, 0..300, 512)?;
             await_size(run)?;
-            (run.pair.line.bytes_per_step, run.pair.load_bytes_per_step) = (512, 512);
+            // The load has to outlast the second for which a promotion waits for its source anyway.
+            (run.pair.line.bytes_per_step, run.pair.load_bytes_per_step) = (512, 128);
             overrun(run, |_| Ok(()))?;
             if is_loading {
                 run.until("the keys are deleted", |run| {
