@@ -167,7 +167,8 @@ fn a_switch_waits_for_writes_in_flight() {
         let feeder = (0..NODES).find(|it| Some(port_of(at(0, *it))) == port).ok_or("no node feeds")?;
         let (host, primary) = ((feeder + 1) % NODES, (feeder + 2) % NODES);
         let map = run.pair.sites[0].invariants.newest.clone();
-        let primary_of = |key: &str| map.primary_of(map.partition_of_slot(stdx::crc16::slot_of(key.as_bytes()))?);
+        let primary_of =
+            |key: &str| map.primary_of(map.partition_of_slot(stdx::crc16::slot_of(key.as_bytes()))?);
         let mut keys = (0..100).map(|it| format!("late{it}"));
         let key = keys.find(|it| primary_of(it).map(index_of) == Some(primary)).ok_or("it is no primary")?;
         let (mut client, until) =

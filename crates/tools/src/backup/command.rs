@@ -64,13 +64,9 @@ pub fn restore_command() -> Command {
         .after_help(RESTORE_HELP)
         .arg(file("The backup, s3://BUCKET/KEY, - for standard input, or the location of scheduled backups"))
         .args(s3_arguments())
-        .arg(
-            Arg::new("cluster")
-                .long("cluster")
-                .value_name("ID")
-                .value_parser(origin_of)
-                .help("Take the scheduled backups of this cluster, or with 'any' of all, instead of the target's"),
-        )
+        .arg(Arg::new("cluster").long("cluster").value_name("ID").value_parser(origin_of).help(
+            "Take the scheduled backups of this cluster, or with 'any' of all, instead of the target's",
+        ))
         .args(node_arguments("to"))
         .args(loading_arguments())
         .arg(
