@@ -516,7 +516,7 @@ fn find(argv: &[&[u8]]) -> Result<&'static Command, Stop> {
 fn run_of(operation: Operation, command: &Command) -> Option<Run> {
     let run = if operation.is_in_script { sort::in_script(command) } else { command.run };
     match (operation.action, run) {
-        (Action::Fetch, _) => Some(Run::Read(cross_shard::fetch)),
+        (Action::Fetch, _) => Some(Run::Read(copies::fetch)),
         (Action::Apply, _) => Some(Run::Write(cross_shard::apply)),
         (Action::Try, Run::Blocking(blocking)) => Some(blocking.attempt),
         (Action::KeyLookup, Run::Blocking(Blocking { key_lookup, .. })) => {

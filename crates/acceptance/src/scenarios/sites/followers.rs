@@ -51,11 +51,14 @@ pub(crate) fn run_all(context: &Context) -> Result<Report> {
     let primary = start_peer(&redis)?;
     run(primary.address, "SET extended v PX 1500;RPUSH l a")?;
     follow(theirs, primary.address)?;
-    // The key expires at the standby while its link is down.
+    // The keys expire at the standby while its link is down. Some of those of one command are on different nodes.
+    let each = |line: &str| (0..8).map(|it| line.replace('#', &it.to_string())).collect::<Vec<_>>().join(";");
+    run(primary.address, &each("SET from# v PX 1000;SET emptied# v PX 1000"))?;
     run(
         primary.address,
         "SET extended v PX 1000;WAIT 1 900;ACL SETUSER default -psync;CLIENT KILL TYPE replica;APPEND extended w;PERSIST extended",
     )?;
+    run(primary.address, &each("COPY from# to#;PERSIST to#;SUNIONSTORE emptied# none;SADD emptied# a"))?;
     expect(theirs, "GET extended", "nil")?;
     run(primary.address, "ACL SETUSER default +psync")?;
     // Redis does not replicate all, such as the consumer of an empty XCLAIM. So its own replica is the model.

@@ -3,11 +3,19 @@
 use crate::execute::{Executor, access};
 use crate::partition::LockedState;
 use crate::transaction::{Scratch, operands};
-use commands::{Access, Args, Command, Run};
+use commands::{Access, Args, Command, ReadCtx, Run};
 use protocol::Reply;
 use std::collections::BTreeMap;
 use stdx::PartitionId;
 use store::Partition;
+
+/// Copies a key for another node. With a fourth word it also copies one that has expired.
+pub(super) fn fetch(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
+    if args.len() > 3 {
+        ctx.now = stdx::Wall(1);
+    }
+    commands::cross_shard::fetch(ctx, args, reply);
+}
 
 /// A command some of whose keys were fetched from other nodes.
 #[derive(Clone, Copy)]
