@@ -38,8 +38,6 @@ const SITE_PORTS: usize = 100;
 
 /// Entries between snapshots where processes crash in Raft.
 const SNAPSHOT_ENTRIES: u64 = 6;
-/// Piece size in bytes, in runs that split even small messages into pieces.
-const PIECE_BYTES: usize = 8;
 
 /// Why workers stand still.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -377,9 +375,7 @@ fn platform(setup: &Setup, machine: &Machine) -> SimPlatform {
     if setup.compresses {
         (limits.compression, limits.compressed_bytes_min) = (stdx::stores::Compression::Always, 0);
     }
-    if setup.sends_pieces {
-        limits.piece_bytes = PIECE_BYTES;
-    }
+    limits.piece_bytes = setup.piece_bytes.unwrap_or(limits.piece_bytes);
     SimPlatform { limits: limits.into(), ..SimPlatform::default() }
 }
 

@@ -36,8 +36,8 @@ pub struct Setup {
     pub has_slow_nodes: bool,
     /// Raft groups take a snapshot every few entries, and processes die at writes of their Raft logs.
     pub crashes_in_raft: bool,
-    /// Requests, replies and records of more than a few bytes travel in pieces.
-    pub sends_pieces: bool,
+    /// If set, even short requests, replies and records travel in pieces, of this size.
+    pub piece_bytes: Option<usize>,
     /// `compression always`, even for values that it makes larger.
     pub compresses: bool,
     /// All nodes have the same flags, with `bootstrap-expect`, and each knows only two others. One that loses
@@ -85,7 +85,7 @@ impl Setup {
             is_persistent: (drawn >> 32).is_multiple_of(4),
             has_slow_nodes: more.is_multiple_of(3),
             crashes_in_raft: (more >> 16).is_multiple_of(3),
-            sends_pieces: (more >> 32).is_multiple_of(4),
+            piece_bytes: (more >> 32).is_multiple_of(4).then_some(8),
             compresses: (more >> 8).is_multiple_of(2),
             is_unattended: (more >> 48).is_multiple_of(5),
             skews_clocks: stdx::hash::mix64(more).is_multiple_of(3),
@@ -98,6 +98,11 @@ impl Setup {
             site: 0,
             traces: false,
         }
+    }
+
+    /// False for a run that only measures time.
+    pub(crate) fn has_clients(&self) -> bool {
+        self.clients > 0 || self.has_two_sites
     }
 }
 

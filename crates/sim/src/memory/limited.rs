@@ -31,7 +31,7 @@ impl Limited {
             is_persistent: false,
             is_unattended: false,
             crashes_in_raft: false,
-            sends_pieces: false,
+            piece_bytes: None,
             // The checkers count plain bytes.
             compresses: false,
             ..setup

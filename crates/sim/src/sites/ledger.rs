@@ -121,6 +121,14 @@ impl Ledger {
         keys.iter().filter(|key| write_of(key).is_some_and(|it| self.acknowledged.contains_key(&it)))
     }
 
+    /// A key with the site and time of its write, as the event log shows times.
+    fn describe(&self, key: &str) -> String {
+        match write_of(key).and_then(|it| self.acknowledged.get(&it)) {
+            Some((site, _, at)) => format!("{key} (acknowledged by site {site} at {})", at.0 / 1_000_000),
+            None => format!("{key} (not acknowledged)"),
+        }
+    }
+
     /// Checks the reply to an [`AUDIT`], which was sent when the site had to have `due`. Returns the keys.
     pub(super) fn audit(&mut self, site: usize, reply: &[Value], due: &Keys) -> Result<Keys, String> {
         let texts = |value: &Value| match value {
@@ -133,7 +141,8 @@ impl Ledger {
         let keys: Keys = texts(keys).into_iter().collect();
         let lost: Vec<_> = due.intersection(&self.held[site]).filter(|it| !keys.contains(*it)).collect();
         if let Some(first) = lost.first() {
-            return Err(format!("site {site} has lost {} acknowledged keys, such as {first}", lost.len()));
+            let (count, first) = (lost.len(), self.describe(first));
+            return Err(format!("site {site} has lost {count} acknowledged keys, such as {first}"));
         }
         let is_whole = |write: &u64| *write > self.torn_through;
         let mut listed: Vec<u64> =
@@ -145,7 +154,8 @@ impl Ledger {
         if !present().eq(&expected) {
             let odd = present()
                 .find(|it| !expected.contains(it))
-                .or(expected.iter().find(|it| !keys.contains(*it)));
+                .or(expected.iter().find(|it| !keys.contains(*it)))
+                .map(|it| self.describe(it));
             return Err(format!(
                 "the keys and lists of site {site} differ at {odd:?}: a change was torn or repeated"
             ));

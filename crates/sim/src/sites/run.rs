@@ -17,6 +17,8 @@ use stdx::Mono;
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 pub(super) const THINK_TIME_MAX: Duration = Duration::from_millis(400);
 const LOOK_PERIOD: Duration = Duration::from_millis(20);
+/// A simulated link carries a few pieces in each turn. With smaller ones it would carry less than the clients write.
+const PIECE_BYTES: usize = 256;
 
 pub(super) type Outcome<T = ()> = Result<T, String>;
 
@@ -58,6 +60,8 @@ impl Run {
                 partitions: 8 >> site,
                 copies: 2,
                 clients: 0,
+                has_two_sites: true,
+                piece_bytes: usual.piece_bytes.and(Some(PIECE_BYTES)),
                 forward_timeout: Duration::from_secs(5),
                 is_persistent: usual.is_persistent || usual.skews_clocks,
                 loses_power: !usual.is_persistent && usual.skews_clocks,
@@ -260,6 +264,9 @@ impl Run {
 
     /// Starts both sites, with the second as the standby of the first.
     pub(super) fn begin(&mut self) -> Outcome {
+        for site in 0..2 {
+            self.log(&format!("{:?}", self.pair.sites[site].setup));
+        }
         self.inflict(Fault::Repair(1));
         self.heal(0).and_then(|()| self.heal(1))?;
         self.ledger.think_time_max = Some(THINK_TIME_MAX / 10);

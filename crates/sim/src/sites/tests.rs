@@ -14,7 +14,7 @@ fn linked(is_persistent: bool) -> Run {
     let mut run = Run::new(Setup::of_seed(1, NODES));
     for world in &mut run.pair.sites {
         (world.setup.is_persistent, world.setup.loses_power, world.setup.workers) = (is_persistent, false, 1);
-        world.setup.sends_pieces = false;
+        world.setup.piece_bytes = None;
     }
     (run.pair.line.delay, run.pair.line.bytes_per_step, run.backups.site) =
         (Duration::from_millis(5), 1 << 16, 0);

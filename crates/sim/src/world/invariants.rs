@@ -89,8 +89,7 @@ impl World {
             let changes = changes(&known, &self.invariants.newest);
             self.log_event(&changes);
         }
-        // A run without clients only measures time.
-        if self.setup.clients == 0 || self.now.since(self.invariants.looked_at) < LOOKS {
+        if !self.setup.has_clients() || self.now.since(self.invariants.looked_at) < LOOKS {
             return;
         }
         self.invariants.looked_at = self.now;

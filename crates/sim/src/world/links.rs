@@ -68,7 +68,7 @@ impl World {
     /// Asks for the links that a worker lacks, each once.
     pub(crate) fn dial(&mut self, from: Place, wanted: Vec<WantedLink>) {
         // Where there are no clients, only replicas need links.
-        let partners = (self.setup.clients == 0 && !wanted.is_empty()).then(|| self.partners(from.node));
+        let partners = (!self.setup.has_clients() && !wanted.is_empty()).then(|| self.partners(from.node));
         let is_needed = |node| partners.as_ref().is_none_or(|partners| partners.contains(&node));
         for wanted in wanted.into_iter().filter(|wanted| is_needed(wanted.node)) {
             if self.links.dials.iter().any(|(place, other)| *place == from && other.node == wanted.node) {
