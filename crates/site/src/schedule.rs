@@ -38,6 +38,8 @@ pub struct View<'a> {
     pub is_runner: bool,
     /// The id of the cluster.
     pub cluster: u64,
+    /// The history of the cluster map.
+    pub map_history: u64,
     /// The directive `backup-schedule`; empty for none.
     pub schedule: &'a str,
     /// The directive `backup-keep`; 0 keeps all.
@@ -85,6 +87,12 @@ pub struct Draft {
     unix_seconds: u64,
     cluster: u64,
     number: u64,
+    history_before: u64,
+}
+
+/// A standby's full sync replaces all keys without a partition beginning anew. Both terms only grow.
+fn history_of(map_history: u64, site: &Site) -> u64 {
+    map_history.wrapping_add(site.generation)
 }
 
 impl Draft {
@@ -93,8 +101,8 @@ impl Draft {
     /// Read `map_history` and `site` from the cluster map **after** the backup's point in time. With earlier values, a
     /// backup taken just after a loss would pass for the last one before it.
     pub fn name(&self, map_history: u64, site: &Site, keys: u64) -> Name {
-        // A standby's full sync replaces all keys without a partition beginning anew. Both terms only grow.
-        let history = map_history.wrapping_add(site.generation);
+        // A backup that overlaps a loss may be of either side. The sum then differs from those of both its neighbours.
+        let history = self.history_before.wrapping_add(history_of(map_history, site));
         Name {
             unix_seconds: self.unix_seconds,
             cluster: self.cluster,
@@ -205,7 +213,8 @@ impl Schedule {
         self.listed = names;
         let numbers = self.listed.iter().filter(|it| it.cluster == view.cluster).filter_map(|it| it.place);
         let number = numbers.map(|it| it.number).max().unwrap_or(0).saturating_add(1);
-        Action::Save(Draft { unix_seconds: view.unix_seconds, cluster: view.cluster, number })
+        let history_before = history_of(view.map_history, view.site);
+        Action::Save(Draft { unix_seconds: view.unix_seconds, cluster: view.cluster, number, history_before })
     }
 
     fn delete_expired(&mut self, view: &View<'_>, saved: Name) -> Option<Action> {

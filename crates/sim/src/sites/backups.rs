@@ -48,6 +48,7 @@ fn view_of<T>(shared: &Shared, with: impl FnOnce(&View<'_>) -> T) -> T {
         site: &shared.site(),
         is_runner: shared.runs_site_tasks(),
         cluster: shared.map().cluster_id,
+        map_history: shared.map().history(),
         schedule: "every few seconds",
         keep: KEEP,
         now: shared.clock().mono(),

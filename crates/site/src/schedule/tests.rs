@@ -21,6 +21,7 @@ struct World {
     is_runner: bool,
     can_save: bool,
     can_agree: bool,
+    loses_keys_during_save: bool,
     saves: u32,
 }
 
@@ -39,6 +40,7 @@ impl World {
             is_runner: true,
             can_save: true,
             can_agree: true,
+            loses_keys_during_save: false,
             saves: 0,
         };
         world.pass(0);
@@ -50,6 +52,7 @@ impl World {
             site,
             is_runner: self.is_runner,
             cluster: self.cluster,
+            map_history: self.history,
             schedule: "@hourly",
             keep: self.keep,
             now: Mono::default() + self.elapsed,
@@ -77,6 +80,7 @@ impl World {
             Action::List => Event::Listed(Ok(self.files.iter().copied().collect())),
             Action::Save(draft) => {
                 self.saves += 1;
+                self.history += u64::from(std::mem::take(&mut self.loses_keys_during_save));
                 let name = Some(draft.name(self.history, &self.site, self.keys)).filter(|_| self.can_save);
                 self.files.extend(name);
                 Event::Saved(name.ok_or_else(|| "disk full".to_owned()))
@@ -132,6 +136,18 @@ fn check_choice(backups: &BTreeMap<Name, u64>, origin: Origin) -> String {
 }
 
 const OWN: Origin = Origin::Target(Some(CLUSTER));
+
+#[test]
+fn a_backup_that_overlaps_a_loss_stays_and_so_does_the_one_before() {
+    let mut world = World::new();
+    world.periods(2);
+    (world.keys, world.loses_keys_during_save) = (3_100, true);
+    world.periods(1);
+    world.keys = 0;
+    world.periods(5);
+    let keys: Vec<u64> = world.files.iter().filter_map(|it| Some(it.place?.keys)).collect();
+    assert_eq!(keys, [3_000, 3_100, 0, 0, 0]);
+}
 
 #[test]
 fn retention_counts_within_a_history_and_a_flush_descends() {

@@ -38,6 +38,7 @@ fn with_view<T>(node: &LocalNode, call: impl FnOnce(&View<'_>) -> T) -> T {
         site: &node.shared.site(),
         is_runner,
         cluster: node.shared.map().cluster_id,
+        map_history: node.shared.map().history(),
         schedule: &schedule,
         keep: node.directives.backup_keep(),
         now: clock.mono(),
