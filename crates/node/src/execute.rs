@@ -415,7 +415,7 @@ impl<'a> Executor<'a> {
                 let mut context = WriteCtx::new(self.db, self.wall, self.layout.width(self.db), accesses);
                 context.idempotence = self.idempotence;
                 if self.shared.is_standby() {
-                    standby::adapt(&mut context, command);
+                    standby::adapt(&mut context, command, &self.routing.site);
                 }
                 std::mem::swap(&mut context.parts, &mut self.parts);
                 context.touch = self.touch;

@@ -196,15 +196,21 @@ pub fn announces_deletions<'a>(command: &Command, argv: impl IntoIterator<Item =
 /// The mode of `REPLAY` that makes that announcement.
 pub const DELETES: &[u8] = b"DELETES";
 
-/// Prepares a write on a standby. Its keys were alive at the source, so it runs at a time at which none has expired.
+/// The time at which a standby runs the commands of its source, where their keys were alive.
+pub const BEFORE_ALL_EXPIRY: stdx::Wall = stdx::Wall(1);
+
+/// Prepares a write on a standby.
 #[cold]
-pub fn adapt(ctx: &mut WriteCtx<'_>, command: &Command) {
+pub fn adapt(ctx: &mut WriteCtx<'_>, command: &Command, site: &Site) {
     ctx.is_standby = true;
+    // Before the first sync it is the write of a client, which was admitted before the role changed.
+    let is_of_source = site.has_synced || stdx::planted("backdate-a-write-of-a-client");
     // Effects ignore expiry anyway, and a claim records the time.
-    if command.flags.has(Flags::WRITE)
+    if is_of_source
+        && command.flags.has(Flags::WRITE)
         && !["replay", "xclaim", "xgroup|createconsumer"].contains(&command.name)
     {
-        ctx.now = stdx::Wall(1);
+        ctx.now = BEFORE_ALL_EXPIRY;
     }
 }
 

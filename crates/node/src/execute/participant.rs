@@ -376,6 +376,9 @@ impl Executor<'_> {
                 refused = ran.map_or(Some(Refused::Unavailable), |()| executor.count_effects(id, states));
                 return;
             }
+            if matches!((run, operation.action), (Run::Read(_), Action::Run)) {
+                executor.reveal_expired_for(operation);
+            }
             let reply = &mut Reply::new(out, operation.version);
             match run {
                 Run::Blocking(it) if operation.action == Action::Probe => {

@@ -53,12 +53,20 @@ pub(crate) fn run_all(context: &Context) -> Result<Report> {
     follow(theirs, primary.address)?;
     // The keys expire at the standby while its link is down. Some of those of one command are on different nodes.
     let each = |line: &str| (0..8).map(|it| line.replace('#', &it.to_string())).collect::<Vec<_>>().join(";");
-    run(primary.address, &each("SET from# v PX 1000;SET emptied# v PX 1000"))?;
+    run(primary.address, &each("SETRANGE large# 3000000 v"))?;
+    run(primary.address, "SET arrived v")?;
+    expect(theirs, "GET arrived", "v")?;
+    run(primary.address, &each("PEXPIRE large# 1000;SET from# v PX 1000;SET emptied# v PX 1000"))?;
+    run(primary.address, &each("RPUSH list# a b;PEXPIRE list# 1000;SADD set# a b;PEXPIRE set# 1000"))?;
     run(
         primary.address,
         "SET extended v PX 1000;WAIT 1 900;ACL SETUSER default -psync;CLIENT KILL TYPE replica;APPEND extended w;PERSIST extended",
     )?;
     run(primary.address, &each("COPY from# to#;PERSIST to#;SUNIONSTORE emptied# none;SADD emptied# a"))?;
+    run(
+        primary.address,
+        &each("LMOVE list# taken# LEFT LEFT;SMOVE set# moved# a;RENAME large# kept#;PERSIST kept#"),
+    )?;
     expect(theirs, "GET extended", "nil")?;
     run(primary.address, "ACL SETUSER default +psync")?;
     // Redis does not replicate all, such as the consumer of an empty XCLAIM. So its own replica is the model.

@@ -2,7 +2,8 @@
 
 use crate::execute::{Executor, access};
 use crate::partition::LockedState;
-use crate::transaction::{Scratch, operands};
+use crate::transaction::{Operation, Scratch, operands};
+use commands::server::standby::BEFORE_ALL_EXPIRY;
 use commands::{Access, Args, Command, ReadCtx, Run};
 use protocol::Reply;
 use std::collections::BTreeMap;
@@ -12,7 +13,7 @@ use store::Partition;
 /// Copies a key for another node. With a fourth word it also copies one that has expired.
 pub(super) fn fetch(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
     if args.len() > 3 {
-        ctx.now = stdx::Wall(1);
+        ctx.now = BEFORE_ALL_EXPIRY;
     }
     commands::cross_shard::fetch(ctx, args, reply);
 }
@@ -31,6 +32,15 @@ pub(super) struct CallWithCopies<'a> {
 }
 
 impl Executor<'_> {
+    /// Under the locks of a read: on a standby, one that serves a write of the source also sees expired keys.
+    #[inline]
+    pub(super) fn reveal_expired_for(&mut self, operation: Operation) {
+        // Only the reads that a write makes count neither as hits nor as misses.
+        if operation.is_uncounted && self.routing.site.has_synced {
+            self.wall = BEFORE_ALL_EXPIRY;
+        }
+    }
+
     /// Appends the reply and the effects on the copies to `out`; `None` if the copies are corrupt.
     /// `imported` has those that came in parts, and gets all in the end.
     pub(super) fn run_with_copies(

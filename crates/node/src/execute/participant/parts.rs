@@ -27,6 +27,7 @@ impl Executor<'_> {
             // The coordinator reports a read without a result.
             match part.task {
                 Task::Describe | Task::ReadValue | Task::ReadKey => {
+                    executor.reveal_expired_for(operation);
                     _ = executor.read_part(part, &state.store, out);
                 }
                 Task::ReadResult

@@ -241,8 +241,7 @@ fn fetch(
     let operation = Operation { action: Action::Fetch, db, is_uncounted: !is_counted, ..planner.operation };
     let words: [&[u8]; 4] = [b"FETCH", key, &bytes_max.to_le_bytes(), b"EXPIRED"];
     // A write on a standby has happened at the source, where its keys were alive.
-    let wants_expired =
-        planner.routing.site.source.is_some() && planner.command.flags.has(commands::Flags::WRITE);
+    let wants_expired = planner.routing.site.has_synced && planner.command.flags.has(commands::Flags::WRITE);
     Value::Asked(planner.rounds.push(participant, operation, &words[..3 + usize::from(wants_expired)]))
 }
 
