@@ -54,6 +54,8 @@ pub struct Site {
     pub backup_error: Option<String>,
     /// The timeline of a standby's keys, if its source has named one.
     pub origin: Option<Origin>,
+    /// The history of a standby's own map in which it had all keys of its position.
+    pub whole_in: Option<u64>,
     /// What an operator has allowed the next full sync to replace.
     pub consent: Consent,
     /// Why a standby waits for an operator. `error` says what to do.
@@ -188,7 +190,13 @@ impl Site {
         self.snapshot.take_if(|_| !self.is_syncing);
         (self.source, self.error, self.stop, self.origin) = (None, None, None, None);
         (self.has_synced, self.is_syncing, self.has_refused_promotion) = (false, false, false);
-        (self.consent, self.term) = (Consent::None, self.term + 1);
+        (self.consent, self.whole_in, self.term) = (Consent::None, None, self.term + 1);
+    }
+
+    /// The state under a map with this history. The very map that records a loss hides a standby's remaining keys.
+    pub fn in_history(mut self, map_history: u64) -> Site {
+        self.is_syncing |= self.whole_in.is_some_and(|it| it != map_history);
+        self
     }
 
     /// Whether changes of the source arrive.

@@ -479,7 +479,11 @@ fn member(
         gossip: addresses.gossip,
         state: MemberState::Up,
         recovered,
-        restart: cluster::map::Restart { is_behind: plane.is_behind(), unconfirmed: Vec::new() },
+        restart: cluster::map::Restart {
+            is_behind: plane.is_behind(),
+            unconfirmed: Vec::new(),
+            crashed_in: plane.log_end().filter(|end| !end.is_whole).map(|end| end.newest),
+        },
     }
 }
 

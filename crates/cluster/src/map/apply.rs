@@ -95,8 +95,9 @@ impl ClusterMap {
                 Ok(())
             }
             MapCommand::Settle { expected } if *expected != self.version => Err(Refusal::StaleMap),
-            MapCommand::Rewind { void, newest } => {
-                effects.changed |= self.rewind(*void, *newest);
+            MapCommand::Rewind { void, newest, is_partial } => {
+                effects.changed = self.rewind(*void, *newest);
+                self.note_setback((effects.changed && *is_partial).into());
                 Ok(())
             }
             MapCommand::Place { homes, shares } => self.place(homes, shares, effects),
@@ -219,7 +220,7 @@ impl ClusterMap {
             if assignment.in_sync.contains(&node) && !others_live && is_recovered {
                 self.assignments[index].continue_at(node);
                 self.assignments[index].reign = self.assignments[index].epoch;
-                self.note_setback(restart.is_behind.into());
+                self.note_setback(self.is_set_back_by(restart).into());
                 if let Some(end) = unconfirmed.get(&partition_id(index)) {
                     self.note_branch(partition_id(index), *end);
                 }

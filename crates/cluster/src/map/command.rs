@@ -109,6 +109,9 @@ pub enum MapCommand {
         void: super::VoidCuts,
         /// The last cut that any has reported.
         newest: u64,
+        /// Some partition has no copy back that reaches the cut. From [`FeatureLevel::V0_3`] on.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_partial: bool,
     },
     /// Sets homes that depart from the ring. From [`FeatureLevel::V0_2`] on.
     Place {

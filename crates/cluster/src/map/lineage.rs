@@ -21,6 +21,9 @@ pub struct Restart {
     /// Where those copies end that no second copy has confirmed. The leader fills this in.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unconfirmed: Vec<(PartitionId, Seq)>,
+    /// The last cut in its log, if a crash may have taken acknowledged writes from the end of that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub crashed_in: Option<u64>,
 }
 
 impl Restart {
@@ -67,6 +70,14 @@ impl ClusterMap {
 
     fn branches_of(&self, partition: PartitionId) -> &[Branch] {
         self.branches.get(&partition).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether a partition that continues from a restarted node's disk may lack writes that the others have outlasted.
+    pub(super) fn is_set_back_by(&self, restart: &Restart) -> bool {
+        // After a crash of all nodes, the other partitions have gone back too.
+        let is_rewound = |cut| self.void_cuts().last().is_some_and(|void| cut <= void.through);
+        restart.is_behind
+            || restart.crashed_in.is_some_and(|cut| !is_rewound(cut)) && !planted("overlook-a-lost-log-tail")
     }
 
     /// Makes [`ClusterMap::history`] grow by `steps`.
@@ -116,8 +127,13 @@ mod tests {
         assert_eq!(map.assignments[0].in_sync, [NodeId(1)]);
     }
 
+    fn rewind(map: &mut ClusterMap, is_partial: bool) {
+        let void = crate::map::VoidCuts { after: 5, through: 9 };
+        map.apply(&MapCommand::Rewind { void, newest: 8, is_partial });
+    }
+
     fn unconfirmed(epoch: Epoch, counter: u64) -> Restart {
-        Restart { is_behind: false, unconfirmed: vec![(PARTITION, Seq { epoch, counter })] }
+        Restart { unconfirmed: vec![(PARTITION, Seq { epoch, counter })], ..Restart::default() }
     }
 
     fn descends(map: &ClusterMap, epoch: Epoch, counter: u64) -> bool {
@@ -131,18 +147,22 @@ mod tests {
         done(&mut map, 0, PartitionOp::HandOver { to: NodeId(3) });
         fail(&mut map, &[3]);
         restart_alone(&mut map, Restart::default());
+        rewind(&mut map, false);
+        restart_alone(&mut map, Restart { crashed_in: Some(8), ..Restart::default() });
         assert_eq!(map.history(), history);
     }
 
     #[test]
     fn the_history_grows_whenever_acknowledged_writes_may_be_gone() {
-        let losses: [fn(&mut ClusterMap); 5] = [
+        let losses: [fn(&mut ClusterMap); 7] = [
             |map| {
                 let config = MemberConfig { set_aside: vec!["a".to_owned()], ..MemberConfig::default() };
                 map.apply(&MapCommand::ReportConfig { node: NodeId(2), config, hash_key: 1 });
             },
             |map| drop(map.apply(&MapCommand::Register { member: member(1, 2) })),
-            |map| restart_alone(map, Restart { is_behind: true, unconfirmed: Vec::new() }),
+            |map| restart_alone(map, Restart { is_behind: true, ..Restart::default() }),
+            |map| restart_alone(map, Restart { crashed_in: Some(8), ..Restart::default() }),
+            |map| rewind(map, true),
             |map| {
                 fail(map, &[1]);
                 done(map, 0, PartitionOp::Adopt { primary: NodeId(2), incarnation: 1, end: None });

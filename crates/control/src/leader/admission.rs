@@ -29,7 +29,7 @@ pub(crate) async fn admissible(core: &Core, member: Member) -> Option<Member> {
         Admission::Granted(recovered) => {
             let mut restart = Restart::default();
             if map.feature_level() >= FeatureLevel::V0_3 {
-                restart.is_behind = member.restart.is_behind;
+                restart = member.restart.clone();
                 restart.unconfirmed =
                     with_leader_term(core, leadership, |it| it.returning.unconfirmed_of(&member));
             }

@@ -61,6 +61,7 @@ pub(crate) fn site_of(map: &cluster::ClusterMap) -> Site {
         .get(site::ENTRY)
         .and_then(|text| Some(Site::decode(&decode(text.as_ref()?))))
         .unwrap_or_default()
+        .in_history(map.history())
 }
 
 /// Names and texts are bytes, the map is text: one character for each byte.

@@ -124,6 +124,8 @@ pub(super) struct Applier<'c> {
     pub(super) databases: Databases,
     /// Begins a stored position that is valid.
     history: String,
+    /// That of the cluster map when it was opened.
+    pub(super) map_history: u64,
     /// What the cluster had when the WATCH began.
     stored: String,
 }
@@ -137,8 +139,8 @@ pub(super) fn history(cx: &Context) -> String {
 impl<'c> Applier<'c> {
     pub(super) async fn open(cx: &'c Context) -> Result<Applier<'c>> {
         let (history, databases) = (history(cx), Databases::of(cx));
-        let mut applier =
-            Applier { cx, connection: Connection::own(cx)?, databases, history, stored: String::new() };
+        let (connection, map_history) = (Connection::own(cx)?, cx.shared.map().history());
+        let mut applier = Applier { cx, connection, databases, history, map_history, stored: String::new() };
         applier.watch().await?;
         Ok(applier)
     }
@@ -175,7 +177,8 @@ impl<'c> Applier<'c> {
     }
 
     pub(super) fn must_have_all_keys(&self) -> Result<()> {
-        ensure!(self.history == history(self.cx), "this cluster has lost keys");
+        let is_same = self.history == history(self.cx) && self.map_history == self.cx.shared.map().history();
+        ensure!(is_same, "this cluster has lost keys");
         Ok(())
     }
 

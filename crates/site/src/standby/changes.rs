@@ -309,10 +309,11 @@ impl<'c> Changes<'c> {
         }
         let origin = self.offer.greeting.as_ref().map(|it| it.lineage.origin());
         let site = cx.site();
-        if news.has_begun && !(site.is_linked() && site.origin == origin) {
+        let whole_in = cx.shared.lineage().and(Some(self.applier.map_history));
+        if news.has_begun && !(site.is_linked() && site.origin == origin && site.whole_in == whole_in) {
             tracing::info!(source = self.offer.name, "following");
             cx.change_site(|site| {
-                (site.has_synced, site.origin, site.error) = (true, origin, None);
+                (site.has_synced, site.origin, site.whole_in, site.error) = (true, origin, whole_in, None);
                 (site.stop, site.consent, site.has_refused_promotion) = (None, Consent::None, false);
             })
             .await?;

@@ -192,7 +192,7 @@ pub(super) async fn load<'c>(
     snapshot: &Snapshot,
     contents: &Contents,
 ) -> Result<Applier<'c>> {
-    let before = history(cx);
+    let (before, map_history) = (history(cx), cx.shared.map().history());
     Connection::own(cx)?.ask(&["FLUSHALL"]).await?;
     contents.metadata.adopt(cx, snapshot.is_backup).await?;
     let (mut reader, mut loader) = (open(cx, snapshot)?, Loader::new(cx)?);
@@ -204,12 +204,14 @@ pub(super) async fn load<'c>(
     }
     let mut applier = Applier::open(cx).await?;
     applier.store(&snapshot.position).await?;
-    ensure!(history(cx) == before, "this cluster has lost keys during the load");
     // A power loss must not take the load back once the file is gone.
     let cut = cx.shared.sync_cut();
     cx.within(DURABLE_MAX, until(|| cx.shared.is_cut_durable(cut).then_some(()))).await;
+    let is_whole = history(cx) == before && cx.shared.map().history() == map_history;
+    ensure!(is_whole, "this cluster has lost keys during the load");
     cx.change_site(|site| {
         if site.snapshot.as_ref() == Some(snapshot) {
+            site.whole_in = cx.shared.lineage().and(Some(map_history));
             (site.snapshot, site.is_syncing, site.has_refused_promotion) = (None, false, false);
         }
     })

@@ -72,10 +72,16 @@ fn choose_cut(map: &ClusterMap, back: &BTreeMap<NodeId, &Asker>) -> Option<MapCo
     });
     // A partition that ends before that was down earlier, or comes from an old disk.
     let settled = ends().map(|it| it.settled).max()?;
-    let after = complete.filter(|cut| *cut >= settled).min()?;
+    let complete: Vec<u64> = complete.filter(|cut| *cut >= settled).collect();
+    let after = complete.iter().copied().min()?;
+    let is_partial = complete.len() < map.assignments.len() && map.feature_level() >= FeatureLevel::V0_3;
     // Going back would then lose more than the crash has, and make no transaction whole.
     let is_sound = ends()
         .all(|it| it.has_kept_power && it.last_transaction <= after && it.sealed <= after + SEAL_SPREAD_MAX);
     let after = if is_sound { newest } else { after };
-    Some(MapCommand::Rewind { void: VoidCuts { after, through: newest + UNSEEN_CUTS_MAX }, newest })
+    Some(MapCommand::Rewind {
+        void: VoidCuts { after, through: newest + UNSEEN_CUTS_MAX },
+        newest,
+        is_partial,
+    })
 }
