@@ -144,8 +144,7 @@ fn switch(run: &mut Run, is_failover: bool) -> Outcome {
     let is_confirmed = run.order(old, &line)?.is_ok() && !is_failover;
     run.ledger.think_time_max = Some(THINK_TIME_MAX);
     if is_confirmed {
-        let held = run.ledger.held[old].clone();
-        run.ledger.held[new].extend(held);
+        run.ledger.hand_over(old, new);
         promote(run, new)?;
     }
     // The reply may have been lost with its node, and the command may still take effect.
@@ -156,8 +155,7 @@ fn switch(run: &mut Run, is_failover: bool) -> Outcome {
         return Ok(());
     }
     promote(run, new)?;
-    let held = run.ledger.held[old].clone();
-    run.ledger.held[new].extend(held);
+    run.ledger.hand_over(old, new);
     let writes_at = |site| run.ledger.acknowledged.values().filter(move |it| it.0 == site && it.2 > began);
     if writes_at(old)
         .map(|it| it.1)
@@ -228,9 +226,7 @@ fn recover(run: &mut Run) -> Outcome {
             promote(run, standby)?;
             run.until("the replaced site is fenced", |run| run.state(1 - standby).source.is_some())?;
         } else {
-            run.order(standby, "RESYNC")??;
-            run.until("the standby follows", |run| run.state(standby).is_linked())?;
-            run.ledger.excuse(standby);
+            run.replace_keys(standby, "RESYNC")?;
         }
     }
     run.await_equal()

@@ -14,8 +14,6 @@ use stdx::Mono;
 const PERIOD_SECONDS: u64 = 3;
 const KEEP: u64 = 2;
 const TICK_PERIOD: Duration = Duration::from_millis(50);
-/// What a power loss may cost, by `docs/persistence.md`.
-pub(super) const WINDOW: Duration = Duration::from_secs(2);
 /// The line that announces a snapshot: `$EOF:`, a mark of 40 bytes, and its end.
 const HEAD_BYTES: usize = 47;
 
@@ -38,7 +36,7 @@ pub(super) struct Backups {
     drivers: [Driver; NODES],
     tick_at: Mono,
     pub(super) files: BTreeMap<Name, Keys>,
-    /// When sites have lost power under `appendfsync everysec`.
+    /// When whole sites have lost power under `appendfsync everysec`.
     pub(super) power_losses: Vec<Mono>,
 }
 
@@ -123,12 +121,7 @@ impl Backups {
     /// A backup may go only if another has its keys, or if retention keeps as many earlier histories as it promises.
     fn delete(&mut self, names: &[Name], ledger: &Ledger) -> Result<(), String> {
         for (name, keys) in names.iter().filter_map(|it| self.files.remove_entry(it)).collect::<Vec<_>>() {
-            let is_within_window = |key: &str| {
-                let at = key.split(':').nth(1).and_then(|it| ledger.acknowledged.get(&it.parse().ok()?));
-                at.is_some_and(|at| {
-                    self.power_losses.iter().any(|loss| *loss < at.2 + WINDOW && at.1 < *loss)
-                })
-            };
+            let is_within_window = |key: &str| self.power_losses.iter().any(|at| ledger.is_at_risk(key, *at));
             let is_lost =
                 |key: &&String| !self.files.values().any(|it| it.contains(*key)) && !is_within_window(key);
             if let Some(key) = ledger.acknowledged_among(&keys).find(is_lost)

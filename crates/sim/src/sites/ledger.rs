@@ -14,6 +14,9 @@ const WRITERS: usize = 4;
 const LISTS: u64 = 3;
 /// Values have a size, so that a full sync takes its time on the line.
 const VALUE_BYTES: usize = 96;
+/// What a power loss may cost, by `docs/persistence.md`.
+const WINDOW: Duration = Duration::from_secs(2);
+const AUDIT_PAUSE_MAX: Duration = Duration::from_millis(800);
 /// The commands that read all of a site at one moment.
 pub(super) const AUDIT: &str = "MULTI;KEYS w:*;MGET list0 list1 list2;EXEC";
 
@@ -28,6 +31,10 @@ fn write_of(key: &str) -> Option<u64> {
     key.split(':').nth(1)?.parse().ok()
 }
 
+fn any_host(pair: &mut Pair) -> Host {
+    Host { site: pair.random.below(2) as usize, node: pair.random.below(NODES as u64) as usize }
+}
+
 /// A client that writes to whichever site takes it.
 #[derive(Default)]
 struct Writer {
@@ -37,8 +44,17 @@ struct Writer {
     next_at: Mono,
 }
 
+/// A client that reads all of either site now and then, also in the middle of faults.
+#[derive(Default)]
+struct Auditor {
+    /// The audit in flight: its site, the number of its replies, and the keys that were due when it was sent.
+    awaited: Option<(Client, usize, usize, Keys)>,
+    next_at: Mono,
+}
+
 #[derive(Default)]
 pub(super) struct Ledger {
+    auditor: Auditor,
     writers: [Writer; WRITERS],
     /// The longest pause of a writer; `None` while they rest.
     pub(super) think_time_max: Option<Duration>,
@@ -47,7 +63,9 @@ pub(super) struct Ledger {
     pub(super) acknowledged: BTreeMap<u64, (usize, Mono, Mono)>,
     /// The acknowledged keys that each site is known to have had.
     pub(super) held: [Keys; 2],
-    /// A site has lost some partitions and kept others, so writes up to this one may be torn.
+    /// The power losses whose last writes each site may lack.
+    pub(super) power_losses: [Vec<Mono>; 2],
+    /// A source has lost some partitions and kept others, so writes up to this one may be torn.
     torn_through: u64,
 }
 
@@ -81,10 +99,7 @@ impl Ledger {
             };
             writer.next_at = now + Duration::from_nanos(pair.random.below(think_time_max.as_nanos() as u64));
             let (client, _) = writer.connection.get_or_insert_with(|| {
-                let host = Host {
-                    site: pair.random.below(2) as usize,
-                    node: pair.random.below(NODES as u64) as usize,
-                };
+                let host = any_host(pair);
                 (Client::new(pair.connect(host, false)), host)
             });
             self.writes += 1;
@@ -99,17 +114,44 @@ impl Ledger {
         }
     }
 
+    /// Advances the audits that run beside everything else.
+    pub(super) fn watch(&mut self, pair: &mut Pair) -> Result<(), String> {
+        if let Some((mut client, site, count, due)) = self.auditor.awaited.take() {
+            match client.replies(count).and_then(|mut it| it.pop()) {
+                Some(Value::Array(reply)) => _ = self.audit(site, &reply, &due)?,
+                None if !client.is_closed => self.auditor.awaited = Some((client, site, count, due)),
+                _ => {}
+            }
+        } else if pair.now() >= self.auditor.next_at {
+            let pause = Duration::from_nanos(pair.random.below(AUDIT_PAUSE_MAX.as_nanos() as u64));
+            let host = any_host(pair);
+            let mut client = Client::new(pair.connect(host, false));
+            let count = client.send(AUDIT);
+            let awaited = Some((client, host.site, count, self.held[host.site].clone()));
+            self.auditor = Auditor { awaited, next_at: pair.now() + pause };
+        }
+        Ok(())
+    }
+
+    /// A planned switch makes the standby owe all that its source has owed.
+    pub(super) fn hand_over(&mut self, old: usize, new: usize) {
+        let is_owed = |key: &&String| !self.power_losses[old].iter().any(|at| self.is_at_risk(key, *at));
+        let owed: Vec<String> = self.held[old].iter().filter(is_owed).cloned().collect();
+        self.held[new].extend(owed);
+    }
+
     /// An operator's word or a fault has taken a site's keys, or some of them.
     pub(super) fn excuse(&mut self, site: usize) {
         self.held[site].clear();
+        // Its reply may be from before the loss.
+        self.auditor.awaited.take_if(|it| it.1 == site);
     }
 
-    /// A power loss may take the writes that were acknowledged since this time.
-    pub(super) fn excuse_since(&mut self, site: usize, since: Mono) {
-        let is_old = |key: &String| {
-            write_of(key).and_then(|it| self.acknowledged.get(&it)).is_some_and(|it| it.2 < since)
-        };
-        self.held[site].retain(is_old);
+    /// Whether a power loss at this time may have taken a key's write.
+    pub(super) fn is_at_risk(&self, key: &str, loss: Mono) -> bool {
+        let write = write_of(key).and_then(|it| self.acknowledged.get(&it));
+        write
+            .is_some_and(|(_, sent_at, acknowledged_at)| *sent_at <= loss && loss < *acknowledged_at + WINDOW)
     }
 
     pub(super) fn excuse_torn_writes(&mut self) {
@@ -139,7 +181,9 @@ impl Ledger {
         };
         let [keys, lists] = reply else { return Err(format!("site {site} answers an audit with {reply:?}")) };
         let keys: Keys = texts(keys).into_iter().collect();
-        let lost: Vec<_> = due.intersection(&self.held[site]).filter(|it| !keys.contains(*it)).collect();
+        let missing = due.difference(&keys).filter(|it| self.held[site].contains(*it));
+        let is_excused = |key: &str| self.power_losses[site].iter().any(|at| self.is_at_risk(key, *at));
+        let lost: Vec<_> = missing.filter(|it| !is_excused(it)).collect();
         if let Some(first) = lost.first() {
             let (count, first) = (lost.len(), self.describe(first));
             return Err(format!("site {site} has lost {count} acknowledged keys, such as {first}"));

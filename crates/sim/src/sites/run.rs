@@ -1,7 +1,7 @@
 //! Two sites with their clients and backups, and the steps that an operator and a bad day take on them.
 
 use super::NODES;
-use super::backups::{Backups, WINDOW};
+use super::backups::Backups;
 use super::ledger::{AUDIT, Keys, Ledger};
 use super::pair::{Client, Host, Pair, port_of};
 use crate::failover::has_voters;
@@ -35,6 +35,16 @@ pub(super) enum Fault {
     Repair(usize),
 }
 
+/// What a site may lose until it has healed, because of a fault or an operator's word.
+#[derive(Clone, Copy, Default)]
+struct Excuse {
+    last_copies: bool,
+    /// Any of its keys: which writes came before the loss cannot be told from outside.
+    keys: bool,
+    /// Parts of transactions, since some partitions have lost writes and others have not.
+    torn_writes: bool,
+}
+
 pub(super) struct Run {
     pub(super) pair: Pair,
     pub(super) ledger: Ledger,
@@ -42,8 +52,7 @@ pub(super) struct Run {
     /// The site that takes writes.
     pub(super) source: usize,
     pub(super) planned: Vec<(Mono, Fault)>,
-    /// The sites that have lost partitions on purpose.
-    pub(super) has_lost_keys: [bool; 2],
+    excuses: [Excuse; 2],
     pub(super) event_log: Vec<String>,
     /// The state of each site, as it was logged last.
     logged: [String; 2],
@@ -74,8 +83,8 @@ impl Run {
         let mut pair = Pair::new([0, 1].map(setup_of));
         let mut backups = Backups::default();
         backups.site = pair.random.below(2) as usize;
-        let (ledger, planned, has_lost_keys, event_log, logged) = Default::default();
-        Run { pair, ledger, backups, source: 0, planned, has_lost_keys, event_log, logged }
+        let (ledger, planned, excuses, event_log, logged) = Default::default();
+        Run { pair, ledger, backups, source: 0, planned, excuses, event_log, logged }
     }
 
     pub(super) fn standby(&self) -> usize {
@@ -132,13 +141,19 @@ impl Run {
     pub(super) fn kill_together(&mut self, site: usize, count: usize) {
         (0..count).for_each(|node| self.inflict(Fault::Kill(Host { site, node })));
         let (setup, now) = (self.pair.sites[site].setup, self.pair.now());
-        if !setup.is_persistent {
-            self.has_lost_keys[site] = true;
-        } else if setup.loses_power {
-            // Nothing stops a standby from going back with its source.
-            (0..2).for_each(|site| self.ledger.excuse_since(site, now - WINDOW));
-            self.backups.power_losses.push(now);
+        let (is_source, is_total) = (site == self.source, count == NODES);
+        // A standby that has lost some of its keys shows none until it has all again.
+        self.excuses[site] = Excuse {
+            last_copies: !setup.is_persistent,
+            keys: if is_source { !setup.is_persistent } else { setup.loses_power && is_total },
+            torn_writes: is_source && (!setup.is_persistent || setup.loses_power && !is_total),
+        };
+        if setup.loses_power && is_source {
+            self.ledger.power_losses[site].push(now);
+            // Nothing stops a standby from going back to a cut with its source.
+            self.ledger.power_losses[1 - site].extend(is_total.then_some(now));
         }
+        self.backups.power_losses.extend((setup.loses_power && is_total).then_some(now));
     }
 
     pub(super) fn step(&mut self) -> Outcome {
@@ -149,17 +164,20 @@ impl Run {
         self.pair.step();
         self.ledger.work(&mut self.pair);
         for site in 0..2 {
-            if self.has_lost_keys[site] {
-                // Which of its writes came before the loss cannot be told from outside.
+            let excuse = self.excuses[site];
+            if excuse.keys {
                 self.ledger.excuse(site);
+            }
+            if excuse.torn_writes {
                 self.ledger.excuse_torn_writes();
             }
             let violations = std::mem::take(&mut self.pair.sites[site].invariants.violations);
-            let is_expected = |it: &String| self.has_lost_keys[site] && it.contains("has lost its last copy");
+            let is_expected = |it: &String| excuse.last_copies && it.contains("has lost its last copy");
             if let Some(violation) = violations.into_iter().find(|it| !is_expected(it)) {
                 return Err(format!("site {site}: {violation}"));
             }
         }
+        self.ledger.watch(&mut self.pair)?;
         self.backups.work(&self.pair, &self.ledger)
     }
 
@@ -256,7 +274,7 @@ impl Run {
             let before = members(self);
             self.work(Duration::from_millis(300))?;
             if members(self) == before {
-                self.has_lost_keys[site] = false;
+                self.excuses[site] = Excuse::default();
                 return Ok(());
             }
         }
@@ -273,10 +291,17 @@ impl Run {
         self.work(Duration::from_millis(500))?;
         self.ledger.think_time_max = Some(THINK_TIME_MAX);
         let address = self.address_of(0);
-        self.order(1, &format!("REPLICAOF {address}"))??;
-        self.until("the first sync ends", |run| run.state(1).is_linked())?;
-        self.ledger.excuse(1);
+        self.replace_keys(1, &format!("REPLICAOF {address}"))?;
         self.await_equal()
+    }
+
+    /// Gives the operator's word that a site may replace its keys, and waits until it follows.
+    pub(super) fn replace_keys(&mut self, site: usize, line: &str) -> Outcome {
+        self.excuses[site].keys = true;
+        self.order(site, line)??;
+        self.until("the standby follows", |run| run.state(site).is_linked())?;
+        self.excuses[site].keys = false;
+        Ok(())
     }
 
     /// Lets the writers rest until the standby has exactly the keys of its source.
