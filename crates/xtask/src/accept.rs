@@ -18,6 +18,7 @@ const BENCHES: &[(&str, &str)] = &[
     ("http", "http"),
     ("lua", "lua"),
     ("standby", "standby-speed"),
+    ("follower", "follower-cost"),
     ("vectors", "vector-speed"),
     ("compression", "compression-speed"),
     ("capacity", "compression"),
@@ -79,7 +80,7 @@ fn simulate(root: &Path, arguments: &[String]) -> Result<()> {
 /// Runs one of the benches.
 pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<()> {
     let (name, rest) = arguments.split_first().ok_or(
-        "which bench: latency, http, lua, memory, standby, capacity, compression, vectors, peers, hitratio, durability, expiry, queues, \
+        "which bench: latency, http, lua, memory, standby, follower, capacity, compression, vectors, peers, hitratio, durability, expiry, queues, \
          transactions or backup?",
     )?;
     match name.as_str() {

@@ -20,13 +20,14 @@ const QUICK_SCENARIOS: &[&str] =
 const CI_SCENARIOS: &[&str] =
     &["differential", "command-table", "followers", "openapi", "upstash", "console"];
 
-/// `--full` runs every scenario but these. The first six measure speed ratios, so on a busy machine they
+/// `--full` runs every scenario but these. The first seven measure speed ratios, so on a busy machine they
 /// would fail spuriously. The others are campaigns.
 const NOT_IN_TESTS: &[&str] = &[
     "latency",
     "http",
     "lua",
     "standby-speed",
+    "follower-cost",
     "vector-speed",
     "compression-speed",
     "migration",

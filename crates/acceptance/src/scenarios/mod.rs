@@ -182,6 +182,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         run: sites::speed::run_all,
     },
     Scenario {
+        name: "follower-cost",
+        what: "the CPU time that a follower adds to a write at its source, beside Valkey",
+        run: sites::follower_cost::run_all,
+    },
+    Scenario {
         name: "nemesis",
         what: "faults of all kinds between hosts in network namespaces, one or two at a time",
         run: nemesis::run,

@@ -3,6 +3,7 @@
 pub(super) mod backups;
 mod bank;
 mod contents;
+pub(super) mod follower_cost;
 pub(super) mod followers;
 pub(super) mod power_loss;
 pub(super) mod recovery;
