@@ -216,6 +216,7 @@ fn encode_change(out: &mut Vec<u8>, tag: u8, db: u8, key: &[u8], from: u64, byte
 }
 
 /// Reads the effects that a [`crate::RecordBuilder`] encoded, borrowing from `bytes`.
+#[inline]
 pub fn decode(bytes: &[u8]) -> Decoder<'_> {
     Decoder { reader: Reader::new(bytes), damaged: false }
 }
@@ -225,6 +226,29 @@ pub fn decode(bytes: &[u8]) -> Decoder<'_> {
 pub struct Decoder<'a> {
     reader: Reader<'a>,
     damaged: bool,
+}
+
+impl<'a> Decoder<'a> {
+    /// The effects that are not decoded yet.
+    #[inline]
+    pub fn rest(&self) -> &'a [u8] {
+        self.reader.rest()
+    }
+
+    /// Passes the next effect if it is a sound [`Effect::SetString`], and returns its database and key.
+    ///
+    /// For a caller that forwards encoded effects, this costs a fraction of decoding the commonest one.
+    #[inline]
+    pub fn skip_set_string(&mut self) -> Option<(u8, &'a [u8])> {
+        let mut reader = self.reader.clone();
+        let [tag @ (SET_STRING | SET_STRING_EXPIRING), db] = reader.array().ok()? else { return None };
+        if tag == SET_STRING_EXPIRING {
+            reader.varint().ok()?;
+        }
+        let (key, _value) = (reader.bytes().ok()?, reader.bytes().ok()?);
+        self.reader = reader;
+        Some((db, key))
+    }
 }
 
 impl<'a> Iterator for Decoder<'a> {
@@ -378,6 +402,13 @@ mod tests {
         encode(&mut out, &effect);
         assert_eq!(out, bytes, "{effect:?}");
         assert_eq!(decode(bytes).collect::<Vec<_>>(), [Ok(effect)]);
+        let mut decoder = decode(bytes);
+        let expected = match effect {
+            Effect::SetString { db, key, .. } => (Some((db, key)), &[][..]),
+            _ => (None, bytes),
+        };
+        assert_eq!((decoder.skip_set_string(), decoder.rest()), expected);
+        assert_eq!(decode(&bytes[..bytes.len() - 1]).skip_set_string(), None);
     }
 
     /// The examples of `docs/formats/effects.md`: a change here is a change of the format.

@@ -48,6 +48,7 @@ impl<'a> Reader<'a> {
         Corrupt { what, offset: self.offset }
     }
 
+    #[inline]
     pub(crate) fn byte(&mut self) -> Result<u8, Corrupt> {
         let (&first, rest) = self.rest.split_first().ok_or(self.corrupt("cut short"))?;
         self.rest = rest;
@@ -87,8 +88,12 @@ impl<'a> Reader<'a> {
         Err(self.corrupt("number too long"))
     }
 
+    #[inline]
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8], Corrupt> {
-        let length = self.varint()?;
+        let length = match self.rest {
+            [0..0x80, ..] => self.byte()?.into(),
+            _ => self.varint()?,
+        };
         let length = usize::try_from(length).map_err(|_| self.corrupt("length beyond memory"))?;
         let (bytes, rest) = self.rest.split_at_checked(length).ok_or(self.corrupt("cut short"))?;
         self.rest = rest;

@@ -59,6 +59,26 @@ impl Backlog {
     /// Takes a record that `store` has just applied.
     #[inline(never)]
     pub(super) fn note(&mut self, record: &[u8], store: &Partition) {
+        let (cut, mut effects) = (store.cut(), effect::decode(record));
+        // A string is exported as it is logged.
+        while effects.skip_set_string().is_some() {}
+        if effects.rest().is_empty()
+            && record.len() <= self.bytes_max
+            && let Some(last) = self
+                .entries
+                .back_mut()
+                .filter(|last| (last.prepared_in, last.cut, last.participants) == (cut, cut, 0))
+        {
+            self.bytes -= last.effects.capacity();
+            last.effects.extend_from_slice(record);
+            self.bytes += last.effects.capacity();
+        } else {
+            self.export(record, store);
+        }
+    }
+
+    #[inline(never)]
+    fn export(&mut self, record: &[u8], store: &Partition) {
         let cut = store.cut();
         let mut effects: SmallVec<[Effect<'_>; 4]> = effect::decode(record).flatten().collect();
         let mut entry = Entry { cut, prepared_in: cut, ..Entry::<()>::default() };

@@ -379,7 +379,13 @@ impl Feed {
         Ok(())
     }
 
-    fn send_batch(&mut self, env: &Env, batch: &Batch, cut: u64, output: &mut Vec<u8>) -> Result<(), String> {
+    fn send_batch(
+        &mut self,
+        env: &Env,
+        batch: &Batch<'_>,
+        cut: u64,
+        output: &mut Vec<u8>,
+    ) -> Result<(), String> {
         let versions = stream::metadata_versions(env);
         let before = self.metadata.replace(versions);
         let site = &env.routing.site;

@@ -5,16 +5,41 @@ use effect::{Effect, STORES_VERSION_ID};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 #[derive(Default)]
-pub(super) struct Batch {
+pub(super) struct Batch<'a> {
     /// The databases to empty first.
     pub(super) flushed: BTreeSet<u8>,
-    /// Encoded effects, each on a key.
-    pub(super) effects: Vec<u8>,
+    /// Those of one key follow each other, in their order.
+    changes: Vec<Change<'a>>,
 }
 
-pub(super) enum Outcome {
+/// An effect on a key.
+#[derive(Clone, Copy)]
+pub(super) struct Change<'a> {
+    pub(super) db: u8,
+    pub(super) key: &'a [u8],
+    /// The effect within its reply. `None` for a removal, which is a deletion to a follower, whatever its cause.
+    pub(super) encoded: Option<&'a [u8]>,
+    replaces_key: bool,
+    /// A hash of the database and the key, which is quicker to sort by.
+    hash: u64,
+}
+
+impl<'a> Change<'a> {
+    fn new(db: u8, key: &'a [u8], encoded: Option<&'a [u8]>, replaces_key: bool) -> Change<'a> {
+        Change { db, key, encoded, replaces_key, hash: stdx::hash::hash64(db.into(), key) }
+    }
+
+    pub(super) fn effect(&self) -> Effect<'a> {
+        match self.encoded {
+            Some(bytes) => effect::decode(bytes).flatten().next().expect("it was decoded for the batch"),
+            None => Effect::Remove { db: self.db, key: self.key, cause: effect::Cause::Deleted },
+        }
+    }
+}
+
+pub(super) enum Outcome<'a> {
     /// With the cut to ask for next.
-    Whole(Batch, u64),
+    Whole(Batch<'a>, u64),
     /// A node has not answered, or a partition has no primary that is so far.
     Incomplete,
     /// A store is being emptied, which is no transaction. The batch has to reach further: to this cut.
@@ -24,7 +49,7 @@ pub(super) enum Outcome {
 
 type Partitions<'a> = BTreeMap<u64, Vec<Entry<&'a [u8]>>>;
 
-pub(super) fn assemble(pull: &Pull, replies: &[Vec<u8>], partition_count: u16) -> Outcome {
+pub(super) fn assemble<'a>(pull: &Pull, replies: &'a [Vec<u8>], partition_count: u16) -> Outcome<'a> {
     if replies.iter().any(|reply| reply == OVERRUN) {
         return Outcome::Overrun;
     }
@@ -61,35 +86,46 @@ fn keep_whole_transactions(partitions: &mut Partitions<'_>, pull: &Pull) {
     }
 }
 
-impl Batch {
+impl<'a> Batch<'a> {
     pub(super) fn is_empty(&self) -> bool {
-        self.flushed.is_empty() && self.effects.is_empty()
+        self.flushed.is_empty() && self.changes.is_empty()
+    }
+
+    /// The changes of each key, without those that a later one replaces.
+    pub(super) fn by_key(&self) -> impl Iterator<Item = &[Change<'a>]> {
+        self.changes
+            .chunk_by(|a, b| (a.hash, a.db, a.key) == (b.hash, b.db, b.key))
+            .map(|of_key| &of_key[of_key.iter().rposition(|it| it.replaces_key).unwrap_or(0)..])
     }
 
     /// Adds one partition. Returns the last version of the stores for which that has emptied databases.
-    fn add<'a>(&mut self, entries: &[Entry<&'a [u8]>]) -> Result<Option<&'a [u8]>, effect::Corrupt> {
-        let (mut effects, mut version) = (Vec::<Effect<'_>>::new(), None);
-        for effect in entries.iter().flat_map(|entry| effect::decode(entry.effects)) {
-            match effect? {
-                Effect::Transaction { id: STORES_VERSION_ID, record } => version = Some(record),
-                Effect::Flush { db } => {
-                    self.flushed.insert(db);
-                    effects.retain(|earlier| earlier.db() != db);
+    fn add(&mut self, entries: &[Entry<&'a [u8]>]) -> Result<Option<&'a [u8]>, effect::Corrupt> {
+        let (changes, mut version) = (&mut self.changes, None);
+        let first = changes.len();
+        for mut effects in entries.iter().map(|entry| effect::decode(entry.effects)) {
+            loop {
+                let start = effects.rest();
+                let up_to = |rest: &[u8]| Some(&start[..start.len() - rest.len()]);
+                if let Some((db, key)) = effects.skip_set_string() {
+                    changes.push(Change::new(db, key, up_to(effects.rest()), true));
+                    continue;
                 }
-                Effect::Remove { db, key, .. } => {
-                    effects.push(Effect::Remove { db, key, cause: effect::Cause::Deleted });
+                match effects.next().transpose()? {
+                    None => break,
+                    Some(Effect::Transaction { id: STORES_VERSION_ID, record }) => version = Some(record),
+                    Some(Effect::Flush { db }) => {
+                        self.flushed.insert(db);
+                        changes.extract_if(first.., |earlier| earlier.db == db).for_each(drop);
+                    }
+                    Some(Effect::Remove { db, key, .. }) => changes.push(Change::new(db, key, None, true)),
+                    Some(it) => {
+                        let key = it.key().unwrap_or_default();
+                        changes.push(Change::new(it.db(), key, up_to(effects.rest()), it.replaces_key()));
+                    }
                 }
-                effect => effects.push(effect),
             }
         }
-        // The changes of one key then follow each other, in their order.
-        effects.sort_by_key(|effect| (effect.db(), effect.key()));
-        let mut out = effect::RecordBuilder::new();
-        for of_key in effects.chunk_by(|a, b| (a.db(), a.key()) == (b.db(), b.key())) {
-            let first = of_key.iter().rposition(Effect::replaces_key).unwrap_or(0);
-            of_key[first..].iter().for_each(|effect| out.push(effect));
-        }
-        self.effects.extend_from_slice(out.bytes());
+        changes[first..].sort_by_key(|it| (it.db, it.hash));
         Ok(version)
     }
 }

@@ -1,13 +1,13 @@
 //! What a follower gets after its snapshot (`docs/formats/replication.md`).
 
-use super::batch::Batch;
+use super::batch::{Batch, Change};
 use crate::base::cut_clock::CUT_PERIOD;
 
 use crate::worker::env::Env;
 use commands::follower::{Capabilities, Translator};
 
 use effect::RecordBuilder;
-use protocol::encode_command;
+use protocol::{Reply, Version, encode_command};
 
 /// Longest argument of REPLAY, which takes any number of them.
 const ARGUMENT_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -26,16 +26,16 @@ pub(super) fn write_libraries(env: &Env, out: &mut Vec<u8>) {
 
 /// One transaction, or what the Redis cannot hold.
 pub(super) fn write_for_redis(
-    batch: &Batch,
+    batch: &Batch<'_>,
     capabilities: Capabilities,
     out: &mut Vec<u8>,
 ) -> Result<(), String> {
     let mut translator = Translator::new(capabilities, out);
     let flushes = batch.flushed.iter().map(|&db| effect::Effect::Flush { db });
-    flushes.chain(effect::decode(&batch.effects).flatten()).try_for_each(|effect| translator.add(&effect))
+    flushes.chain(batch.by_key().flatten().map(Change::effect)).try_for_each(|effect| translator.add(&effect))
 }
 
-pub(super) fn write_for_standby(env: &Env, batch: &Batch, cut: u64, out: &mut Vec<u8>) {
+pub(super) fn write_for_standby(env: &Env, batch: &Batch<'_>, cut: u64, out: &mut Vec<u8>) {
     let stores = env.shared.stores();
     // The standby has been told of a dropped store already.
     let exists = |db: u8| u16::from(db) < env.shared.dialect.databases() || stores.of_db(db).is_some();
@@ -49,17 +49,23 @@ pub(super) fn write_for_standby(env: &Env, batch: &Batch, cut: u64, out: &mut Ve
         select(db, out);
         encode_command(out, &["FLUSHDB"]);
     }
-    let mut effects = effect::decode(&batch.effects).flatten().filter(|it| exists(it.db())).peekable();
-    let mut of_key = RecordBuilder::new();
-    while let Some(effect) = effects.next() {
-        of_key.push(&effect);
-        if effects.peek().is_none_or(|next| (next.db(), next.key()) != (effect.db(), effect.key())) {
-            select(effect.db(), out);
-            let mut words = vec![&b"REPLAY"[..], effect.key().unwrap_or_default(), b"EFFECTS"];
-            words.extend(of_key.bytes().chunks(ARGUMENT_BYTES_MAX));
-            encode_command(out, &words);
-            of_key.clear();
-        }
+    let mut joined = RecordBuilder::new();
+    for of_key in batch.by_key().filter(|it| exists(it[0].db)) {
+        let effects = match of_key {
+            [Change { encoded: Some(only), .. }] => only,
+            _ => {
+                joined.clear();
+                of_key.iter().for_each(|change| joined.push(&change.effect()));
+                joined.bytes()
+            }
+        };
+        select(of_key[0].db, out);
+        let (mut command, arguments) = (Reply::new(out, Version::Resp2), effects.chunks(ARGUMENT_BYTES_MAX));
+        command.array(3 + arguments.len());
+        command.raw(b"$6\r\nREPLAY\r\n");
+        command.bulk(of_key[0].key);
+        command.raw(b"$7\r\nEFFECTS\r\n");
+        arguments.for_each(|it| command.bulk(it));
     }
     let age_ms = env.shared.present_cut().saturating_sub(cut + 1) * CUT_PERIOD.as_millis() as u64;
     encode_command(
