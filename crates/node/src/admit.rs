@@ -26,7 +26,7 @@ use commands::{Args, Command, ConnectionOp, Flags, Run, pubsub};
 use scripting::Refusal;
 use stdx::Mono;
 
-const LOADING: &str = "LOADING Redis is loading the dataset in memory";
+pub(crate) const LOADING: &str = "LOADING Redis is loading the dataset in memory";
 const NEEDS_CONNECTION: &str = "ERR this command needs a connection of its own";
 
 /// The node as one worker sees it now.

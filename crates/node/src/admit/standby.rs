@@ -5,7 +5,7 @@ use crate::shared::Shared;
 use commands::server::standby::READ_ONLY;
 use commands::session::Session;
 use commands::site::Site;
-use commands::{Args, Command, Flags};
+use commands::{Args, Command, ConnectionOp, Flags, Run};
 
 #[cold]
 pub(super) fn check(
@@ -21,7 +21,7 @@ pub(super) fn check(
         || !command.flags.has(Flags::LOADING)
             && !command.flags.has(Flags::ADMIN.with(Flags::STALE))
             && command.name != "ping";
-    let changes_stores = matches!(command.run, commands::Run::Agree(_)) && command.name.starts_with("store");
+    let changes_stores = matches!(command.run, Run::Agree(_)) && command.name.starts_with("store");
     let may_write = match source.entrance {
         Entrance::Peer => true,
         Entrance::Connection(client) if client.session.is_loader => {
@@ -51,4 +51,11 @@ pub(crate) fn must_not_run(site: &Site, command: &Command) -> bool {
     // On a standby, a script is checked call by call.
     let writes = command.flags.has(Flags::WRITE) || site.source.is_none() && script_flags::may_write(command);
     writes && site.has_stopped_writes() && !stdx::planted("retry-a-write-on-a-standby")
+}
+
+/// Whether a client's command that was admitted earlier would read a standby that now has only a part of its keys.
+pub(crate) fn must_not_read(site: &Site, command: &Command) -> bool {
+    let reads = command.flags.has(Flags::READONLY)
+        || matches!(command.run, Run::Script(_) | Run::Connection(ConnectionOp::Sync));
+    reads && site.is_syncing && !stdx::planted("retry-a-read-on-a-partial-standby")
 }

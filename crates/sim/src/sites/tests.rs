@@ -9,11 +9,20 @@ use stdx::planted::fails_with;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A source and its standby, which keep nothing on disk unless `is_persistent`.
-fn linked(is_persistent: bool) -> Run {
+/// The `appendfsync` of both sites.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Log {
+    Off,
+    EverySecond,
+    Always,
+}
+
+/// A source and its standby.
+fn linked(log: Log) -> Run {
     let mut run = Run::new(Setup::of_seed(1, NODES));
     for world in &mut run.pair.sites {
-        (world.setup.is_persistent, world.setup.loses_power, world.setup.workers) = (is_persistent, false, 1);
+        (world.setup.is_persistent, world.setup.loses_power, world.setup.workers) =
+            (log != Log::Off, log == Log::EverySecond, 1);
         world.setup.piece_bytes = None;
     }
     (run.pair.line.delay, run.pair.line.bytes_per_step, run.backups.site) =
@@ -23,8 +32,8 @@ fn linked(is_persistent: bool) -> Run {
     run
 }
 
-fn check(is_persistent: bool, play: impl FnOnce(&mut Run) -> Outcome) {
-    let mut run = linked(is_persistent);
+fn check(log: Log, play: impl FnOnce(&mut Run) -> Outcome) {
+    let mut run = linked(log);
     let outcome = play(&mut run);
     assert_eq!(outcome, Ok(()), "{}", run.event_log.join("\n"));
 }
@@ -91,7 +100,7 @@ fn random_episodes_lose_nothing() {
 
 #[test]
 fn a_switch_waits_for_a_stalled_line_and_needs_no_copy() {
-    check(false, |run| {
+    check(Log::Off, |run| {
         for is_failover in [false, true] {
             let generation = run.state(run.source).generation;
             run.inflict(Fault::StallLine);
@@ -108,7 +117,7 @@ fn a_switch_waits_for_a_stalled_line_and_needs_no_copy() {
 
 #[test]
 fn a_switch_that_is_not_confirmed_is_given_up() {
-    check(false, |run| {
+    check(Log::Off, |run| {
         // The standby hears nothing, but its address is known and refuses connections.
         run.inflict(Fault::CutLine);
         run.work(SECOND)?;
@@ -123,7 +132,7 @@ fn a_switch_that_is_not_confirmed_is_given_up() {
 
 /// Writes of a client at a node that is slow to reach the others, or that has been failed over meanwhile.
 fn switch_beside(trouble: impl FnOnce(&mut Run, Host) -> Outcome) {
-    check(false, |run| {
+    check(Log::Off, |run| {
         run.ledger.think_time_max = None;
         let runner = run.runner(0).ok_or("no node leads")?;
         let host = at(0, (runner.node + 1) % NODES);
@@ -159,7 +168,7 @@ fn switch_beside(trouble: impl FnOnce(&mut Run, Host) -> Outcome) {
 
 #[test]
 fn a_switch_waits_for_writes_in_flight() {
-    check(false, |run| {
+    check(Log::Off, |run| {
         run.ledger.think_time_max = None;
         await_size(run)?;
         // The slow link must not hold up the standby's feed.
@@ -211,7 +220,7 @@ fn a_node_that_has_hung_through_a_switch_writes_nothing() {
 #[test]
 fn a_standby_keeps_its_keys_when_the_source_restarts_empty() {
     for count in [2, 3] {
-        check(false, |run| {
+        check(Log::Off, |run| {
             restart(run, 0, count)?;
             require(run.within(5 * SECOND, |run| run.state(1).stop == Some(Stop::SourceLoss))?, "it stops")?;
             require(run.audit(1)?.is_some(), "it serves reads")?;
@@ -223,8 +232,63 @@ fn a_standby_keeps_its_keys_when_the_source_restarts_empty() {
 }
 
 #[test]
+fn a_power_loss_of_both_holders_counts_as_a_loss_at_either_site() {
+    check(Log::EverySecond, |run| {
+        let generation = run.state(1).generation;
+        restart(run, 1, 2)?;
+        run.await_equal()?;
+        require(run.state(1).generation > generation, "the standby has synced in full")?;
+        restart(run, 0, 2)?;
+        require(run.within(5 * SECOND, |run| run.state(1).stop == Some(Stop::SourceLoss))?, "it stops")
+    });
+}
+
+#[test]
+fn a_read_that_has_waited_through_a_loss_at_the_standby_sees_no_part() {
+    check(Log::Off, |run| {
+        fill(run, 0..16, 16)?;
+        await_size(run)?;
+        run.inflict(Fault::CutLine);
+        run.kill_together(1, 2);
+        run.work(SECOND / 10)?;
+        let reads = (0..16).flat_map(|it| {
+            [format!("GET filler{it}"), format!("EVAL_RO return(redis.call('GET','filler{it}')) 0")]
+        });
+        let mut clients = Vec::new();
+        for line in reads {
+            let mut client = Client::new(run.pair.connect(at(1, 2), false));
+            client.send(&line);
+            clients.push(client);
+        }
+        run.heal(1)?;
+        let mut has_reply = |start: &[u8]| clients.iter_mut().any(|it| it.received().starts_with(start));
+        require(has_reply(b"-LOADING") && !has_reply(b"$-1"), "a lost key is refused, and is no miss")
+    });
+}
+
+#[test]
+fn a_write_in_flight_during_a_change_of_role_keeps_its_ttl() {
+    check(Log::Off, |run| {
+        run.ledger.think_time_max = None;
+        run.order(1, "REPLICAOF NO ONE")??;
+        let (mut client, until) =
+            (Client::new(run.pair.connect(at(1, 0), false)), run.pair.now() + SECOND / 2);
+        (1..NODES).for_each(|node| run.pair.sites[1].hold_links(0, node, until));
+        let each = |line: &str| (0..8).map(|it| line.replace('#', &it.to_string())).collect::<Vec<_>>();
+        let count = client.send(&format!("MULTI;{};EXEC", each("SET late# v EX 1000").join(";")));
+        run.work(SECOND / 100)?;
+        run.order(1, "REPLICAOF 127.0.0.1 1")??;
+        run.work(SECOND)?;
+        let reply = client.replies(count).and_then(|mut it| it.pop());
+        require(matches!(reply, Some(Value::Array(_))), &format!("it is acknowledged: {reply:?}"))?;
+        let found = run.ask(at(1, 0), &format!("EXISTS {}", each("late#").join(" ")))?;
+        require(found == Some(Value::Integer(8)), "its keys exist")
+    });
+}
+
+#[test]
 fn a_loss_behind_the_greeting_ends_the_feed() {
-    check(false, |run| {
+    check(Log::Off, |run| {
         let mut client = Client::new(run.pair.connect(at(0, 2), false));
         let own = run.pair.shared(at(1, 0)).and_then(|it| it.greeting()).ok_or("no greeting")?;
         client.send(&format!(
@@ -242,7 +306,7 @@ fn a_loss_behind_the_greeting_ends_the_feed() {
 #[test]
 fn a_promotion_during_a_full_sync_keeps_all_keys() {
     for is_loading in [false, true] {
-        check(false, |run| {
+        check(Log::Off, |run| {
             fill(run, 0..300, 512)?;
             await_size(run)?;
             // The load has to outlast the second for which a promotion waits for its source anyway.
@@ -267,7 +331,7 @@ fn a_promotion_during_a_full_sync_keeps_all_keys() {
 
 #[test]
 fn a_load_goes_on_after_its_node_has_restarted() {
-    check(false, |run| {
+    check(Log::Off, |run| {
         overrun(run, |run| fill(run, 0..300, 512))?;
         run.until("a load begins", |run| run.state(1).snapshot.is_some())?;
         let holder = run.runner(1).ok_or("no node loads")?;
@@ -284,7 +348,7 @@ fn a_load_goes_on_after_its_node_has_restarted() {
 
 #[test]
 fn a_standby_that_is_too_small_says_so_and_keeps_its_keys() {
-    check(false, |run| {
+    check(Log::Off, |run| {
         limit_memory(run, 1, 100_000);
         overrun(run, |run| fill(run, 0..400, 2_048))?;
         run.until("the standby stops", |run| run.state(1).stop == Some(Stop::Unfit))?;
@@ -297,7 +361,7 @@ fn a_standby_that_is_too_small_says_so_and_keeps_its_keys() {
 
 #[test]
 fn a_full_standby_gives_up_replicas_and_takes_deletions() {
-    check(false, |run| {
+    check(Log::Off, |run| {
         run.ledger.think_time_max = None;
         let generation = run.state(1).generation;
         // One copy fits, and two do not.
@@ -324,7 +388,7 @@ fn a_full_standby_gives_up_replicas_and_takes_deletions() {
 
 #[test]
 fn a_command_that_fails_at_the_standby_stops_it() {
-    check(false, |run| {
+    check(Log::Off, |run| {
         run.ledger.think_time_max = None;
         run.order(0, "SET damaged a")??;
         run.await_equal()?;
@@ -348,7 +412,7 @@ fn a_command_that_fails_at_the_standby_stops_it() {
 
 #[test]
 fn a_source_that_returns_after_a_takeover_refuses_writes_and_keeps_its_keys() {
-    check(true, |run| {
+    check(Log::Always, |run| {
         run.inflict(Fault::CutLine);
         run.work(SECOND)?;
         disaster(run, true)?;
@@ -359,7 +423,7 @@ fn a_source_that_returns_after_a_takeover_refuses_writes_and_keeps_its_keys() {
 
 #[test]
 fn a_promotion_beside_a_living_source_leaves_that_alone() {
-    check(false, |run| {
+    check(Log::Off, |run| {
         run.order(1, "REPLICAOF NO ONE")??;
         run.until("they have forgotten each other", |run| {
             (0..2).all(|site| run.state(site).peers.is_empty())
@@ -370,7 +434,7 @@ fn a_promotion_beside_a_living_source_leaves_that_alone() {
 
 #[test]
 fn an_unreadable_state_refuses_writes_until_an_operator_decides() {
-    check(false, |run| {
+    check(Log::Off, |run| {
         let process = run.pair.sites[1].machines[0].process.as_ref().ok_or("it does not run")?;
         let entries = vec![(commands::site::ENTRY.to_owned(), Some(r#"{"source":7}"#.to_owned()))];
         let update =
@@ -386,7 +450,8 @@ fn an_unreadable_state_refuses_writes_until_an_operator_decides() {
 
 #[test]
 fn planted_bugs_of_switches_are_caught() {
-    let tests: [(&str, fn()); 5] = [
+    let tests: [(&str, fn()); 6] = [
+        ("backdate-a-write-of-a-client", a_write_in_flight_during_a_change_of_role_keeps_its_ttl),
         ("switch-before-the-confirmation", a_switch_that_is_not_confirmed_is_given_up),
         ("switch-with-writes-in-flight", a_switch_waits_for_writes_in_flight),
         ("take-writes-from-a-failed-node", a_node_that_has_hung_through_a_switch_writes_nothing),
@@ -404,7 +469,12 @@ fn planted_bugs_of_switches_are_caught() {
 
 #[test]
 fn planted_bugs_of_the_link_are_caught() {
-    let tests: [(&str, fn()); 7] = [
+    let tests: [(&str, fn()); 9] = [
+        ("overlook-a-lost-log-tail", a_power_loss_of_both_holders_counts_as_a_loss_at_either_site),
+        (
+            "retry-a-read-on-a-partial-standby",
+            a_read_that_has_waited_through_a_loss_at_the_standby_sees_no_part,
+        ),
         ("follow-a-source-that-has-lost-keys", a_standby_keeps_its_keys_when_the_source_restarts_empty),
         ("retention-ignores-history", a_standby_keeps_its_keys_when_the_source_restarts_empty),
         ("feed-across-a-loss", a_loss_behind_the_greeting_ends_the_feed),

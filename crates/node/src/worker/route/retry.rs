@@ -26,7 +26,7 @@ use crate::worker::route::notes::charge_wait;
 use crate::worker::route::order::{path_of, path_to};
 use crate::worker::route::outcome::deliver_gated;
 use crate::worker::route::peer_requests::retry_for_link;
-use crate::worker::route::site::is_late_write;
+use crate::worker::route::site::late_refusal;
 use commands::Args;
 use smallvec::SmallVec;
 use std::collections::{HashMap, HashSet};
@@ -188,8 +188,10 @@ fn retry_command(
     if let Some(error) = refusal_without_auth(worker, reply_to) {
         return Some(refuse(error, &meta, out));
     }
-    if worker.env.routing.site.has_stopped_writes() && is_late_write(worker, request, reply_to) {
-        return Some(refuse(commands::server::standby::READ_ONLY, &meta, out));
+    if worker.env.routing.site.has_stopped_writes()
+        && let Some(error) = late_refusal(worker, request, reply_to)
+    {
+        return Some(refuse(error, &meta, out));
     }
     let argv: SmallVec<[&[u8]; 16]> = request.argv.iter().collect();
     let args = Args::new(&argv);

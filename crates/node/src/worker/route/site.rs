@@ -1,7 +1,7 @@
 //! A worker's part in a change of the cluster's role: it reports when its writes have ended for a planned switch, lets
 //! no earlier write slip through afterwards, and holds the replies to `REPLICAOF` and `FAILOVER` until their outcome.
 
-use crate::admit::standby::{is_current_link, must_not_run};
+use crate::admit::standby::{is_current_link, must_not_read, must_not_run};
 use crate::base::transaction_id::Mode;
 use crate::base::{Delivery, Owner, ReplyTo};
 use crate::shared::Routing;
@@ -91,9 +91,9 @@ fn has_command(request: &Request, is_it: impl Fn(&Command) -> bool) -> bool {
     }
 }
 
-/// Whether a deferred request was admitted by a map in which clients could still write, as on a node that has hung.
+/// The error for a deferred request that an earlier map has admitted, and that the cluster's present role forbids.
 #[cold]
-pub(super) fn is_late_write(worker: &Worker, request: &Request, reply_to: ReplyTo) -> bool {
+pub(super) fn late_refusal(worker: &Worker, request: &Request, reply_to: ReplyTo) -> Option<&'static str> {
     let site = &worker.env.routing.site;
     let is_link = match worker.fan_outs.root(reply_to).owner {
         Owner::Connection(key) => {
@@ -101,5 +101,11 @@ pub(super) fn is_late_write(worker: &Worker, request: &Request, reply_to: ReplyT
         }
         _ => false,
     };
-    !is_link && has_command(request, |it| must_not_run(site, it))
+    if is_link {
+        None
+    } else if has_command(request, |it| must_not_run(site, it)) {
+        Some(commands::server::standby::READ_ONLY)
+    } else {
+        has_command(request, |it| must_not_read(site, it)).then_some(crate::admit::LOADING)
+    }
 }

@@ -203,8 +203,10 @@ fn should_commit_early(env: &Env, attempt: &Attempt) -> bool {
 fn begin_member(env: &Env, member: &mut Member, rounds: &mut Rounds, context: Context) -> Result<(), Pause> {
     let mut statements = member.statements.iter().take_while(|_| env.shared.store_limits.exist());
     let error = match member.needs_room() && member.is_full {
-        _ if env.shared.shortcuts.concern_site() && member.is_late_write(env) => {
-            Some(commands::server::standby::READ_ONLY.to_owned())
+        _ if env.shared.shortcuts.concern_site()
+            && let Some(error) = member.late_refusal(env) =>
+        {
+            Some(error.to_owned())
         }
         true => Some(OUT_OF_MEMORY.to_owned()),
         false => {

@@ -1,6 +1,6 @@
 //! A client's request as part of a transaction: one command, or those of a MULTI with its watched keys.
 
-use crate::admit::standby::must_not_run;
+use crate::admit::standby::{must_not_read, must_not_run};
 use crate::base::completion::REPLY_BYTES_MAX;
 use crate::base::script_caller::CallerDescription;
 use crate::base::transaction_id::Mode;
@@ -56,6 +56,8 @@ pub(crate) struct Member {
     pub(crate) arrived_at: Mono,
     /// The site's generation then.
     pub(crate) generation: u64,
+    /// It has arrived while a standby lacked keys, and so admitted only its link.
+    pub(crate) was_syncing: bool,
     /// After this time it is not retried.
     pub(crate) deadline: Mono,
     pub(crate) scope: Scope,
@@ -132,6 +134,7 @@ impl Member {
             reply_to,
             arrived_at: env.now,
             generation: env.routing.site.generation,
+            was_syncing: env.routing.site.is_syncing,
             // A peer's request carries no deadline.
             deadline: if matches!(reply_to.owner, Owner::Link(_)) { env.deadline() } else { meta.deadline },
             scope: meta.scope,
@@ -180,9 +183,9 @@ impl Member {
             })
     }
 
-    /// Whether it was admitted by a map in which clients could still write, as on a node that has hung.
+    /// Its error if an earlier map has admitted it, and the cluster's present role forbids it.
     #[cold]
-    pub(crate) fn is_late_write(&self, env: &Env) -> bool {
+    pub(crate) fn late_refusal(&self, env: &Env) -> Option<&'static str> {
         let site = &env.routing.site;
         // Within one generation of a standby, only its link was admitted. Another node may have a later map.
         let is_current = if site.source.is_some() {
@@ -190,7 +193,12 @@ impl Member {
         } else {
             matches!(self.reply_to.owner, Owner::Link(_))
         };
-        !is_current && self.statements.iter().any(|it| must_not_run(site, it.command))
+        if !is_current && self.statements.iter().any(|it| must_not_run(site, it.command)) {
+            return Some(commands::server::standby::READ_ONLY);
+        }
+        let is_late_read =
+            !self.was_syncing && self.statements.iter().any(|it| must_not_read(site, it.command));
+        is_late_read.then_some(crate::admit::LOADING)
     }
 
     /// Whether it is worth trying without locks: it only reads, and it is cheap to do so twice.
