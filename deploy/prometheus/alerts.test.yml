@@ -203,6 +203,16 @@ tests:
             exp_annotations: {summary: "A scheduled backup is more than an hour late."}
   - interval: 1m
     input_series:
+      - {series: 'hypercache_set_aside_directories{job="hypercache",node="node-1"}', values: 0+0x9 1+0x60}
+    alert_rule_test:
+      - {alertname: HyperCacheWritesSetAside, eval_time: 9m}
+      - alertname: HyperCacheWritesSetAside
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: hypercache, node: node-1}
+            exp_annotations: {summary: "node-1 keeps writes that the cluster lacks. The cluster's status names the directory."}
+  - interval: 1m
+    input_series:
       - {series: 'hypercache_standby_stopped{job="hypercache",node="node-1"}', values: 0+0x9 1+0x60}
     alert_rule_test:
       - {alertname: HyperCacheStandbyStopped, eval_time: 10m}

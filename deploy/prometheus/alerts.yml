@@ -112,6 +112,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A scheduled backup is more than an hour late."
+      - alert: HyperCacheWritesSetAside
+        expr: hypercache_set_aside_directories > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} keeps writes that the cluster lacks. The cluster's status names the directory."
       - alert: HyperCacheStandbyStopped
         expr: max by (job) (hypercache_standby_stopped) > 0
         for: 1m

@@ -70,6 +70,10 @@ pub trait Backend: Send + Sync + 'static {
     }
     /// The metrics for `/metrics`.
     fn figures(&self) -> Figures;
+    /// How many directories of this node hold writes that the cluster has continued without.
+    fn directories_set_aside(&self) -> u64 {
+        0
+    }
     /// The metrics for `/api/filter/stats`.
     fn filters(&self) -> FilterFigures;
 }

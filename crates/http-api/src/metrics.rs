@@ -42,6 +42,8 @@ pub(crate) fn response(server: &Server) -> Response<Body> {
     compression::write(&mut text, &figures.info.memory);
     stores::write(&mut text, &figures.info.stores);
     write_losses(&mut text, &figures);
+    let help = "Directories with writes that the cluster has continued without.";
+    text.one("hypercache_set_aside_directories", Kind::Gauge, help, server.backend.directories_set_aside());
     write_syncs(&mut text, &figures);
     write_raft(&mut text, &server.admin.raft_figures());
     write_gossip(&mut text, &server.admin.gossip_figures());

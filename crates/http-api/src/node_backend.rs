@@ -201,6 +201,10 @@ impl Backend for NodeBackend {
         }
     }
 
+    fn directories_set_aside(&self) -> u64 {
+        self.shared.paths_set_aside().len() as u64
+    }
+
     fn filters(&self) -> FilterFigures {
         FilterFigures { held: self.shared.filters_as_primary(), syncs: self.shared.syncs() }
     }

@@ -26,7 +26,7 @@ fn await_log(node: &Process, text: &str) {
     }
 }
 
-fn metric(node: &Process, name: &str) -> u64 {
+pub(crate) fn metric(node: &Process, name: &str) -> u64 {
     let body = node.get("/metrics").expect("it answers").body;
     let text = String::from_utf8_lossy(&body).into_owned();
     let line = text.lines().find(|line| line.starts_with(name)).expect("it has the metric");

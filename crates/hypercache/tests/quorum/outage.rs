@@ -182,6 +182,10 @@ fn a_late_node_sets_aside_the_writes_that_the_cluster_has_continued_without() {
     wait_until(&nodes[2], |node| node.status()["set_aside"][0]["node"] == "two");
     let path = nodes[2].status()["set_aside"][0]["path"].as_str().expect("a path").to_owned();
     assert!(nodes[2].command(&["cluster", "status"]).contains(&path) && nodes[1].log().contains(&path));
+    assert_eq!(
+        [0, 1].map(|at| crate::copies::metric(&nodes[at], "hypercache_set_aside_directories")),
+        [0, 1]
+    );
 
     nodes[1].kill();
     nodes[1].restart();
