@@ -152,6 +152,9 @@ fn switch_beside(trouble: impl FnOnce(&mut Run, Host) -> Outcome) {
         require(reply.as_ref().is_some_and(|it| !it.is_error()), &format!("the switch ends: {reply:?}"))?;
         run.order(1, "REPLICAOF NO ONE")??;
         run.source = 1;
+        // A node that has hung reads its clients before it hears of the new map.
+        run.inflict(Fault::Repair(0));
+        run.pair.exchange();
         run.heal(0)?;
         for (number, client) in clients.iter_mut().enumerate() {
             let is_acknowledged = client.replies(1).is_some_and(|it| !it[0].is_error());
