@@ -18,7 +18,8 @@ use workload::{Anomaly, Figures};
 static ALLOCATOR: Mimalloc = Mimalloc;
 
 const USAGE: &str = "usage: simulate [--seeds N] [--seed S | --trace S] [--nodes N] [--bug NAME|all]  \
-     [--variation N] [--one-slot PERCENT] [--only outage|memory|failover|power|sites] | --scale N [--seed S]";
+     [--variation N] [--one-slot PERCENT] [--require all-commands] \
+     [--only outage|memory|failover|power|sites] | --scale N [--seed S]";
 /// Violations that are printed in full.
 const SHOWN_MAX: usize = 3;
 /// One in this many seeds runs twice, to check the determinism that debugging a violation depends on.
@@ -37,6 +38,8 @@ struct Arguments {
     scale: Option<usize>,
     one_slot_share: Option<f64>,
     traces: bool,
+    /// A multi-key command that never succeeds is not checked, so that fails the campaign.
+    requires_all_commands: bool,
     /// Every run has logs, and its total outage is its only fault.
     is_outage_only: bool,
     fills_memory: bool,
@@ -100,6 +103,7 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             "--only" if value == "failover" => arguments.has_single_failures = true,
             "--only" if value == "power" => arguments.loses_power = true,
             "--only" if value == "sites" => arguments.has_two_sites = true,
+            "--require" if value == "all-commands" => arguments.requires_all_commands = true,
             "--nodes" => arguments.nodes = number()?.clamp(3, 63) as usize,
             "--scale" => arguments.scale = Some(number()?.clamp(3, 1_000) as usize),
             "--bug" if value == "all" => arguments.bugs = BUGS.to_vec(),
@@ -233,7 +237,11 @@ fn campaign(arguments: &Arguments) -> ExitCode {
         real.as_secs_f64(),
         simulated.as_secs_f64() / real.as_secs_f64()
     );
-    ExitCode::from(u8::from(!violated.is_empty()))
+    let lacks_commands = arguments.requires_all_commands && !multi_key.never_succeeded().is_empty();
+    if lacks_commands {
+        println!("these commands have never succeeded: {:?}", multi_key.never_succeeded());
+    }
+    ExitCode::from(u8::from(lacks_commands || !violated.is_empty()))
 }
 
 /// Looks for the first seed that finds a planted bug.

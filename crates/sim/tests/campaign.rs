@@ -6,8 +6,8 @@ use sim::{Setup, run};
 const SEEDS: u64 = 12;
 /// Machines at most.
 const NODES: usize = 5;
-/// Seeds within which every multi-key command has to succeed once.
-const COVERAGE_SEEDS_MAX: u64 = 100;
+/// Seeds within which a planted bug has to be found.
+const SEARCH_SEEDS_MAX: u64 = 100;
 
 #[test]
 fn no_write_is_lost_and_no_read_is_stale() {
@@ -35,24 +35,11 @@ fn no_write_is_lost_and_no_read_is_stale() {
     );
 }
 
-/// A command that is never generated, or only with arguments that it refuses, is not checked.
-#[test]
-fn every_multi_key_command_succeeds() {
-    let mut figures = workload::Figures::default();
-    let mut seeds = 0..COVERAGE_SEEDS_MAX;
-    while !figures.never_succeeded().is_empty() {
-        let Some(seed) = seeds.next() else { panic!("never succeeded: {:?}", figures.never_succeeded()) };
-        let report = run(Setup::of_seed(seed, NODES));
-        figures.add(&report.multi_key);
-    }
-    assert!(figures.successes.contains_key("sunionstore") && figures.multi_key > 100, "{figures:?}");
-}
-
 #[test]
 fn a_wrong_recovery_from_a_power_loss_is_found() {
     let fails_with = |name| {
         let bug = sim::Bug { name, what: "" };
-        (0..COVERAGE_SEEDS_MAX).any(|seed| {
+        (0..SEARCH_SEEDS_MAX).any(|seed| {
             !sim::run_with(Setup { loses_power: true, ..Setup::of_seed(seed, NODES) }, Some(&bug))
                 .violations
                 .is_empty()

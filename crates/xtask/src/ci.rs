@@ -34,21 +34,22 @@ const NOT_IN_TESTS: &[&str] = &[
     "false-failovers",
 ];
 
-/// How many clusters the quick tier simulates of each kind, each with faults of its own.
-const SIMULATED: &str = "50";
-/// Those kinds, with the simulator's options.
-const SIMULATIONS: &[(&str, &[&str])] = &[
-    ("simulated clusters", &[]),
-    ("clusters whose clients never retry", &["--only", "failover"]),
-    ("clusters that lose power", &["--only", "power"]),
+/// A kind of simulated run, the simulator's options for it, and its number of seeds in each [`Tier`].
+/// The tests of `sim` run the first seeds of the kinds for which the quick tier has none.
+const SIMULATIONS: &[(&str, &[&str], [u32; 3])] = &[
+    ("simulated clusters", &["--require", "all-commands"], [0, 100, 500]),
+    ("clusters whose clients never retry", &["--only", "failover"], [10, 50, 500]),
+    ("clusters that lose power", &["--only", "power"], [10, 50, 50]),
+    ("clusters with memory limits", &["--only", "memory"], [0, 0, 50]),
+    ("pairs of sites", &["--only", "sites"], [0, 20, 200]),
 ];
-/// What `--full` simulates besides: the kind, how many, and the options.
-const SIMULATIONS_IN_FULL: &[(&str, &str, &[&str])] = &[
-    ("simulated clusters", "500", &[]),
-    ("clusters whose clients never retry", "500", &["--only", "failover"]),
-    ("clusters with memory limits", "50", &["--only", "memory"]),
-    ("pairs of sites", "200", &["--only", "sites"]),
-];
+
+#[derive(Clone, Copy)]
+enum Tier {
+    Quick,
+    Ci,
+    Full,
+}
 
 /// Features that no server for users may have.
 const TEST_FEATURES: &[&str] = &["planted-bugs", "test-support", "test-util"];
@@ -175,7 +176,7 @@ pub(crate) fn test(root: &Path, arguments: &[String]) -> Result<()> {
         all_tests(root, options, &mut summary);
     } else {
         if let Some(build) = build_tests(root, &mut summary) {
-            quick_tier(root, &build, &mut summary);
+            own_programs(root, &build, Tier::Quick, &mut summary);
         }
         summary.skip("tests that need other programs", "`cargo xtask ci` installs those and runs them");
     }
@@ -201,12 +202,14 @@ fn build_tests(root: &Path, summary: &mut Summary) -> Option<Build> {
 }
 
 /// Runs what needs no program but those of the build. Returns the tests that are left because they need others.
-fn quick_tier<'a>(root: &Path, build: &'a Build, summary: &mut Summary) -> Vec<Selection<'a>> {
+fn own_programs<'a>(root: &Path, build: &'a Build, tier: Tier, summary: &mut Summary) -> Vec<Selection<'a>> {
     let mut left = Vec::new();
     summary.step("unit and integration tests", || runner::run_plain(build.tests(), &mut left));
     summary.step("documentation tests", || cargo(root, &["test", "--workspace", "--locked", "--doc"]));
-    for (what, options) in SIMULATIONS {
-        summary.step(&format!("{SIMULATED} {what}"), || simulate(root, build, SIMULATED, options));
+    for (what, options, seeds) in SIMULATIONS {
+        if let seeds @ 1.. = seeds[tier as usize] {
+            summary.step(&format!("{seeds} {what}"), || simulate(root, build, &seeds.to_string(), options));
+        }
     }
     summary.step("quick scenarios", || scenarios(root, build, build, QUICK_SCENARIOS));
     left
@@ -216,10 +219,10 @@ fn simulate(root: &Path, build: &Build, seeds: &str, options: &[&str]) -> Result
     run(root, build.program("simulate")?, &[&["--seeds", seeds], options].concat())
 }
 
-/// The quick tier, and then what needs the programs that [`install`] has provided.
+/// The quick tier with more seeds, and then what needs the programs that [`install`] has provided.
 fn all_tests(root: &Path, options: Options, summary: &mut Summary) {
     if let Some(build) = build_tests(root, summary) {
-        let left = quick_tier(root, &build, summary);
+        let left = own_programs(root, &build, if options.full { Tier::Full } else { Tier::Ci }, summary);
         summary.step("tests that need other programs", || {
             runner::run_left(&left, &tools::path_for_tests(root)?)
         });
@@ -227,9 +230,6 @@ fn all_tests(root: &Path, options: Options, summary: &mut Summary) {
             integrations::test_steps(root, server, options.full, summary);
         }
         if options.full {
-            for (what, seeds, options) in SIMULATIONS_IN_FULL {
-                summary.step(&format!("{seeds} {what}"), || simulate(root, &build, seeds, options));
-            }
             // Criterion does not measure without `cargo bench`.
             let benches = ["test", "--workspace", "--locked", "--no-fail-fast", "--examples", "--bench", "*"];
             summary.step("each bench once", || cargo(root, &benches));
