@@ -238,7 +238,7 @@ impl<'a> Decoder<'a> {
     /// Passes the next effect if it is a sound [`Effect::SetString`], and returns its database and key.
     ///
     /// For a caller that forwards encoded effects, this costs a fraction of decoding the commonest one.
-    #[inline]
+    #[inline(always)]
     pub fn skip_set_string(&mut self) -> Option<(u8, &'a [u8])> {
         let mut reader = self.reader.clone();
         let [tag @ (SET_STRING | SET_STRING_EXPIRING), db] = reader.array().ok()? else { return None };

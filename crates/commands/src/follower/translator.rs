@@ -58,7 +58,7 @@ impl<'o> Translator<'o> {
             Effect::Flush { .. } => self.write(&[b"FLUSHDB"]),
             Effect::Remove { .. } => self.write(&[b"UNLINK", key]),
             Effect::SetString { value, expire_at: Some(at), .. } if at != INVALIDATED => {
-                self.write(&[b"SET", key, value, b"PXAT", &text(at.0)]);
+                self.write(&[b"SET", key, value, b"PXAT", itoa::Buffer::new().format(at.0).as_bytes()]);
             }
             Effect::SetString { value, expire_at, .. } => {
                 self.write(&[b"SET", key, value]);

@@ -6,6 +6,7 @@ use super::State;
 use crate::wire::feed::{Entry, split_words};
 use effect::{Effect, RecordBuilder, STORES_VERSION_ID, TransactionRecord};
 use smallvec::SmallVec;
+use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use stdx::{Mono, planted};
 use store::Partition;
@@ -16,6 +17,10 @@ const BACKLOG_ID: [u8; 16] = *b"hypercache:feed ";
 const SENT_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// A longer buffer is not kept for the next record.
 const SCRATCH_BYTES_MAX: usize = 256;
+/// So many entries behind the last one found are tried before a bisection.
+const NEAR_ENTRIES: usize = 4;
+/// The plain writes of a cut get the room that those of the cut before have taken, up to this.
+const RESERVED_BYTES_MAX: usize = 16 * 1024;
 
 pub(crate) struct Backlog {
     /// It has all changes behind this cut.
@@ -31,6 +36,8 @@ pub(crate) struct Backlog {
     /// The most cuts from the prepare record of an entry to its commit.
     longest_commit: u64,
     scratch: RecordBuilder,
+    /// The index of the entry that was last searched for. The next pull begins at or just behind it.
+    last_found: Cell<usize>,
 }
 
 fn bytes_of(entry: &Entry<Vec<u8>>) -> usize {
@@ -49,6 +56,7 @@ impl Backlog {
             bytes: 0,
             longest_commit: 0,
             scratch,
+            last_found: Cell::new(0),
         })
     }
 
@@ -133,7 +141,12 @@ impl Backlog {
             self.bytes -= bytes_of(last);
             last.effects.extend_from_slice(entry.effects);
         } else {
-            self.entries.push_back(entry.with(entry.effects.to_vec()));
+            let previous =
+                self.entries.back().filter(|it| it.cut + 1 == entry.cut && entry.participants == 0);
+            let expected = previous.map_or(0, |it| it.effects.len().min(RESERVED_BYTES_MAX));
+            let mut effects = Vec::with_capacity(expected.max(entry.effects.len()));
+            effects.extend_from_slice(entry.effects);
+            self.entries.push_back(entry.with(effects));
         }
         self.bytes += self.entries.back().map_or(0, bytes_of);
     }
@@ -143,6 +156,7 @@ impl Backlog {
         while let Some(entry) = self.entries.pop_front_if(|entry| entry.cut <= through) {
             self.bytes -= bytes_of(&entry);
             self.after = self.after.max(entry.cut);
+            self.last_found.update(|it| it.saturating_sub(1));
         }
         if self.entries.capacity() > 4 * self.entries.len() {
             self.entries.shrink_to(2 * self.entries.len());
@@ -156,9 +170,14 @@ impl Backlog {
 
     /// What was logged behind this cut.
     pub(crate) fn entries_after(&self, cut: u64) -> impl Iterator<Item = Entry<&[u8]>> {
-        self.entries
-            .range(self.entries.partition_point(|it| it.cut <= cut)..)
-            .map(|it| it.with(&it.effects[..]))
+        let entries = &self.entries;
+        let is_first = |at: &usize| {
+            (*at == 0 || entries[at - 1].cut <= cut) && entries.get(*at).is_none_or(|it| it.cut > cut)
+        };
+        // A bisection of a long backlog misses the cache at every step.
+        let near = (self.last_found.get()..=entries.len()).take(NEAR_ENTRIES).find(is_first);
+        self.last_found.set(near.unwrap_or_else(|| entries.partition_point(|it| it.cut <= cut)));
+        entries.range(self.last_found.get()..).map(|it| it.with(&it.effects[..]))
     }
 
     /// Those that were logged, or prepared, up to `through`.

@@ -399,7 +399,7 @@ impl Feed {
         let has_ended = last_cut.is_some_and(|last| last <= cut);
         let is_drained = self.drained_in.take_if(|it| *it <= cut && last_cut <= Some(cut)).is_some();
         let has_new_libraries = before.is_none_or(|it| it[0] != versions[0]);
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity(batch.command_bytes());
         if !batch.is_empty() {
             self.changed_in = cut;
         }

@@ -4,6 +4,9 @@ use crate::wire::feed::{Entry, OVERRUN, Pull, Pulled};
 use effect::{Effect, STORES_VERSION_ID};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+/// About what the name of a command and the lengths of its arguments take.
+const FRAMING_BYTES: usize = 48;
+
 #[derive(Default)]
 pub(super) struct Batch<'a> {
     /// The databases to empty first.
@@ -89,6 +92,11 @@ fn keep_whole_transactions(partitions: &mut Partitions<'_>, pull: &Pull) {
 impl<'a> Batch<'a> {
     pub(super) fn is_empty(&self) -> bool {
         self.flushed.is_empty() && self.changes.is_empty()
+    }
+
+    /// About the length of its commands.
+    pub(super) fn command_bytes(&self) -> usize {
+        self.changes.iter().map(|it| FRAMING_BYTES + it.key.len() + it.encoded.unwrap_or(it.key).len()).sum()
     }
 
     /// The changes of each key, without those that a later one replaces.
