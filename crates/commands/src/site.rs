@@ -206,7 +206,7 @@ impl Site {
 
     /// Whether a full sync is under way or due.
     pub fn is_in_full_sync(&self) -> bool {
-        self.is_syncing || self.error.as_deref() == Some(RECEIVING)
+        self.is_syncing && self.stop.is_none() || self.error.as_deref() == Some(RECEIVING)
     }
 
     /// Whether the cluster's keys may no longer change, except by its link.

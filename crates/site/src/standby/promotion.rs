@@ -148,7 +148,7 @@ async fn leave_source(cx: &Context, answer: Answer) -> Result<()> {
     .await?;
     match (lacks_keys, answer.is_drained || has_source_stopped) {
         _ if cx.site().source.is_some() => {}
-        (true, _) => tracing::error!("promoted with only a part of the source's keys"),
+        (true, _) => tracing::error!("promoted, perhaps without some of the source's keys"),
         (false, true) => tracing::info!("promoted, with all writes of the source"),
         (false, false) => {
             tracing::warn!("promoted without the last writes of the source, which has not sent them in time");
@@ -182,10 +182,12 @@ fn refusal(cx: &Context, site: &Site) -> String {
         Some((snapshot, Some(member))) => {
             format!("All are in standby/{} on node {}: start that node", snapshot.file, member.name)
         }
-        _ => "Only a full sync brings them back".to_owned(),
+        _ => {
+            "Its nodes have lost data, if only their last writes in a crash. It syncs again by itself once a source \
+             answers that has lost nothing".to_owned() },
     };
     format!(
-        "this standby has only a part of its keys, so it was not promoted. {remedy}. To go on without the rest, run \
+        "this standby may lack some of its keys, so it was not promoted. {remedy}. To go on with those that it has, run \
          REPLICAOF NO ONE again"
     )
 }

@@ -100,20 +100,22 @@ impl Descent {
             _ if keys == 0 || follows_loss || site.consent == Consent::Any => return Ok(()),
             _ if planted("follow-a-source-that-has-lost-keys") => return Ok(()),
             Descent::Descends => return Ok(()),
-            Descent::Unknown if offer.keys >= keys / LOSS_DIVISOR => return Ok(()),
-            Descent::Unrelated if site.consent == Consent::Unrelated => return Ok(()),
-            Descent::Unknown => {
-                format!("{name} has only {} keys, and has probably lost the others", offer.keys)
+            // Clients fill a source again after its loss, which brings none of the lost keys back.
+            Descent::Unknown if offer.keys >= keys / LOSS_DIVISOR && site.stop != Some(Stop::SourceLoss) => {
+                return Ok(());
             }
+            Descent::Unrelated if site.consent == Consent::Unrelated => return Ok(()),
+            Descent::Unknown => format!("{name} has probably lost keys that this standby has"),
             Descent::Unrelated => {
                 format!("another server answers at {name} than the one that this standby has followed")
             }
-            Descent::Lost => format!("{name} has lost writes that this standby has"),
+            Descent::Lost => format!("{name} may have lost writes that this standby has"),
             Descent::Branched => format!("{name} was promoted without the last writes that this cluster has"),
         };
         let text = format!(
-            "{reason}, so this cluster keeps its keys. To take writes with them, run REPLICAOF NO ONE. To replace them \
-             with the source's, run RESYNC, or set on-source-loss follow"
+            "{reason}, so this cluster keeps its keys. The source may have newer ones, so compare them. To take \
+             writes here in its place, run REPLICAOF NO ONE. To replace these keys with the source's, run RESYNC, or \
+             set on-source-loss follow"
         );
         Err(Halt(if site.stop == Some(Stop::Replaced) { Stop::Replaced } else { Stop::SourceLoss }, text))
     }
@@ -196,6 +198,13 @@ mod tests {
         ] {
             assert_eq!(goes_on(&site, "a", &offer), expected, "{offer:?}");
         }
+    }
+
+    #[test]
+    fn a_stop_outlasts_the_refilling_of_a_redis() {
+        let site = Site { has_synced: true, stop: Some(Stop::SourceLoss), ..Site::default() };
+        assert_eq!(goes_on(&site, "a", &redis("b", None, 5_000)), [false, false]);
+        assert_eq!(goes_on(&site, "a", &redis("b", Some(("a", 101)), 1_000)), [true, true]);
     }
 
     #[test]
