@@ -6,5 +6,8 @@ use chrono::{DateTime, Utc};
 pub fn next(schedule: &str, after: u64) -> Result<u64, String> {
     let after = DateTime::<Utc>::from_timestamp(after as i64, 0).unwrap_or_default();
     let found = schedule.parse::<croner::Cron>().and_then(|cron| cron.find_next_occurrence(&after, false));
-    found.map(|at| at.timestamp().unsigned_abs()).map_err(|error| error.to_string())
+    found.map(|at| at.timestamp().unsigned_abs()).map_err(|error| match error {
+        croner::errors::CronError::TimeSearchLimitExceeded => "it names a date that never occurs".to_owned(),
+        error => error.to_string(),
+    })
 }

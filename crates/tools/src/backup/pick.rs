@@ -68,7 +68,17 @@ pub(super) fn file_in(location: &Location, wanted: Wanted<'_>, progress: &Progre
                 }
             };
             let line = |name: &Name| {
-                format!("\n  --cluster {:016x}    its newest backup is {}", name.cluster, described(name))
+                let fuller = match choose(&backups, Origin::Named(name.cluster)) {
+                    Choice::AfterLoss { before_loss, .. } => {
+                        format!("; the last before a loss is {}", described(&before_loss[0]))
+                    }
+                    _ => String::new(),
+                };
+                format!(
+                    "\n  --cluster {:016x}    its newest backup is {}{fuller}",
+                    name.cluster,
+                    described(name)
+                )
             };
             let lines: String = newest.iter().take(LISTED_MAX).map(line).collect();
             bail!("{problem}. To say whose backups to take, add one of these options:{lines}")
