@@ -42,7 +42,7 @@ fn backups(settings: &Settings, report: &mut impl FnMut(&[usize], String)) {
         return;
     }
     if let Err(why) = crate::schedule::next(&times, 0) {
-        report(&[schedule], format!("backup-schedule {times:?} is not in the syntax of cron: {why}"));
+        report(&[schedule], format!("backup-schedule {times:?} is not a valid cron schedule: {why}"));
     }
     if !is_s3 && !place.starts_with('/') {
         let text = "backup-schedule needs backup-location: an absolute path, or s3://BUCKET/PREFIX";

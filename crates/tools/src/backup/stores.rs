@@ -114,7 +114,9 @@ impl Stores {
                 send(target, &format!("SET {}{reset}", store.name), &store.rules)?;
             }
         }
-        Ok(if self.0.is_empty() { String::new() } else { format!("stores restored: {}\n", self.0.len()) })
+        // The default store is listed for its rules or indexes, and nobody has created it.
+        let count = self.0.iter().filter(|(.., store)| store.name != DEFAULT_STORE).count();
+        Ok(if count == 0 { String::new() } else { format!("stores restored: {count}\n") })
     }
 }
 
