@@ -133,7 +133,7 @@ pub(crate) fn check(
     if is_new && node.shared.is_loading() && !command.flags.has(Flags::LOADING) && !is_loader {
         return reject(LOADING);
     }
-    if is_loader || node.shared.shortcuts.concern_site() {
+    if is_loader || node.shared.shortcuts.concern_site() || node.shared.may_be_replaced() {
         standby::check(node, source, command, args)?;
     }
     if node.shared.topology.is_too_new(command, args) {

@@ -71,6 +71,8 @@ pub(crate) struct Machine {
     earlier_replica_reads: u64,
     /// Why the workers of the process stand still, and since when by the simulation's time.
     standstill: Option<(Standstill, Mono)>,
+    /// Its control plane gets no time, while its workers run.
+    pub(crate) is_control_starved: bool,
     /// When a fault last concerned it.
     pub(crate) troubled_at: Option<Mono>,
     /// Its `maxmemory`, which only data counts against, and its policy.
@@ -142,6 +144,7 @@ impl Machine {
             earlier_replica_reads: 0,
             process: None,
             standstill: None,
+            is_control_starved: false,
             troubled_at: None,
             memory: (0, Policy::NoEviction),
         }
@@ -181,7 +184,7 @@ impl Machine {
     }
 
     pub(crate) fn runs_control(&self) -> bool {
-        self.standstill.is_none_or(|(why, _)| why == Standstill::Busy)
+        !self.is_control_starved && self.standstill.is_none_or(|(why, _)| why == Standstill::Busy)
     }
 
     pub(crate) fn pause(&mut self, why: Standstill, now: Mono) {

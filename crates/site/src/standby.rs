@@ -10,6 +10,7 @@
 //! | `promotion` | beside it, after `REPLICAOF NO ONE` | waits for the last changes, and records where the timelines part |
 //! | `switch` | on one node of a source | changes the roles once a standby has the last write |
 //! | `watch` | on one node of either | greets former sources and absent standbys, so that only one site takes writes |
+//! | `start` | once on every node of a source | greets the standbys before the node takes its first write |
 //!
 //! The tasks are `async` functions, which the compiler turns into state machines. No runtime drives them: a tick polls
 //! each once, sockets never block, and a task that is no longer wanted is dropped where it stands. They are clients of
@@ -89,6 +90,7 @@ pub struct Standby {
     promotion: Task<()>,
     switch: Task<u64>,
     watch: Task<()>,
+    start: Task<()>,
 }
 
 impl Standby {
@@ -101,12 +103,13 @@ impl Standby {
             promotion: Task(None),
             switch: Task(None),
             watch: Task(None),
+            start: Task(None),
         }
     }
 
     /// Does what can be done now. Call it again after the time that it returns, or sooner when a socket is ready.
     pub fn tick(&mut self) -> Duration {
-        let Standby { context, chores, link, promotion, switch, watch } = self;
+        let Standby { context, chores, link, promotion, switch, watch, start } = self;
         let (site, is_runner) = (context.site(), context.shared.runs_site_tasks());
         let cx = || Rc::clone(context);
         let when = |is_wanted: bool| (is_runner && is_wanted).then_some(());
@@ -122,9 +125,12 @@ impl Standby {
         context.has_link.set(link.0.is_some());
         switch.poll(when(site.switch.is_some()).map(|()| site.switches), |_| switch::run(cx()));
         watch.poll(when(!site.peers.is_empty()), |()| watch::run(cx()));
+        // The map that begins the wait is published a moment later.
+        let is_starting = context.shared.may_be_replaced() && context.shared.map().is_bootstrapped();
+        start.poll(is_starting.then_some(()), |()| watch::ask_standbys(cx()));
         if context.has_work.take() {
             Duration::ZERO
-        } else if link.0.is_some() || site.is_promoting || site.switch.is_some() {
+        } else if link.0.is_some() || is_starting || site.is_promoting || site.switch.is_some() {
             BUSY_PERIOD
         } else {
             IDLE_PERIOD

@@ -1,4 +1,5 @@
 //! On a standby only the link from its source writes. During a planned switch or a promotion, commands wait.
+//! So do writes at a source that has just started, until it has asked its standbys.
 
 use super::{Entrance, LOADING, NodeView, NotAdmitted, Source, pause, reject, script_flags};
 use crate::shared::Shared;
@@ -29,7 +30,9 @@ pub(super) fn check(
         }
         Entrance::Script { .. } => !node.shared.is_standby(),
         _ if site.is_promoting && (needs_data || command.name == "role") => return Err(NotAdmitted::Wait),
-        _ if site.switch.is_some() && (changes_stores || pause::writes(node, source, command, args)) => {
+        _ if (site.switch.is_some() || node.shared.may_be_replaced())
+            && (changes_stores || pause::writes(node, source, command, args)) =>
+        {
             return Err(NotAdmitted::Wait);
         }
         _ if site.is_syncing && needs_data && !has(Flags::WRITE) => return reject(LOADING),

@@ -193,6 +193,14 @@ impl Shared {
         kept
     }
 
+    /// Keeps no more changes for a follower that will not come back for them.
+    pub(super) fn forget_follower(&self, id: u64) {
+        let was_known = self.followers.known.lock().remove(&id).is_some();
+        if was_known && self.followers.needed_cut().is_none() {
+            self.drop_backlogs();
+        }
+    }
+
     /// All followers need a full sync from now on.
     pub(super) fn drop_backlogs(&self) {
         self.followers.known.lock().values_mut().for_each(|it| it.acknowledged = None);

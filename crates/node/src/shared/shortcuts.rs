@@ -32,6 +32,8 @@ pub(crate) enum Reason {
     FailedSave,
     /// A standby is syncing in full or being promoted, or a planned switch is about to make the cluster one.
     StandbyBusy,
+    /// This process has yet to ask the cluster's standbys whether one was promoted while it was down.
+    MayBeReplaced,
     /// A client has run MONITOR.
     Monitored,
     /// `HOTKEYS START` times every command.

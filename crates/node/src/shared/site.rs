@@ -68,6 +68,18 @@ impl Shared {
         if site.stop == Some(Stop::Unreadable) && self.site().stop != site.stop {
             tracing::error!("{}", site.error.as_deref().unwrap_or_default());
         }
+        if self.topology.routing_version() == 0 && !stdx::planted("write-before-asking-the-standby") {
+            self.shortcuts
+                .set(Reason::MayBeReplaced, site.source.is_none() && site.standbys().next().is_some());
+        }
+        // After a planned switch, the source is the former standby.
+        if let Some(source) = site.followed_cluster()
+            && site.is_linked()
+            && !site.is_promoting
+            && !self.site().is_linked()
+        {
+            self.forget_follower(source);
+        }
         // The former source resumes behind this cut, so no write may fall into it.
         if let Some(cut) = site.branch.and_then(|it| it.first_cut) {
             self.observe_cut(cut + 1);
@@ -78,6 +90,17 @@ impl Shared {
             self.site_state.followed_up_to.store(0, Relaxed);
             self.limits_version.fetch_add(1, Release);
         }
+    }
+
+    /// Whether writes wait, because a standby may have been promoted while this node was down.
+    #[inline]
+    pub fn may_be_replaced(&self) -> bool {
+        self.shortcuts.has(Reason::MayBeReplaced)
+    }
+
+    /// Ends that wait: the standbys have answered, or have had their time.
+    pub fn note_standbys_asked(&self) {
+        self.shortcuts.set(Reason::MayBeReplaced, false);
     }
 
     /// Whether this is the node that follows the source and takes the scheduled backups.

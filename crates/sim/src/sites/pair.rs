@@ -192,11 +192,6 @@ impl Pair {
     pub(super) fn step(&mut self) {
         let until = self.now() + STEP;
         self.sites.iter_mut().for_each(|world| world.advance_to(until));
-        self.exchange();
-    }
-
-    /// Moves the bytes of all connections and ticks the machines, while time stands still.
-    pub(super) fn exchange(&mut self) {
         self.take_output();
         let mut woken = Vec::new();
         let pipes = self.pipes.borrow().clone();

@@ -109,7 +109,10 @@ fn a_switch_waits_for_a_stalled_line_and_needs_no_copy() {
             switch(run, is_failover)?;
             require(run.source == new, "the roles have changed")?;
             require(run.state(old).generation == generation + 1, "the former source has not synced in full")?;
+            run.work(SECOND)?;
             run.await_equal()?;
+            let kept = |node| run.pair.shared(at(old, node)).map(|it| it.site_info().backlog_bytes);
+            require((0..NODES).all(|node| kept(node) == Some(0)), "it keeps no changes for its new source")?;
         }
         Ok(())
     });
@@ -154,7 +157,9 @@ fn switch_beside(trouble: impl FnOnce(&mut Run, Host) -> Outcome) {
         run.source = 1;
         // A node that has hung reads its clients before it hears of the new map.
         run.inflict(Fault::Repair(0));
-        run.pair.exchange();
+        run.pair.sites[0].machines[host.node].is_control_starved = true;
+        run.work(SECOND / 5)?;
+        run.pair.sites[0].machines[host.node].is_control_starved = false;
         run.heal(0)?;
         for (number, client) in clients.iter_mut().enumerate() {
             let is_acknowledged = client.replies(1).is_some_and(|it| !it[0].is_error());
@@ -418,7 +423,22 @@ fn a_source_that_returns_after_a_takeover_refuses_writes_and_keeps_its_keys() {
     check(Log::Always, |run| {
         run.inflict(Fault::CutLine);
         run.work(SECOND)?;
-        disaster(run, true)?;
+        run.kill_together(0, NODES);
+        promote(run, 1)?;
+        let promoted_at = run.pair.now();
+        (run.pair.line.delay, run.ledger.think_time_max) = (SECOND / 10, Some(SECOND / 20));
+        run.inflict(Fault::RepairLine);
+        run.inflict(Fault::Repair(0));
+        let mut early = Client::new(run.pair.connect(at(0, 1), false));
+        early.send("SET early v");
+        run.heal(0)?;
+        run.until("the first write is answered", |_| !early.received().is_empty())?;
+        let has_written = run.ledger.acknowledged.values().any(|it| it.0 == 0 && it.1 > promoted_at);
+        require(
+            !has_written && early.received().starts_with(b"-READONLY"),
+            "it takes not even its first writes",
+        )?;
+        run.ledger.think_time_max = Some(THINK_TIME_MAX);
         require(run.order(0, "SET k v")?.is_err_and(|it| it.starts_with("READONLY")), "it refuses writes")?;
         recover(run)
     });
@@ -453,7 +473,11 @@ fn an_unreadable_state_refuses_writes_until_an_operator_decides() {
 
 #[test]
 fn planted_bugs_of_switches_are_caught() {
-    let tests: [(&str, fn()); 6] = [
+    let tests: [(&str, fn()); 7] = [
+        (
+            "write-before-asking-the-standby",
+            a_source_that_returns_after_a_takeover_refuses_writes_and_keeps_its_keys,
+        ),
         ("backdate-a-write-of-a-client", a_write_in_flight_during_a_change_of_role_keeps_its_ttl),
         ("switch-before-the-confirmation", a_switch_that_is_not_confirmed_is_given_up),
         ("switch-with-writes-in-flight", a_switch_waits_for_writes_in_flight),

@@ -3,7 +3,7 @@
 //! Whichever side gets through first, the replaced site learns of it and stops its writes: see [`commands::site::Site::meet`].
 
 use super::connection::Connection;
-use super::context::Context;
+use super::context::{Context, first, until};
 use super::source::greet;
 use anyhow::Result;
 use commands::site::{Address, Peer};
@@ -14,6 +14,8 @@ use std::time::Duration;
 const PERIOD: Duration = Duration::from_millis(250);
 /// An address that is silent for so long makes way for the next.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// Writes at a node that has just started wait at most so long for the answers of its standbys.
+const START_WAIT_MAX: Duration = Duration::from_secs(2);
 /// A standby is away if no change has been pulled for it for so long.
 const FED_WITHIN: Duration = Duration::from_secs(1);
 /// A peer that has not been heard of for 30 days is forgotten. Its addresses may belong to others by then.
@@ -28,6 +30,28 @@ pub(super) async fn run(cx: Rc<Context>) {
         }
         cx.sleep(PERIOD).await;
     }
+}
+
+/// After a start, while writes wait: finds out whether a standby has taken over meanwhile.
+pub(super) async fn ask_standbys(cx: Rc<Context>) {
+    let site = cx.site();
+    let asking = async {
+        until(|| cx.shared.greeting()).await;
+        for peer in site.standbys() {
+            for address in &peer.nodes {
+                match greet_at(&cx, address).await {
+                    Ok(()) => break,
+                    Err(error) => {
+                        tracing::debug!(cluster = peer.cluster, "a standby does not answer: {error:#}")
+                    }
+                }
+            }
+        }
+    };
+    let all_follow =
+        until(|| site.standbys().all(|it| cx.shared.has_fed(it.cluster, FED_WITHIN)).then_some(()));
+    cx.within(START_WAIT_MAX, first(all_follow, asking)).await;
+    cx.shared.note_standbys_asked();
 }
 
 async fn look_for(cx: &Context, peer: &Peer, turn: usize) -> Result<()> {

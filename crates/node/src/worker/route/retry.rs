@@ -188,6 +188,10 @@ fn retry_command(
     if let Some(error) = refusal_without_auth(worker, reply_to) {
         return Some(refuse(error, &meta, out));
     }
+    // It was admitted before the node had a map.
+    if worker.env.shared.may_be_replaced() && super::site::writes(request) {
+        return None;
+    }
     if worker.env.routing.site.has_stopped_writes()
         && let Some(error) = late_refusal(worker, request, reply_to)
     {

@@ -69,7 +69,6 @@ pub(crate) fn advance_site(worker: &mut Worker) {
 
 /// Whether a write that this worker has admitted may still take effect.
 fn has_writes(worker: &Worker) -> bool {
-    let writes = |request: &Request| has_command(request, |it| Mode::of(it) == Mode::Exclusive);
     let may_write = |message: &Message| match message {
         Message::Command(request) => writes(request),
         // It may be fetching the script of a command.
@@ -79,6 +78,10 @@ fn has_writes(worker: &Worker) -> bool {
     worker.deferred.iter().map(|it| &it.message).chain(worker.peers.forwarded()).any(may_write)
         || worker.transactions.has_writes()
         || worker.blocking.has_writes()
+}
+
+pub(super) fn writes(request: &Request) -> bool {
+    has_command(request, |it| Mode::of(it) == Mode::Exclusive)
 }
 
 fn has_command(request: &Request, is_it: impl Fn(&Command) -> bool) -> bool {
