@@ -101,6 +101,7 @@ impl Shared {
     /// Ends that wait: the standbys have answered, or have had their time.
     pub fn note_standbys_asked(&self) {
         self.shortcuts.set(Reason::MayBeReplaced, false);
+        self.changed();
     }
 
     /// Whether this is the node that follows the source and takes the scheduled backups.

@@ -445,6 +445,19 @@ fn a_source_that_returns_after_a_takeover_refuses_writes_and_keeps_its_keys() {
 }
 
 #[test]
+fn a_source_that_starts_waits_only_briefly_for_a_silent_standby() {
+    check(Log::Always, |run| {
+        run.inflict(Fault::StallLine);
+        restart(run, 0, NODES)?;
+        let waits = |run: &mut Run| run.pair.shared(at(0, 0)).is_some_and(|it| it.may_be_replaced());
+        let mut client = Client::new(run.pair.connect(at(0, 0), false));
+        client.send("SET k v");
+        require(waits(run) && run.within(2 * SECOND, |run| !waits(run))?, "it waits, and gives up")?;
+        require(run.within(SECOND / 5, |_| client.received() == b"+OK\r\n")?, "the write goes on")
+    });
+}
+
+#[test]
 fn a_promotion_beside_a_living_source_leaves_that_alone() {
     check(Log::Off, |run| {
         run.order(1, "REPLICAOF NO ONE")??;
