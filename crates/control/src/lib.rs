@@ -482,7 +482,10 @@ fn member(
         restart: cluster::map::Restart {
             is_behind: plane.is_behind(),
             unconfirmed: Vec::new(),
-            crashed_in: plane.log_end().filter(|end| !end.is_whole).map(|end| end.newest),
+            crashed_in: plane
+                .log_end()
+                .filter(|end| !end.is_whole)
+                .and_then(|end| end.newest.try_into().ok()),
         },
     }
 }

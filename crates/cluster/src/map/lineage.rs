@@ -5,6 +5,7 @@
 //! an absent node may be ahead of gets a [`Branch`], by which that node finds out when it returns.
 
 use serde::{Deserialize, Serialize};
+use std::num::NonZeroU64;
 use stdx::{Epoch, PartitionId, Seq, planted};
 
 use super::{ClusterMap, FeatureLevel};
@@ -23,7 +24,7 @@ pub struct Restart {
     pub unconfirmed: Vec<(PartitionId, Seq)>,
     /// The last cut in its log, if a crash may have taken acknowledged writes from the end of that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub crashed_in: Option<u64>,
+    pub crashed_in: Option<NonZeroU64>,
 }
 
 impl Restart {
@@ -77,7 +78,8 @@ impl ClusterMap {
         // After a crash of all nodes, the other partitions have gone back too.
         let is_rewound = |cut| self.void_cuts().last().is_some_and(|void| cut <= void.through);
         restart.is_behind
-            || restart.crashed_in.is_some_and(|cut| !is_rewound(cut)) && !planted("overlook-a-lost-log-tail")
+            || restart.crashed_in.is_some_and(|cut| !is_rewound(cut.get()))
+                && !planted("overlook-a-lost-log-tail")
     }
 
     /// Makes [`ClusterMap::history`] grow by `steps`.
@@ -148,7 +150,7 @@ mod tests {
         fail(&mut map, &[3]);
         restart_alone(&mut map, Restart::default());
         rewind(&mut map, false);
-        restart_alone(&mut map, Restart { crashed_in: Some(8), ..Restart::default() });
+        restart_alone(&mut map, Restart { crashed_in: NonZeroU64::new(8), ..Restart::default() });
         assert_eq!(map.history(), history);
     }
 
@@ -161,7 +163,7 @@ mod tests {
             },
             |map| drop(map.apply(&MapCommand::Register { member: member(1, 2) })),
             |map| restart_alone(map, Restart { is_behind: true, ..Restart::default() }),
-            |map| restart_alone(map, Restart { crashed_in: Some(8), ..Restart::default() }),
+            |map| restart_alone(map, Restart { crashed_in: NonZeroU64::new(8), ..Restart::default() }),
             |map| rewind(map, true),
             |map| {
                 fail(map, &[1]);
