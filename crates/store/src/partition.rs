@@ -201,6 +201,7 @@ impl Partition {
             if let Effect::RemovePrefix { db, .. } = *effect {
                 self.pace_tombstones(db, now);
             }
+            self.record_position(effect);
             if !self.indexed.is_empty() && effect.is_invalidation() {
                 self.note_hidden_for_indexes(effect);
             }

@@ -125,8 +125,8 @@ impl Partition {
     #[inline(never)]
     pub(super) fn apply_recorded(&mut self, effect: &Effect<'_>, at: Locator, moment: Moment) -> bool {
         let db = effect.db();
-        if self.is_recording {
-            self.record_keyless(effect);
+        if self.is_recording && matches!(effect, Effect::Flush { .. }) {
+            self.undo.push_barrier(db, Inverse::Database(self.databases.take(db)));
         }
         if let Effect::Install { key, name, .. } = *effect {
             self.replacing(db, key, at, |partition| partition.apply_unrecorded(effect, at, moment));
@@ -190,14 +190,11 @@ impl Partition {
         self.apply_unrecorded(effect, at, moment)
     }
 
+    /// Records the inverse of an effect that moves a standby's position. The other records outlast a rollback.
     #[inline]
-    fn record_keyless(&mut self, effect: &Effect<'_>) {
-        match *effect {
-            Effect::Flush { db } => self.undo.push_barrier(db, Inverse::Database(self.databases.take(db))),
-            Effect::Transaction { id: effect::POSITION_ID, .. } => {
-                self.undo.push(0, &[], 0, Inverse::Position(self.standby_position().into()));
-            }
-            _ => {}
+    pub(super) fn record_position(&mut self, effect: &Effect<'_>) {
+        if self.is_recording && matches!(effect, Effect::Transaction { id: effect::POSITION_ID, .. }) {
+            self.undo.push(0, &[], 0, Inverse::Position(self.standby_position().into()));
         }
     }
 

@@ -122,6 +122,21 @@ mod tests {
     }
 
     #[test]
+    fn a_rollback_takes_the_position_of_a_standby_back() {
+        let mut partition = Partition::new(1);
+        let position = |record| Effect::Transaction { id: POSITION_ID, record };
+        for former in [&b""[..], b"committed"] {
+            assert!(partition.apply(&position(former), 0, Wall(1)));
+            partition.begin_new_undo();
+            assert!(partition.apply(&position(b"aborted"), 0, Wall(1)));
+            let undo = partition.end_undo();
+            assert_eq!(partition.standby_position(), b"aborted");
+            partition.roll_back(undo, Wall(1));
+            assert_eq!(partition.standby_position(), former);
+        }
+    }
+
+    #[test]
     fn records_are_set_replaced_and_removed() {
         let mut partition = Partition::new(1);
         set(&mut partition, 2, &[7; 1_000]);

@@ -8,6 +8,7 @@ use harness::cluster::{Cluster, FORM_TIMEOUT, Options};
 use harness::context::Context;
 use harness::report::Report;
 use harness::resp_client::{Reply, encode};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -184,37 +185,54 @@ fn fill_both(context: &Context) -> Result<()> {
     let options = Options { round_trip: Duration::from_millis(1), ..options };
     let (source, mut standby) =
         (Cluster::formed(&context.binary, &options)?, Cluster::formed(&context.binary, &options)?);
-    let (ours, is_done) = (entrance(&source), AtomicBool::new(false));
+    let (ours, theirs) = (entrance(&source), entrance(&standby));
     fill(ours, 0..8_000, 4_096)?;
+    beside_writes([ours, theirs], 1_000_000, || {
+        follow(theirs, ours)?;
+        // The first node is the oldest, and so runs the link.
+        standby.nodes[2].kill()?;
+        std::thread::sleep(Duration::from_secs(5));
+        expect(theirs, "INFO replication", "master_link_status:up")
+    })?;
+    // A full sync has to fit on the two that are left, too.
+    beside_writes([ours, theirs], 2_000_000, || {
+        let syncs = full_syncs(&standby)?;
+        run(ours, "CONFIG SET repl-backlog-size 1;CLIENT KILL TYPE replica")?;
+        harness::container::eventually(TIMEOUT, || {
+            if full_syncs(&standby)? > syncs { Ok(()) } else { Err("no full sync".into()) }
+        })?;
+        run(ours, "CONFIG SET repl-backlog-size 256mb")?;
+        expect(theirs, "INFO replication", "master_link_status:up")
+    })
+}
+
+/// Writes new keys at the source while `play` runs. Afterwards the standby must come to have the same keys.
+fn beside_writes(
+    [source, standby]: [SocketAddr; 2],
+    first_key: u64,
+    play: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    let is_done = AtomicBool::new(false);
     std::thread::scope(|scope| -> Result<()> {
         let writer = scope.spawn(|| {
-            let rounds =
-                (80..).take_while(|_| !is_done.load(Relaxed)).take(10 * TIMEOUT.as_secs() as usize * 4);
-            rounds.into_iter().try_for_each(|round: u64| {
+            let firsts = (first_key..).step_by(50).take(10 * TIMEOUT.as_secs() as usize * 4);
+            firsts.take_while(|_| !is_done.load(Relaxed)).try_for_each(|first| {
                 std::thread::sleep(Duration::from_millis(100));
-                fill(ours, 100 * round..100 * round + 50, 4_096).map_err(|it| it.to_string())
+                fill(source, first..first + 50, 4_096).map_err(|it| it.to_string())
             })
         });
-        let outcome = (|| {
-            follow(entrance(&standby), ours)?;
-            // The first node is the oldest, and so runs the link.
-            standby.nodes[2].kill()?;
-            std::thread::sleep(Duration::from_secs(5));
-            expect(entrance(&standby), "INFO replication", "master_link_status:up")?;
-            // A full sync has to fit on the two that are left, too.
-            let syncs = full_syncs(&standby)?;
-            run(ours, "CONFIG SET repl-backlog-size 1;CLIENT KILL TYPE replica")?;
-            harness::container::eventually(TIMEOUT, || {
-                if full_syncs(&standby)? > syncs { Ok(()) } else { Err("no full sync".into()) }
-            })?;
-            run(ours, "CONFIG SET repl-backlog-size 256mb")?;
-            expect(entrance(&standby), "INFO replication", "master_link_status:up")
-        })();
+        let outcome = play();
         is_done.store(true, Relaxed);
         writer.join().map_err(|_| "the writer has panicked")??;
         outcome
     })?;
-    run(ours, "SET last v")?;
-    expect(entrance(&standby), "GET last", "v")?;
-    harness::container::eventually(TIMEOUT, || must_have(entrance(&standby), run(ours, "DBSIZE")?.parse()?))
+    let keys_at = |address| -> Result<BTreeSet<String>> {
+        Ok(run(address, "KEYS *")?.split(['[', ' ', ']']).map(str::to_owned).collect())
+    };
+    harness::container::eventually(TIMEOUT, || {
+        match keys_at(source)?.symmetric_difference(&keys_at(standby)?).count() {
+            0 => Ok(()),
+            count => Err(format!("{count} keys are at only one site").into()),
+        }
+    })
 }
