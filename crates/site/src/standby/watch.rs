@@ -42,7 +42,7 @@ pub(super) async fn ask_standbys(cx: Rc<Context>) {
                 match greet_at(&cx, address).await {
                     Ok(()) => break,
                     Err(error) => {
-                        tracing::debug!(cluster = peer.cluster, "a standby does not answer: {error:#}")
+                        tracing::debug!(cluster = peer.cluster, "a standby does not answer: {error:#}");
                     }
                 }
             }
