@@ -479,14 +479,7 @@ fn member(
         gossip: addresses.gossip,
         state: MemberState::Up,
         recovered,
-        restart: cluster::map::Restart {
-            is_behind: plane.is_behind(),
-            unconfirmed: Vec::new(),
-            crashed_in: plane
-                .log_end()
-                .filter(|end| !end.is_whole)
-                .and_then(|end| end.newest.try_into().ok()),
-        },
+        restart: plane.restart(),
     }
 }
 

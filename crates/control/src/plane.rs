@@ -122,6 +122,12 @@ pub trait Plane: Send + Sync + 'static {
     fn is_behind(&self) -> bool {
         false
     }
+    /// What this process knows about the copies on its disk. The leader adds which of them are unconfirmed.
+    fn restart(&self) -> cluster::map::Restart {
+        let crashed_in =
+            self.log_end().filter(|end| !end.is_whole).and_then(|end| end.newest.try_into().ok());
+        cluster::map::Restart { is_behind: self.is_behind(), unconfirmed: Vec::new(), crashed_in }
+    }
     /// Whether a loaded copy cannot go back as far as the cluster has.
     fn begins_in_void_cut(&self, _partition: PartitionId, _map: &ClusterMap) -> bool {
         false
