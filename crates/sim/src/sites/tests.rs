@@ -92,7 +92,8 @@ fn overrun(run: &mut Run, meanwhile: impl FnOnce(&mut Run) -> Outcome) -> Outcom
 
 #[test]
 fn random_episodes_lose_nothing() {
-    for seed in 0..2 {
+    // In 693 a transaction of the link is aborted. In 740 a node that has hung returns during a promotion.
+    for seed in [693, 740] {
         let report = simulate(Setup::of_seed(seed, NODES));
         assert_eq!(report.violations, [""; 0], "seed {seed}: {}", report.event_log.join("\n"));
     }

@@ -100,6 +100,10 @@ fn addresses_of_source(site: &Site) -> Vec<Address> {
 
 async fn leave_source(cx: &Context, answer: Answer) -> Result<()> {
     let (site, own) = (cx.site(), cx.shared.lineage());
+    if site.source.is_none() {
+        // Another node has done it while this one waited. To do it again would erase the branch.
+        return Ok(());
+    }
     let position = cx.within(OWN_CLUSTER_MAX, last_position(cx)).await.and_then(Result::ok);
     let lacks_keys = site.is_syncing || site.has_synced && position == Some(None);
     if lacks_keys && !site.has_refused_promotion {
