@@ -124,7 +124,7 @@ pub(super) struct Applier<'c> {
     pub(super) databases: Databases,
     /// Begins a stored position that is valid.
     history: String,
-    /// That of the cluster map when it was opened.
+    /// The history of the cluster map when this applier was opened.
     pub(super) map_history: u64,
     /// What the cluster had when the WATCH began.
     stored: String,

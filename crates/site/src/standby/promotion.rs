@@ -186,9 +186,9 @@ fn refusal(cx: &Context, site: &Site) -> String {
         Some((snapshot, Some(member))) => {
             format!("All are in standby/{} on node {}: start that node", snapshot.file, member.name)
         }
-        _ => {
-            "Its nodes have lost data, if only their last writes in a crash. It syncs again by itself once a source \
-             answers that has lost nothing".to_owned() },
+        _ => "Its nodes have lost data, or may have lost their last writes in a crash. It syncs again by \
+              itself once a source answers that has lost nothing"
+            .to_owned(),
     };
     format!(
         "this standby may lack some of its keys, so it was not promoted. {remedy}. To go on with those that it has, run \
