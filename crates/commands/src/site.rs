@@ -176,6 +176,15 @@ impl Site {
         }
     }
 
+    /// Sentinel's `REPLICAOF HOST PORT`. It is no operator's word, so a stop for a loss at the source stays.
+    pub fn redirect(&mut self, source: Address) {
+        let reason = (self.stop == Some(Stop::SourceLoss)).then(|| self.error.clone());
+        self.follow(source);
+        if let Some(reason) = reason {
+            (self.stop, self.error) = (Some(Stop::SourceLoss), reason);
+        }
+    }
+
     /// `REPLICAOF NO ONE`.
     pub fn request_promotion(&mut self) {
         self.abort_switch("REPLICAOF NO ONE has ended it");

@@ -116,6 +116,10 @@ fn replicaof(host: &dyn Host, args: Args<'_>) -> Result<Plan, String> {
             Ok(site.is_promoting.then_some(Awaited::Promotion))
         }
         Some(_) if site.switch.is_some() => Err(IN_PROGRESS),
+        Some(source) if is_sentinel => {
+            site.redirect(source);
+            Ok(None)
+        }
         Some(source) => {
             site.request_source(source);
             Ok(site.switch.as_ref().map(|_| Awaited::Switch(site.switches)))

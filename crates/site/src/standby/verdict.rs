@@ -202,7 +202,10 @@ mod tests {
 
     #[test]
     fn a_stop_outlasts_the_refilling_of_a_redis() {
-        let site = Site { has_synced: true, stop: Some(Stop::SourceLoss), ..Site::default() };
+        let source = Some(("first".to_owned(), 1));
+        let mut site = Site { source, has_synced: true, stop: Some(Stop::SourceLoss), ..Site::default() };
+        assert_eq!(goes_on(&site, "a", &redis("b", None, 5_000)), [false, false]);
+        site.redirect(("its replica".to_owned(), 1));
         assert_eq!(goes_on(&site, "a", &redis("b", None, 5_000)), [false, false]);
         assert_eq!(goes_on(&site, "a", &redis("b", Some(("a", 101)), 1_000)), [true, true]);
     }
