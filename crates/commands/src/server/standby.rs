@@ -89,7 +89,9 @@ fn plan(
     let before = host.site();
     let mut site = Site::clone(&before);
     let answer = change(&mut site)?.map_or(Answer::Ok, Answer::OkAfter);
-    let entries = if site == *before { Vec::new() } else { site.entries() };
+    // A command that changes nothing is agreed too: this node's map may be old, or the outcome of a first one open.
+    let was_never_used = site == *before && site == Site::default();
+    let entries = if was_never_used { Vec::new() } else { site.entries() };
     Ok(Plan { change: Change { subject: Subject::Site, replaces: false, entries }, answer, store: None })
 }
 

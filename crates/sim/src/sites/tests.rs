@@ -446,6 +446,27 @@ fn a_source_that_returns_after_a_takeover_refuses_writes_and_keeps_its_keys() {
 }
 
 #[test]
+fn a_node_that_returns_long_before_its_quorum_still_asks_its_standby() {
+    check(Log::Always, |run| {
+        run.kill_together(0, NODES);
+        promote(run, 1)?;
+        let promoted_at = run.pair.now();
+        run.pair.sites[0].start(0);
+        run.work(3 * SECOND)?;
+        require(run.order(0, "SET k v")?.is_err_and(|it| it.starts_with("CLUSTERDOWN")), "no write hangs")?;
+        // The first address of the standby is silent.
+        run.inflict(Fault::Hang(at(1, 0)));
+        (run.pair.line.delay, run.ledger.think_time_max) = (SECOND * 3 / 5, Some(SECOND / 20));
+        run.inflict(Fault::Repair(0));
+        while run.state(0).source.is_none() {
+            require(run.ask(at(0, 0), "SET k v")?.is_some_and(|it| it.is_error()), "it takes no write")?;
+        }
+        let has_written = run.ledger.acknowledged.values().any(|it| it.0 == 0 && it.1 > promoted_at);
+        require(!has_written, "the other nodes take none either")
+    });
+}
+
+#[test]
 fn a_source_that_starts_waits_only_briefly_for_a_silent_standby() {
     check(Log::Always, |run| {
         run.inflict(Fault::StallLine);
@@ -455,6 +476,19 @@ fn a_source_that_starts_waits_only_briefly_for_a_silent_standby() {
         client.send("SET k v");
         require(waits(run) && run.within(2 * SECOND, |run| !waits(run))?, "it waits, and gives up")?;
         require(run.within(SECOND / 5, |_| client.received() == b"+OK\r\n")?, "the write goes on")
+    });
+}
+
+#[test]
+fn a_repeated_promotion_is_answered_only_when_it_has_ended() {
+    check(Log::Off, |run| {
+        run.inflict(Fault::CutLine);
+        let mut first = Client::new(run.pair.connect(at(1, 0), false));
+        first.send("REPLICAOF NO ONE");
+        run.work(SECOND / 4)?;
+        require(run.state(1).is_promoting, "it waits for the source")?;
+        run.order(1, "REPLICAOF NO ONE")??;
+        require(run.state(1).source.is_none(), "OK means that it is promoted")
     });
 }
 
