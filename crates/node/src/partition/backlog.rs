@@ -8,6 +8,7 @@ use effect::{Effect, RecordBuilder, STORES_VERSION_ID, TransactionRecord};
 use smallvec::SmallVec;
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
+use stdx::prefetch::prefetch_address;
 use stdx::{Mono, planted};
 use store::Partition;
 
@@ -21,6 +22,8 @@ const SCRATCH_BYTES_MAX: usize = 256;
 const NEAR_ENTRIES: usize = 4;
 /// The plain writes of a cut get the room that those of the cut before have taken, up to this.
 const RESERVED_BYTES_MAX: usize = 16 * 1024;
+/// The cache lines behind a write that the next one is likely to fill.
+const PREFETCHED_OFFSETS: [usize; 2] = [64, 128];
 
 pub(crate) struct Backlog {
     /// It has all changes behind this cut.
@@ -30,6 +33,8 @@ pub(crate) struct Backlog {
     /// Rather than grow beyond this, it starts again.
     pub(crate) bytes_max: usize,
     entries: VecDeque<Entry<Vec<u8>>>,
+    /// The entry behind those. Most writes are appended to it, and reach it here without a cache miss.
+    last: Option<Entry<Vec<u8>>>,
     /// The cuts of the prepare records that have no outcome yet.
     prepared: BTreeMap<[u8; 16], u64>,
     bytes: usize,
@@ -52,6 +57,7 @@ impl Backlog {
             whole_json,
             bytes_max,
             entries,
+            last: None,
             prepared,
             bytes: 0,
             longest_commit: 0,
@@ -73,13 +79,17 @@ impl Backlog {
         if effects.rest().is_empty()
             && record.len() <= self.bytes_max
             && let Some(last) = self
-                .entries
-                .back_mut()
+                .last
+                .as_mut()
                 .filter(|last| (last.prepared_in, last.cut, last.participants) == (cut, cut, 0))
         {
             self.bytes -= last.effects.capacity();
             last.effects.extend_from_slice(record);
             self.bytes += last.effects.capacity();
+            // The processor does not see that hundreds of partitions each write in sequence.
+            for offset in PREFETCHED_OFFSETS {
+                prefetch_address(last.effects.as_ptr_range().end.wrapping_add(offset));
+            }
         } else {
             self.export(record, store);
         }
@@ -135,25 +145,26 @@ impl Backlog {
     }
 
     fn push(&mut self, entry: Entry<&[u8]>) {
-        let others = if self.entries.is_empty() { 0 } else { self.longest_commit };
+        let others = if self.last.is_none() { 0 } else { self.longest_commit };
         self.longest_commit = others.max(entry.cut.saturating_sub(entry.prepared_in));
-        if let Some(last) = self.entries.back_mut().filter(|last| last.with(()) == entry.with(())) {
+        if let Some(last) = self.last.as_mut().filter(|last| last.with(()) == entry.with(())) {
             self.bytes -= bytes_of(last);
             last.effects.extend_from_slice(entry.effects);
         } else {
-            let previous =
-                self.entries.back().filter(|it| it.cut + 1 == entry.cut && entry.participants == 0);
+            let previous = self.last.as_ref().filter(|it| it.cut + 1 == entry.cut && entry.participants == 0);
             let expected = previous.map_or(0, |it| it.effects.len().min(RESERVED_BYTES_MAX));
             let mut effects = Vec::with_capacity(expected.max(entry.effects.len()));
             effects.extend_from_slice(entry.effects);
-            self.entries.push_back(entry.with(effects));
+            self.entries.extend(self.last.replace(entry.with(effects)));
         }
-        self.bytes += self.entries.back().map_or(0, bytes_of);
+        self.bytes += self.last.as_ref().map_or(0, bytes_of);
     }
 
     /// Drops what was logged up to this cut.
     pub(crate) fn trim(&mut self, through: u64) {
-        while let Some(entry) = self.entries.pop_front_if(|entry| entry.cut <= through) {
+        while self.entries.front().or(self.last.as_ref()).is_some_and(|first| first.cut <= through)
+            && let Some(entry) = self.entries.pop_front().or_else(|| self.last.take())
+        {
             self.bytes -= bytes_of(&entry);
             self.after = self.after.max(entry.cut);
             self.last_found.update(|it| it.saturating_sub(1));
@@ -177,7 +188,8 @@ impl Backlog {
         // A bisection of a long backlog misses the cache at every step.
         let near = (self.last_found.get()..=entries.len()).take(NEAR_ENTRIES).find(is_first);
         self.last_found.set(near.unwrap_or_else(|| entries.partition_point(|it| it.cut <= cut)));
-        entries.range(self.last_found.get()..).map(|it| it.with(&it.effects[..]))
+        let last = self.last.as_ref().filter(|it| it.cut > cut);
+        entries.range(self.last_found.get()..).chain(last).map(|it| it.with(&it.effects[..]))
     }
 
     /// Those that were logged, or prepared, up to `through`.
@@ -190,7 +202,7 @@ impl Backlog {
 
     fn encode(&self) -> Vec<u8> {
         let mut bytes = 0;
-        let left_out = self.entries.iter().rev().find(|entry| {
+        let left_out = self.entries.iter().chain(&self.last).rev().find(|entry| {
             bytes += entry.effects.len();
             bytes > SENT_BYTES_MAX
         });
