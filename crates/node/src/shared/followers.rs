@@ -7,7 +7,7 @@ use commands::info::FollowerInfo;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::time::Duration;
 use stdx::Mono;
 
@@ -19,6 +19,8 @@ const IDLE_BYTES: u64 = 1024 * 1024;
 const PULL_BYTES: usize = 256 * 1024;
 /// And at most so many cuts from the first with a change.
 const PULL_CUTS_MAX: u64 = 100;
+/// The most room that a reply is given beforehand. The estimate may be that of another follower.
+const RESERVED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Longest wait for a partition's mutex when backlogs are trimmed.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(1);
 
@@ -31,6 +33,8 @@ pub(crate) struct Followers {
     /// The memory of all backlogs, at the last count.
     pub(super) bytes: AtomicU64,
     pub(super) idle_bytes: AtomicU64,
+    /// About the length of the next reply to a pull.
+    upcoming_bytes: AtomicUsize,
     /// Since when there are backlogs, but no known follower. An absent one is unknown to a new node.
     unclaimed_since: Mutex<Option<Mono>>,
 }
@@ -96,6 +100,7 @@ impl Shared {
         self.with_follower(pull.follower, |it| it.sent = pull.after.iter().copied().min().unwrap_or(0));
         let present = self.present_cut();
         let (mut next, mut upcoming, mut out) = (present - 1, BTreeMap::<u64, usize>::new(), vec![0; 8]);
+        out.reserve(self.followers.upcoming_bytes.load(Relaxed).min(RESERVED_BYTES_MAX));
         for handle in self.partition_locks().iter() {
             let mut state = handle.state.lock();
             if state.primary().is_none() || state.is_handing_over || !self.may_serve(self.clock.mono()) {
@@ -124,7 +129,10 @@ impl Shared {
                 *upcoming.entry(entry.cut).or_default() += size_of_val(&entry) + entry.effects.len();
             }
         }
-        next = next.min(cut_that_exceeds(upcoming, PULL_BYTES));
+        next = next.min(cut_that_exceeds(&upcoming, PULL_BYTES));
+        let entry_bytes: usize = upcoming.range(..=next).map(|it| it.1).sum();
+        // With room for the heads of the partitions.
+        self.followers.upcoming_bytes.store(entry_bytes + entry_bytes / 8, Relaxed);
         out[..8].copy_from_slice(&next.to_le_bytes());
         out
     }
@@ -231,11 +239,11 @@ impl Shared {
     }
 }
 
-fn cut_that_exceeds(bytes_by_cut: BTreeMap<u64, usize>, bytes_max: usize) -> u64 {
+fn cut_that_exceeds(bytes_by_cut: &BTreeMap<u64, usize>, bytes_max: usize) -> u64 {
     let mut total = 0;
-    let exceeds = |(_, bytes): &(u64, usize)| {
-        total += bytes;
+    let exceeds = |(_, bytes): &(&u64, &usize)| {
+        total += *bytes;
         total > bytes_max
     };
-    bytes_by_cut.into_iter().find(exceeds).map_or(u64::MAX, |(cut, _)| cut)
+    bytes_by_cut.iter().find(exceeds).map_or(u64::MAX, |(cut, _)| *cut)
 }

@@ -41,6 +41,7 @@ const UNACKNOWLEDGED_MAX: usize = 4_096;
 const DRAIN_CUTS: u64 = 5;
 /// Partitions empty a store within so many cuts of each other, unless some did before the snapshot.
 const TORN_CUTS_MAX: u64 = 500;
+const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 const OVERRUN: &str = "it is further behind than repl-backlog-size allows";
 const HAS_LOST_KEYS: &str = "NOMASTERLINK this cluster has lost keys that the replica still has. To keep them, run \
     REPLICAOF NO ONE at the replica. To discard them, then run its REPLICAOF again, or set on-source-loss follow here";
@@ -399,16 +400,19 @@ impl Feed {
         let has_ended = last_cut.is_some_and(|last| last <= cut);
         let is_drained = self.drained_in.take_if(|it| *it <= cut && last_cut <= Some(cut)).is_some();
         let has_new_libraries = before.is_none_or(|it| it[0] != versions[0]);
-        let mut out = Vec::with_capacity(batch.command_bytes());
         if !batch.is_empty() {
             self.changed_in = cut;
         }
+        let start = output.len();
         if self.options.standby.is_some() {
+            let mut out = Vec::new();
             if before != Some(versions) {
                 backup::write_metadata_for_standby(env, &mut out);
             }
             if !batch.is_empty() || before.is_none() || env.now.since(self.sent_at) >= HEARTBEAT_PERIOD {
-                stream::write_for_standby(env, batch, cut, &mut out);
+                stream::write_for_standby(env, batch, cut, &mut out, |block| {
+                    self.options.write(block, output)
+                });
                 if has_ended {
                     encode_command(&mut out, &["REPLCONF", "GETACK", "*"]);
                 }
@@ -416,16 +420,19 @@ impl Feed {
             if is_drained {
                 encode_command(&mut out, &["REPLCONF", "DRAINED"]);
             }
+            self.options.write(&out, output);
         } else if has_new_libraries || !batch.is_empty() {
-            encode_command(&mut out, &["MULTI"]);
+            output.reserve(batch.command_bytes());
+            encode_command(output, &["MULTI"]);
             if has_new_libraries {
-                stream::write_libraries(env, &mut out);
+                stream::write_libraries(env, output);
             }
-            stream::write_for_redis(batch, self.capabilities(env), &mut out)?;
-            encode_command(&mut out, &["EXEC"]);
+            stream::write_for_redis(batch, self.capabilities(env), output)
+                .inspect_err(|_| output.truncate(start))?;
+            encode_command(output, &["EXEC"]);
         }
-        if !out.is_empty() {
-            self.send(env, &out, output);
+        if output.len() > start {
+            self.note_sent(env, output.len() - start);
         }
         Ok(())
     }
@@ -434,14 +441,16 @@ impl Feed {
         self.sent_at = env.now;
         match self.stage {
             Stage::Resuming | Stage::Checking => output.push(b'\n'),
-            Stage::Streaming => self.send(env, b"*1\r\n$4\r\nPING\r\n", output),
+            Stage::Streaming => {
+                self.options.write(PING, output);
+                self.note_sent(env, PING.len());
+            }
             Stage::New | Stage::Syncing | Stage::Loading => {}
         }
     }
 
-    fn send(&mut self, env: &Env, bytes: &[u8], output: &mut Vec<u8>) {
-        self.options.write(bytes, output);
-        (self.offset, self.sent_at) = (self.offset + bytes.len() as u64, env.now);
+    fn note_sent(&mut self, env: &Env, bytes: usize) {
+        (self.offset, self.sent_at) = (self.offset + bytes as u64, env.now);
         self.note_offset(env);
     }
 

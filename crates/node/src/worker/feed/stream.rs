@@ -11,6 +11,8 @@ use protocol::{Reply, Version, encode_command};
 
 /// Longest argument of REPLAY, which takes any number of them.
 const ARGUMENT_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// So much is compressed while it is in the processor's cache. Below 64 KiB, LZ4 needs only half the table.
+const BLOCK_BYTES: usize = 60 * 1024;
 
 /// The versions of the libraries, users and stores.
 pub(super) fn metadata_versions(env: &Env) -> [u64; 3] {
@@ -35,7 +37,14 @@ pub(super) fn write_for_redis(
     flushes.chain(batch.by_key().flatten().map(Change::effect)).try_for_each(|effect| translator.add(&effect))
 }
 
-pub(super) fn write_for_standby(env: &Env, batch: &Batch<'_>, cut: u64, out: &mut Vec<u8>) {
+/// Empties `out` into `send` whenever that has a block, and leaves the rest in it.
+pub(super) fn write_for_standby(
+    env: &Env,
+    batch: &Batch<'_>,
+    cut: u64,
+    out: &mut Vec<u8>,
+    mut send: impl FnMut(&[u8]),
+) {
     let stores = env.shared.stores();
     // The standby has been told of a dropped store already.
     let exists = |db: u8| u16::from(db) < env.shared.dialect.databases() || stores.of_db(db).is_some();
@@ -66,6 +75,10 @@ pub(super) fn write_for_standby(env: &Env, batch: &Batch<'_>, cut: u64, out: &mu
         command.bulk(of_key[0].key);
         command.raw(b"$7\r\nEFFECTS\r\n");
         arguments.for_each(|it| command.bulk(it));
+        if out.len() >= BLOCK_BYTES {
+            send(out);
+            out.clear();
+        }
     }
     let age_ms = env.shared.present_cut().saturating_sub(cut + 1) * CUT_PERIOD.as_millis() as u64;
     encode_command(
