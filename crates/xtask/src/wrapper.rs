@@ -1,8 +1,13 @@
-//! This program as cargo's wrapper of `rustc`, to compile test executables without optimisation.
+//! This program as cargo's wrapper of `rustc`, for two savings that a profile cannot express.
 //!
 //! The simulator and the servers need optimised libraries. But a profile applies to all targets of a package, so
 //! cargo would optimise each library again within its unit tests, and its integration tests too. That takes longer
-//! than it saves. Cargo does not track `RUSTC_WRAPPER`, so a plain `cargo test` shares the build.
+//! than it saves.
+//!
+//! A crate's first build is often its only one. In one codegen unit, and without the data for an incremental build, it
+//! takes a quarter less CPU time. Later builds are incremental as usual.
+//!
+//! Cargo does not track `RUSTC_WRAPPER`, so a plain `cargo test` shares the build.
 
 use crate::Result;
 use crate::command::{cargo_program, command};
@@ -39,7 +44,8 @@ pub(crate) fn own_path() -> Result<PathBuf> {
 /// Becomes the compiler if cargo has called this program as that wrapper; `None` if it has not.
 pub(crate) fn wrap_compiler(arguments: &[String]) -> Option<ExitCode> {
     let next = Some(std::env::var_os(NEXT_WRAPPER)?).filter(|next| !next.is_empty());
-    let mut words = next.into_iter().chain(unoptimised_if_test(arguments).map(OsString::from));
+    let arguments = in_one_unit_if_first(unoptimised_if_test(arguments).collect());
+    let mut words = next.into_iter().chain(arguments.into_iter().map(OsString::from));
     let program = words.next()?;
     eprintln!("xtask: cannot run {}: {}", program.display(), Command::new(&program).args(words).exec());
     Some(ExitCode::FAILURE)
@@ -54,9 +60,40 @@ fn unoptimised_if_test(arguments: &[String]) -> impl Iterator<Item = &str> {
     arguments.iter().map(move |it| if is_test && it == "opt-level=1" { "opt-level=0" } else { it })
 }
 
+fn in_one_unit_if_first(mut arguments: Vec<&str>) -> Vec<&str> {
+    if dependency_file(&arguments).is_some_and(|it| !it.exists()) {
+        if let Some(at) =
+            arguments.windows(2).position(|it| it[0] == "-C" && it[1].starts_with("incremental="))
+        {
+            arguments.drain(at..at + 2);
+        }
+        arguments.extend(["-C", "codegen-units=1"]);
+    }
+    arguments
+}
+
+/// The list of sources that every build of this crate leaves. `None` if the compiler is only asked something.
+fn dependency_file(arguments: &[&str]) -> Option<PathBuf> {
+    let value_of = |option: &str| arguments.windows(2).find(|it| it[0] == option).map(|it| it[1]);
+    let suffix = arguments.iter().find_map(|it| it.strip_prefix("extra-filename="))?;
+    Some(Path::new(value_of("--out-dir")?).join(format!("{}{suffix}.d", value_of("--crate-name")?)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_first_build_of_a_crate_is_not_incremental() {
+        let dir = TempDir::new().expect("there is a temporary directory");
+        let out = dir.path().to_str().expect("its name is text");
+        let common = ["rustc", "--crate-name", "store", "--out-dir", out, "-C", "extra-filename=-1f", "-C"];
+        let given = [&common[..], &["incremental=cache"]].concat();
+        assert_eq!(in_one_unit_if_first(given.clone()), [&common[..], &["codegen-units=1"]].concat());
+        std::fs::write(dir.path().join("store-1f.d"), "").expect("it is writable");
+        assert_eq!(in_one_unit_if_first(given.clone()), given);
+        assert_eq!(in_one_unit_if_first(vec!["rustc", "-vV"]), ["rustc", "-vV"]);
+    }
 
     #[test]
     fn only_tests_at_the_level_of_the_profile_lose_their_optimisation() {
