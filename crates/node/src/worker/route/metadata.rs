@@ -54,6 +54,10 @@ pub(super) fn attempt_agreed(
     let mut bytes = Vec::new();
     plan.answer.write(&mut Reply::new(&mut bytes, meta.version));
     if plan.change.is_none() {
+        if !worker.env.routing.map.is_bootstrapped() {
+            // It cannot know yet that there is nothing to change.
+            return None;
+        }
         out.extend_from_slice(&bytes);
         return Some(Outcome::Ready);
     }
