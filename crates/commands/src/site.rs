@@ -9,7 +9,7 @@ mod switch;
 
 pub use self::lineage::{Branch, Lineage, Origin, Timeline};
 pub use self::peers::{Greeting, NODES_MAX, Peer};
-pub use self::switch::{Awaited, Switch};
+pub use self::switch::{Awaited, PROMOTION_REFUSED, Switch};
 use crate::agree::Entries;
 use serde::{Deserialize, Serialize};
 
@@ -62,7 +62,7 @@ pub struct Site {
     pub stop: Option<Stop>,
     /// The complete snapshot that a standby is loading.
     pub snapshot: Option<Snapshot>,
-    /// A promotion was refused because keys are missing, so the operator knows, and the next one goes on.
+    /// A promotion was refused because keys are missing, which allows `FAILOVER FORCE`. With `is_promoting`: it is forced.
     pub has_refused_promotion: bool,
     /// How often the cluster has been promoted.
     pub term: u64,
@@ -189,6 +189,7 @@ impl Site {
     pub fn request_promotion(&mut self) {
         self.abort_switch("REPLICAOF NO ONE has ended it");
         self.stop.take_if(|it| *it == Stop::Unreadable);
+        self.has_refused_promotion &= self.is_promoting || stdx::planted("take-a-retry-for-force");
         self.is_promoting |= self.source.is_some();
         self.promotes_source = false;
     }

@@ -39,7 +39,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         flags: CHANGES_ROLE,
         since: "6.2.0",
         summary: "Starts a coordinated failover from the cluster to one of its standbys.",
-        is_new: |_| true,
+        is_new: |args| !is_only_force(args),
         run: Run::Agree(failover),
         ..REPLICAOF
     },
@@ -129,6 +129,11 @@ fn replicaof(host: &dyn Host, args: Args<'_>) -> Result<Plan, String> {
     })
 }
 
+/// `FAILOVER FORCE` is an error in Redis. Here it overrides a refused promotion, which no retry of that may do.
+fn is_only_force(args: Args<'_>) -> bool {
+    args.len() == 2 && args.is(1, "force")
+}
+
 /// `FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]`, with the errors of Redis.
 fn failover(host: &dyn Host, args: Args<'_>) -> Result<Plan, String> {
     if args.len() == 2 && args.is(1, "abort") {
@@ -143,7 +148,10 @@ fn failover(host: &dyn Host, args: Args<'_>) -> Result<Plan, String> {
     }
     let switch = parse_failover(host, args)?;
     plan(host, |site| {
-        if site.switch.is_some() || site.promotes_source {
+        if site.has_refused_promotion && is_only_force(args) {
+            site.is_promoting = true;
+            Ok(Some(Awaited::Promotion))
+        } else if site.switch.is_some() || site.promotes_source {
             Err("ERR FAILOVER already in progress.")
         } else if site.source.is_some() {
             Err("ERR FAILOVER is not valid when server is a replica.")

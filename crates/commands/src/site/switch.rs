@@ -9,6 +9,10 @@ use super::{Address, Consent, Lineage, Origin, Site};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Begins the error of a promotion that would give up keys.
+pub const PROMOTION_REFUSED: &str = "this standby may lack some of its keys, so it was not promoted. \
+    FAILOVER FORCE promotes it with those that it has";
+
 /// A planned switch in progress.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -75,10 +79,12 @@ impl Site {
         let number = match awaited {
             Awaited::Promotion if self.is_promoting => return None,
             Awaited::Promotion if self.source.is_none() => return Some(Ok(())),
-            Awaited::Promotion => {
-                let refusal = self.error.as_deref().filter(|_| self.has_refused_promotion);
-                return Some(Err(refusal.unwrap_or("another REPLICAOF has ended the promotion")));
+            Awaited::Promotion if self.has_refused_promotion => {
+                // An error of the link may have replaced the text with the details.
+                let detailed = self.error.as_deref().filter(|it| it.starts_with(PROMOTION_REFUSED));
+                return Some(Err(detailed.unwrap_or(PROMOTION_REFUSED)));
             }
+            Awaited::Promotion => return Some(Err("another REPLICAOF has ended the promotion")),
             Awaited::Switch(number) | Awaited::Target(number) => number,
         };
         match &self.switch {

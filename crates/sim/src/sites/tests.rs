@@ -1,5 +1,7 @@
 //! Directed runs of two sites. Each shows one rule, and fails with the bug that is planted to break that rule.
 
+mod promotion;
+
 use super::pair::{Client, Host, port_of};
 use super::run::{Fault, Outcome, Run};
 use super::*;
@@ -339,23 +341,6 @@ fn a_promotion_during_a_full_sync_keeps_all_keys() {
 }
 
 #[test]
-fn a_load_goes_on_after_its_node_has_restarted() {
-    check(Log::Off, |run| {
-        overrun(run, |run| fill(run, 0..300, 512))?;
-        run.until("a load begins", |run| run.state(1).snapshot.is_some())?;
-        let holder = run.runner(1).ok_or("no node loads")?;
-        run.inflict(Fault::Kill(holder));
-        run.kill_together(0, NODES);
-        run.work(3 * SECOND)?;
-        let reply = run.order(1, "REPLICAOF NO ONE")?;
-        require(reply.is_err_and(|it| it.contains("start that node")), "a promotion with a part is refused")?;
-        run.heal(1)?;
-        promote(run, 1)?;
-        require(run.audit(1)?.is_some() && size_of(run, at(1, 0))? > Some(300), "it has all keys")
-    });
-}
-
-#[test]
 fn a_standby_that_is_too_small_says_so_and_keeps_its_keys() {
     check(Log::Off, |run| {
         limit_memory(run, 1, 100_000);
@@ -476,30 +461,6 @@ fn a_source_that_starts_waits_only_briefly_for_a_silent_standby() {
         client.send("SET k v");
         require(waits(run) && run.within(2 * SECOND, |run| !waits(run))?, "it waits, and gives up")?;
         require(run.within(SECOND / 5, |_| client.received() == b"+OK\r\n")?, "the write goes on")
-    });
-}
-
-#[test]
-fn a_repeated_promotion_is_answered_only_when_it_has_ended() {
-    check(Log::Off, |run| {
-        run.inflict(Fault::CutLine);
-        let mut first = Client::new(run.pair.connect(at(1, 0), false));
-        first.send("REPLICAOF NO ONE");
-        run.work(SECOND / 4)?;
-        require(run.state(1).is_promoting, "it waits for the source")?;
-        run.order(1, "REPLICAOF NO ONE")??;
-        require(run.state(1).source.is_none(), "OK means that it is promoted")
-    });
-}
-
-#[test]
-fn a_promotion_beside_a_living_source_leaves_that_alone() {
-    check(Log::Off, |run| {
-        run.order(1, "REPLICAOF NO ONE")??;
-        run.until("they have forgotten each other", |run| {
-            (0..2).all(|site| run.state(site).peers.is_empty())
-        })?;
-        run.order(0, "SET k v")?
     });
 }
 

@@ -6,7 +6,7 @@ use super::context::{Context, beside, until};
 use super::source::{Source, replid_of};
 use crate::resp::encoded;
 use anyhow::{Result, ensure};
-use commands::site::{Address, Branch, NODES_MAX, Origin, Peer, Site};
+use commands::site::{Address, Branch, NODES_MAX, Origin, PROMOTION_REFUSED, Peer, Site};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -190,10 +190,7 @@ fn refusal(cx: &Context, site: &Site) -> String {
               itself once a source answers that has lost nothing"
             .to_owned(),
     };
-    format!(
-        "this standby may lack some of its keys, so it was not promoted. {remedy}. To go on with those that it has, run \
-         REPLICAOF NO ONE again"
-    )
+    format!("{PROMOTION_REFUSED}. {remedy}")
 }
 
 /// Has all partitions keep their changes for the former source, and returns the cut behind which those begin.
