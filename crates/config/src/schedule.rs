@@ -11,3 +11,14 @@ pub fn next(schedule: &str, after: u64) -> Result<u64, String> {
         error => error.to_string(),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rare_date_is_found_and_an_impossible_one_is_named() {
+        assert_eq!(next("0 0 29 2 *", 0), Ok(68_169_600));
+        assert_eq!(next("0 0 31 2 *", 0), Err("it names a date that never occurs".to_owned()));
+    }
+}

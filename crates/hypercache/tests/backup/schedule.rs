@@ -114,6 +114,7 @@ fn the_backups_of_each_release_are_found_and_restored() {
     let node = &cluster(1, &[])[0];
     for release in ["0.2.0", "0.3.0"] {
         let location = Path::new(FIXTURES).join(format!("scheduled-{release}"));
+        fails(&mut restore(&location, node), "; the last before a loss is ");
         let file = advice(restore(location, node).args(["--cluster", "any"]), BEFORE_LOSS);
         succeeds(restore(file, node).arg("--flush"));
         node.client().check(&[("MGET a b c", "1 2 3"), ("FLUSHALL", "OK")]);

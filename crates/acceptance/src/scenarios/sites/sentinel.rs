@@ -11,6 +11,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+/// A follower whose link is down tries its source again within this time.
+const RETRIED_WITHIN: Duration = Duration::from_secs(3);
+
 /// A Sentinel process, which ends when this is dropped.
 struct Sentinel(Child, SocketAddr);
 
@@ -94,13 +97,21 @@ fn restart_empty(context: &Context, redis: &Target) -> Result<()> {
     peer.restart("Redis", FORM_TIMEOUT)?;
     must_have(peer.address, 0)?;
     expect(ours, "INFO replication", "master_link_stopped:source-loss")?;
+    // Neither clients that refill the Redis nor a redirect by Sentinel is the operator's word.
+    let other = start_peer(redis)?;
+    fill(peer.address, 100..300, 64).and_then(|()| follow(other.address, peer.address))?;
+    std::thread::sleep(RETRIED_WITHIN);
+    run(other.address, "REPLICAOF NO ONE")?;
+    run(ours, &format!("CLIENT SETNAME sentinel-1-cmd;REPLICAOF 127.0.0.1 {}", other.address.port()))?;
+    std::thread::sleep(RETRIED_WITHIN);
+    expect(ours, "INFO replication", "master_link_stopped:source-loss")?;
     run(ours, "REPLICAOF NO ONE")?;
     must_have(ours, 100)?;
 
     follow(peer.address, ours)?;
     cluster.nodes[0].kill().and_then(|()| cluster.nodes[0].start())?;
     cluster.wait_settled(1, FORM_TIMEOUT)?;
-    std::thread::sleep(Duration::from_secs(3));
+    std::thread::sleep(RETRIED_WITHIN);
     must_have(peer.address, 100)?;
     run(ours, "CONFIG SET on-source-loss follow;SET new v")?;
     expect(peer.address, "KEYS *", "[new]")
