@@ -5,17 +5,19 @@ use cluster::{FeatureLevel, Member};
 use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
-use stdx::{MapVersion, NodeId, Seq};
+use stdx::{MapVersion, NodeId, Seq, planted};
 use tokio::task::JoinSet;
 
 use super::returning::Admission;
 use super::{PROBE_TIMEOUT, report, with_leader_term};
 use crate::core::Core;
 use crate::rpc::{Answer, Request};
-use crate::{last_copy, leader::last_copies};
+use crate::{last_copy, leader::last_copies, settings};
 
 /// Longest wait for a returning node to tell where its copies end. It asks again well within a second.
 pub(super) const POSITIONS_TIMEOUT: Duration = Duration::from_millis(400);
+/// Longest wait for a node that was failed over to get the present map.
+const MAP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The member as it may register now without displacing a better copy; `None` if it has to ask again.
 pub(crate) async fn admissible(core: &Core, member: Member) -> Option<Member> {
@@ -23,6 +25,9 @@ pub(crate) async fn admissible(core: &Core, member: Member) -> Option<Member> {
     let Some(leadership) = core.raft.leadership() else {
         return (!core.raft.is_leader()).then_some(member);
     };
+    if !knows_the_role_of_the_site(core, &member).await {
+        return None;
+    }
     let now = core.clock.mono();
     let map = core.raft.map();
     match with_leader_term(core, leadership, |leader_term| leader_term.admission(&map, &member, now)) {
@@ -50,6 +55,23 @@ pub(crate) async fn admissible(core: &Core, member: Member) -> Option<Member> {
         }
     }
     None
+}
+
+/// A process that was failed over has missed any switch of sites since. Once it is up again, the others take its writes.
+async fn knows_the_role_of_the_site(core: &Core, member: &Member) -> bool {
+    let map = core.raft.map();
+    let was_failed_over =
+        map.member(member.node).is_some_and(|it| !it.is_alive() && it.incarnation == member.incarnation);
+    if !was_failed_over || map.site.is_untouched() || planted("readmit-with-an-old-map") {
+        return true;
+    }
+    let has_map = if member.node == core.me.node {
+        settings::await_map(core, map.version).await
+    } else {
+        let target = core.target_of(member.node, member.http);
+        matches!(core.peers.ask(target, &Request::AwaitMap(map.version), MAP_TIMEOUT).await, Ok(Answer::Here))
+    };
+    has_map && core.raft.map().site.version == map.site.version
 }
 
 async fn ask_for_positions(core: &Core, term: u64, member: &Member) {

@@ -229,6 +229,20 @@ fn a_node_that_has_hung_through_a_switch_writes_nothing() {
 }
 
 #[test]
+fn a_node_that_has_missed_a_switch_is_up_again_only_once_it_knows() {
+    check(Log::Off, |run| {
+        let (host, address) = (at(0, 2), run.address_of(1));
+        run.inflict(Fault::Isolate(host));
+        run.ask(at(0, 0), &format!("REPLICAOF {address}"))?;
+        run.inflict(Fault::Repair(0));
+        run.until("it is up", |run| {
+            run.pair.sites[0].invariants.newest.members.values().all(|it| it.is_alive())
+        })?;
+        require(run.pair.shared(host).is_some_and(|it| it.site().source.is_some()), "it knows of the switch")
+    });
+}
+
+#[test]
 fn a_standby_keeps_its_keys_when_the_source_restarts_empty() {
     for count in [2, 3] {
         check(Log::Off, |run| {
@@ -482,7 +496,8 @@ fn an_unreadable_state_refuses_writes_until_an_operator_decides() {
 
 #[test]
 fn planted_bugs_of_switches_are_caught() {
-    let tests: [(&str, fn()); 7] = [
+    let tests: [(&str, fn()); 8] = [
+        ("readmit-with-an-old-map", a_node_that_has_missed_a_switch_is_up_again_only_once_it_knows),
         (
             "write-before-asking-the-standby",
             a_source_that_returns_after_a_takeover_refuses_writes_and_keeps_its_keys,
