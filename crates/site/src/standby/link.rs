@@ -8,7 +8,7 @@ use super::source::{Offer, Resync, Source};
 use super::verdict::{Descent, Held};
 use anyhow::{Result, anyhow, bail, ensure};
 use commands::generic::payload::RdbError;
-use commands::site::{Address, Consent, Position, RECEIVING, Site, Snapshot, Stop};
+use commands::site::{Address, Consent, PROMOTION_REFUSED, Position, RECEIVING, Site, Snapshot, Stop};
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
@@ -19,6 +19,7 @@ const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_s
 /// After a failed full sync, which the source pays for, and after one that did not fit.
 const SYNC_PAUSE: Duration = Duration::from_secs(3);
 const UNFIT_PAUSE: Duration = Duration::from_secs(60);
+const BEFORE_LINK_ERROR: &str = ". The link is down: ";
 
 struct Link<'c> {
     cx: &'c Context,
@@ -72,9 +73,17 @@ pub(super) async fn run(cx: Rc<Context>, source: Address) {
 /// Logs why the link is down, and tells the other nodes. The reason for a stop stays until another stop replaces it.
 pub(super) async fn report(cx: &Context, error: &anyhow::Error) {
     let (text, stop) = (line_of(error), error.downcast_ref::<Halt>().map(|it| it.0));
+    // The operator has yet to read why a promotion was refused.
+    let text_for = |site: &Site| match site.error.as_deref().and_then(|it| it.split(BEFORE_LINK_ERROR).next())
+    {
+        Some(refusal) if site.has_refused_promotion && refusal.starts_with(PROMOTION_REFUSED) => {
+            format!("{refusal}{BEFORE_LINK_ERROR}{text}")
+        }
+        _ => text.clone(),
+    };
     let is_news = |site: &Site| {
         site.source.is_some()
-            && site.error.as_ref() != Some(&text)
+            && site.error != Some(text_for(site))
             && (site.stop.is_none()
                 || stop.is_some() && (site.stop, stop) != (Some(Stop::Replaced), Some(Stop::Replaced)))
     };
@@ -85,7 +94,7 @@ pub(super) async fn report(cx: &Context, error: &anyhow::Error) {
     }
     let change = |site: &mut Site| {
         if is_news(site) {
-            (site.error, site.stop) = (Some(text.clone()), stop);
+            (site.error, site.stop) = (Some(text_for(site)), stop);
         }
         // The word to discard keys was not one to risk a load that cannot end.
         if stop == Some(Stop::Unfit) {
