@@ -230,16 +230,23 @@ fn a_node_that_has_hung_through_a_switch_writes_nothing() {
 
 #[test]
 fn a_node_that_has_missed_a_switch_is_up_again_only_once_it_knows() {
-    check(Log::Off, |run| {
-        let (host, address) = (at(0, 2), run.address_of(1));
-        run.inflict(Fault::Isolate(host));
-        run.ask(at(0, 0), &format!("REPLICAOF {address}"))?;
-        run.inflict(Fault::Repair(0));
-        run.until("it is up", |run| {
-            run.pair.sites[0].invariants.newest.members.values().all(|it| it.is_alive())
-        })?;
-        require(run.pair.shared(host).is_some_and(|it| it.site().source.is_some()), "it knows of the switch")
-    });
+    // Either its request to register or the leader's next attempt to send it the log may come first.
+    for pause in (0..5).map(|step| step * SECOND / 8) {
+        check(Log::Off, |run| {
+            let (host, address) = (at(0, 2), run.address_of(1));
+            run.inflict(Fault::Isolate(host));
+            run.ask(at(0, 0), &format!("REPLICAOF {address}"))?;
+            run.work(pause)?;
+            run.inflict(Fault::Repair(0));
+            run.until("it is up", |run| {
+                run.pair.sites[0].invariants.newest.members.values().all(|it| it.is_alive())
+            })?;
+            require(
+                run.pair.shared(host).is_some_and(|it| it.site().source.is_some()),
+                "it knows of the switch",
+            )
+        });
+    }
 }
 
 #[test]
