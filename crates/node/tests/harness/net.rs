@@ -140,18 +140,16 @@ impl Net {
 
     /// Gives a worker what has arrived for it, and closes its ends that are gone.
     pub(crate) fn arrive(&mut self, worker: &mut Worker, place: Place, now: Mono, random: &mut Random) {
-        let stalled = &self.stalled;
-        for link in &mut self.links {
-            for side in 0..2 {
-                let from = link.ends[1 - side].place.0;
-                let end = &mut link.ends[side];
-                if end.open && end.place == place {
-                    let cuts_in = stalled[from][place.0];
-                    end.take(worker, now, cuts_in, random);
-                }
+        // This runs unoptimised for every link in every turn, so it avoids ranges and the comparison of tuples.
+        for Link { ends: [a, b], .. } in &mut self.links {
+            if a.open && a.place.0 == place.0 && a.place.1 == place.1 {
+                a.take(worker, now, self.stalled[b.place.0][place.0], random);
+            }
+            if b.open && b.place.0 == place.0 && b.place.1 == place.1 {
+                b.take(worker, now, self.stalled[a.place.0][place.0], random);
             }
         }
-        self.links.retain(|link| link.ends.iter().any(|end| end.open));
+        self.links.retain(|link| link.ends[0].open || link.ends[1].open);
     }
 
     /// Sends what a worker has written to a link.
