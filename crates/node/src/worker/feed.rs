@@ -411,7 +411,7 @@ impl Feed {
             }
             if !batch.is_empty() || before.is_none() || env.now.since(self.sent_at) >= HEARTBEAT_PERIOD {
                 stream::write_for_standby(env, batch, cut, &mut out, |block| {
-                    self.options.write(block, output)
+                    self.options.write(block, output);
                 });
                 if has_ended {
                     encode_command(&mut out, &["REPLCONF", "GETACK", "*"]);
