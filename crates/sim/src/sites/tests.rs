@@ -95,7 +95,8 @@ fn overrun(run: &mut Run, meanwhile: impl FnOnce(&mut Run) -> Outcome) -> Outcom
 #[test]
 fn random_episodes_lose_nothing() {
     // In 693 a transaction of the link is aborted. In 740 a node that has hung returns during a promotion.
-    for seed in [693, 740] {
+    // In 946 the promotion of a FAILOVER ends while the former source connects.
+    for seed in [693, 740, 946] {
         let report = simulate(Setup::of_seed(seed, NODES));
         assert_eq!(report.violations, [""; 0], "seed {seed}: {}", report.event_log.join("\n"));
     }

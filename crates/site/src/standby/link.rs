@@ -137,7 +137,8 @@ impl<'c> Link<'c> {
         let name = &offer.name;
         let is_same = offer.cluster.is_some() && offer.cluster == site.followed_cluster();
         ensure!(*place == self.source || is_same, "{name} is no node of the source any more");
-        if !offer.is_replica {
+        // The source may have been promoted between its INFO and its greeting.
+        if !offer.greeting.as_ref().map_or(offer.is_replica, |it| it.is_standby) {
             cx.change_site(|site| site.promotes_source = false).await?;
         }
         let stored = applier.position().filter(|_| !site.is_syncing);
