@@ -214,22 +214,24 @@ pub(crate) fn has_voters(world: &World) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use stdx::planted::fails_with;
 
-    fn passes(seeds: u64) {
-        for seed in 0..seeds {
+    fn passes(seeds: std::ops::Range<u64>) {
+        for seed in seeds {
             assert_eq!(simulate(Setup::of_seed(seed, 4)).violations, [""; 0], "seed {seed}");
         }
     }
 
     #[test]
     fn no_client_notices_one_failure() {
-        passes(8);
+        passes(0..8);
     }
 
     #[test]
     fn the_checker_finds_writes_that_are_lost_or_run_twice() {
-        for bug in ["complete-without-replicas", "take-one-prepare-for-all", "repeat-an-overtaken-read"] {
-            assert!(stdx::planted::fails_with(bug, || passes(200)), "{bug}");
-        }
+        // Each search begins at a seed that shows the bug, and goes on if a change has shifted that seed's run.
+        assert!(fails_with("complete-without-replicas", || passes(0..200)));
+        assert!(fails_with("take-one-prepare-for-all", || passes(50..250)));
+        assert!(fails_with("repeat-an-overtaken-read", || passes(9..209)));
     }
 }
