@@ -43,7 +43,7 @@ usage: cargo xtask COMMAND
   ci [--full] [--pinned] [--without-miri] [--without-instructions]
                              format, tidy, lint, clippy, test, the tests that need other programs, instructions: what continuous integration runs
                              only the pinned compiler counts instructions and fails on warnings; --pinned refuses any other
-  test                       unit and integration tests, 150 simulated clusters and the quick scenarios; needs only Rust and a C compiler
+  test                       unit and integration tests, 20 simulated clusters and the quick scenarios; needs only Rust and a C compiler
   test --full [--without-miri]
                              also the tests of ci, 500 clusters, the other scenarios, dist --check, each bench once, the fuzz targets' check, deny, sanitize, Miri
   instructions [--record]    instructions per request, by callgrind: at most 3% above the baseline, or a new baseline
