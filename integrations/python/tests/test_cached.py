@@ -194,7 +194,15 @@ print(cached(Cache({NODES[1]!r}, store={STORE!r}), ttl=9, name="counter")(lambda
             default_store.execute_command("STORE", "DROP", "again")
 
     def test_without_its_store_a_function_runs_uncached_until_the_store_is_back(self) -> None:
-        count = counter(Cache(NODES[0], store="late"))
+        self.check_without_store(Cache(NODES[0], store="late"))
+
+    def test_a_user_who_is_bound_to_a_missing_store_runs_uncached(self) -> None:
+        default_store.execute_command("ACL", "SETUSER", "bound", "on", ">secret", "~*", "+@all", "db=late")
+        self.addCleanup(default_store.acl_deluser, "bound")
+        self.check_without_store(Cache(NODES[0], username="bound", password="secret"))
+
+    def check_without_store(self, late: Cache) -> None:
+        count = counter(late)
         for _ in "never created", "dropped":
             with self.assertLogs("hypercache") as logs:
                 self.assertLess(count(), count())

@@ -204,7 +204,11 @@ impl Denial {
         }
         match self.reason {
             Reason::Command | Reason::Auth => format!("NOPERM {}", self.explain(user)),
-            Reason::Database => "NOPERM No permissions to access database".to_owned(),
+            Reason::Database => {
+                // By these words the adapters tell a cluster that has returned empty from a mistake in the rules.
+                let cause = user.missing_store().map(|store| format!(": no such store '{store}'"));
+                format!("NOPERM No permissions to access database{}", cause.unwrap_or_default())
+            }
             Reason::Key => "NOPERM No permissions to access a key".to_owned(),
             Reason::Channel => "NOPERM No permissions to access a channel".to_owned(),
         }

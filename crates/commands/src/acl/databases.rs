@@ -54,6 +54,11 @@ impl Databases {
         self.names.first().filter(|_| self.names.len() == 1 && self.numbers.is_empty()).map(String::as_str)
     }
 
+    /// That store, if it does not exist.
+    pub(super) fn missing_store(&self) -> Option<&str> {
+        self.only_store().filter(|it| *it != DEFAULT_STORE && self.stores.named(it.as_bytes()).is_none())
+    }
+
     pub(super) fn allows(&self, db: i64) -> bool {
         let store = || self.stores.of_db(u8::try_from(db).ok()?);
         self.numbers.contains(&db)

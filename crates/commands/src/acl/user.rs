@@ -104,6 +104,11 @@ impl User {
         self.root.databases.as_ref()?.only_store()
     }
 
+    /// The store to which it is bound, if that does not exist.
+    pub(super) fn missing_store(&self) -> Option<&str> {
+        self.root.databases.as_ref()?.missing_store()
+    }
+
     /// Makes the user's rules on databases read names as `stores` defines them.
     pub fn resolve_stores(user: &mut Arc<User>, stores: &Arc<Stores>) {
         if user.all_selectors().flat_map(|it| &it.databases).any(|it| it.stores.version() != stores.version())

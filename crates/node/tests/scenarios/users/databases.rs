@@ -122,5 +122,8 @@ fn a_user_of_one_store_begins_in_it() {
         ["AUTH web pw", "HELLO 3 AUTH web pw", "AUTH both pw"].map(&mut read_after),
         ["(4)", "(4)", "(0)"]
     );
-    assert!(read_after("AUTH early pw").contains("NOPERM"));
+    assert!(
+        read_after("AUTH early pw")
+            .contains("NOPERM No permissions to access database: no such store 'missing'")
+    );
 }
