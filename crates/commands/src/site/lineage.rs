@@ -54,10 +54,13 @@ impl Lineage {
     pub fn descends_from(&self, timeline: Timeline, cut: u64) -> bool {
         self.timeline == timeline
             || self.branch.is_some_and(|it| {
-                it.history == Some(self.timeline.history)
-                    && it.from.timeline == timeline
-                    && cut <= it.from.cut
+                self.has_all_followed_keys() && it.from.timeline == timeline && cut <= it.from.cut
             })
+    }
+
+    /// Whether this cluster was complete when it was promoted, and has lost no keys since.
+    pub(super) fn has_all_followed_keys(&self) -> bool {
+        self.branch.is_some_and(|it| it.history == Some(self.timeline.history))
     }
 
     /// Whether this cluster was promoted in the place of `other`.

@@ -87,7 +87,7 @@ impl Site {
         }
         let both_write = self.source.is_none() && !other.is_standby;
         if both_write && other.lineage.has_replaced(own) && !planted("write-beside-the-promoted-standby") {
-            self.give_way_to(&other.nodes);
+            self.give_way_to(other);
         }
         let is_copy = self.origin.is_some_and(|it| it.timeline == other.lineage.timeline);
         if other.asks_promotion && other.follows == Some(own.timeline.cluster) && is_copy && !self.is_syncing
@@ -116,11 +116,18 @@ impl Site {
     }
 
     /// Refuses writes from now on, and keeps the keys: some may exist nowhere else.
-    fn give_way_to(&mut self, nodes: &[Address]) {
-        let Some(address @ (host, port)) = nodes.first() else { return };
+    fn give_way_to(&mut self, other: &Greeting) {
+        let Some(address @ (host, port)) = other.nodes.first() else { return };
+        let lacking = if other.lineage.has_all_followed_keys() {
+            "this cluster's last writes"
+        } else {
+            "any number of this cluster's keys: it was not known to be complete then, or has lost keys since. \
+             Compare the sites, and take a backup here"
+        };
         let text = format!(
-            "this cluster's standby at {host}:{port} was promoted in its place, and may lack its last writes. To discard \
-             those and follow that site, run RESYNC. To take writes beside it, run REPLICAOF NO ONE"
+            "this cluster's standby at {host}:{port} was promoted in its place, and may lack {lacking}. To discard \
+             what it lacks and follow that site, run RESYNC; a cluster without keys follows by itself. To take writes \
+             beside it, run REPLICAOF NO ONE"
         );
         self.abort_switch(&text);
         self.follow(address.clone());

@@ -51,6 +51,17 @@ fn a_takeover_fences_the_first_site_and_a_split_does_not() {
 }
 
 #[test]
+fn a_replaced_site_is_told_how_much_its_successor_may_lack() {
+    for (history, expected) in [(Some(256), "last writes"), (None, "any number"), (Some(255), "any number")] {
+        let (mut first, mut second) = pair();
+        promote(&mut second, 10, true);
+        second.branch = second.branch.map(|it| Branch { history, ..it });
+        greet(&second, SECOND, &mut first, FIRST);
+        assert!(first.error.is_some_and(|it| it.contains(expected)), "{history:?}");
+    }
+}
+
+#[test]
 fn a_fenced_site_that_is_promoted_again_is_left_alone() {
     let (mut first, mut second) = pair();
     promote(&mut second, 10, true);
