@@ -113,6 +113,7 @@ fn replicaof(host: &dyn Host, args: Args<'_>) -> Result<Plan, String> {
         _ if is_sentinel && (source.is_none() || site.source.is_none() || site.is_promoting) => {
             Err(NOT_FOR_SENTINEL)
         }
+        None if site.switch.as_ref().is_some_and(|it| it.is_failover) => Err(IN_PROGRESS),
         None => {
             site.request_promotion();
             Ok(site.is_promoting.then_some(Awaited::Promotion))
@@ -153,6 +154,9 @@ fn failover(host: &dyn Host, args: Args<'_>) -> Result<Plan, String> {
             Ok(Some(Awaited::Promotion))
         } else if site.switch.is_some() || site.promotes_source {
             Err("ERR FAILOVER already in progress.")
+        } else if site.source.is_some() && is_only_force(args) {
+            Err("ERR FAILOVER is not valid when server is a replica. FORCE only overrides a refusal: run \
+                 REPLICAOF NO ONE first.")
         } else if site.source.is_some() {
             Err("ERR FAILOVER is not valid when server is a replica.")
         } else if site.standbys().next().is_none() {

@@ -4,6 +4,7 @@ use super::applier::Applier;
 use super::changes::{Changes, Inbox};
 use super::context::{Context, Halt, beside, first, line_of, until};
 use super::full_sync::{self, Contents};
+use super::promotion::remedy;
 use super::source::{Offer, Resync, Source};
 use super::verdict::{Descent, Held};
 use anyhow::{Result, anyhow, bail, ensure};
@@ -73,11 +74,15 @@ pub(super) async fn run(cx: Rc<Context>, source: Address) {
 /// Logs why the link is down, and tells the other nodes. The reason for a stop stays until another stop replaces it.
 pub(super) async fn report(cx: &Context, error: &anyhow::Error) {
     let (text, stop) = (line_of(error), error.downcast_ref::<Halt>().map(|it| it.0));
-    // The operator has yet to read why a promotion was refused.
+    let has_snapshot = |site: &Site| site.snapshot.as_ref().is_some_and(|it| it.node == cx.shared.me().0);
+    // Missing keys matter more to the operator than the link does.
     let text_for = |site: &Site| match site.error.as_deref().and_then(|it| it.split(BEFORE_LINK_ERROR).next())
     {
         Some(refusal) if site.has_refused_promotion && refusal.starts_with(PROMOTION_REFUSED) => {
             format!("{refusal}{BEFORE_LINK_ERROR}{text}")
+        }
+        _ if site.is_syncing && stop.is_none() && !has_snapshot(site) => {
+            format!("this standby may lack some of its keys. {}{BEFORE_LINK_ERROR}{text}", remedy(cx, site))
         }
         _ => text.clone(),
     };

@@ -107,7 +107,7 @@ async fn leave_source(cx: &Context, answer: Answer) -> Result<()> {
     let position = cx.within(OWN_CLUSTER_MAX, last_position(cx)).await.and_then(Result::ok);
     let lacks_keys = site.is_syncing || site.has_synced && position == Some(None);
     if lacks_keys && !site.has_refused_promotion {
-        let text = refusal(cx, &site);
+        let text = format!("{PROMOTION_REFUSED}. {}", remedy(cx, &site));
         tracing::error!("{text}");
         let refuse = |site: &mut Site| {
             if std::mem::take(&mut site.is_promoting) {
@@ -174,9 +174,10 @@ async fn last_position(cx: &Context) -> Result<Option<commands::site::Position>>
     }
 }
 
-fn refusal(cx: &Context, site: &Site) -> String {
+/// How a standby that lacks keys gets them back.
+pub(super) fn remedy(cx: &Context, site: &Site) -> String {
     let map = cx.shared.map();
-    let remedy = match site.snapshot.as_ref().map(|it| (it, map.member(NodeId(it.node)))) {
+    match site.snapshot.as_ref().map(|it| (it, map.member(NodeId(it.node)))) {
         Some((snapshot, Some(member))) if member.node == cx.shared.me() => {
             format!(
                 "All are in standby/{} on node {}, which cannot be loaded: see its log",
@@ -189,8 +190,7 @@ fn refusal(cx: &Context, site: &Site) -> String {
         _ => "Its nodes have lost data, or may have lost their last writes in a crash. It syncs again by \
               itself once a source answers that has lost nothing"
             .to_owned(),
-    };
-    format!("{PROMOTION_REFUSED}. {remedy}")
+    }
 }
 
 /// Has all partitions keep their changes for the former source, and returns the cut behind which those begin.

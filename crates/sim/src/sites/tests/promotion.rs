@@ -10,7 +10,11 @@ fn refuse_a_promotion(run: &mut Run) -> Outcome {
     run.inflict(Fault::Kill(holder));
     run.kill_together(0, NODES);
     run.work(3 * SECOND)?;
-    require(run.order(1, "FAILOVER FORCE")?.is_err(), "force needs a refusal first")?;
+    run.until("INFO has the remedy", |run| {
+        run.state(1).error.as_ref().is_some_and(|it| it.contains("start that node"))
+    })?;
+    let reply = run.order(1, "FAILOVER FORCE")?;
+    require(reply.is_err_and(|it| it.contains("NO ONE first")), "force needs a refusal first")?;
     let reply = run.order(1, "REPLICAOF NO ONE")?;
     require(reply.is_err_and(|it| it.contains("start that node")), "a promotion with a part is refused")
 }
@@ -72,6 +76,18 @@ fn a_promotion_beside_a_living_source_leaves_that_alone() {
         run.until("they have forgotten each other", |run| {
             (0..2).all(|site| run.state(site).peers.is_empty())
         })?;
+        run.order(0, "SET k v")?
+    });
+}
+
+#[test]
+fn only_abort_ends_a_failover_that_waits() {
+    check(Log::Off, |run| {
+        run.inflict(Fault::CutLine);
+        run.order(0, "FAILOVER")??;
+        let reply = run.order(0, "REPLICAOF NO ONE")?;
+        require(reply.is_err_and(|it| it.contains("while failing over")), "it is refused as in Redis")?;
+        run.order(0, "FAILOVER ABORT")??;
         run.order(0, "SET k v")?
     });
 }
