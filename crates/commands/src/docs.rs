@@ -56,7 +56,8 @@ const NOTES: &[(Group, &str)] = &[
         or with key prefixes up to the first colon and their total bytes; the empty prefix stands for keys without a \
         colon. Each node scans 6,400 of its keys a second, and reports its last complete scan.\n\n\
         SWAPDB rewrites all keys of both databases, at most 512 MiB in each partition. FAILOVER \
-        and loading modules are refused. DEBUG has HELP, OBJECT and SLEEP, if \
+        switches to a [standby](second-site.md#switch-sites). Loading modules is refused. \
+        DEBUG has HELP, OBJECT and SLEEP, if \
         `enable-debug-command` allows it; SLEEP stops one of the node's threads, not all. MONITOR shows the commands of \
         clients of the node that \
         it is sent to, not of others.",
