@@ -47,7 +47,7 @@ impl Command {
     ) {
         if let Some(home) = self.home(layout, db) {
             partitions.extend([home]);
-        } else if self.run.is_everywhere() || (self.derives_keys() && sort::derives_keys(args)) {
+        } else if self.run.is_everywhere() || (self.derives_keys() && sort::reaches_other_slots(args)) {
             partitions.extend(layout.all());
         } else {
             let keys = self.key_positions(args).filter_map(|at| args.get(at));

@@ -171,16 +171,17 @@ fn attempt_keyspace(
 fn attempt_routed(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>) -> Option<Outcome> {
     let Invocation { command, args, meta, reply_to } = *call;
     let mut partitions = partitions_of(&worker.env, command, args, meta)?;
-    let derives_keys = meta.scope == Scope::Keys
-        && command.derives_keys_from(args)
+    let may_read_anywhere = meta.scope == Scope::Keys
+        && command.derives_keys()
+        && commands::generic::sort::reaches_other_slots(args)
         && worker.env.routing.layout().home(meta.db).is_none();
-    if derives_keys {
+    if may_read_anywhere {
         partitions = SmallVec::from_vec(worker.env.routing.all());
     }
     let destination = match (reply_to.owner, worker.env.routing.destination(&partitions)) {
         (Owner::Connection(key), _) if worker.transactions.has_open_group(key) => Destination::Split,
         _ if worker.notify.tracker_of_script(&worker.fan_outs, reply_to).is_some() => Destination::Split,
-        (_, Destination::There(_) | Destination::Nowhere) if derives_keys => Destination::Split,
+        (_, Destination::There(_) | Destination::Nowhere) if may_read_anywhere => Destination::Split,
         (Owner::Connection(_), Destination::Split) if meta.scope == Scope::Keys => {
             match worker.transactions.contended.home_of(&worker.env, meta.db, command, args) {
                 Some(home) => {

@@ -1,5 +1,6 @@
 //! Transactions whose keys have different primaries are atomic for every client, on any node.
 
+mod derived_keys;
 mod keyless;
 mod watch;
 

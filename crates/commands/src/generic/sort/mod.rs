@@ -106,12 +106,20 @@ pub fn in_script(command: &Command) -> Run {
     }
 }
 
-/// Whether BY or GET derives keys that may lie outside the slot of the sorted key.
+/// Whether BY or GET reads keys that the arguments do not name. Those need locks, in whichever slot they are.
 pub fn derives_keys(args: Args<'_>) -> bool {
+    has_pattern(args, |pattern| pattern.makes_keys())
+}
+
+/// Whether such keys may lie outside the slot of the sorted key.
+pub fn reaches_other_slots(args: Args<'_>) -> bool {
     let own = args.get(1).map(stdx::crc16::slot_of);
-    let elsewhere = |pattern: Pattern<'_>| pattern.makes_keys() && pattern.slot() != own;
+    has_pattern(args, |pattern| pattern.makes_keys() && pattern.slot() != own)
+}
+
+fn has_pattern(args: Args<'_>, is_wanted: impl Fn(Pattern<'_>) -> bool) -> bool {
     // Invalid arguments get their error when the command runs with all keys available.
-    Request::parse(args, true, &|_| true).map_or(true, |request| request.patterns().any(elsewhere))
+    Request::parse(args, true, &|_| true).map_or(true, |request| request.patterns().any(is_wanted))
 }
 
 /// The keys that BY and GET make of the elements of what SORT sorts, each with whether it is read whichever
