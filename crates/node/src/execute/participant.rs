@@ -342,6 +342,10 @@ impl Executor<'_> {
         if locks.is_empty() || (copies.is_none() && !foreign.is_empty()) {
             return Err(UNAVAILABLE);
         }
+        if command.derives_keys_from(args) {
+            // The coordinator sends it here only if BY and GET stay in the slot of the sorted key.
+            locks.push(Wanted { lock: (self.lock_of(args.at(1)).0, ALL_KEYS), key: None });
+        }
         self.origin =
             (operation.action == Action::Apply).then(|| cross_shard::Change::decode(args).origin).flatten();
         step.rename_id = self.notes_events.then(|| step.id_of_rename(args)).flatten();

@@ -22,7 +22,7 @@ use crate::shared::{Routing, Shared};
 use crate::transaction::{Operation, Rounds};
 use crate::wire::Scope;
 use commands::cross_shard;
-use commands::generic::scan;
+use commands::generic::{scan, sort};
 use commands::table::Blocking;
 use commands::{Args, Command, ConnectionOp, Merge, Run};
 use protocol::{Reply, Version};
@@ -110,12 +110,14 @@ impl Planner<'_> {
             return self.error(&text);
         }
         let derives_keys = command.derives_keys_from(args);
+        // A participant of 0.2.0 may have refused to run such a SORT in one step.
+        let fetches_keys = derives_keys && (sort::reaches_other_slots(args) || self.rounds.checks_sizes);
         let partitions = partitions_of(self.routing, self.operation.db, command, args);
         match command.run {
             _ if self.rounds.checks_sizes && cross_shard::stores_from_keys(command, args) => {
                 copies::begin(self, false)
             }
-            _ if self.has_one_primary(&partitions) && !derives_keys => {
+            _ if self.has_one_primary(&partitions) && !fetches_keys => {
                 let participant = self.include(&partitions)[0];
                 let action = self.action_or(Action::Run);
                 Next::Done(Answer::Result(self.run(participant, action, args.as_slice())))

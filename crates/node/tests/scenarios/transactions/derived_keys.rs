@@ -56,3 +56,19 @@ fn their_values_are_stored_on_another_node() {
         cluster.check(client, &format!("LPOP {target}"), r#""0""#);
     }
 }
+
+#[test]
+fn a_large_source_is_sorted_where_it_is() {
+    let (mut cluster, _, other) = filled(0);
+    let elsewhere = cluster.key_on(other, "elsewhere");
+    let client = cluster.connect(other);
+    cluster.check(client, &format!("RPUSH {{s}}list{}", " 1".repeat(9_999)), "(10000)");
+    cluster.run(Duration::from_millis(100));
+    let before = cluster.net.bytes_sent;
+    cluster.check(client, "MULTI", "OK");
+    cluster.check(client, &format!("INCR {elsewhere}"), "QUEUED");
+    cluster.check(client, "SORT {s}list GET {s}weight* LIMIT 0 1", "QUEUED");
+    cluster.check(client, "EXEC", r#"[(1) ["0"]]"#);
+    let sent = cluster.net.bytes_sent - before;
+    assert!(sent < 5_000, "{sent} bytes went over the links");
+}
