@@ -322,6 +322,10 @@ impl Executor<'_> {
                 foreign.push(lock.0);
             }
         }
+        if command.derives_keys_from(args) {
+            // The coordinator sends it here only if BY and GET stay in the slot of the sorted key.
+            locks.push(Wanted { lock: (self.lock_of(args.at(1)).0, ALL_KEYS), key: None });
+        }
         foreign.sort_unstable();
         foreign.dedup();
         foreign
@@ -341,10 +345,6 @@ impl Executor<'_> {
         let foreign = self.find_locks(step, command, args, &mut locks);
         if locks.is_empty() || (copies.is_none() && !foreign.is_empty()) {
             return Err(UNAVAILABLE);
-        }
-        if command.derives_keys_from(args) {
-            // The coordinator sends it here only if BY and GET stay in the slot of the sorted key.
-            locks.push(Wanted { lock: (self.lock_of(args.at(1)).0, ALL_KEYS), key: None });
         }
         self.origin =
             (operation.action == Action::Apply).then(|| cross_shard::Change::decode(args).origin).flatten();
