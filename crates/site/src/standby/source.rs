@@ -33,6 +33,7 @@ pub(super) struct Offer {
     pub(super) offset: u64,
     /// Of a Redis: the id of the stream that it has continued, and the first offset that is not of that one.
     pub(super) former: Option<(String, u64)>,
+    /// Of a cluster, `u64::MAX` until its snapshot has been counted.
     pub(super) keys: u64,
     pub(super) deletes_empty_json: bool,
 }
@@ -224,7 +225,11 @@ impl Offer {
             replid: cluster.map_or_else(|| field("master_replid").unwrap_or_default().to_owned(), replid_of),
             offset: number("master_repl_offset").unwrap_or(0),
             former: field("master_replid2").map(str::to_owned).zip(number("second_repl_offset")),
-            keys: info.lines().filter_map(keys_of).fold(0, u64::saturating_add),
+            keys: match cluster {
+                // A node counts only its own keys there, so the snapshot has to decide.
+                Some(_) => u64::MAX,
+                None => info.lines().filter_map(keys_of).fold(0, u64::saturating_add),
+            },
             deletes_empty_json: rewrite::deletes_empty_json(info),
         })
     }
