@@ -179,7 +179,12 @@ impl RaftHandle {
             .metrics(leads, "the creator leads")
             .await
             .map_err(|error| StartError::Raft(error.to_string()))?;
-        let create = MapCommand::bootstrap(cluster_id, partitions, replication_factor);
+        let create = MapCommand::Bootstrap {
+            cluster_id,
+            partitions,
+            replication_factor,
+            level: self.config.first_level,
+        };
         let created = self.propose(create).await.map_err(StartError::Propose)?;
         match created.refused {
             None => {}

@@ -1,6 +1,6 @@
 //! The types of the Raft group's interface: configuration, errors, status.
 
-use crate::{Applied, MapCommand, Member};
+use crate::{Applied, FeatureLevel, MapCommand, Member};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::io::Cursor;
@@ -57,6 +57,8 @@ pub struct RaftConfig {
     pub snapshot_entries: u64,
     /// How long a voter may be down before another node takes its place.
     pub voter_replace_after: Duration,
+    /// The feature level of a cluster that this node creates. Only simulations choose an older one.
+    pub first_level: FeatureLevel,
     /// The clock that leadership is reported by.
     pub clock: Clock,
 }
@@ -72,6 +74,7 @@ impl RaftConfig {
             propose_timeout: Duration::from_millis(2_000),
             snapshot_entries: 1_000,
             voter_replace_after: Duration::from_secs(30),
+            first_level: FeatureLevel::LATEST,
             clock,
         }
     }

@@ -120,6 +120,8 @@ pub trait Platform: Send + Sync {
     }
     /// Briefly yields the processor to the lazy-free thread.
     fn yield_to_freeing(&self) {}
+    /// This node has evicted a key. The simulator's checkers need to know, to tell that from a loss.
+    fn note_eviction(&self, _db: u8, _key: &[u8]) {}
     /// Current fragmentation; `None` if defragmentation does not apply.
     fn fragmentation(&self) -> Option<Fragmentation> {
         None

@@ -30,7 +30,7 @@ impl State {
         !self.is_handing_over && matches!(self.role, Role::Primary(_))
     }
 
-    /// Removes the key of a token; false if it cannot be removed here and now.
+    /// Removes the key of a token, and returns it; `None` if it cannot be removed here and now.
     pub(crate) fn evict(
         &mut self,
         policy: Policy,
@@ -38,18 +38,18 @@ impl State {
         wall: Wall,
         now: Mono,
         events: Option<&mut Vec<Event>>,
-    ) -> bool {
+    ) -> Option<Vec<u8>> {
         if !self.may_evict() {
-            return false;
+            return None;
         }
         // Its TTL may have been removed since the evictor looked at it.
         let has_deadline = || self.store.facts(token, wall).is_some_and(|facts| facts.expires);
         if matches!(policy, Policy::Evict(Scope::Volatile, _)) && !has_deadline() {
-            return false;
+            return None;
         }
-        let Some((key, hash)) = self.store.key_of(token) else { return false };
+        let (key, hash) = self.store.key_of(token)?;
         if self.branches.locks.is_locked(token.db(), hash) {
-            return false;
+            return None;
         }
         let key = key.to_vec();
         let effect = effect::Effect::Remove { db: token.db(), key: &key, cause: effect::Cause::Evicted };
@@ -62,6 +62,6 @@ impl State {
         if let Some(events) = events {
             events.push(Event::evicted(token.db(), &key));
         }
-        true
+        Some(key)
     }
 }

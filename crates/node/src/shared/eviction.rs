@@ -466,11 +466,11 @@ impl Shared {
             return Attempt::GivenBack;
         }
         let mut events = self.events.enabled().is_on().then(|| self.events.unpublished.lock());
-        if !state.evict(evictor.policy(), victim, wall, now, events.as_deref_mut()) {
+        let Some(key) = state.evict(evictor.policy(), victim, wall, now, events.as_deref_mut()) else {
             drop((state, events));
             evictor.give_back(victim);
             return Attempt::GivenBack;
-        }
+        };
         if self.config.workers > 1 {
             state.recount_data();
         }
@@ -479,6 +479,7 @@ impl Shared {
         drop((state, events));
         // Before unlocking the evictor: the next eviction must count these bytes as freed.
         self.free(garbage);
+        self.platform.note_eviction(victim.db(), &key);
         evicted(victim.db(), queue.then_some(handle.id));
         Attempt::Evicted(1)
     }
