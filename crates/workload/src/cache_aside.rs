@@ -153,7 +153,8 @@ impl CacheAside {
         };
         (operation.outcome, operation.replies) =
             interpreted.map_err(|text| Violation::new(Anomaly::UnexpectedReply, &text, &[&operation]))?;
-        if operation.is_acknowledged() { self.answered(intent, &operation, figures) } else { Ok(()) }
+        let has_run = operation.is_acknowledged() && !operation.replies.iter().any(request::is_out_of_memory);
+        if has_run { self.answered(intent, &operation, figures) } else { Ok(()) }
     }
 
     fn read(&mut self, row: usize) -> (Intent, String) {

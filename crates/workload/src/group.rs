@@ -1,9 +1,9 @@
 //! A few keys that one workload uses for a while, and the history of all operations on them.
 
 use crate::generic::{self, Generic};
-use crate::operation::Form;
+use crate::operation::{Form, Outcome, line, writes};
 use crate::{CommandLine, Operation, Violation, append, bank};
-use stdx::Random;
+use stdx::{Mono, Random};
 
 /// Operations of a group at most, refused ones included.
 const HISTORY_MAX: usize = 1_000;
@@ -41,6 +41,8 @@ pub struct KeyGroup {
     written: u64,
     /// Operations that have ended.
     pub(crate) history: Vec<Operation>,
+    /// Its keys that nodes have evicted, and when, in that order.
+    evictions: Vec<(String, Mono)>,
     /// Operations in flight.
     pub(crate) open: usize,
     /// The final read has been acknowledged.
@@ -57,7 +59,16 @@ impl KeyGroup {
         };
         let keys =
             (b'a'..).take(keys as usize).map(|letter| format!("{name}:{}", char::from(letter))).collect();
-        KeyGroup { name, keys, generator, written: 0, history: Vec::new(), open: 0, is_finished: false }
+        KeyGroup {
+            name,
+            keys,
+            generator,
+            written: 0,
+            history: Vec::new(),
+            evictions: Vec::new(),
+            open: 0,
+            is_finished: false,
+        }
     }
 
     /// The operations that have ended.
@@ -67,11 +78,18 @@ impl KeyGroup {
 
     /// Runs the checker of the group's workload; at most one violation of each kind.
     pub fn check(&self) -> Vec<Violation> {
+        self.check_with([])
+    }
+
+    /// Like [`KeyGroup::check`], while these operations are still in flight.
+    pub(crate) fn check_with(&self, open: impl IntoIterator<Item = Operation>) -> Vec<Violation> {
+        let mut history: Vec<Operation> = self.history.iter().cloned().chain(open).collect();
+        self.evictions.iter().for_each(|(key, at)| self.allow_for_eviction(&mut history, key, *at));
         let mut violations = match &self.generator {
-            Generator::Append => append::check(&self.history),
-            Generator::Bank => bank::check(&self.history),
+            Generator::Append => append::check(&history),
+            Generator::Bank => bank::check(&history),
             Generator::Generic(_) => {
-                generic::check(&self.history, &self.read_all(), generic::STEPS_MAX).into_iter().collect()
+                generic::check(&history, &self.read_all(), generic::STEPS_MAX).into_iter().collect()
             }
         };
         violations.sort_by_key(|violation| violation.anomaly);
@@ -82,7 +100,33 @@ impl KeyGroup {
         violations
     }
 
-    /// Whether the history is as long as its checker can take.
+    /// A node has evicted this key, which may be one of the group.
+    pub(crate) fn note_eviction(&mut self, key: &str, now: Mono) {
+        if key.split_once(':').is_some_and(|(name, _)| name == self.name) {
+            self.evictions.push((key.to_owned(), now));
+        }
+    }
+
+    /// An eviction is a `DEL` in doubt, since a failover may undo it. The checkers that know no `DEL` do
+    /// without the reads that it may have changed.
+    fn allow_for_eviction(&self, history: &mut Vec<Operation>, key: &str, at: Mono) {
+        match self.generator {
+            Generator::Generic(_) => history.push(Operation {
+                outcome: Outcome::InDoubt("evicted".to_owned()),
+                begun: at,
+                ended: at,
+                ..Operation::new(Form::Plain, vec![line(&format!("DEL {key}"))])
+            }),
+            Generator::Bank => history.retain(|operation| operation.ended < at),
+            Generator::Append => {
+                for operation in history.iter_mut().filter(|operation| operation.ended >= at) {
+                    operation.remove_answered(|command, _| command[1] == key && !writes(command));
+                }
+            }
+        }
+    }
+
+    /// Whether the history is as long as its checker can take, or has an eviction.
     pub(crate) fn is_full(&self) -> bool {
         let (operations_max, in_doubt_max) = match self.generator {
             Generator::Append => (append::OPERATIONS_MAX, usize::MAX),
@@ -95,6 +139,7 @@ impl KeyGroup {
         self.history.len() + self.open >= HISTORY_MAX
             || self.not_refused() >= operations_max
             || in_doubt >= in_doubt_max
+            || !self.evictions.is_empty()
     }
 
     pub(crate) fn generate(&mut self, random: &mut Random) -> Operation {
@@ -137,10 +182,9 @@ impl KeyGroup {
 mod tests {
     use super::*;
     use crate::generic::model::Model;
-    use crate::operation::Outcome;
+    use crate::operation::handmade;
     use crate::violation::Anomaly;
     use std::collections::BTreeSet;
-    use stdx::Mono;
 
     /// Runs the next command of an operation; false if it has none left.
     fn step(group: &KeyGroup, store: &mut Model, operation: &mut Operation, random: &mut Random) -> bool {
@@ -178,6 +222,24 @@ mod tests {
             found.extend(group.check().iter().map(|violation| violation.anomaly));
         }
         found
+    }
+
+    #[test]
+    fn an_eviction_excuses_only_later_reads_of_its_key() {
+        for (workload, history) in [
+            (Workload::Append, ["1 2 RPUSH g:a 1 -> :1", "4 5 LRANGE g:a 0 -1 -> []"]),
+            (Workload::Bank, ["1 2 DECRBY g:a 1 -> :-1; INCRBY g:b 1 -> :1", "4 5 MGET g:a g:b -> [nil 1]"]),
+            (Workload::Generic, ["1 2 SET g:a 1 -> OK", "4 5 GET g:a -> nil"]),
+        ] {
+            let is_excused_by = |key, at| {
+                let mut group = KeyGroup::new(workload, "g".to_owned(), &mut Random::seeded(1));
+                group.note_eviction(key, Mono(at));
+                group.check_with(handmade::history(&history)).is_empty()
+            };
+            assert!(is_excused_by("g:a", 3), "{workload:?}");
+            assert!(!is_excused_by("g:a", 6) && !is_excused_by("g2:a", 3), "{workload:?}");
+            assert_eq!(is_excused_by("g:b", 3), workload == Workload::Bank, "a total is of all accounts");
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@
 //!   sequential store must explain all replies.
 //! - [`Workloads::begin_cache_aside`]: fill a cache from a model database, and invalidate it; no read may be
 //!   older than an answered invalidation. It has keys of its own, and no groups.
+//! - [`Documents`]: values that fill the memory, and searches for them. A driver runs it by itself.
 //! - [`ExactlyOnce`]: counters and jobs of clients that never retry. A driver runs it by itself.
 //! - [`Timed`]: store `TIME`, and watch keys expire, under skewed clocks. A driver runs it by itself.
 //!
@@ -24,6 +25,7 @@
 mod append;
 mod bank;
 mod cache_aside;
+mod documents;
 mod exactly_once;
 mod figures;
 mod generic;
@@ -35,6 +37,7 @@ mod violation;
 mod workloads;
 
 pub use cache_aside::create_store;
+pub use documents::{DocumentFigures, DocumentOptions, Documents};
 pub use exactly_once::ExactlyOnce;
 pub use figures::{CacheFigures, Figures, held_by_transactions};
 pub use generic::multi_key_commands;

@@ -112,6 +112,16 @@ impl Operation {
         Operation::new(Form::any_atomic(random, &commands), commands)
     }
 
+    /// Removes some of the commands that have a reply.
+    pub(crate) fn remove_answered(&mut self, is_removed: impl Fn(&CommandLine, &Value) -> bool) {
+        for at in (0..self.replies.len()).rev() {
+            if is_removed(&self.commands[at], &self.replies[at]) {
+                self.commands.remove(at);
+                self.replies.remove(at);
+            }
+        }
+    }
+
     /// Whether the client knows that it was executed.
     pub(crate) fn is_acknowledged(&self) -> bool {
         matches!(self.outcome, Outcome::Committed | Outcome::Stopped(_))

@@ -79,6 +79,10 @@ fn error_text(reply: &Value) -> Option<String> {
     }
 }
 
+pub(crate) fn is_out_of_memory(reply: &Value) -> bool {
+    error_text(reply).is_some_and(|text| code(&text) == "OOM")
+}
+
 /// What an error of the cluster means; `None` for any other reply, the errors of commands included.
 pub(crate) fn cluster_error(reply: &Value) -> Option<Outcome> {
     let text = error_text(reply)?;
@@ -114,7 +118,15 @@ pub(crate) fn interpret(form: Form, replies: &[Value]) -> Result<(Outcome, Vec<V
         (_, _, Value::Array(inner), _) => match inner.iter().find_map(cluster_error) {
             None => return Ok((Outcome::Committed, inner.clone())),
             Some(in_doubt @ Outcome::InDoubt(_)) => in_doubt,
-            // The cluster refuses a transaction as a whole, never one of its commands.
+            // As in Redis, `redis.pcall` returns OOM until the script has written something.
+            Some(refused) if matches!(form, Form::Script(_)) && inner.iter().all(is_out_of_memory) => refused,
+            Some(_)
+                if matches!(form, Form::Script(_))
+                    && inner.iter().all(|it| is_out_of_memory(it) || cluster_error(it).is_none()) =>
+            {
+                return Ok((Outcome::Committed, inner.clone()));
+            }
+            // Otherwise the cluster refuses a transaction as a whole, never one of its commands.
             Some(_) => return Err(unexpected()),
         },
         (_, Form::Script(script), _, Some(error)) => match code(&error) {

@@ -76,6 +76,8 @@ struct Pair {
     acknowledged_at: Option<Mono>,
     /// When a reply first showed each key as expired.
     missed_at: [Option<Mono>; 2],
+    /// A node has evicted one of the keys.
+    is_evicted: bool,
     operations: u64,
     misses: u64,
 }
@@ -117,6 +119,7 @@ impl Timed {
                 sent: begun,
                 acknowledged_at: None,
                 missed_at: [None; 2],
+                is_evicted: false,
                 operations: 0,
                 misses: 0,
             });
@@ -152,6 +155,14 @@ impl Timed {
     /// Whether the client has an operation of this workload in flight.
     pub fn awaits(&self, client: usize) -> bool {
         self.pending.contains_key(&client)
+    }
+
+    /// A node has evicted this key, which may be one of a pair.
+    pub fn note_eviction(&mut self, key: &str) {
+        let number = key.strip_prefix("{pair").and_then(|rest| rest.split_once('}')?.0.parse::<usize>().ok());
+        if let Some(pair) = number.and_then(|number| self.pairs.get_mut(number)) {
+            pair.is_evicted = true;
+        }
     }
 
     /// The client's connection broke or timed out.
@@ -202,7 +213,7 @@ impl Timed {
 impl Pair {
     /// Checks an operation that has found each key (1) or not (0).
     fn check(&mut self, found: &[i64], begun: Moment, ended: Moment) -> Result<(), Anomaly> {
-        let is_undisturbed = ended.disturbances == self.sent.disturbances;
+        let is_undisturbed = ended.disturbances == self.sent.disturbances && !self.is_evicted;
         if is_undisturbed && found.iter().any(|it| *it != found[0]) {
             return Err(Anomaly::ExpiredInScript);
         }
@@ -237,6 +248,7 @@ mod tests {
     #[test]
     fn every_rule_of_expiry_has_its_case() {
         let mut pair = Pair {
+            is_evicted: false,
             ttl_ms: 50,
             sent: at(0, 0),
             acknowledged_at: Some(at(2, 0).now),

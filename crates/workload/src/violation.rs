@@ -40,6 +40,10 @@ pub enum Anomaly {
     ExpiredEarly,
     /// A script finds only one of two keys that expire together.
     ExpiredInScript,
+    /// A document is missing that was neither deleted nor evicted.
+    LostDocument,
+    /// A document is found that was refused, or seen gone.
+    RevivedDocument,
     /// A reply that the request must never get.
     UnexpectedReply,
 }
@@ -72,6 +76,8 @@ impl fmt::Display for Anomaly {
             Anomaly::UnknownElement => "unknown element",
             Anomaly::IncompatibleOrder => "incompatible order",
             Anomaly::Internal => "internal inconsistency",
+            Anomaly::LostDocument => "lost document",
+            Anomaly::RevivedDocument => "revived document",
             Anomaly::WrongTotal => "wrong total",
             Anomaly::NotLinearizable => "not linearizable",
             Anomaly::Undecided => "search budget exhausted",

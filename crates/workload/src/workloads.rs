@@ -115,6 +115,18 @@ impl Workloads {
         self.end(pending);
     }
 
+    /// A node has evicted this key, which may be one of a group.
+    pub fn note_eviction(&mut self, key: &str, now: Mono) {
+        self.groups.values_mut().for_each(|group| group.note_eviction(key, now));
+    }
+
+    /// Checks all groups as they are now. Operations in flight count as in doubt.
+    pub fn check_so_far(&self) -> Vec<Violation> {
+        let open =
+            |id: u64| self.pending.values().filter(move |it| it.group == id).map(|it| it.operation.clone());
+        self.groups.iter().flat_map(|(id, group)| group.check_with(open(*id))).collect()
+    }
+
     /// Retires every group and makes its final read due. Later operations use new groups.
     pub fn retire_all(&mut self) {
         self.current.clear();
@@ -204,7 +216,8 @@ impl Workloads {
             Ok((Outcome::Committed, replies)) if replies.len() != wanted => show(&Value::Array(replies)),
             Ok((outcome, replies)) => {
                 operation.outcome = outcome;
-                return operation.replies.extend(replies);
+                operation.replies.extend(replies);
+                return operation.remove_answered(|_, reply| request::is_out_of_memory(reply));
             }
             Err(unexpected) => unexpected,
         };
