@@ -24,7 +24,7 @@ pub struct Report {
     figures: Vec<Figure>,
     notes: Vec<String>,
     skipped: Vec<String>,
-    /// The current user cannot run any of it.
+    /// None of it can run here, whatever is installed.
     is_not_for_here: bool,
 }
 

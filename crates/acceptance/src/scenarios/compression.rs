@@ -13,7 +13,9 @@ type Part = fn(&Context, &[corpus::Corpus], &mut Report) -> Result<()>;
 
 /// `--family` chooses parts.
 pub(crate) fn run(context: &Context) -> Result<Report> {
-    let Some(corpora) = corpus::Corpus::all(context)? else { return Ok(Report::skipped(corpus::MISSING)) };
+    let Some(corpora) = corpus::Corpus::all(context)? else {
+        return Ok(Report::not_for_here(corpus::MISSING));
+    };
     let mut report = Report::default();
     let parts: [(&str, Part); 4] = [
         ("capacity", capacity::check),

@@ -111,7 +111,7 @@ impl Data {
 
 pub(crate) fn run(context: &Context) -> Result<Report> {
     if !context.root.join("../shared/vectors").is_dir() {
-        return Ok(Report::skipped(MISSING));
+        return Ok(Report::not_for_here(MISSING));
     }
     let data = Data::read(context, 0, 1_000)?;
     let (_server, mut client) = start(context, &data)?;
