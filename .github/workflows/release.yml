@@ -37,6 +37,28 @@ jobs:
       - run: cargo xtask ci --pinned
       - run: cargo clean && cargo xtask check-release
 
+  full:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    # The scenarios need root, Debian's packages, and network namespaces of their own.
+    container:
+      image: rust:1.95.0-bookworm
+      options: --privileged
+      volumes: ["/usr/share/miniconda:/usr/share/miniconda"]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+      - name: Put conda on the path
+        run: echo /usr/share/miniconda/condabin >> "$GITHUB_PATH"
+      - name: Let root read the history, which has the previous release
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: cargo xtask test --full
+
   packages:
     strategy:
       matrix:
@@ -72,7 +94,7 @@ jobs:
 
   publish:
     if: github.event_name == 'push'
-    needs: [test, packages]
+    needs: [test, full, packages]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
