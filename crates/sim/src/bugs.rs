@@ -194,6 +194,10 @@ pub const BUGS: &[Bug] = &[
         what: "a transaction keeps its time however long it waits for a lock",
     },
     Bug {
+        name: "hide-evictions-from-followers",
+        what: "a standby keeps the keys that its source has evicted",
+    },
+    Bug {
         name: "keep-a-key-that-was-seen-expired",
         what: "a command finds a key expired and leaves it for an earlier clock to find",
     },

@@ -6,12 +6,14 @@
 use history::{Action, End, Operation, Seen};
 use stdx::Mono;
 
-/// Checks a counter whose final read returned `last`.
+/// Checks a counter up to its first eviction, which the history has as a `DEL`. `last` is its final value, if that was read.
 pub(crate) fn check(operations: &[Operation], last: Option<i64>) -> Result<(), String> {
+    let evicted_at = operations.iter().find(|it| it.action == Action::Del).map(|it| it.begun);
     let increments = operations.iter().filter(|operation| operation.action == Action::Incr);
     let (mut answered, mut in_doubt): (Vec<(Mono, Mono, i64)>, i64) = (Vec::new(), 0);
     for operation in increments {
         match operation.end {
+            End::Answered(at, _) if evicted_at.is_some_and(|evicted_at| evicted_at <= at) => {}
             End::Answered(at, Seen::Number(number)) => answered.push((operation.begun, at, number)),
             End::Answered(_, seen) => return Err(format!("INCR answered {seen:?}")),
             End::Unknown => in_doubt += 1,
@@ -37,7 +39,8 @@ pub(crate) fn check(operations: &[Operation], last: Option<i64>) -> Result<(), S
             ));
         }
     }
-    let (least, last) = (answered.len() as i64, last.unwrap_or(0));
+    let Some(last) = last.filter(|_| evicted_at.is_none()) else { return Ok(()) };
+    let least = answered.len() as i64;
     if last < least || last > least + in_doubt {
         return Err(format!("{least} increments acknowledged, {in_doubt} in doubt, but it stands at {last}"));
     }

@@ -16,9 +16,11 @@
 //! linearizability. Meanwhile other clients run the multi-key workloads of `workload`, which has its
 //! checkers. One run in three ends with more faults under skewed clocks, for the checkers of TTLs and `TIME`.
 //!
+//! The seed also draws [`Options`], such as a memory limit, indexes and a standby. [`Coverage`] counts which have met.
+//!
 //! What is real: workers, partitions, replication and hand-overs (`node`, `replication`, `store`); the
 //! control plane (`control`) with its requests, their encoding and timeouts; `openraft`, on a single-threaded
-//! runtime whose time only the simulation advances; the Raft log's journal; in a quarter of the runs
+//! runtime whose time only the simulation advances; the Raft log's journal; in runs with logs
 //! `persistence`, on a disk that loses unsynced data in a crash. What is simulated: sockets, threads, the
 //! disk of the Raft log, which is durable at once, and gossip, which here reports every node as up.
 //!
@@ -27,17 +29,22 @@
 //!
 //! # Left out
 //!
-//! Concurrent threads: workers take turns. Snapshots of data on disk. Memory limits have
-//! runs of their own (`memory`), since the checkers of histories know no eviction. So have standbys and backups (`sites`).
+//! Concurrent threads: workers take turns. Snapshots of data on disk. Some checks have runs of their own, which
+//! draw no options: placement by bytes (`memory`), clients that never retry (`failover`), what a power loss may cost
+//! (`power_loss`), and switches of sites and the retention of backups (`sites`).
 
 #![cfg(feature = "simulator")]
 
 mod bugs;
 mod conditions;
 mod counters;
+mod coverage;
+mod download;
 mod failover;
 mod machine;
 mod memory;
+mod network;
+mod options;
 mod platform;
 mod power_loss;
 mod raft_disk;
@@ -49,6 +56,8 @@ mod ttl_keys;
 mod world;
 
 pub use bugs::{BUGS, Bug};
+pub use coverage::Coverage;
+pub use options::Options;
 pub use run::{run, run_with};
 pub use scale::{Scale, scale};
 pub use setup::{Report, Setup};

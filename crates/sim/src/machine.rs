@@ -4,7 +4,7 @@
 //! process can be stopped or killed at any moment, follows its machine's clock, and is exactly reproducible.
 
 use crate::Setup;
-use crate::platform::SimPlatform;
+use crate::platform::{Evicted, SimPlatform};
 use crate::raft_disk::RaftDisk;
 use crate::world::message_queue::{Outbox, QueueWire};
 use cluster::raft::RaftConfig;
@@ -34,7 +34,7 @@ const STANDSTILL: Duration = Duration::from_millis(20);
 const MACHINES_MAX: u64 = 1_024;
 
 /// The distance between the client ports of two sites.
-const SITE_PORTS: usize = 100;
+pub(crate) const SITE_PORTS: usize = 100;
 
 /// Entries between snapshots where processes crash in Raft.
 const SNAPSHOT_ENTRIES: u64 = 6;
@@ -77,8 +77,11 @@ pub(crate) struct Machine {
     pub(crate) troubled_at: Option<Mono>,
     /// Its `maxmemory`, which only data counts against, and its policy.
     pub(crate) memory: (u64, Policy),
+    evicted: Evicted,
 }
 
+/// `maxmemory` in a run that has one.
+const MEMORY_BYTES: u64 = 1024 * 1024;
 /// `maxmemory-copy-delay`, short enough to be waited out.
 pub(crate) const COPY_DELAY: Duration = Duration::from_secs(3);
 
@@ -128,7 +131,7 @@ pub(crate) fn index_of(node: NodeId) -> usize {
 }
 
 impl Machine {
-    pub(crate) fn new(index: usize, now: Mono) -> Machine {
+    pub(crate) fn new(index: usize, setup: &Setup, evicted: &Evicted, now: Mono) -> Machine {
         let clock = Clock::manual(Wall(1_700_000_000_000));
         Machine {
             id: id(index, 0),
@@ -146,7 +149,8 @@ impl Machine {
             standstill: None,
             is_control_starved: false,
             troubled_at: None,
-            memory: (0, Policy::NoEviction),
+            memory: setup.eviction.map_or((0, Policy::NoEviction), |policy| (MEMORY_BYTES, policy)),
+            evicted: Arc::clone(evicted),
         }
     }
 
@@ -250,19 +254,18 @@ impl Machine {
             node: self.id,
             name: format!("node-{}", self.id),
             workers: setup.workers,
-            wait_for_in_sync: true,
+            wait_for_in_sync: setup.waits_for_replicas,
             forward_timeout: setup.forward_timeout,
             resp_port: addresses_of(setup.site, self.index).resp.port(),
         };
         let platform = Arc::new(platform(setup, self));
         let shared = Shared::new(config, self.clock.clone(), Arc::clone(&platform) as _, HASH_KEY);
-        if setup.seed % 4 == 3 {
-            // Every value counts as large.
+        if setup.has_small_parts {
             shared.set_part_bytes(2);
         }
         self.disk_before = self.disk.copy();
         let (log, recovered) = if setup.is_persistent {
-            let policy = if setup.loses_power { SyncPolicy::EverySecond } else { SyncPolicy::Always };
+            let policy = if setup.syncs_every_second { SyncPolicy::EverySecond } else { SyncPolicy::Always };
             let started = SimulatedLog::start(Arc::new(self.disk.clone()), &shared, self.id.0, policy);
             let (log, recovered) = started.expect("a crash leaves nothing that cannot be read");
             (Some(log), recovered)
@@ -373,16 +376,21 @@ fn platform(setup: &Setup, machine: &Machine) -> SimPlatform {
         memory_bytes_max,
         eviction,
         copy_delay: COPY_DELAY,
+        compression: setup.compression,
+        holds_upgrade: setup.has_previous_level,
         ..Limits::default()
     };
-    if setup.compresses {
-        (limits.compression, limits.compressed_bytes_min) = (stdx::stores::Compression::Always, 0);
+    if setup.compression == stdx::stores::Compression::Always {
+        limits.compressed_bytes_min = 0;
     }
     limits.piece_bytes = setup.piece_bytes.unwrap_or(limits.piece_bytes);
-    SimPlatform { limits: limits.into(), ..SimPlatform::default() }
+    SimPlatform { limits: limits.into(), evicted: Arc::clone(&machine.evicted), ..SimPlatform::default() }
 }
 
 fn adjust(raft: &mut RaftConfig, setup: &Setup) {
+    if setup.has_previous_level {
+        raft.first_level = cluster::FeatureLevel::V0_2;
+    }
     if setup.crashes_in_raft {
         raft.snapshot_entries = SNAPSHOT_ENTRIES;
     }

@@ -8,7 +8,7 @@
 
 use parking_lot::Mutex;
 use process::allocator::Mimalloc;
-use sim::{BUGS, Bug, Report, Scale, Setup, run_with, scale};
+use sim::{BUGS, Bug, Coverage, Options, Report, Scale, Setup, run_with, scale};
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -17,15 +17,16 @@ use workload::{Anomaly, Figures};
 #[global_allocator]
 static ALLOCATOR: Mimalloc = Mimalloc;
 
-const USAGE: &str = "usage: simulate [--seeds N] [--seed S | --trace S] [--nodes N] [--bug NAME|all]  \
-     [--variation N] [--one-slot PERCENT] [--require all-commands] \
-     [--only outage|memory|failover|power|sites] | --scale N [--seed S]";
+const USAGE: &str = "usage: simulate [--seeds N] [--seed S | --trace S] [--nodes N] [--bug NAME|all] \
+     [--with OPTION=VALUE,...] [--variation N] [--one-slot PERCENT] [--require all-commands|all-pairs] [--pairs N] \
+     [--only plain|memory|failover|power|sites] | --scale N [--seed S]";
+const MODES: [&str; 5] = ["plain", "memory", "failover", "power", "sites"];
 /// Violations that are printed in full.
 const SHOWN_MAX: usize = 3;
 /// One in this many seeds runs twice, to check the determinism that debugging a violation depends on.
 const REPEATED_EVERY: u64 = 20;
-/// A run takes about a second. One that takes this long loops while simulated time stands still.
-const RUN_TIME_MAX: Duration = Duration::from_secs(60);
+/// A run takes some seconds. One that takes this long loops while simulated time stands still.
+const RUN_TIME_MAX: Duration = Duration::from_secs(180);
 
 #[derive(Default)]
 struct Arguments {
@@ -40,27 +41,33 @@ struct Arguments {
     traces: bool,
     /// A multi-key command that never succeeds is not checked, so that fails the campaign.
     requires_all_commands: bool,
-    /// Every run has logs, and its total outage is its only fault.
-    is_outage_only: bool,
-    fills_memory: bool,
-    has_single_failures: bool,
-    loses_power: bool,
-    has_two_sites: bool,
+    requires_all_pairs: bool,
+    /// How many of the rarest pairs are printed.
+    pairs_shown: usize,
+    /// The options that no seed draws, for [`Options::with`].
+    fixed_options: String,
+    /// One of [`MODES`], whose runs draw no options.
+    mode: Option<String>,
 }
 
 impl Arguments {
+    fn options(&self, seed: u64) -> Option<Options> {
+        self.mode
+            .is_none()
+            .then(|| Options::of_seed(seed).with(&self.fixed_options).expect("checked when parsed"))
+    }
+
     fn setup(&self, seed: u64) -> Setup {
-        let mut usual = Setup::of_seed(seed, self.nodes);
-        if self.is_outage_only {
-            usual = Setup { is_persistent: true, fault_time: Duration::ZERO, has_slow_nodes: false, ..usual };
-        }
+        let plain = Setup::of_seed(seed, self.nodes);
+        let usual = self.options(seed).map_or(plain, |options| options.apply(plain));
+        let is_mode = |name| self.mode.as_deref() == Some(name);
         Setup {
             one_slot_share: self.one_slot_share.unwrap_or(usual.one_slot_share),
             traces: self.traces,
-            fills_memory: self.fills_memory,
-            has_single_failures: self.has_single_failures,
-            loses_power: self.loses_power,
-            has_two_sites: self.has_two_sites,
+            fills_memory: is_mode("memory"),
+            has_single_failures: is_mode("failover"),
+            loses_power: is_mode("power"),
+            has_two_sites: is_mode("sites"),
             variation: self.variation,
             ..usual
         }
@@ -87,7 +94,7 @@ fn main() -> ExitCode {
 }
 
 fn parse(words: &[String]) -> Result<Arguments, String> {
-    let mut arguments = Arguments { seeds: 1_000, nodes: 5, ..Arguments::default() };
+    let mut arguments = Arguments { seeds: 1_000, nodes: 5, pairs_shown: 5, ..Arguments::default() };
     let mut words = words.iter();
     while let Some(name) = words.next() {
         let value = words.next().ok_or_else(|| format!("{name} wants a value"))?;
@@ -98,11 +105,10 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             "--variation" => arguments.variation = number()?,
             "--trace" => (arguments.seed, arguments.seeds, arguments.traces) = (number()?, 1, true),
             "--one-slot" => arguments.one_slot_share = Some(number()?.min(100) as f64 / 100.0),
-            "--only" if value == "outage" => arguments.is_outage_only = true,
-            "--only" if value == "memory" => arguments.fills_memory = true,
-            "--only" if value == "failover" => arguments.has_single_failures = true,
-            "--only" if value == "power" => arguments.loses_power = true,
-            "--only" if value == "sites" => arguments.has_two_sites = true,
+            "--only" if MODES.contains(&value.as_str()) => arguments.mode = Some(value.clone()),
+            "--with" => arguments.fixed_options += &format!("{value},"),
+            "--pairs" => arguments.pairs_shown = number()? as usize,
+            "--require" if value == "all-pairs" => arguments.requires_all_pairs = true,
             "--require" if value == "all-commands" => arguments.requires_all_commands = true,
             "--nodes" => arguments.nodes = number()?.clamp(3, 63) as usize,
             "--scale" => arguments.scale = Some(number()?.clamp(3, 1_000) as usize),
@@ -113,6 +119,10 @@ fn parse(words: &[String]) -> Result<Arguments, String> {
             }
             _ => return Err(format!("unknown option {name}")),
         }
+    }
+    Options::of_seed(0).with(&arguments.fixed_options)?;
+    if arguments.mode.is_some() && (arguments.requires_all_pairs || !arguments.fixed_options.is_empty()) {
+        return Err("the runs of --only have no options".to_owned());
     }
     Ok(arguments)
 }
@@ -147,6 +157,9 @@ struct Total {
     in_doubt: usize,
     crashes: usize,
     replica_reads: u64,
+    evictions: u64,
+    documents: workload::DocumentFigures,
+    coverage: Coverage,
     violated: Vec<u64>,
     multi_key: Figures,
     /// Seeds with each kind of violation of the multi-key workloads.
@@ -154,7 +167,12 @@ struct Total {
 }
 
 impl Total {
-    fn add(&mut self, report: &Report, with_event_log: bool) {
+    fn add(&mut self, report: &Report, options: Option<&Options>, with_event_log: bool) {
+        options.iter().for_each(|options| self.coverage.add(options, report));
+        self.evictions += report.evictions;
+        self.documents.written += report.documents.written;
+        self.documents.out_of_memory += report.documents.out_of_memory;
+        self.documents.found += report.documents.found;
         self.simulated += report.simulated;
         self.answered += report.answered;
         self.in_doubt += report.in_doubt;
@@ -165,13 +183,30 @@ impl Total {
         if report.violations.is_empty() {
             return;
         }
-        if self.violated.len() < SHOWN_MAX {
-            println!("seed {}:\n{}", report.seed, report.violations.join("\n"));
+        println!("seed {}: {}", report.seed, options.map(Options::labels).unwrap_or_default().join(","));
+        if self.violated.len() >= SHOWN_MAX {
+            println!("{}", report.violations[0].lines().next().unwrap_or_default());
+        } else {
+            println!("{}", report.violations.join("\n"));
             if with_event_log {
                 println!("{}", report.event_log.join("\n"));
             }
         }
         self.violated.push(report.seed);
+    }
+
+    /// Prints what the options have caused, and their rarest pairs. Returns whether all pairs have met.
+    fn print_coverage(&self, pairs_shown: usize) -> bool {
+        let workload::DocumentFigures { written, out_of_memory, found } = self.documents;
+        println!(
+            "documents: {written} written, {out_of_memory} refused with OOM, {found} found by searches; {} keys evicted",
+            self.evictions
+        );
+        let pairs = self.coverage.by_runs();
+        let met = pairs.iter().filter(|(runs, _)| *runs > 0).count();
+        println!("{met} of {} pairs of options and faults have met", pairs.len());
+        pairs.iter().take(pairs_shown).for_each(|(runs, pair)| println!("{runs:>6} runs: {pair}"));
+        met == pairs.len()
     }
 }
 
@@ -205,7 +240,11 @@ fn campaign(arguments: &Arguments) -> ExitCode {
             if arguments.traces {
                 println!("{}", report.event_log.join("\n"));
             }
-            total.lock().add(&report, arguments.seeds == 1 && !arguments.traces);
+            total.lock().add(
+                &report,
+                arguments.options(seed).as_ref(),
+                arguments.seeds == 1 && !arguments.traces,
+            );
         }
     };
     std::thread::scope(|scope| {
@@ -213,8 +252,11 @@ fn campaign(arguments: &Arguments) -> ExitCode {
             scope.spawn(run_seeds);
         }
     });
-    let Total { simulated, answered, in_doubt, crashes, replica_reads, violated, multi_key, anomalies } =
-        total.into_inner();
+    let total = total.into_inner();
+    let has_all_pairs = arguments.mode.is_none() && total.print_coverage(arguments.pairs_shown);
+    let Total {
+        simulated, answered, in_doubt, crashes, replica_reads, violated, multi_key, anomalies, ..
+    } = total;
     println!("{replica_reads} reads answered by replicas");
     if multi_key.acknowledged > 0 {
         let Figures { acknowledged, multi_key: several, refused, in_doubt, .. } = multi_key;
@@ -241,7 +283,9 @@ fn campaign(arguments: &Arguments) -> ExitCode {
     if lacks_commands {
         println!("these commands have never succeeded: {:?}", multi_key.never_succeeded());
     }
-    ExitCode::from(u8::from(lacks_commands || !violated.is_empty()))
+    ExitCode::from(u8::from(
+        lacks_commands || arguments.requires_all_pairs && !has_all_pairs || !violated.is_empty(),
+    ))
 }
 
 /// Looks for the first seed that finds a planted bug.

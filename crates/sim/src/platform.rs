@@ -5,13 +5,18 @@ use commands::host::{ConfigError, NodeHealth, SaveError, ShutdownMode};
 use commands::info::InfoData;
 use node::{Ended, Limits, Platform, ProposalAnswer};
 use parking_lot::Mutex;
+use std::sync::Arc;
 use stdx::NodeId;
+
+/// The databases and keys of evictions that the checkers have yet to learn of.
+pub(crate) type Evicted = Arc<Mutex<Vec<(u8, Vec<u8>)>>>;
 
 #[derive(Default)]
 pub(crate) struct SimPlatform {
     /// Changes of users and libraries that clients have asked for, until the control plane runs.
     pub(crate) proposals: Mutex<Vec<(MapCommand, ProposalAnswer)>>,
     pub(crate) limits: Mutex<Limits>,
+    pub(crate) evicted: Evicted,
 }
 
 impl Platform for SimPlatform {
@@ -53,4 +58,8 @@ impl Platform for SimPlatform {
     }
 
     fn purge_memory(&self) {}
+
+    fn note_eviction(&self, db: u8, key: &[u8]) {
+        self.evicted.lock().push((db, key.to_vec()));
+    }
 }

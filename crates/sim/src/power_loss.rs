@@ -46,6 +46,7 @@ pub(crate) fn simulate(setup: Setup) -> Report {
     let world = World::new(Setup {
         forward_timeout: Duration::from_secs(5),
         is_persistent: true,
+        syncs_every_second: true,
         is_unattended: false,
         crashes_in_raft: false,
         has_slow_nodes: false,

@@ -1,21 +1,19 @@
 //! One run: a cluster forms, faults strike while clients work, all is repaired, and nothing may be lost.
 
-use crate::world::World;
 use crate::world::clients::{Clients, name};
 use crate::world::outage::Backup;
-use crate::{Bug, Report, Setup, counters, ttl_keys};
+use crate::world::{Event, World};
+use crate::{Bug, Report, Setup};
 use cluster::planner;
-use history::linear::{self, Verdict};
-use history::{End, Seen};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 use workload::{KeyGroup, Violation};
 
 /// How long a cluster may take to form, and to recover once all faults are repaired.
 const FORMS_WITHIN: Duration = Duration::from_secs(20);
-const HEALS_WITHIN: Duration = Duration::from_secs(30);
+pub(crate) const HEALS_WITHIN: Duration = Duration::from_secs(30);
 /// How long an answer may take then.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
+pub(crate) const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 /// How long a transaction may still hold a lock then, or stay prepared.
 const LOCKS_END_WITHIN: Duration = Duration::from_secs(5);
 /// How long clients go on after all faults are repaired.
@@ -64,12 +62,10 @@ fn simulate(setup: Setup) -> Report {
         world.invariants.violations.push(failure);
     }
     let mut violations = std::mem::take(&mut world.invariants.violations);
-    violations.append(&mut world.clients.unexpected);
-    violations.extend(judge(&world.clients));
+    let verdict = world.take_verdict();
+    violations.extend(verdict.of_keys);
+    let found = verdict.of_workloads;
     let groups = world.multi_key.workloads.take_all(world.now);
-    let mut found = world.multi_key.workloads.take_unexpected();
-    found.append(&mut world.multi_key.timed_violations);
-    found.extend(groups.iter().flat_map(KeyGroup::check));
     violations.extend(found.iter().map(Violation::to_string));
     if setup.traces {
         add_operations(&mut world.event_log, &world.clients, &groups);
@@ -85,6 +81,9 @@ fn simulate(setup: Setup) -> Report {
         anomalies: found.iter().map(|violation| violation.anomaly).collect(),
         replica_reads: world.machines.iter().map(crate::machine::Machine::replica_reads).sum(),
         faults: world.faults,
+        struck: world.struck,
+        documents: world.multi_key.documents.figures,
+        evictions: world.evictions.values().sum(),
         crashes: world.crashes,
         violations,
         event_log: world.event_log,
@@ -100,8 +99,19 @@ fn phases(world: &mut World) -> Result<(), String> {
     if !world.until(FORMS_WITHIN, |world| is_settled(world, first_nodes)) {
         return Err(format!("the cluster did not form: {}", state(world)));
     }
-    world.begin_clients();
-    world.begin_multi_key_clients(ANSWERS_WITHIN)?;
+    if world.setup.documents.is_some() {
+        world.prepare_workloads(ANSWERS_WITHIN)?;
+        world.fill_with_documents()?;
+        world.begin_followers()?;
+        if !world.until(HEALS_WITHIN, |world| is_settled(world, first_nodes)) {
+            return Err(format!("the filled cluster did not settle: {}", state(world)));
+        }
+        world.begin_clients();
+    } else {
+        world.begin_clients();
+        world.prepare_workloads(ANSWERS_WITHIN)?;
+    }
+    world.plan(world.now, Event::Burst { repeats: true });
     if world.setup.has_slow_nodes {
         world.kill_beside_a_busy_node(first_nodes);
     }
@@ -123,6 +133,9 @@ fn phases(world: &mut World) -> Result<(), String> {
     if !world.read_all(ANSWERS_WITHIN) {
         return Err(format!("a key cannot be read: {}", state(world)));
     }
+    world.audit_memory()?;
+    world.audit_documents()?;
+    world.audit_followers()?;
     // Keys go on expiring, so a removal may be on its way to a replica.
     if !world.until(ANSWERS_WITHIN, |world| is_settled(world, world.setup.nodes)) {
         return Err(format!("replicas do not catch up: {}", state(world)));
@@ -185,7 +198,7 @@ pub(crate) fn is_settled(world: &mut World, nodes: usize) -> bool {
 }
 
 /// Describes the cluster's state, to explain why it is not healthy.
-fn state(world: &World) -> String {
+pub(crate) fn state(world: &World) -> String {
     let map = &world.invariants.newest;
     let mut lines = format!("map {}, settled: {}\n", map.version, planner::is_settled(map));
     for machine in &world.machines {
@@ -193,7 +206,14 @@ fn state(world: &World) -> String {
         let process = machine.process.as_ref().map(|process| {
             let lag = process.shared.replication_lag();
             let raft = process.control.raft_status();
-            (process.incarnation, process.control.is_ready(), process.shared.map().version, lag, raft)
+            (
+                process.shared.data_bytes(),
+                process.incarnation,
+                process.control.is_ready(),
+                process.shared.map().version,
+                lag,
+                raft,
+            )
         });
         lines.push_str(&format!("  node {}: member {member:?}, process {process:?}\n", machine.id));
     }
@@ -209,32 +229,4 @@ fn add_operations(event_log: &mut Vec<String>, clients: &Clients, groups: &[KeyG
     event_log.extend(groups.iter().flat_map(KeyGroup::history).map(ToString::to_string));
     // Every line begins with its time, aligned to the right in ten columns.
     event_log.sort_by(|one, other| one.get(..10).cmp(&other.get(..10)));
-}
-
-/// Checks the history of every key and returns the violations.
-fn judge(clients: &Clients) -> Vec<String> {
-    let mut violations = Vec::new();
-    for key in clients.history.keys() {
-        let operations = clients.history.of(key);
-        let verdict = if Clients::is_counter(key) {
-            let last = operations.iter().rev().find_map(|operation| match operation.end {
-                End::Answered(_, Seen::Value(value)) => Some(value),
-                _ => None,
-            });
-            // Without a final read the run has already failed for another reason.
-            last.map_or(Ok(()), |last| counters::check(operations, last))
-        } else if ttl_keys::is_ttl_key(operations) {
-            ttl_keys::check(operations)
-        } else {
-            match linear::check(operations, linear::STEPS_MAX) {
-                Verdict::Linearizable => Ok(()),
-                Verdict::Violated => Err("no order of the operations explains the answers".to_owned()),
-                Verdict::Undecided => Err("the search for an order was given up".to_owned()),
-            }
-        };
-        if let Err(broken) = verdict {
-            violations.push(format!("{}: {broken}\n{}", name(key), history::show(operations)));
-        }
-    }
-    violations
 }

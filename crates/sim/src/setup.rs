@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::time::Duration;
+use stdx::stores::Compression;
+use store::eviction::Policy;
+use workload::DocumentOptions;
 
 /// One run.
 #[derive(Clone, Copy, Debug)]
@@ -30,16 +33,36 @@ pub struct Setup {
     pub fault_time: Duration,
     /// Longest a node waits for another to run a command.
     pub forward_timeout: Duration,
-    /// Nodes keep what they have on disk, and acknowledge nothing before it is there.
+    /// Nodes keep an append-only log.
     pub is_persistent: bool,
+    /// `appendfsync everysec` in place of `always`.
+    pub syncs_every_second: bool,
+    /// `acks insync` in place of `primary`.
+    pub waits_for_replicas: bool,
+    /// If set, nodes have a memory limit, and this policy.
+    pub eviction: Option<Policy>,
+    /// If set, further clients work on documents, which fill any limit.
+    pub documents: Option<DocumentOptions>,
+    /// The least one-way delay between nodes.
+    pub distance: Duration,
+    /// The cluster begins at the feature level of the last release, and holds it until it is finalized.
+    pub has_previous_level: bool,
+    /// A second cluster follows this one, and has faults of its own.
+    pub has_standby: bool,
+    /// Backups are taken throughout.
+    pub takes_backups: bool,
+    /// The name of the mix of faults.
+    pub faults: &'static str,
+    /// Every value counts as large, and is copied in parts.
+    pub has_small_parts: bool,
     /// The run starts by killing a node while another is busy; later pauses may be long commands or suspends.
     pub has_slow_nodes: bool,
     /// Raft groups take a snapshot every few entries, and processes die at writes of their Raft logs.
     pub crashes_in_raft: bool,
     /// If set, even short requests, replies and records travel in pieces, of this size.
     pub piece_bytes: Option<usize>,
-    /// `compression always`, even for values that it makes larger.
-    pub compresses: bool,
+    /// The directive. With `Always`, even values that it makes larger are compressed.
+    pub compression: Compression,
     /// All nodes have the same flags, with `bootstrap-expect`, and each knows only two others. One that loses
     /// its disk returns under its name, and no operator forgets the old member.
     pub is_unattended: bool,
@@ -64,7 +87,7 @@ pub struct Setup {
 }
 
 impl Setup {
-    /// The run that a campaign makes of `seed`, with at most `nodes` machines.
+    /// A plain cluster of at most `nodes` machines, which directed tests begin with. [`crate::Options`] add the rest.
     pub fn of_seed(seed: u64, nodes: usize) -> Setup {
         let drawn = stdx::hash::mix64(seed ^ 0x5e_ed);
         let more = stdx::hash::mix64(drawn);
@@ -86,7 +109,17 @@ impl Setup {
             has_slow_nodes: more.is_multiple_of(3),
             crashes_in_raft: (more >> 16).is_multiple_of(3),
             piece_bytes: (more >> 32).is_multiple_of(4).then_some(8),
-            compresses: (more >> 8).is_multiple_of(2),
+            compression: if (more >> 8).is_multiple_of(2) { Compression::Always } else { Compression::No },
+            syncs_every_second: false,
+            waits_for_replicas: true,
+            eviction: None,
+            documents: None,
+            distance: Duration::from_micros(20),
+            has_previous_level: false,
+            has_standby: false,
+            takes_backups: false,
+            faults: ["mixed", "network", "crashes"][(seed % 3) as usize],
+            has_small_parts: seed % 4 == 3,
             is_unattended: (more >> 48).is_multiple_of(5),
             skews_clocks: stdx::hash::mix64(more).is_multiple_of(3),
             has_strict_pipelines: (stdx::hash::mix64(more) >> 32).is_multiple_of(5),
@@ -98,6 +131,11 @@ impl Setup {
             site: 0,
             traces: false,
         }
+    }
+
+    /// Whether a write is on disk before it is acknowledged.
+    pub(crate) fn is_durable(&self) -> bool {
+        self.is_persistent && !self.syncs_every_second
     }
 
     /// False for a run that only measures time.
@@ -129,6 +167,12 @@ pub struct Report {
     pub anomalies: BTreeSet<workload::Anomaly>,
     /// Faults that were made.
     pub faults: usize,
+    /// The kinds of faults that had an effect.
+    pub struck: BTreeSet<String>,
+    /// What the documents' clients did.
+    pub documents: workload::DocumentFigures,
+    /// Keys that were evicted.
+    pub evictions: u64,
     /// Processes that were killed.
     pub crashes: usize,
     /// The violations that were found.

@@ -53,10 +53,11 @@ pub(crate) fn simulate(setup: Setup) -> Report {
 
 fn episode(run: &mut Run) -> Outcome {
     run.work(THINK_TIME_MAX)?;
-    let (site, count) = (run.pair.random.below(2) as usize, 2 + run.pair.random.below(2) as usize);
+    let (site, count) =
+        (run.pair.network.random.below(2) as usize, 2 + run.pair.network.random.below(2) as usize);
     let (flips, needs_full_sync) =
-        ([(); 2].map(|()| run.pair.random.chance(0.5)), run.pair.random.chance(0.3));
-    match run.pair.random.below(7) {
+        ([(); 2].map(|()| run.pair.network.random.chance(0.5)), run.pair.network.random.chance(0.3));
+    match run.pair.network.random.below(7) {
         0 => {
             if needs_full_sync {
                 force_full_sync(run)?;
@@ -86,12 +87,12 @@ fn episode(run: &mut Run) -> Outcome {
 fn plan_trouble(run: &mut Run, may_fail: [bool; 2]) {
     for site in (0..2).filter(|site| may_fail[*site]) {
         let any = run.any_host(site);
-        let host = run.runner(site).filter(|_| run.pair.random.chance(0.5)).unwrap_or(any);
-        let fault =
-            [Fault::Kill(host), Fault::Hang(host), Fault::Isolate(host)][run.pair.random.below(3) as usize];
+        let host = run.runner(site).filter(|_| run.pair.network.random.chance(0.5)).unwrap_or(any);
+        let fault = [Fault::Kill(host), Fault::Hang(host), Fault::Isolate(host)]
+            [run.pair.network.random.below(3) as usize];
         plan(run, fault, Fault::Repair(site));
     }
-    match run.pair.random.below(4) {
+    match run.pair.network.random.below(4) {
         0 => plan(run, Fault::StallLine, Fault::RepairLine),
         1 => plan(run, Fault::CutLine, Fault::RepairLine),
         _ => {}
@@ -112,7 +113,7 @@ fn force_full_sync(run: &mut Run) -> Outcome {
     run.work(Duration::from_secs(1))?;
     run.limit_backlog(run.source, node::Limits::default().backlog_bytes_max);
     run.inflict(Fault::RepairLine);
-    let is_loading = run.pair.random.chance(0.5);
+    let is_loading = run.pair.network.random.chance(0.5);
     let has_begun = |run: &mut Run| {
         if is_loading { run.state(standby).is_syncing } else { run.state(standby).is_in_full_sync() }
     };
@@ -222,7 +223,7 @@ fn recover(run: &mut Run) -> Outcome {
             return Err(format!("the standby has stopped: {:?}", run.state(standby).error));
         }
         let is_whole = run.audit(standby)?.is_some();
-        if stop == Stop::SourceLoss && is_whole && run.pair.random.chance(0.5) {
+        if stop == Stop::SourceLoss && is_whole && run.pair.network.random.chance(0.5) {
             promote(run, standby)?;
             run.until("the replaced site is fenced", |run| run.state(1 - standby).source.is_some())?;
         } else {

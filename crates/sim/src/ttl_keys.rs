@@ -1,7 +1,7 @@
 //! The TTL workload: keys that are written once with a TTL, and perhaps persisted before they expire.
 //!
 //! When exactly a key expires depends on clocks. But a key whose `PERSIST` succeeded must exist forever,
-//! whichever node is its primary by then.
+//! whichever node is its primary by then, unless it is evicted.
 
 use history::{Action, End, Operation, Seen};
 
@@ -19,7 +19,8 @@ pub(crate) fn check(operations: &[Operation]) -> Result<(), String> {
         End::Answered(_, seen) => Some((operation.action, seen)),
         _ => None,
     });
-    let stays = answers.clone().any(|answer| answer == (Action::Persist, Seen::Number(1)));
+    let is_evicted = operations.iter().any(|operation| operation.action == Action::Del);
+    let stays = !is_evicted && answers.clone().any(|answer| answer == (Action::Persist, Seen::Number(1)));
     match answers.rfind(|(action, _)| *action == Action::Get) {
         Some((_, Seen::Value(Some(last)))) if last != value => Err(format!("{last} was never written")),
         Some((_, Seen::Value(None))) if stays => Err("it was told to stay and is gone".to_owned()),

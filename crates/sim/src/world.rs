@@ -6,13 +6,17 @@
 mod busy;
 pub(crate) mod clients;
 pub(crate) mod connection;
-mod faults;
+mod documents;
+mod evictions;
+pub(crate) mod faults;
+mod followers;
 mod invariants;
 mod links;
 pub(crate) mod message_queue;
 mod multi_key;
 pub(crate) mod outage;
 mod skew;
+mod verdict;
 
 use self::clients::Clients;
 use self::invariants::Invariants;
@@ -22,8 +26,9 @@ use self::multi_key::MultiKeyClients;
 use crate::Setup;
 use crate::conditions::NetworkConditions;
 use crate::machine::{Machine, Standstill};
+use crate::platform::Evicted;
 use node::{Flush, SlabId, Worker};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use stdx::hash::mix64;
 use stdx::{Mono, NodeId, Random};
@@ -71,6 +76,8 @@ pub(crate) enum Event {
     MultiKeyClient(usize),
     /// Something breaks, or is repaired.
     Fault,
+    /// The standby runs, and bytes move to it and into backups.
+    Followers,
 }
 
 /// A hash over all that happens.
@@ -102,7 +109,14 @@ pub(crate) struct World {
     pub(crate) loaders: Vec<(connection::Connection, Vec<protocol::Value>)>,
     /// In a run that carries the bytes of its clients itself: what workers have written to them.
     pub(crate) client_output: Option<Vec<ClientOutput>>,
+    followers: Option<Box<followers::Followers>>,
+    evicted: Evicted,
+    /// By database.
+    pub(crate) evictions: BTreeMap<u8, u64>,
+    /// What the checkers of histories had found before the first fault that may cost acknowledged writes.
+    verdict_before_loss: Option<verdict::Verdict>,
     pub(crate) faults: usize,
+    pub(crate) struck: BTreeSet<String>,
     pub(crate) crashes: usize,
     pub(crate) makes_faults: bool,
     /// A node that is to be stopped as soon as an answer is on its way to it.
@@ -121,11 +135,12 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new(setup: Setup) -> World {
         let start = Mono(1_000_000_000);
+        let evicted = Evicted::default();
         let mut world = World {
             now: start,
             random: Random::seeded(setup.seed ^ setup.variation.rotate_left(32)),
             trace: Trace::default(),
-            machines: (0..setup.nodes).map(|index| Machine::new(index, start)).collect(),
+            machines: (0..setup.nodes).map(|index| Machine::new(index, &setup, &evicted, start)).collect(),
             conditions: NetworkConditions::fair(setup.nodes),
             links: Links::default(),
             messages: MessageQueue::default(),
@@ -134,7 +149,12 @@ impl World {
             invariants: Invariants::default(),
             loaders: Vec::new(),
             client_output: None,
+            followers: None,
+            evicted,
+            evictions: BTreeMap::new(),
+            verdict_before_loss: None,
             faults: 0,
+            struck: BTreeSet::new(),
             crashes: 0,
             makes_faults: false,
             stops_next: None,
@@ -183,6 +203,7 @@ impl World {
             Event::Burst { repeats } => self.burst(repeats),
             Event::MultiKeyClient(number) => self.multi_key_client(number),
             Event::Fault => self.fault(),
+            Event::Followers => self.step_followers(),
         }
     }
 
@@ -212,7 +233,7 @@ impl World {
     /// A one-way delay.
     pub(crate) fn delay(&mut self) -> Duration {
         let longest = self.conditions.delay_max.as_nanos() as u64;
-        Duration::from_nanos(20_000 + self.random.below(longest))
+        self.setup.distance + Duration::from_nanos(self.random.below(longest))
     }
 
     /// The worker at `place`, if that process runs and is not stopped; its clock shows the present.
@@ -245,7 +266,13 @@ impl World {
             wanted = worker.wanted_links();
         }
         worker.run_background_script();
-        let next = if worker.has_background_scripts() { local } else { worker.next_tick() };
+        // A server never waits with work left. Plain runs do, which delays pieces and long pipelines.
+        let goes_on = if self.setup.documents.is_some() {
+            worker.has_unfinished()
+        } else {
+            worker.has_background_scripts()
+        };
+        let next = if goes_on { local } else { worker.next_tick() };
         let (sent, replied) = take_output(worker);
         let next = machine.when(next, self.now);
         let process = machine.process.as_mut().expect("it has just had a turn");
@@ -254,6 +281,7 @@ impl World {
             *planned = Some(next);
             self.plan(next, Event::Turn { place, is_call: false });
         }
+        self.learn_of_evictions(place.node);
         for (key, bytes, closes) in sent {
             self.trace.note(&[2, place.node as u64, bytes.len() as u64]);
             self.send_bytes(place, key, bytes, closes);
@@ -350,6 +378,9 @@ impl World {
     /// A node's process is gone, and all that was in its memory.
     pub(crate) fn end_process(&mut self, node: usize) {
         self.log_event(&format!("the process of node {node} ends"));
+        if !self.setup.waits_for_replicas {
+            self.allow_loss();
+        }
         self.machines[node].crash(&mut self.random);
         self.lose_links(node);
         self.lose_clients(node);

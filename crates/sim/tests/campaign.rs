@@ -1,6 +1,6 @@
 //! The simulator in short: no seed violates anything.
 
-use sim::{Setup, run};
+use sim::{Options, Setup, run};
 
 /// Seeds of the short pass.
 const SEEDS: u64 = 12;
@@ -49,4 +49,20 @@ fn a_wrong_recovery_from_a_power_loss_is_found() {
     assert!(fails_with("seal-what-is-not-closed"));
     assert!(fails_with("discard-the-losing-copy"));
     assert!(fails_with("leave-the-last-seal-unsettled"));
+}
+
+#[test]
+fn a_bug_that_needs_two_options_is_found_when_they_meet() {
+    let fails_with = |name: Option<&'static str>, options: &str| {
+        let options = Options::of_seed(0).with(&format!("simplest,{options}")).expect("they exist");
+        let setup =
+            Setup { fault_time: std::time::Duration::from_secs(2), ..options.apply(Setup::of_seed(0, 3)) };
+        sim::run_with(setup, name.map(|name| sim::Bug { name, what: "" }).as_ref()).violations.join("\n")
+    };
+    let bug = Some("hide-evictions-from-followers");
+    let found = fails_with(bug, "maxmemory=allkeys,standby=yes");
+    assert!(found.contains("the standby does not become equal"), "{found}");
+    assert_eq!(fails_with(None, "maxmemory=allkeys,standby=yes"), "");
+    assert_eq!(fails_with(bug, "maxmemory=allkeys"), "");
+    assert_eq!(fails_with(bug, "standby=yes"), "");
 }

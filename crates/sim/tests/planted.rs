@@ -71,9 +71,9 @@ fn the_simulator_finds_its_planted_bugs() {
                     *hint = found;
                 }
                 Some(Hint { seed, variation, .. }) => {
-                    failures
-                        .lock()
-                        .push(format!("--seed {seed} --variation {variation} fails without {name} too"));
+                    failures.lock().push(format!(
+                        "--only plain --seed {seed} --variation {variation} fails without {name} too"
+                    ));
                 }
             }
         }

@@ -37,7 +37,8 @@ const NOT_IN_TESTS: &[&str] = &[
 /// A kind of simulated run, the simulator's options for it, and its number of seeds in each [`Tier`].
 /// The tests of `sim` run the first seeds of the kinds for which the quick tier has none.
 const SIMULATIONS: &[(&str, &[&str], [u32; 3])] = &[
-    ("simulated clusters", &["--require", "all-commands"], [0, 100, 500]),
+    ("clusters with drawn options", &[], [0, 20, 20]),
+    ("plain clusters", &["--only", "plain", "--require", "all-commands"], [0, 100, 500]),
     ("clusters whose clients never retry", &["--only", "failover"], [10, 50, 500]),
     ("clusters that lose power", &["--only", "power"], [10, 50, 50]),
     ("clusters with memory limits", &["--only", "memory"], [0, 0, 50]),

@@ -81,7 +81,7 @@ usage: cargo xtask COMMAND
                              long forms of the runs that search for faults
   campaign differential [--commands N] [--seed N] [--family NAME]..
                              five million random commands, every reply compared with redis-server
-  campaign sim [--seeds N] [--seed S] [--nodes N] [--bug NAME|all] | --scale N
+  campaign sim [--seeds N] [--seed S] [--nodes N] [--with OPTION=VALUE,...] [--bug NAME|all] | --scale N
                              a thousand simulated clusters with faults; or how soon a planted bug is found; or one large cluster
   campaign fuzz [TARGET]... [--runs N]
                              ten million inputs for each decoder, with libFuzzer

@@ -33,7 +33,7 @@ impl Limited {
             crashes_in_raft: false,
             piece_bytes: None,
             // The checkers count plain bytes.
-            compresses: false,
+            compression: stdx::stores::Compression::No,
             ..setup
         });
         world.machines.iter_mut().zip(limits).for_each(|(machine, limit)| machine.memory = (*limit, policy));

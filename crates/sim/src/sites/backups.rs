@@ -2,8 +2,9 @@
 
 use super::NODES;
 use super::ledger::{Keys, Ledger};
-use super::pair::{Client, Host, Pair};
-use commands::generic::payload::{RdbReader, Record};
+use super::pair::Pair;
+use crate::download::Download;
+use crate::network::Host;
 use node::{ProposalOutcome, Shared};
 use site::schedule::{Action, Draft, EARLIER_HISTORIES_MAX, Event, Name, Schedule, View};
 use std::collections::BTreeMap;
@@ -14,12 +15,10 @@ use stdx::Mono;
 const PERIOD_SECONDS: u64 = 3;
 const KEEP: u64 = 2;
 const TICK_PERIOD: Duration = Duration::from_millis(50);
-/// The line that announces a snapshot: `$EOF:`, a mark of 40 bytes, and its end.
-const HEAD_BYTES: usize = 47;
 
 /// The action of a schedule that takes time.
 enum Pending {
-    Save(Draft, Client),
+    Save(Draft, Download),
     Propose(mpsc::Receiver<ProposalOutcome>),
 }
 
@@ -80,9 +79,8 @@ impl Backups {
                         event = self.delete(&names, ledger).map(|()| Some(Event::Deleted))?;
                     }
                     Action::Save(draft) => {
-                        let mut client = Client::new(pair.connect(Host { site: self.site, node }, true));
-                        client.send("REPLCONF capa eof rdb-only 1;SYNC");
-                        driver.pending = Some(Pending::Save(draft, client));
+                        let download = Download::begin(&pair.network, Host { site: self.site, node });
+                        driver.pending = Some(Pending::Save(draft, download));
                     }
                     Action::Propose(change) => {
                         let (answer, outcome) = mpsc::channel();
@@ -105,16 +103,12 @@ impl Backups {
             Pending::Propose(outcome) => {
                 Some(Event::Proposed { is_agreed: outcome.try_recv().ok()? == ProposalOutcome::Agreed })
             }
-            Pending::Save(draft, client) => {
-                let bytes = client.received().strip_prefix(b"+OK\r\n")?.to_vec();
-                let is_refused = bytes.starts_with(b"-");
-                let keys = (client.is_closed || is_refused).then(|| keys_in(bytes.get(HEAD_BYTES..)?))?;
-                Some(Event::Saved(keys.ok_or_else(|| "it was not finished".to_owned()).map(|keys| {
-                    let name = draft.name(shared.map().history(), &shared.site(), keys.len() as u64);
-                    self.files.insert(name, keys);
-                    name
-                })))
-            }
+            Pending::Save(draft, download) => Some(Event::Saved(download.finish()?.map(|content| {
+                let keys: Keys = content.into_keys().map(|(_, key)| key).collect();
+                let name = draft.name(shared.map().history(), &shared.site(), keys.len() as u64);
+                self.files.insert(name, keys);
+                name
+            }))),
         }
     }
 
@@ -131,17 +125,5 @@ impl Backups {
             }
         }
         Ok(())
-    }
-}
-
-/// The keys of a backup; `None` if it is not whole.
-fn keys_in(backup: &[u8]) -> Option<Keys> {
-    let (mut reader, mut keys) = (RdbReader::of_backup(backup), Keys::new());
-    loop {
-        match reader.next_record().ok()? {
-            Record::Key { key, .. } => _ = keys.insert(key.escape_ascii().to_string()),
-            Record::End => return Some(keys),
-            _ => {}
-        }
     }
 }

@@ -4,7 +4,8 @@
 //! lacks a key has lost it, and a list that differs from the keys shows a change that was missed or applied twice.
 
 use super::NODES;
-use super::pair::{Client, Host, Pair};
+use super::pair::Pair;
+use crate::network::{Client, Host};
 use protocol::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -32,7 +33,10 @@ fn write_of(key: &str) -> Option<u64> {
 }
 
 fn any_host(pair: &mut Pair) -> Host {
-    Host { site: pair.random.below(2) as usize, node: pair.random.below(NODES as u64) as usize }
+    Host {
+        site: pair.network.random.below(2) as usize,
+        node: pair.network.random.below(NODES as u64) as usize,
+    }
 }
 
 /// A client that writes to whichever site takes it.
@@ -97,15 +101,16 @@ impl Ledger {
             let Some(think_time_max) = self.think_time_max.filter(|_| now >= writer.next_at) else {
                 continue;
             };
-            writer.next_at = now + Duration::from_nanos(pair.random.below(think_time_max.as_nanos() as u64));
+            writer.next_at =
+                now + Duration::from_nanos(pair.network.random.below(think_time_max.as_nanos() as u64));
             let (client, _) = writer.connection.get_or_insert_with(|| {
                 let host = any_host(pair);
-                (Client::new(pair.connect(host, false)), host)
+                (Client::new(pair.network.connect(host, false)), host)
             });
             self.writes += 1;
             let (write, [a, b]) = (self.writes, keys_of(self.writes));
             let value: String =
-                (0..VALUE_BYTES / 16).map(|_| format!("{:016x}", pair.random.next_u64())).collect();
+                (0..VALUE_BYTES / 16).map(|_| format!("{:016x}", pair.network.random.next_u64())).collect();
             let lines = format!(
                 "MULTI;SET {a} {value};SET {b} v EX 99999;APPEND list{} {write},;EXEC",
                 write % LISTS
@@ -123,9 +128,9 @@ impl Ledger {
                 _ => {}
             }
         } else if pair.now() >= self.auditor.next_at {
-            let pause = Duration::from_nanos(pair.random.below(AUDIT_PAUSE_MAX.as_nanos() as u64));
+            let pause = Duration::from_nanos(pair.network.random.below(AUDIT_PAUSE_MAX.as_nanos() as u64));
             let host = any_host(pair);
-            let mut client = Client::new(pair.connect(host, false));
+            let mut client = Client::new(pair.network.connect(host, false));
             let count = client.send(AUDIT);
             let awaited = Some((client, host.site, count, self.held[host.site].clone()));
             self.auditor = Auditor { awaited, next_at: pair.now() + pause };

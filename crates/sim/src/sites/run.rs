@@ -3,8 +3,9 @@
 use super::NODES;
 use super::backups::Backups;
 use super::ledger::{AUDIT, Keys, Ledger};
-use super::pair::{Client, Host, Pair, port_of};
+use super::pair::Pair;
 use crate::failover::has_voters;
+use crate::network::{Client, Host, port_of};
 use crate::run::is_settled;
 use crate::setup::Setup;
 use commands::site::Site;
@@ -73,7 +74,7 @@ impl Run {
                 piece_bytes: usual.piece_bytes.and(Some(PIECE_BYTES)),
                 forward_timeout: Duration::from_secs(5),
                 is_persistent: usual.is_persistent || usual.skews_clocks,
-                loses_power: !usual.is_persistent && usual.skews_clocks,
+                syncs_every_second: !usual.is_persistent && usual.skews_clocks,
                 is_unattended: false,
                 crashes_in_raft: false,
                 has_slow_nodes: false,
@@ -82,7 +83,7 @@ impl Run {
         };
         let mut pair = Pair::new([0, 1].map(setup_of));
         let mut backups = Backups::default();
-        backups.site = pair.random.below(2) as usize;
+        backups.site = pair.network.random.below(2) as usize;
         let (ledger, planned, excuses, event_log, logged) = Default::default();
         Run { pair, ledger, backups, source: 0, planned, excuses, event_log, logged }
     }
@@ -96,11 +97,11 @@ impl Run {
     }
 
     pub(super) fn draw(&mut self, most: Duration) -> Duration {
-        Duration::from_nanos(self.pair.random.below(most.as_nanos() as u64))
+        Duration::from_nanos(self.pair.network.random.below(most.as_nanos() as u64))
     }
 
     pub(super) fn any_host(&mut self, site: usize) -> Host {
-        Host { site, node: self.pair.random.below(NODES as u64) as usize }
+        Host { site, node: self.pair.network.random.below(NODES as u64) as usize }
     }
 
     /// The newest agreed state that any running node of a site has.
@@ -117,7 +118,7 @@ impl Run {
 
     pub(super) fn inflict(&mut self, fault: Fault) {
         self.log(&format!("{fault:?}"));
-        let (sites, line) = (&mut self.pair.sites, &mut self.pair.line);
+        let (sites, line) = (&mut self.pair.sites, &mut self.pair.network.line);
         sites[0].faults += 1;
         match fault {
             Fault::Kill(Host { site, node }) if sites[site].machines[node].process.is_some() => {
@@ -145,15 +146,15 @@ impl Run {
         // A standby that has lost some of its keys shows none until it has all again.
         self.excuses[site] = Excuse {
             last_copies: !setup.is_persistent,
-            keys: if is_source { !setup.is_persistent } else { setup.loses_power && is_total },
-            torn_writes: is_source && (!setup.is_persistent || setup.loses_power && !is_total),
+            keys: if is_source { !setup.is_persistent } else { setup.syncs_every_second && is_total },
+            torn_writes: is_source && (!setup.is_persistent || setup.syncs_every_second && !is_total),
         };
-        if setup.loses_power && is_source {
+        if setup.syncs_every_second && is_source {
             self.ledger.power_losses[site].push(now);
             // Nothing stops a standby from going back to a cut with its source.
             self.ledger.power_losses[1 - site].extend(is_total.then_some(now));
         }
-        self.backups.power_losses.extend((setup.loses_power && is_total).then_some(now));
+        self.backups.power_losses.extend((setup.syncs_every_second && is_total).then_some(now));
     }
 
     pub(super) fn step(&mut self) -> Outcome {
@@ -225,7 +226,7 @@ impl Run {
 
     /// The reply to the last of some commands; `None` if the connection breaks.
     pub(super) fn ask(&mut self, host: Host, lines: &str) -> Outcome<Option<Value>> {
-        let mut client = Client::new(self.pair.connect(host, false));
+        let mut client = Client::new(self.pair.network.connect(host, false));
         let (count, mut replies) = (client.send(lines), None);
         self.until(&format!("{host:?} answers {lines:.60}"), |_| {
             replies = client.replies(count);
@@ -238,7 +239,9 @@ impl Run {
     pub(super) fn order(&mut self, site: usize, line: &str) -> Outcome<Outcome> {
         let running = (0..NODES).filter(|node| self.pair.sites[site].machines[*node].process.is_some());
         let running: Vec<usize> = running.collect();
-        let node = running.get(self.pair.random.below(NODES as u64) as usize % running.len().max(1)).copied();
+        let node = running
+            .get(self.pair.network.random.below(NODES as u64) as usize % running.len().max(1))
+            .copied();
         let reply = match self.ask(Host { site, node: node.unwrap_or(0) }, line)? {
             Some(Value::Error(text)) => Err(text.escape_ascii().to_string()),
             Some(_) => Ok(()),

@@ -2,10 +2,10 @@
 
 mod promotion;
 
-use super::pair::{Client, Host, port_of};
 use super::run::{Fault, Outcome, Run};
 use super::*;
 use crate::machine::index_of;
+use crate::network::{Client, Host, port_of};
 use protocol::Value;
 use stdx::planted::fails_with;
 
@@ -23,13 +23,13 @@ enum Log {
 fn linked(log: Log) -> Run {
     let mut run = Run::new(Setup::of_seed(1, NODES));
     for world in &mut run.pair.sites {
-        (world.setup.is_persistent, world.setup.loses_power, world.setup.workers) =
+        (world.setup.is_persistent, world.setup.syncs_every_second, world.setup.workers) =
             (log != Log::Off, log == Log::EverySecond, 1);
         world.setup.piece_bytes = None;
     }
-    (run.pair.line.delay, run.pair.line.bytes_per_step, run.backups.site) =
+    (run.pair.network.line.delay, run.pair.network.line.bytes_per_step, run.backups.site) =
         (Duration::from_millis(5), 1 << 16, 0);
-    run.pair.load_bytes_per_step = 1 << 16;
+    run.pair.network.load_bytes_per_step = 1 << 16;
     assert_eq!(run.begin(), Ok(()), "{}", run.event_log.join("\n"));
     run
 }
@@ -49,8 +49,9 @@ fn at(site: usize, node: usize) -> Host {
 }
 
 fn fill(run: &mut Run, keys: std::ops::Range<u64>, bytes: usize) -> Outcome {
-    let mut value =
-        || (0..bytes / 16).map(|_| format!("{:016x}", run.pair.random.next_u64())).collect::<String>();
+    let mut value = || {
+        (0..bytes / 16).map(|_| format!("{:016x}", run.pair.network.random.next_u64())).collect::<String>()
+    };
     let lines: Vec<String> = keys.map(|it| format!("SET filler{it} {}", value())).collect();
     run.order(run.source, &lines.join(";"))?
 }
@@ -103,6 +104,22 @@ fn random_episodes_lose_nothing() {
 }
 
 #[test]
+fn a_source_without_a_lineage_is_judged_by_the_keys_of_all_its_nodes() -> Outcome {
+    let mut run = Run::new(Setup::of_seed(1, NODES));
+    let source = &mut run.pair.sites[0].setup;
+    (source.has_previous_level, source.is_persistent) = (true, false);
+    run.begin()?;
+    fill(&mut run, 0..1_000, 16)?;
+    await_size(&mut run)?;
+    overrun(&mut run, |run| fill(run, 1_000..1_100, 16))?;
+    await_size(&mut run)?;
+    run.ledger.think_time_max = None;
+    super::restart(&mut run, 0, NODES)?;
+    run.until("the standby stops", |run| run.state(1).stop == Some(Stop::SourceLoss))?;
+    require(size_of(&mut run, at(1, 0))? > Some(1_100), "it keeps its keys")
+}
+
+#[test]
 fn a_switch_waits_for_a_stalled_line_and_needs_no_copy() {
     check(Log::Off, |run| {
         for is_failover in [false, true] {
@@ -143,7 +160,8 @@ fn switch_beside(trouble: impl FnOnce(&mut Run, Host) -> Outcome) {
         run.ledger.think_time_max = None;
         let runner = run.runner(0).ok_or("no node leads")?;
         let host = at(0, (runner.node + 1) % NODES);
-        let mut clients: Vec<Client> = (0..12).map(|_| Client::new(run.pair.connect(host, false))).collect();
+        let mut clients: Vec<Client> =
+            (0..12).map(|_| Client::new(run.pair.network.connect(host, false))).collect();
         run.work(SECOND / 10)?;
         trouble(run, host)?;
         for (number, client) in clients.iter_mut().enumerate() {
@@ -193,7 +211,7 @@ fn a_switch_waits_for_writes_in_flight() {
         let mut keys = (0..100).map(|it| format!("late{it}"));
         let key = keys.find(|it| primary_of(it).map(index_of) == Some(primary)).ok_or("it is no primary")?;
         let (mut client, until) =
-            (Client::new(run.pair.connect(at(0, host), false)), run.pair.now() + SECOND);
+            (Client::new(run.pair.network.connect(at(0, host), false)), run.pair.now() + SECOND);
         run.pair.sites[0].hold_links(host, primary, until);
         client.send(&format!("SET {key} v"));
         run.work(SECOND / 100)?;
@@ -289,7 +307,7 @@ fn a_read_that_has_waited_through_a_loss_at_the_standby_sees_no_part() {
         });
         let mut clients = Vec::new();
         for line in reads {
-            let mut client = Client::new(run.pair.connect(at(1, 2), false));
+            let mut client = Client::new(run.pair.network.connect(at(1, 2), false));
             client.send(&line);
             clients.push(client);
         }
@@ -305,7 +323,7 @@ fn a_write_in_flight_during_a_change_of_role_keeps_its_ttl() {
         run.ledger.think_time_max = None;
         run.order(1, "REPLICAOF NO ONE")??;
         let (mut client, until) =
-            (Client::new(run.pair.connect(at(1, 0), false)), run.pair.now() + SECOND / 2);
+            (Client::new(run.pair.network.connect(at(1, 0), false)), run.pair.now() + SECOND / 2);
         (1..NODES).for_each(|node| run.pair.sites[1].hold_links(0, node, until));
         let each = |line: &str| (0..8).map(|it| line.replace('#', &it.to_string())).collect::<Vec<_>>();
         let count = client.send(&format!("MULTI;{};EXEC", each("SET late# v EX 1000").join(";")));
@@ -322,7 +340,7 @@ fn a_write_in_flight_during_a_change_of_role_keeps_its_ttl() {
 #[test]
 fn a_loss_behind_the_greeting_ends_the_feed() {
     check(Log::Off, |run| {
-        let mut client = Client::new(run.pair.connect(at(0, 2), false));
+        let mut client = Client::new(run.pair.network.connect(at(0, 2), false));
         let own = run.pair.shared(at(1, 0)).and_then(|it| it.greeting()).ok_or("no greeting")?;
         client.send(&format!(
             "REPLCONF site {};REPLCONF capa eof standby 7",
@@ -343,7 +361,7 @@ fn a_promotion_during_a_full_sync_keeps_all_keys() {
             fill(run, 0..300, 512)?;
             await_size(run)?;
             // The load has to outlast the second for which a promotion waits for its source anyway.
-            (run.pair.line.bytes_per_step, run.pair.load_bytes_per_step) = (512, 128);
+            (run.pair.network.line.bytes_per_step, run.pair.network.load_bytes_per_step) = (512, 128);
             overrun(run, |_| Ok(()))?;
             if is_loading {
                 run.until("the keys are deleted", |run| {
@@ -414,7 +432,7 @@ fn a_command_that_fails_at_the_standby_stops_it() {
         let mut blocks = Vec::new();
         commands::server::sync::SyncOptions { standby: Some(1), ..Default::default() }
             .write(&stream, &mut blocks);
-        run.pair.inject(&blocks);
+        run.pair.network.inject(&blocks);
         require(
             run.within(3 * SECOND, |run| run.state(1).stop == Some(Stop::Diverged))?,
             "the standby stops",
@@ -434,10 +452,10 @@ fn a_source_that_returns_after_a_takeover_refuses_writes_and_keeps_its_keys() {
         run.kill_together(0, NODES);
         promote(run, 1)?;
         let promoted_at = run.pair.now();
-        (run.pair.line.delay, run.ledger.think_time_max) = (SECOND / 10, Some(SECOND / 20));
+        (run.pair.network.line.delay, run.ledger.think_time_max) = (SECOND / 10, Some(SECOND / 20));
         run.inflict(Fault::RepairLine);
         run.inflict(Fault::Repair(0));
-        let mut early = Client::new(run.pair.connect(at(0, 1), false));
+        let mut early = Client::new(run.pair.network.connect(at(0, 1), false));
         early.send("SET early v");
         run.heal(0)?;
         run.until("the first write is answered", |_| !early.received().is_empty())?;
@@ -463,7 +481,7 @@ fn a_node_that_returns_long_before_its_quorum_still_asks_its_standby() {
         require(run.order(0, "SET k v")?.is_err_and(|it| it.starts_with("CLUSTERDOWN")), "no write hangs")?;
         // The first address of the standby is silent.
         run.inflict(Fault::Hang(at(1, 0)));
-        (run.pair.line.delay, run.ledger.think_time_max) = (SECOND * 3 / 5, Some(SECOND / 20));
+        (run.pair.network.line.delay, run.ledger.think_time_max) = (SECOND * 3 / 5, Some(SECOND / 20));
         run.inflict(Fault::Repair(0));
         while run.state(0).source.is_none() {
             require(run.ask(at(0, 0), "SET k v")?.is_some_and(|it| it.is_error()), "it takes no write")?;
@@ -479,7 +497,7 @@ fn a_source_that_starts_waits_only_briefly_for_a_silent_standby() {
         run.inflict(Fault::StallLine);
         restart(run, 0, NODES)?;
         let waits = |run: &mut Run| run.pair.shared(at(0, 0)).is_some_and(|it| it.may_be_replaced());
-        let mut client = Client::new(run.pair.connect(at(0, 0), false));
+        let mut client = Client::new(run.pair.network.connect(at(0, 0), false));
         client.send("SET k v");
         require(waits(run) && run.within(2 * SECOND, |run| !waits(run))?, "it waits, and gives up")?;
         require(run.within(SECOND / 5, |_| client.received() == b"+OK\r\n")?, "the write goes on")

@@ -116,6 +116,15 @@ impl Clients {
         key < COUNTERS
     }
 
+    /// A node has evicted this key, which may be one of theirs. That is a `DEL` in doubt, since a failover may undo it.
+    pub(super) fn note_eviction(&mut self, evicted: &str, now: Mono) {
+        let number = evicted.trim_start_matches(char::is_alphabetic).parse().ok();
+        if let Some(key) = number.filter(|key| *key < self.keys_made && name(*key) == evicted) {
+            self.history.begin(key, self.sessions.len(), Action::Del, now);
+            *self.doubts.entry(key).or_default() += 1;
+        }
+    }
+
     fn choose(&mut self, random: &mut Random) -> (usize, Action) {
         if random.chance(WRITTEN_ONCE) {
             return self.choose_once(random);
@@ -359,6 +368,7 @@ impl World {
             Err(error) => match error.split(' ').next() {
                 // A script that invalidates locks all keys, so these clients can get BUSY too.
                 Some("TRYAGAIN" | "CLUSTERDOWN" | "EXECABORT" | "BUSY") => End::Refused,
+                Some("OOM") if self.setup.eviction.is_some() => End::Refused,
                 Some("INDOUBT") => {
                     clients.in_doubt += 1;
                     *clients.doubts.entry(entry.key).or_default() += 1;

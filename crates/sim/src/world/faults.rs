@@ -32,7 +32,7 @@ const RAFT_WRITES_MAX: u64 = 6;
 
 /// A kind of fault, or of repair.
 #[derive(Clone, Copy, Debug)]
-enum Fault {
+pub(super) enum Fault {
     /// A node is cut off from all others.
     Isolate,
     /// One direction between two nodes is cut.
@@ -65,6 +65,8 @@ enum Fault {
     Blackout,
     /// A node leaves on purpose.
     Leave,
+    /// The operator raises the feature level.
+    Finalize,
     /// A node that is down is started.
     Start,
     /// The network is repaired and all processes resume.
@@ -72,26 +74,50 @@ enum Fault {
 }
 
 /// Fault mixes; a fault's weight is how often it is listed. A narrow mix explores its faults more deeply.
-const MIXES: &[&[Fault]] = {
+const MIXES: &[(&str, &[Fault])] = {
     use Fault::{
-        Blackout, Break, CutOneWay, Delay, Isolate, Jump, Kill, KillShort, Leave, Lose, RepairAll, Sever,
-        Slow, Split, Start, Stop, StopShort, Wipe,
+        Blackout, Break, CutOneWay, Delay, Finalize, Isolate, Jump, Kill, KillShort, Leave, Lose, RepairAll,
+        Sever, Slow, Split, Start, Stop, StopShort, Wipe,
     };
     &[
-        &[
-            Isolate, CutOneWay, Sever, Split, Break, Slow, Lose, Stop, StopShort, Kill, Kill, KillShort,
-            Wipe, Leave, Start, Start, RepairAll, RepairAll,
-        ],
-        &[
-            Isolate, Isolate, Isolate, Delay, Delay, CutOneWay, CutOneWay, Sever, Split, Break, Slow, Lose,
-            Stop, Jump, Start, RepairAll, RepairAll, RepairAll,
-        ],
-        &[
-            StopShort, Kill, Kill, KillShort, Wipe, Blackout, Start, Start, Start, Start, Break, Slow, Jump,
-            Leave, RepairAll,
-        ],
+        ("none", &[Start]),
+        (
+            "all",
+            &[
+                Isolate, CutOneWay, Sever, Split, Break, Slow, Delay, Lose, Jump, Stop, StopShort, Kill,
+                KillShort, Wipe, Blackout, Leave, Finalize, Start, Start, Start, Start, RepairAll, RepairAll,
+                RepairAll,
+            ],
+        ),
+        (
+            "mixed",
+            &[
+                Isolate, CutOneWay, Sever, Split, Break, Slow, Lose, Stop, StopShort, Kill, Kill, KillShort,
+                Wipe, Leave, Start, Start, RepairAll, RepairAll,
+            ],
+        ),
+        (
+            "network",
+            &[
+                Isolate, Isolate, Isolate, Delay, Delay, CutOneWay, CutOneWay, Sever, Split, Break, Slow,
+                Lose, Stop, Jump, Start, RepairAll, RepairAll, RepairAll,
+            ],
+        ),
+        (
+            "crashes",
+            &[
+                StopShort, Kill, Kill, KillShort, Wipe, Blackout, Start, Start, Start, Start, Break, Slow,
+                Jump, Leave, RepairAll,
+            ],
+        ),
     ]
 };
+
+/// The kinds of faults, as a report names those that have struck.
+pub(crate) fn names() -> impl Iterator<Item = String> {
+    let all = MIXES.iter().flat_map(|(_, mix)| *mix);
+    all.filter(|it| !matches!(it, Fault::Start | Fault::RepairAll)).map(|it| format!("{it:?}"))
+}
 
 impl World {
     /// Starts injecting faults.
@@ -111,9 +137,25 @@ impl World {
         }
         self.faults += 1;
         let (a, b) = (self.any_node(), self.any_node());
-        let mix = MIXES[(self.setup.seed % MIXES.len() as u64) as usize];
+        let (_, mix) = MIXES.iter().find(|it| it.0 == self.setup.faults).expect("a run names a mix");
         let fault = mix[self.random.below(mix.len() as u64) as usize];
         self.log_event(&format!("{fault:?} {a} {b}"));
+        if self.inflict(fault, a, b) {
+            self.note_struck(fault);
+        }
+        self.forget_wiped();
+        let pause = Duration::from_nanos(self.random.below(PAUSE_MAX.as_nanos() as u64));
+        self.plan(self.now + pause, Event::Fault);
+        self.plan_burst_before(self.now + pause);
+    }
+
+    pub(super) fn note_struck(&mut self, fault: Fault) {
+        self.struck.insert(format!("{fault:?}"));
+    }
+
+    /// Returns whether the fault has had an effect yet. It may lack a victim, or go beyond the guarantees.
+    fn inflict(&mut self, fault: Fault, a: usize, b: usize) -> bool {
+        let (crashes, is_awake) = (self.crashes, self.machines[a].awake().is_some());
         match fault {
             Fault::Isolate => {
                 let late = (0..self.machines.len()).find(|node| !self.conditions.lateness(*node).is_zero());
@@ -147,11 +189,15 @@ impl World {
             Fault::Kill => self.kill(a),
             Fault::KillShort => self.kills_next = true,
             Fault::Wipe => self.wipe(a),
-            Fault::Blackout if self.setup.is_persistent => {
-                (0..self.machines.len()).for_each(|node| self.kill(node));
+            Fault::Blackout if self.setup.is_persistent && self.has_all_disks() => {
+                if self.setup.syncs_every_second {
+                    self.allow_loss();
+                }
+                (0..self.machines.len()).for_each(|node| self.crash(node));
             }
             Fault::Blackout => {}
-            Fault::Leave => self.leave(a),
+            Fault::Leave => return self.leave(a),
+            Fault::Finalize => return self.finalize(a),
             Fault::Start => {
                 let missing = self.machines.iter().position(|machine| machine.process.is_none());
                 self.start_missing(1);
@@ -159,10 +205,13 @@ impl World {
             }
             Fault::RepairAll => self.repair_all(),
         }
-        self.forget_wiped();
-        let pause = Duration::from_nanos(self.random.below(PAUSE_MAX.as_nanos() as u64));
-        self.plan(self.now + pause, Event::Fault);
-        self.plan_burst_before(self.now + pause);
+        match fault {
+            Fault::Kill | Fault::Wipe | Fault::Blackout => self.crashes > crashes,
+            Fault::CutOneWay | Fault::Sever | Fault::Break => a != b,
+            Fault::Stop => is_awake,
+            Fault::StopShort | Fault::KillShort => false,
+            _ => true,
+        }
     }
 
     /// The process may die at one of its next Raft log writes; a fresh one is installing a snapshot then.
@@ -219,7 +268,13 @@ impl World {
 
     /// Ends a process if what it holds is safe elsewhere.
     pub(crate) fn kill(&mut self, node: usize) {
-        if self.machines[node].process.is_some() && self.is_safe_elsewhere(node) {
+        if self.is_safe_elsewhere(node) {
+            self.crash(node);
+        }
+    }
+
+    fn crash(&mut self, node: usize) {
+        if self.machines[node].process.is_some() {
             self.trouble(node);
             self.crashes += 1;
             self.end_process(node);
@@ -236,9 +291,7 @@ impl World {
         let may =
             has_voters && !self.is_changing() && self.wiped.is_none() && self.has_healthy_replicas(node);
         if self.machines[node].process.is_some() && may {
-            self.trouble(node);
-            self.crashes += 1;
-            self.end_process(node);
+            self.crash(node);
             self.machines[node].wipe();
             self.wiped = Some(id);
         }
@@ -267,10 +320,11 @@ impl World {
     }
 
     pub(crate) fn is_safe_elsewhere(&self, node: usize) -> bool {
-        if !self.setup.is_persistent {
-            return self.has_healthy_replicas(node);
-        }
-        // After a disk loss, another failure is one too many until the map reflects the loss.
+        if self.setup.is_durable() { self.has_all_disks() } else { self.has_healthy_replicas(node) }
+    }
+
+    /// After a disk loss, another failure is one too many until the map reflects the loss.
+    fn has_all_disks(&self) -> bool {
         let map = &self.invariants.newest;
         !map.assignments.iter().flat_map(|assignment| &assignment.in_sync).any(|other| self.is_gone(*other))
     }
@@ -326,14 +380,27 @@ impl World {
     }
 
     /// Makes a node leave the cluster, if enough others stay.
-    fn leave(&mut self, node: usize) {
+    fn leave(&mut self, node: usize) -> bool {
         let serving = self.invariants.newest.members.values().filter(|member| member.is_alive()).count();
-        let Some(process) = self.machines[node].awake().filter(|_| serving > 3) else { return };
+        let Some(process) = self.machines[node].awake().filter(|_| serving > 3) else { return false };
         let control = process.control.clone();
         process.leave_requests.push(process.runtime.spawn(async move {
             // Refused while the node is no member at present; then it stays.
             let _ = control.leave().await;
         }));
+        true
+    }
+
+    /// Asks a node to raise the feature level, if that is held back.
+    fn finalize(&mut self, node: usize) -> bool {
+        let is_held = self.invariants.newest.feature_level() < cluster::FeatureLevel::LATEST;
+        let Some(process) = self.machines[node].awake().filter(|_| is_held) else { return false };
+        let control = process.control.clone();
+        process.runtime.spawn(async move {
+            // Refused while a member is silent; then the level stays.
+            let _ = control.finalize().await;
+        });
+        true
     }
 
     /// Resumes all stopped processes and repairs the network.

@@ -33,7 +33,7 @@ pub(crate) struct Invariants {
 }
 
 impl Invariants {
-    fn report(&mut self, violation: String) {
+    pub(super) fn report(&mut self, violation: String) {
         if self.violations.len() < KEPT_MAX && !self.violations.contains(&violation) {
             self.violations.push(violation);
         }
@@ -88,6 +88,11 @@ impl World {
         if self.invariants.newest.version != known.version {
             let changes = changes(&known, &self.invariants.newest);
             self.log_event(&changes);
+            if !self.setup.waits_for_replicas
+                && self.invariants.newest.members.values().any(|it| !it.is_alive())
+            {
+                self.allow_loss();
+            }
         }
         if !self.setup.has_clients() || self.now.since(self.invariants.looked_at) < LOOKS {
             return;
@@ -139,6 +144,9 @@ fn content(shared: &Shared, partition: PartitionId) -> Vec<String> {
         Err(missing) => return vec![format!("{missing:?}")],
     };
     let effects = pieces.iter().flat_map(|piece| effect::decode(piece));
+    // Replicas learn only roughly when keys were used.
+    let effects =
+        effects.filter(|it| !matches!(it, Ok(effect::Effect::Transaction { id: effect::USES_ID, .. })));
     let mut effects: Vec<String> = effects.map(|effect| format!("{effect:?}")).collect();
     effects.sort_unstable();
     effects

@@ -133,6 +133,7 @@ impl World {
         if self.stops_next == Some(to) && matches!(content, Content::Answer { .. }) {
             self.stops_next = None;
             self.stop(to);
+            self.note_struck(super::faults::Fault::StopShort);
         }
         self.messages.in_flight.push(Message { sent: self.now, due, from, to, content });
     }

@@ -12,9 +12,11 @@ use node::SlabId;
 use protocol::Value;
 use std::time::Duration;
 use stdx::Mono;
-use workload::{Client, CommandLine, Timed, Violation, Workload, Workloads};
+use workload::{Client, CommandLine, Documents, Timed, Violation, Workload, Workloads};
 
 const CLIENTS: usize = 7;
+/// Further clients in a run with documents.
+const DOCUMENT_CLIENTS: usize = 2;
 /// Clients from this one on run the cache-aside workload.
 const FIRST_CACHE_ASIDE: usize = 5;
 /// Their numbers in a trace begin here, after those of the single-key clients.
@@ -57,7 +59,9 @@ pub(crate) struct MultiKeyClients {
     /// All clients run the time workload, whether or not the others are idle.
     pub(crate) runs_timed: bool,
     pub(crate) timed: Timed,
-    pub(crate) timed_violations: Vec<Violation>,
+    pub(crate) documents: Documents,
+    /// Of the time workload and the documents.
+    pub(crate) violations: Vec<Violation>,
     /// How often a clock was set for it.
     pub(crate) skews: u64,
 }
@@ -65,12 +69,15 @@ pub(crate) struct MultiKeyClients {
 impl MultiKeyClients {
     pub(crate) fn new(setup: &Setup) -> MultiKeyClients {
         MultiKeyClients {
-            sessions: (0..CLIENTS).map(|_| Session::default()).collect(),
+            sessions: (0..CLIENTS + setup.documents.map_or(0, |_| DOCUMENT_CLIENTS))
+                .map(|_| Session::default())
+                .collect(),
             workloads: Workloads::new(!setup.seed, setup.one_slot_share),
             workload: Workload::Generic,
             runs_timed: false,
             timed: Timed::new(setup.seed),
-            timed_violations: Vec::new(),
+            documents: Documents::new(setup.seed, setup.documents.unwrap_or_default()),
+            violations: Vec::new(),
             skews: 0,
         }
     }
@@ -108,17 +115,16 @@ impl MultiKeyClients {
 }
 
 impl World {
-    /// Creates the store and the functions that the workloads use, and plans the first burst.
-    pub(crate) fn begin_multi_key_clients(&mut self, limit: Duration) -> Result<(), String> {
+    /// Creates the store and the functions that the workloads use.
+    pub(crate) fn prepare_workloads(&mut self, limit: Duration) -> Result<(), String> {
         match self.call(0, workload::create_store(), limit)? {
             Value::Simple(_) => {}
             other => return Err(format!("STORE CREATE was answered {other:?}")),
         }
         match self.call(0, workload::load_library(), limit)? {
-            Value::Bulk(_) => self.plan(self.now, Event::Burst { repeats: true }),
-            other => return Err(format!("FUNCTION LOAD was answered {other:?}")),
+            Value::Bulk(_) => Ok(()),
+            other => Err(format!("FUNCTION LOAD was answered {other:?}")),
         }
-        Ok(())
     }
 
     /// Plans a burst that is in progress when a fault happens at `at`.
@@ -138,7 +144,7 @@ impl World {
             self.skew(node);
         }
         self.multi_key.workload = Workload::any(&mut self.random);
-        for number in 0..CLIENTS {
+        for number in 0..self.multi_key.sessions.len() {
             let session = &self.multi_key.sessions[number];
             let is_free = session.awaited == 0;
             if is_free && are_idle {
@@ -150,6 +156,7 @@ impl World {
                 self.multi_key.sessions[number].connection = self.connect_anywhere();
             }
             let most = match number {
+                CLIENTS.. => BURST_OPERATIONS_MAX,
                 _ if self.multi_key.runs_timed => TIMED_OPERATIONS_MAX,
                 ..FIRST_CACHE_ASIDE => BURST_OPERATIONS_MAX,
                 _ => CACHE_OPERATIONS_MAX,
@@ -175,6 +182,7 @@ impl World {
         {
             session.operations_left -= 1;
             let pipeline = match number {
+                CLIENTS.. => clients.documents.begin(client.number, self.now),
                 _ if clients.runs_timed => vec![clients.timed.begin(client, moment)],
                 ..FIRST_CACHE_ASIDE => clients.workloads.begin(client, clients.workload, self.now),
                 _ => clients.workloads.begin_cache_aside(client, self.now),
@@ -189,6 +197,9 @@ impl World {
             self.deliver(place, key, bytes);
             if is_request && std::mem::take(&mut self.kills_next) {
                 self.kill(place.node);
+                if self.machines[place.node].process.is_none() {
+                    self.note_struck(super::faults::Fault::KillShort);
+                }
             }
         }
     }
@@ -207,9 +218,13 @@ impl World {
         if session.awaited > 0 && session.replies.len() == session.awaited && !session.is_outside_workloads {
             session.awaited = 0;
             let replies = std::mem::take(&mut session.replies);
-            if clients.timed.awaits(FIRST_NUMBER + number) {
+            if number >= CLIENTS {
                 clients
-                    .timed_violations
+                    .violations
+                    .extend(clients.documents.receive(FIRST_NUMBER + number, &replies, self.now).err());
+            } else if clients.timed.awaits(FIRST_NUMBER + number) {
+                clients
+                    .violations
                     .extend(clients.timed.receive(FIRST_NUMBER + number, &replies[0], moment).err());
             } else if let Some(next) = clients.workloads.receive(FIRST_NUMBER + number, &replies, self.now) {
                 clients.write(number, &next, self.now);
@@ -224,7 +239,7 @@ impl World {
 
     /// The process of a node has ended, and its connections with it.
     pub(crate) fn lose_multi_key_clients(&mut self, node: usize) {
-        for number in 0..CLIENTS {
+        for number in 0..self.multi_key.sessions.len() {
             if self.multi_key.client(number).is_some_and(|client| client.node == node) {
                 self.multi_key.lose_connection(number, self.now);
             }
@@ -284,16 +299,27 @@ impl World {
 
     /// Sends one command to a node and waits for the reply. No client may have an operation in flight.
     fn call(&mut self, node: usize, command: CommandLine, limit: Duration) -> Result<Value, String> {
-        let silent = format!("node {node} does not answer {}", command[0]);
+        Ok(self.call_all(node, &[command], limit)?.remove(0))
+    }
+
+    /// Like [`World::call`], for a pipeline.
+    pub(super) fn call_all(
+        &mut self,
+        node: usize,
+        pipeline: &[CommandLine],
+        limit: Duration,
+    ) -> Result<Vec<Value>, String> {
+        let silent = format!("node {node} does not answer {:.200}", pipeline.concat().join(" "));
         self.disconnect(0);
         let connection = Some(self.connect_to(node).ok_or(&silent)?);
         self.multi_key.sessions[0] = Session { connection, is_outside_workloads: true, ..Session::default() };
-        self.multi_key.write(0, &[command], self.now);
+        self.multi_key.write(0, pipeline, self.now);
         self.multi_key_client(0);
-        self.until(limit, |world| !world.multi_key.sessions[0].replies.is_empty());
-        let reply = self.multi_key.sessions[0].replies.pop();
+        let is_answered =
+            self.until(limit, |world| world.multi_key.sessions[0].replies.len() == pipeline.len());
+        let replies = std::mem::take(&mut self.multi_key.sessions[0].replies);
         self.disconnect(0);
-        reply.ok_or(silent)
+        is_answered.then_some(replies).ok_or(silent)
     }
 
     fn plan_multi_key_client(&mut self, number: usize) {

@@ -113,10 +113,16 @@ impl World {
         self.plan(self.now, Event::Burst { repeats: true });
         self.until(LOAD, |_| false);
         self.log_event(&format!("outage: {ending:?} {order:?}, then the disk of node {victim} is {harm:?}"));
+        if self.setup.syncs_every_second {
+            self.allow_loss();
+        }
         self.end_all(ending, &order)?;
 
         let machine = &mut self.machines[victim];
+        let has_last_copy = self.invariants.newest.iter().any(|(_, held)| held.in_sync == [machine.id]);
         match (harm, backup) {
+            // The nodes that stopped last had no room for second copies.
+            _ if has_last_copy && self.setup.eviction.is_some() => {}
             (Harm::Old, Some(backup)) => backup.restore(machine),
             (Harm::Lost, _) => {
                 self.wiped = Some(machine.id);

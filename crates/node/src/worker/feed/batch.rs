@@ -125,6 +125,8 @@ impl<'a> Batch<'a> {
                         self.flushed.insert(db);
                         changes.extract_if(first.., |earlier| earlier.db == db).for_each(drop);
                     }
+                    Some(Effect::Remove { cause: effect::Cause::Evicted, .. })
+                        if stdx::planted("hide-evictions-from-followers") => {}
                     Some(Effect::Remove { db, key, .. }) => changes.push(Change::new(db, key, None, true)),
                     Some(it) => {
                         let key = it.key().unwrap_or_default();

@@ -60,7 +60,7 @@ fn a_node_that_has_just_started_does_not_take_its_cluster_for_promoted() {
 fn a_repeated_promotion_is_answered_only_when_it_has_ended() {
     check(Log::Off, |run| {
         run.inflict(Fault::CutLine);
-        let mut first = Client::new(run.pair.connect(at(1, 0), false));
+        let mut first = Client::new(run.pair.network.connect(at(1, 0), false));
         first.send("REPLICAOF NO ONE");
         run.work(SECOND / 4)?;
         require(run.state(1).is_promoting, "it waits for the source")?;
