@@ -25,8 +25,10 @@ const MODES: [&str; 5] = ["plain", "memory", "failover", "power", "sites"];
 const SHOWN_MAX: usize = 3;
 /// One in this many seeds runs twice, to check the determinism that debugging a violation depends on.
 const REPEATED_EVERY: u64 = 20;
-/// A run takes some seconds. One that takes this long loops while simulated time stands still.
-const RUN_TIME_MAX: Duration = Duration::from_secs(180);
+/// A run takes about a second. One that takes this long loops while simulated time stands still.
+const RUN_TIME_MAX: Duration = Duration::from_secs(60);
+/// The limit for a run with drawn options, which may fill a cache and copy it to a second cluster.
+const FILLED_RUN_TIME_MAX: Duration = Duration::from_secs(180);
 
 #[derive(Default)]
 struct Arguments {
@@ -212,11 +214,12 @@ impl Total {
 
 /// Runs one seed. If that does not end, names it and ends the program: a thread cannot be stopped.
 fn run_watched(setup: Setup) -> Report {
+    let limit = if setup.documents.is_some() { FILLED_RUN_TIME_MAX } else { RUN_TIME_MAX };
     let (sender, receiver) = std::sync::mpsc::channel();
     std::thread::scope(|scope| {
         scope.spawn(move || sender.send(run_with(setup, None)).is_ok());
-        receiver.recv_timeout(RUN_TIME_MAX).unwrap_or_else(|_| {
-            println!("seed {}: the run has not ended after {RUN_TIME_MAX:?}", setup.seed);
+        receiver.recv_timeout(limit).unwrap_or_else(|_| {
+            println!("seed {}: the run has not ended after {limit:?}", setup.seed);
             std::process::exit(1)
         })
     })
