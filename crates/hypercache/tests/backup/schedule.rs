@@ -40,6 +40,8 @@ fn scheduled(size: usize, location: &Path, keep: &str) -> Vec<Process> {
 
 /// Waits until so many backups have begun and ended.
 fn wait_backups(node: &Process, count: usize) {
+    // The field appears as 0 when the first backup is planned, which is not the end of one.
+    wait_until(node, |it| !info(it, "scheduled_backup_last_time").is_empty());
     for _ in 0..=count {
         let before = info(node, "scheduled_backup_last_time");
         wait_until(node, |it| info(it, "scheduled_backup_last_time") != before);
