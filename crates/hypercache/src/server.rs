@@ -290,6 +290,7 @@ impl Server {
         }
         let http_done = http_runtime.spawn(http_api::serve(http, secured, self.http_state(), http_closes));
         let local = site::start(shared, config, threads.handle())?;
+        process::executable::release_pages();
         announce(config, node.ports);
         // Not only once the cluster is ready: the first of several nodes would block its own start.
         systemd::notify("READY=1");

@@ -6,6 +6,7 @@ pub mod allocator;
 pub mod command_line;
 pub mod console;
 pub mod critical_thread;
+pub mod executable;
 #[cfg(target_os = "linux")]
 mod huge_pages;
 pub mod logging;

@@ -26,6 +26,7 @@ const UNFINISHED: &[&str] = &[
 const UNSAFE_MODULES: &[&str] = &[
     "crates/instructions/src/entropy.rs",
     "crates/process/src/allocator.rs",
+    "crates/process/src/executable.rs",
     "crates/process/src/huge_pages.rs",
     "crates/process/src/usage.rs",
     "crates/net/src/io/poll/aio.rs",
