@@ -3,7 +3,7 @@
 //! A log says that cuts are void only behind their records, so such a partition is replayed a second time.
 
 use cluster::map::VoidCuts;
-use effect::{Effect, SEAL_ID, Seal, VOID_ID};
+use effect::{Effect, Metadata, Seal};
 use persistence::RecoverySink;
 use std::collections::{BTreeMap, BTreeSet};
 use stdx::{PartitionId, Seq};
@@ -54,10 +54,10 @@ impl<S: RecoverySink> RecoverySink for CutFilter<'_, S> {
 
     fn snapshot_chunk(&mut self, partition: PartitionId, seq: Seq, effects: &[u8]) -> bool {
         match effect::decode(effects).next() {
-            Some(Ok(Effect::Transaction { id: SEAL_ID, record })) => {
+            Some(Ok(Effect::Metadata { kind: Metadata::Seal, record })) => {
                 Seal::decode(record).map(|seal| self.found.seal = seal.max(self.found.seal)).is_some()
             }
-            Some(Ok(Effect::Transaction { id: VOID_ID, record })) => {
+            Some(Ok(Effect::Metadata { kind: Metadata::VoidCuts, record })) => {
                 self.in_void_cut.remove(&partition);
                 let voids = self.found.voids.entry(partition).or_default();
                 effect::words(record)

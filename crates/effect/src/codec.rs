@@ -4,7 +4,7 @@
 //! own. An unknown tag is corruption: a node never applies what it does not understand.
 
 use crate::varint::{Reader, write_bytes, write_varint};
-use crate::{Attributes, Cause, Corrupt, Effect, Elements, Hashes, JsonSplice, Kind, stream_codec};
+use crate::{Attributes, Cause, Corrupt, Effect, Elements, Hashes, JsonSplice, Kind, Metadata, stream_codec};
 use stdx::Wall;
 use stdx::limits::BULK_BYTES_MAX;
 
@@ -111,13 +111,13 @@ pub(crate) fn encode(out: &mut Vec<u8>, effect: &Effect<'_>) {
             write_bytes(out, key);
             elements.encode(out);
         }
-        Effect::Transaction { ref id, record } => write_transaction(out, id, record),
+        Effect::Transaction { ref id, record } => write_record(out, id, record),
         Effect::SpliceJson { db, key, ref splice } => encode_json(out, db, key, splice),
         _ => encode_rare(out, effect),
     }
 }
 
-/// Attributes, invalidations and values in parts, or else an effect on a filter.
+/// Attributes, invalidations, metadata and values in parts, or else an effect on a filter.
 #[inline(never)]
 fn encode_rare(out: &mut Vec<u8>, effect: &Effect<'_>) {
     match *effect {
@@ -135,6 +135,7 @@ fn encode_rare(out: &mut Vec<u8>, effect: &Effect<'_>) {
             out.extend_from_slice(&[REMOVE_PREFIX, db]);
             write_bytes(out, prefix);
         }
+        Effect::Metadata { kind, record } => kind.write(out, record),
         Effect::Stage { db, effects } => {
             out.extend_from_slice(&[STAGE, db]);
             write_bytes(out, effects);
@@ -157,14 +158,8 @@ fn encode_json(out: &mut Vec<u8>, db: u8, key: &[u8], splice: &JsonSplice<'_>) {
     splice.encode(key, out);
 }
 
-/// The length of an encoded [`Effect::Transaction`] with this record.
-#[inline]
-pub fn transaction_len(record: &[u8]) -> usize {
-    2 + 16 + (record.len() | 1).ilog2() as usize / 7 + 1 + record.len()
-}
-
-/// Appends an [`Effect::Transaction`].
-pub fn write_transaction(out: &mut Vec<u8>, id: &[u8; 16], record: &[u8]) {
+/// Appends an [`Effect::Transaction`], or with a reserved id an [`Effect::Metadata`].
+pub(crate) fn write_record(out: &mut Vec<u8>, id: &[u8; 16], record: &[u8]) {
     out.extend_from_slice(&[TRANSACTION, 0]);
     out.extend_from_slice(id);
     write_bytes(out, record);
@@ -297,7 +292,13 @@ fn decode_one<'a>(reader: &mut Reader<'a>) -> Result<Effect<'a>, Corrupt> {
         PERSIST => Effect::ExpireAt { db, key: reader.bytes()?, at: None },
         FLUSH => Effect::Flush { db },
         TRANSACTION if db != 0 => return Err(reader.corrupt("transaction record in a database")),
-        TRANSACTION => Effect::Transaction { id: reader.array()?, record: reader.bytes()? },
+        TRANSACTION => {
+            let (id, record) = (reader.array()?, reader.bytes()?);
+            match Metadata::of_id(&id) {
+                Some(kind) => Effect::Metadata { kind, record },
+                None => Effect::Transaction { id, record },
+            }
+        }
         SET_ATTRIBUTES..=SET_ATTRIBUTES_DEFAULT_TTL => decode_of_tags(reader, tag, db)?,
         SET_FILTER..=LOAD_FILTER => decode_of_filter(reader, tag, db)?,
         STAGE..=INSTALL_EXPIRING => decode_of_parts(reader, tag, db)?,
@@ -509,8 +510,8 @@ mod tests {
         check(Effect::Transaction { id, record: b"" }, b"\x18\0sixteen bytes id\0");
         for len in [0, 127, 128, 16_383, 16_384] {
             let mut out = Vec::new();
-            write_transaction(&mut out, &id, &vec![0; len]);
-            assert_eq!(transaction_len(&out[..len]), out.len());
+            Metadata::Cut.write(&mut out, &vec![0; len]);
+            assert_eq!(Metadata::encoded_len(&out[..len]), out.len());
         }
     }
 

@@ -225,6 +225,13 @@ pub enum Effect<'a> {
         /// An encoded [`crate::TransactionRecord`]; empty if the partition has none any more.
         record: &'a [u8],
     },
+    /// States something about the partition as a whole. No key changes.
+    Metadata {
+        /// What the record holds.
+        kind: crate::Metadata,
+        /// The content, in the form that its kind has.
+        record: &'a [u8],
+    },
     /// Changes staged values: large ones that are built in parts, and that no command sees. No key changes.
     Stage {
         /// The database that they are meant for.
@@ -293,7 +300,7 @@ pub enum Cause {
 }
 
 impl<'a> Effect<'a> {
-    /// The database it changes; 0 for [`Effect::Transaction`], which changes none.
+    /// The database it changes; 0 for [`Effect::Transaction`] and [`Effect::Metadata`], which change none.
     pub fn db(&self) -> u8 {
         match *self {
             Effect::SetString { db, .. }
@@ -319,7 +326,7 @@ impl<'a> Effect<'a> {
             | Effect::Load { db, .. }
             | Effect::Install { db, .. }
             | Effect::Flush { db } => db,
-            Effect::Transaction { .. } => 0,
+            Effect::Transaction { .. } | Effect::Metadata { .. } => 0,
         }
     }
 
@@ -339,7 +346,7 @@ impl<'a> Effect<'a> {
             Effect::Remove { .. } | Effect::DropElements { .. } | Effect::Flush { .. } => true,
             Effect::SpliceJson { splice, .. } => splice.only_removes(),
             Effect::SpliceList { elements, .. } => elements.is_empty(),
-            Effect::Transaction { record, .. } => record.is_empty(),
+            Effect::Transaction { record, .. } | Effect::Metadata { record, .. } => record.is_empty(),
             _ => self.is_invalidation(),
         }
     }
@@ -352,7 +359,10 @@ impl<'a> Effect<'a> {
 
     /// Whether it changes any key.
     pub fn changes_keys(&self) -> bool {
-        !matches!(self, Effect::Transaction { .. } | Effect::Stage { .. } | Effect::Load { .. })
+        !matches!(
+            self,
+            Effect::Transaction { .. } | Effect::Metadata { .. } | Effect::Stage { .. } | Effect::Load { .. }
+        )
     }
 
     /// Whether it changes a filter or a JSON document in place, and so needs all of the value.
@@ -393,7 +403,8 @@ impl<'a> Effect<'a> {
             | Effect::RemovePrefix { .. }
             | Effect::Stage { .. }
             | Effect::Load { .. }
-            | Effect::Transaction { .. } => None,
+            | Effect::Transaction { .. }
+            | Effect::Metadata { .. } => None,
         }
     }
 
@@ -415,7 +426,8 @@ impl<'a> Effect<'a> {
             Effect::Remove { cause: Cause::Expired | Cause::Invalidated, .. }
             | Effect::Stage { .. }
             | Effect::Load { .. }
-            | Effect::Transaction { .. } => false,
+            | Effect::Transaction { .. }
+            | Effect::Metadata { .. } => false,
             Effect::ChangeStream { change, .. } => matches!(
                 change,
                 StreamChange::Append { .. } | StreamChange::Delete { .. } | StreamChange::Trim { .. }

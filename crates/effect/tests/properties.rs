@@ -54,7 +54,7 @@ impl Owned {
             },
             15 => Effect::ChangeStream { db, key, change: self.change(words) },
             16 => Effect::ExpireFields { db, key, at: self.at.map(Wall), fields: Elements::words(words) },
-            17 => Effect::Transaction { id: u128::from(self.offset).to_le_bytes(), record: &self.bytes },
+            17 => Effect::Transaction { id: (!u128::from(self.offset)).to_le_bytes(), record: &self.bytes },
             18 => {
                 let (path, part) = self.bytes.as_chunks();
                 let (revision, index) = (self.at.unwrap_or_default(), self.offset as u32);

@@ -585,7 +585,10 @@ impl State {
 fn note_uncommitted(primary: &Primary, store: &Partition, uncommitted: &mut VecDeque<(u64, u8, u64)>) {
     for (seq, effects) in primary.unconfirmed().iter() {
         let is_data = |it: &effect::Effect<'_>| {
-            !matches!(it, effect::Effect::Transaction { id: effect::COMPLETIONS_ID | effect::CUT_ID, .. })
+            !matches!(
+                it,
+                effect::Effect::Metadata { kind: effect::Metadata::Completions | effect::Metadata::Cut, .. }
+            )
         };
         for effect in effect::decode(effects).flatten().filter(is_data) {
             let hash = effect.key().map_or(commands::context::TOUCHED_ALL, |key| store.hash(key));

@@ -272,10 +272,9 @@ impl Partition {
             Effect::Stage { db, effects } => return self.stage(db, effects),
             Effect::Load { db, effects } => return self.load(db, effects),
             Effect::Install { .. } => self.install(effect, at, moment),
-            Effect::Transaction { id: effect::USES_ID, record } => self.take_uses(record),
-            Effect::Transaction { id, record } => {
-                self.transactions.set(id, record);
-            }
+            Effect::Metadata { kind: effect::Metadata::KeyUses, record } => self.take_uses(record),
+            Effect::Metadata { kind, record } => self.transactions.set_metadata(kind, record),
+            Effect::Transaction { id, record } => self.transactions.set(id, record),
             _ => {
                 if let (Some((kind, change)), Some(key)) = (Change::of(effect), effect.key()) {
                     let database = self.databases.get_or_create(effect.db(), self.hash_seed);

@@ -111,6 +111,7 @@ impl<'o> Translator<'o> {
             | Effect::InvalidateTag { .. }
             | Effect::RemovePrefix { .. }
             | Effect::Transaction { .. }
+            | Effect::Metadata { .. }
             | Effect::Stage { .. }
             | Effect::Load { .. }
             | Effect::Install { .. } => {}

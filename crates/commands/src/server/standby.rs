@@ -6,7 +6,7 @@ use crate::host::Host;
 use crate::site::{Address, Awaited, Consent, Site, Stop, Switch};
 use crate::table::{KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Run, WriteCtx};
-use effect::{Cause, Effect, POSITION_ID};
+use effect::{Cause, Effect, Metadata};
 use protocol::Reply;
 
 /// The reply to a write.
@@ -248,7 +248,7 @@ fn replay(ctx: &mut WriteCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) {
         (DELETES, []) => {}
         (b"POSITION", []) => return reply.bulk(ctx.partition_of(key).standby_position()),
         (b"POSITION", &[record]) => {
-            ctx.emit_exactly(key, Effect::Transaction { id: POSITION_ID, record });
+            ctx.emit_exactly(key, Effect::Metadata { kind: Metadata::StandbyPosition, record });
             // This ends the WATCH of a node that was following before.
             ctx.emit_exactly(key, Effect::Remove { db, key, cause: Cause::Deleted });
         }

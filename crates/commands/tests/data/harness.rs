@@ -530,7 +530,9 @@ fn render_effect(effect: &Effect<'_>) -> String {
         }
         Effect::RemovePrefix { db, prefix } => format!("invalidate-prefix {db} {}", quote(prefix)),
         Effect::Flush { db } => format!("flush {db}"),
-        Effect::Stage { .. } | Effect::Load { .. } | Effect::Install { .. } => format!("{effect:?}"),
+        Effect::Stage { .. } | Effect::Load { .. } | Effect::Install { .. } | Effect::Metadata { .. } => {
+            format!("{effect:?}")
+        }
         Effect::Transaction { id, record } => format!("transaction {} {}", quote(id), brief(record)),
     }
 }

@@ -84,13 +84,13 @@ fn write_cuts_fixture() {
     let record = |cut, key: &[u8]| {
         let mut record = RecordBuilder::new();
         record.push(&Effect::SetString { db: 0, key, value: b"v", expire_at: None });
-        record.push(&Effect::Transaction { id: effect::POSITION_ID, record: b"1 1 ff 7 0" });
-        record.extend(&effect::note(effect::CUT_ID, &[cut]));
+        record.push(&Effect::Metadata { kind: effect::Metadata::StandbyPosition, record: b"1 1 ff 7 0" });
+        record.extend(&effect::Metadata::Cut.encode_words(&[cut]));
         record
     };
     let notes = [
         effect::Seal { cut: 5, settled: 1, is_last: false, boot: 7 }.encode(),
-        effect::note(effect::VOID_ID, &[5, 9]),
+        effect::Metadata::VoidCuts.encode_words(&[5, 9]),
     ];
     write("cuts", &record(5, b"saved"), &record(6, b"void"), &notes);
 }

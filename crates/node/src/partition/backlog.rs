@@ -4,7 +4,7 @@
 
 use super::State;
 use crate::wire::feed::{Entry, split_words};
-use effect::{Effect, RecordBuilder, STORES_VERSION_ID, TransactionRecord};
+use effect::{Effect, Metadata, RecordBuilder, TransactionRecord};
 use smallvec::SmallVec;
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
@@ -12,8 +12,6 @@ use stdx::prefetch::prefetch_address;
 use stdx::{Mono, planted};
 use store::Partition;
 
-/// Only on links: a whole backlog. Its three numbers come first, then its entries, and open transactions with cut 0.
-const BACKLOG_ID: [u8; 16] = *b"hypercache:feed ";
 /// A new replica gets at most the latest so many bytes, since writes wait behind them.
 const SENT_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// A longer buffer is not kept for the next record.
@@ -103,8 +101,8 @@ impl Backlog {
         let mut out = std::mem::take(&mut self.scratch);
         for effect in &effects {
             match *effect {
-                Effect::Transaction { id: STORES_VERSION_ID, .. } => out.push(effect),
-                Effect::Transaction { id, record } if effect::is_transaction(id) => {
+                Effect::Metadata { kind: Metadata::StoresVersion, .. } => out.push(effect),
+                Effect::Transaction { id, record } => {
                     self.note_transaction(id, record, &mut entry);
                 }
                 _ => {}
@@ -218,13 +216,13 @@ impl Backlog {
     /// At a replica: the backlog that a record brings, if it does.
     #[inline]
     pub(super) fn sent_in(effects: &[u8]) -> Option<Box<Backlog>> {
-        (effects.get(super::watched_keys::RECORD_ID_BYTES)? == BACKLOG_ID)
-            .then(|| Backlog::decode(effects))?
+        Metadata::Backlog.may_begin(effects).then(|| Backlog::decode(effects))?
     }
 
+    /// Three numbers come first, then the entries, and open transactions with cut 0.
     #[cold]
     fn decode(effects: &[u8]) -> Option<Box<Backlog>> {
-        let Ok(Effect::Transaction { id: BACKLOG_ID, record }) = effect::decode(effects).next()? else {
+        let Ok(Effect::Metadata { kind: Metadata::Backlog, record }) = effect::decode(effects).next()? else {
             return None;
         };
         let ([after, whole_json, bytes_max], entries) = split_words(record)?;
@@ -257,7 +255,7 @@ impl State {
     pub(super) fn log_backlog(&mut self, now: Mono) {
         let Some(backlog) = &self.backlog else { return };
         let mut record = Vec::new();
-        effect::write_transaction(&mut record, &BACKLOG_ID, &backlog.encode());
+        Metadata::Backlog.write(&mut record, &backlog.encode());
         self.log_with(Some(&record), now);
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use effect::{COMPLETIONS_ID, write_transaction};
+use effect::Metadata;
 use stdx::{Mono, planted};
 
 use crate::base::{Completion, RequestId, RequestSet};
@@ -143,8 +143,8 @@ impl State {
             [&ALL, &millis.to_le_bytes(), &self.completions.bytes[..self.completions.logged_len]].concat();
         self.log(now);
         if let Role::Primary(primary) = &mut self.role {
-            primary.extend_last(effect::transaction_len(&all), |log| {
-                write_transaction(log, &COMPLETIONS_ID, &all);
+            primary.extend_last(Metadata::encoded_len(&all), |log| {
+                Metadata::Completions.write(log, &all);
             });
         }
     }
@@ -157,8 +157,8 @@ impl State {
         if let Role::Primary(primary) = &mut self.role
             && !planted("complete-without-replicas")
         {
-            primary.extend_last(effect::transaction_len(new), |log| {
-                write_transaction(log, &COMPLETIONS_ID, new);
+            primary.extend_last(Metadata::encoded_len(new), |log| {
+                Metadata::Completions.write(log, new);
             });
         }
     }

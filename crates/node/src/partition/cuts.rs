@@ -1,7 +1,7 @@
 //! The cut of each record, and up to which cut a primary's records are confirmed.
 
 use super::{Role, State};
-use effect::{CUT_ID, Effect};
+use effect::{Effect, Metadata};
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 use stdx::{Mono, Wall};
@@ -26,7 +26,7 @@ impl State {
             self.meter.last_mark.fetch_max(cut, Relaxed);
         }
         let bytes = mark.map(u64::to_le_bytes);
-        let effect = Effect::Transaction { id: CUT_ID, record: bytes.as_ref().map_or(&[], |it| it) };
+        let effect = Effect::Metadata { kind: Metadata::Cut, record: bytes.as_ref().map_or(&[], |it| it) };
         self.store.apply(&effect, 0, Wall(0));
         if self.record.bytes().len() <= replication::RECORDS_BYTES_MAX {
             return self.record.push(&effect);

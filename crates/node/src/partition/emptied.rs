@@ -28,7 +28,7 @@ impl State {
             self.record.push(&flush);
             self.touched.push(Touched::by(&flush, ALL_KEYS));
         }
-        let version = Effect::Transaction { id: effect::STORES_VERSION_ID, record: &due.to_le_bytes() };
+        let version = Effect::Metadata { kind: effect::Metadata::StoresVersion, record: &due.to_le_bytes() };
         self.store.apply(&version, 0, wall);
         self.record.push(&version);
         self.log(now);

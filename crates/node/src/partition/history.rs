@@ -7,7 +7,7 @@
 use crate::base::TransactionId;
 use crate::partition::{ALL_KEYS, State};
 use commands::context::Touched;
-use effect::{Effect, SCRIPT_TIME_ID};
+use effect::{Effect, Metadata};
 use std::collections::VecDeque;
 use stdx::{Clock, Wall, planted};
 
@@ -171,8 +171,8 @@ impl State {
 
     /// Adds the latest time to the next record, for the partition's next primary.
     fn record_script_time(&mut self) {
-        let effect = Effect::Transaction {
-            id: SCRIPT_TIME_ID,
+        let effect = Effect::Metadata {
+            kind: Metadata::ScriptTime,
             record: &self.branches.history.latest_us.to_le_bytes(),
         };
         self.store.apply(&effect, 0, Wall(0));

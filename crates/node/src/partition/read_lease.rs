@@ -97,12 +97,12 @@ fn unconfirmed_keys(follower: &Follower, store: &Partition) -> Option<u64> {
         bytes_left = bytes_left.checked_sub(effects.len())?;
         effects_left = effects_left.checked_sub(usize::from(effects.is_empty()))?;
         for effect in effect::decode(effects) {
-            if let Ok(Effect::Transaction { id: effect::COMPLETIONS_ID, .. }) = effect {
+            if let Ok(Effect::Metadata { kind: effect::Metadata::Completions, .. }) = effect {
                 break;
             }
             effects_left = effects_left.checked_sub(1)?;
             match effect.ok()? {
-                Effect::Transaction { .. } | Effect::Stage { .. } => {}
+                Effect::Transaction { .. } | Effect::Metadata { .. } | Effect::Stage { .. } => {}
                 effect => buckets |= bucket(store.hash(effect.key()?)),
             }
         }

@@ -162,9 +162,10 @@ fn apply_until_completions<'e>(
 ) -> Option<(&'e [u8], &'e [u8])> {
     for effect in effect::decode(effects) {
         let effect = effect.ok()?;
-        if let Effect::Transaction { id: effect::COMPLETIONS_ID, record } = effect {
+        if let Effect::Metadata { kind: effect::Metadata::Completions, record } = effect {
             let is_last = record.as_ptr_range().end == effects.as_ptr_range().end;
-            return is_last.then(|| (&effects[..effects.len() - effect::transaction_len(record)], record));
+            return is_last
+                .then(|| (&effects[..effects.len() - effect::Metadata::encoded_len(record)], record));
         }
         let hash = effect.key().map_or(0, |key| store.hash(key));
         if planted("invalidate-without-replicas") && effect.is_invalidation() {
@@ -215,7 +216,7 @@ impl ChunkSource for Chunks<'_> {
 
     fn append_unordered(&mut self, effects: &mut Vec<u8>) {
         let mut records = RecordBuilder::new();
-        self.store.records().for_each(|(id, record)| records.push(&Effect::Transaction { id, record }));
+        self.store.records().for_each(|effect| records.push(&effect));
         effects.extend_from_slice(records.bytes());
     }
 

@@ -42,7 +42,8 @@ struct Backfill {
 
 /// `effects` without those on these databases, also within prepare records.
 pub(crate) fn without(databases: DatabaseSet, effects: &[u8]) -> Cow<'_, [u8]> {
-    let has_database = |effect: &Effect<'_>| !matches!(effect, Effect::Transaction { .. });
+    let has_database =
+        |effect: &Effect<'_>| !matches!(effect, Effect::Transaction { .. } | Effect::Metadata { .. });
     let is_omitted = |effect: &Effect<'_>| has_database(effect) && databases.contains(effect.db());
     let all = || effect::decode(effects).flatten();
     if databases.is_empty() || all().all(|effect| has_database(&effect) && !is_omitted(&effect)) {
@@ -51,7 +52,6 @@ pub(crate) fn without(databases: DatabaseSet, effects: &[u8]) -> Cow<'_, [u8]> {
     let mut kept = RecordBuilder::new();
     for effect in all().filter(|effect| !is_omitted(effect)) {
         if let Effect::Transaction { id, record } = effect
-            && effect::is_transaction(id)
             && let Ok(TransactionRecord { participants, prepared: Some(inner) }) =
                 TransactionRecord::decode(record)
         {

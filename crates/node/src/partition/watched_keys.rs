@@ -11,16 +11,12 @@
 
 use crate::partition::{ALL_KEYS, State};
 use commands::context::Touched;
-use effect::{Effect, INVALIDATED, RecordBuilder};
+use effect::{Effect, INVALIDATED, Metadata, RecordBuilder};
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use stdx::{Epoch, Mono, Seq, Wall, planted};
 use store::Partition;
 
-/// The id of the [`Effect::Transaction`] that carries changes of the table. It is alone in its record.
-const RECORD_ID: [u8; 16] = *b"hypercache:watch";
-/// Where the id is in such a record.
-pub(super) const RECORD_ID_BYTES: std::ops::Range<usize> = 2..18;
 const CHANGE_BYTES: usize = 26;
 const RECORD_CHANGES_MAX: usize = 1_024;
 /// Sweeps, one a second, that a key outlives without a renewal. That covers a late worker, a broken link and
@@ -129,7 +125,7 @@ impl Watches {
     /// At a replica: takes a record of the primary, and returns the effects that are for the store.
     #[inline]
     pub(crate) fn follow<'e>(&mut self, seq: Seq, effects: &'e [u8], store: &Partition) -> &'e [u8] {
-        if effects.get(RECORD_ID_BYTES) == Some(&RECORD_ID[..]) && self.take_changes(effects) {
+        if Metadata::WatchedKeys.may_begin(effects) && self.take_changes(effects) {
             return &[];
         }
         if !self.is_empty() {
@@ -141,7 +137,9 @@ impl Watches {
     /// False if the record is not about the table after all.
     #[cold]
     fn take_changes(&mut self, effects: &[u8]) -> bool {
-        let Some(Ok(Effect::Transaction { id: RECORD_ID, record })) = effect::decode(effects).next() else {
+        let Some(Ok(Effect::Metadata { kind: Metadata::WatchedKeys, record })) =
+            effect::decode(effects).next()
+        else {
             return false;
         };
         self.is_replicated = true;
@@ -260,7 +258,7 @@ impl State {
             let mut encoded = Vec::new();
             let mut record = RecordBuilder::new();
             some.iter().for_each(|change| change.encode(&mut encoded));
-            record.push(&Effect::Transaction { id: RECORD_ID, record: &encoded });
+            record.push(&Effect::Metadata { kind: Metadata::WatchedKeys, record: &encoded });
             self.log_with(Some(record.bytes()), now);
         }
     }

@@ -57,7 +57,7 @@ pub(crate) enum Message<'a> {
     Grant(Grant),
     /// Encoded [`Read`]s.
     Reads(&'a [u8]),
-    /// From a primary: effects that say when keys were used ([`effect::USES_ID`]).
+    /// From a primary: effects that say when keys were used ([`effect::Metadata::KeyUses`]).
     Accesses(PartitionId, &'a [u8]),
 }
 

@@ -49,10 +49,17 @@ impl Book {
         let pages = self.pages.lock();
         let effects = pages.get(&partition)?.effects.iter().flat_map(|it| effect::decode(it));
         let ids = effects.filter_map(|effect| match effect.expect("no node logs a corrupt effect") {
-            effect::Effect::Transaction { id, .. } if effect::is_transaction(id) => Some(id),
+            effect::Effect::Transaction { id, .. } => Some(id),
             _ => None,
         });
         ids.last()
+    }
+
+    /// Whether any partition has logged metadata of this kind.
+    pub(crate) fn has_metadata(&self, wanted: effect::Metadata) -> bool {
+        let pages = self.pages.lock();
+        let mut effects = pages.values().flat_map(|it| &it.effects).flat_map(|it| effect::decode(it));
+        effects.any(|it| matches!(it, Ok(effect::Effect::Metadata { kind, .. }) if kind == wanted))
     }
 
     /// What a start does with it: the partitions that are whole.

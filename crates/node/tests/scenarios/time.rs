@@ -176,7 +176,16 @@ fn scripts_use_no_new_message_while_a_node_of_the_former_release_may_take_part()
         assert!(time <= cluster.clock.wall_us(), "no participant was asked for its clock");
     }
     let book = cluster.nodes[0].book.as_ref().expect("it keeps");
-    assert_ne!(book.last_transaction(cluster.partition_of(&near)), Some(effect::SCRIPT_TIME_ID));
+    assert!(!book.has_metadata(effect::Metadata::ScriptTime));
+}
+
+#[test]
+fn the_time_of_a_script_is_logged() {
+    let mut cluster = Cluster::settled(Setup { keeps: true, ..Setup::default() });
+    let (key, client) = (cluster.key_on(0, "near"), cluster.connect(0));
+    cluster.send_timed(client, STAMP, &[&key], &[]);
+    cluster.expect_later_stamp(client);
+    assert!(cluster.nodes[0].book.as_ref().expect("it keeps").has_metadata(effect::Metadata::ScriptTime));
 }
 
 #[test]

@@ -145,8 +145,8 @@ fn content(shared: &Shared, partition: PartitionId) -> Vec<String> {
     };
     let effects = pieces.iter().flat_map(|piece| effect::decode(piece));
     // Replicas learn only roughly when keys were used.
-    let effects =
-        effects.filter(|it| !matches!(it, Ok(effect::Effect::Transaction { id: effect::USES_ID, .. })));
+    let effects = effects
+        .filter(|it| !matches!(it, Ok(effect::Effect::Metadata { kind: effect::Metadata::KeyUses, .. })));
     let mut effects: Vec<String> = effects.map(|effect| format!("{effect:?}")).collect();
     effects.sort_unstable();
     effects

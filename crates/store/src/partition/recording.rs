@@ -193,7 +193,9 @@ impl Partition {
     /// Records the inverse of an effect that moves a standby's position. The other records outlast a rollback.
     #[inline]
     pub(super) fn record_position(&mut self, effect: &Effect<'_>) {
-        if self.is_recording && matches!(effect, Effect::Transaction { id: effect::POSITION_ID, .. }) {
+        if self.is_recording
+            && matches!(effect, Effect::Metadata { kind: effect::Metadata::StandbyPosition, .. })
+        {
             self.undo.push(0, &[], 0, Inverse::Position(self.standby_position().into()));
         }
     }
@@ -266,7 +268,9 @@ impl Partition {
                 let database = self.databases.get_or_create(db, self.hash_seed);
                 database.restore_attributes(at, key, &saved, &mut self.serial);
             }
-            Inverse::Position(former) => self.transactions.set(effect::POSITION_ID, &former),
+            Inverse::Position(former) => {
+                self.transactions.set_metadata(effect::Metadata::StandbyPosition, &former);
+            }
             Inverse::Installed(name) => self.uninstall(db, key, at, &name),
             Inverse::Key(None) => self.remove(db, key, at.mark()),
             Inverse::Key(Some(record)) => self.set_record(db, key, at, self.moment(db, now), |_| record),

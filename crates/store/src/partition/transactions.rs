@@ -5,44 +5,41 @@
 
 use super::Partition;
 use crate::memory::allocation_bytes;
-use effect::{CUT_ID, POSITION_ID};
-use effect::{SCRIPT_TIME_ID, STORES_VERSION_ID};
+use effect::{Effect, Metadata};
 use std::collections::BTreeMap;
 
 /// Tree overhead per entry, besides its record: 32 bytes in B-tree nodes at least two-thirds full.
 const ENTRY_BYTES: usize = 48;
 
-/// Records by the ids of their transactions.
+/// Records by the ids of their transactions, and the [`Metadata`] that a partition keeps.
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
     /// By the ids as big-endian numbers, which have the same order and compare faster than bytes.
     records: BTreeMap<u128, Box<[u8]>>,
     bytes: usize,
-    /// The record of [`STORES_VERSION_ID`].
     stores_version: Option<[u8; 8]>,
-    /// The record of [`SCRIPT_TIME_ID`].
     script_time: Option<[u8; 8]>,
-    /// The record of [`CUT_ID`].
     cut: Option<[u8; 8]>,
-    /// The record of [`POSITION_ID`].
     position: Box<[u8]>,
 }
 
 impl Transactions {
-    /// Sets a record; an empty one removes it.
+    /// Sets the record of a kind of metadata; an empty one removes it.
+    #[inline(never)]
+    pub(super) fn set_metadata(&mut self, kind: Metadata, record: &[u8]) {
+        match kind {
+            Metadata::StoresVersion => self.stores_version = record.try_into().ok(),
+            Metadata::ScriptTime => self.script_time = record.try_into().ok(),
+            Metadata::StandbyPosition => self.position = record.into(),
+            Metadata::Cut => self.cut = record.try_into().ok(),
+            // The other kinds are for the readers of logs and links.
+            _ => {}
+        }
+    }
+
+    /// Sets the record of a transaction; an empty one removes it.
     #[inline(never)]
     pub(super) fn set(&mut self, id: [u8; 16], record: &[u8]) {
-        if !effect::is_transaction(id) {
-            match id {
-                STORES_VERSION_ID => self.stores_version = record.try_into().ok(),
-                SCRIPT_TIME_ID => self.script_time = record.try_into().ok(),
-                POSITION_ID => self.position = record.into(),
-                CUT_ID => self.cut = record.try_into().ok(),
-                // The others are notes for the readers of logs.
-                _ => {}
-            }
-            return;
-        }
         let bytes_of = |record: &[u8]| ENTRY_BYTES + allocation_bytes(record.len());
         let id = u128::from_be_bytes(id);
         let former = if record.is_empty() {
@@ -61,16 +58,19 @@ impl Partition {
         self.transactions.records.iter().map(|(id, record)| (id.to_be_bytes(), &**record))
     }
 
-    /// The records that a copy of the partition needs: those of transactions, and those of fixed ids.
-    pub fn records(&self) -> impl Iterator<Item = ([u8; 16], &[u8])> {
-        let version = self.transactions.stores_version.iter().map(|it| (STORES_VERSION_ID, &it[..]));
-        let time = self.transactions.script_time.iter().map(|it| (SCRIPT_TIME_ID, &it[..]));
-        let cut = self.transactions.cut.iter().map(|it| (CUT_ID, &it[..]));
-        let position = Some((POSITION_ID, self.standby_position())).filter(|it| !it.1.is_empty());
-        version.chain(time).chain(position).chain(cut).chain(self.transactions())
+    /// The effects that give a copy of the partition its metadata and its records of transactions.
+    pub fn records(&self) -> impl Iterator<Item = Effect<'_>> {
+        let version = self.transactions.stores_version.iter().map(|it| (Metadata::StoresVersion, &it[..]));
+        let time = self.transactions.script_time.iter().map(|it| (Metadata::ScriptTime, &it[..]));
+        let cut = self.transactions.cut.iter().map(|it| (Metadata::Cut, &it[..]));
+        let position =
+            Some((Metadata::StandbyPosition, self.standby_position())).filter(|it| !it.1.is_empty());
+        let metadata = version.chain(time).chain(position).chain(cut);
+        let transactions = self.transactions().map(|(id, record)| Effect::Transaction { id, record });
+        metadata.map(|(kind, record)| Effect::Metadata { kind, record }).chain(transactions)
     }
 
-    /// See [`SCRIPT_TIME_ID`]; 0 if no script has.
+    /// See [`Metadata::ScriptTime`]; 0 if no script has.
     pub fn script_time_us(&self) -> u64 {
         self.transactions.script_time.map_or(0, u64::from_le_bytes)
     }
@@ -81,12 +81,12 @@ impl Partition {
         self.transactions.cut.map_or(0, u64::from_le_bytes)
     }
 
-    /// See [`POSITION_ID`].
+    /// See [`Metadata::StandbyPosition`].
     pub fn standby_position(&self) -> &[u8] {
         &self.transactions.position
     }
 
-    /// See [`STORES_VERSION_ID`].
+    /// See [`Metadata::StoresVersion`].
     pub fn stores_version(&self) -> u64 {
         self.transactions.stores_version.map_or(0, u64::from_le_bytes)
     }
@@ -114,7 +114,6 @@ impl Partition {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use effect::Effect;
     use stdx::Wall;
 
     fn set(partition: &mut Partition, id: u8, record: &[u8]) {
@@ -124,7 +123,7 @@ mod tests {
     #[test]
     fn a_rollback_takes_the_position_of_a_standby_back() {
         let mut partition = Partition::new(1);
-        let position = |record| Effect::Transaction { id: POSITION_ID, record };
+        let position = |record| Effect::Metadata { kind: Metadata::StandbyPosition, record };
         for former in [&b""[..], b"committed"] {
             assert!(partition.apply(&position(former), 0, Wall(1)));
             partition.begin_new_undo();
@@ -168,7 +167,9 @@ mod tests {
             assert!(partition.apply(&effect.expect("these bytes stay readable"), 0, Wall(1)));
         }
         assert_eq!((partition.script_time_us(), partition.transactions().count()), (513, 0));
-        assert!(partition.records().eq([(SCRIPT_TIME_ID, &stored[19..])]));
+        assert!(
+            partition.records().eq([Effect::Metadata { kind: Metadata::ScriptTime, record: &stored[19..] }])
+        );
     }
 
     #[test]

@@ -4,7 +4,7 @@
 
 use std::ops::{ControlFlow, Range};
 
-use effect::{Effect, RecordBuilder, USES_ID};
+use effect::{Effect, Metadata, RecordBuilder};
 use stdx::{Cursor, Wall};
 
 use super::Partition;
@@ -51,7 +51,7 @@ impl Partition {
                     if keys < keys_max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
                 });
             if uses.len() > header_len {
-                out.push(&Effect::Transaction { id: USES_ID, record: &uses });
+                out.push(&Effect::Metadata { kind: Metadata::KeyUses, record: &uses });
             }
             at = place(db, next);
         }

@@ -97,7 +97,7 @@ impl Shared {
         }
         if let Some(journal) = &*self.durability.journal.read() {
             for (id, void) in partitions {
-                journal.amend(*id, &effect::note(effect::VOID_ID, &[void.after, void.through]));
+                journal.amend(*id, &effect::Metadata::VoidCuts.encode_words(&[void.after, void.through]));
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Puts the replies to a pull together: all changes from one cut to a later one, with whole transactions.
 
 use crate::wire::feed::{Entry, OVERRUN, Pull, Pulled};
-use effect::{Effect, STORES_VERSION_ID};
+use effect::{Effect, Metadata};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// About what the name of a command and the lengths of its arguments take.
@@ -120,7 +120,9 @@ impl<'a> Batch<'a> {
                 }
                 match effects.next().transpose()? {
                     None => break,
-                    Some(Effect::Transaction { id: STORES_VERSION_ID, record }) => version = Some(record),
+                    Some(Effect::Metadata { kind: Metadata::StoresVersion, record }) => {
+                        version = Some(record);
+                    }
                     Some(Effect::Flush { db }) => {
                         self.flushed.insert(db);
                         changes.extract_if(first.., |earlier| earlier.db == db).for_each(drop);

@@ -146,7 +146,7 @@ fn take_accesses(env: &Env, partition: stdx::PartitionId, effects: &[u8]) -> Res
     let Some(handle) = env.partition_locks.get(partition) else { return Ok(()) };
     let mut state = handle.state.lock();
     for effect in effect::decode(effects) {
-        let Ok(uses @ effect::Effect::Transaction { id: effect::USES_ID, .. }) = effect else {
+        let Ok(uses @ effect::Effect::Metadata { kind: effect::Metadata::KeyUses, .. }) = effect else {
             return Err(Malformed);
         };
         // A primary's ticks are those of its own evictor.
