@@ -4,9 +4,9 @@
 //! make the document large.
 #![no_main]
 
-use commands::json::text::{compact, parse};
 use effect::{Effect, JsonSplice};
 use libfuzzer_sys::fuzz_target;
+use store::json::text::{compact, parse};
 use store::json::{Document, Json};
 
 const REPEATS: usize = 16;

@@ -2,9 +2,9 @@
 #![no_main]
 
 use commands::json::path::{Path, Work};
-use commands::json::text::parse;
 use libfuzzer_sys::fuzz_target;
 use store::json::Json;
+use store::json::text::parse;
 
 const DOCUMENT: &str = r#"{"a":[1,-2.5,"é",null,[true,[]],{"a":"^a"}],"b":{"a":9223372036854775807,"":{}}}"#;
 

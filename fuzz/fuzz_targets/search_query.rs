@@ -8,10 +8,15 @@ const SCHEMA: &str = "SCHEMA t TEXT g TAG n NUMERIC v VECTOR HNSW 6 TYPE FLOAT32
 const DIALECT_2: [&[u8]; 6] = [b"DIALECT", b"2", b"PARAMS", b"2", b"v", b"1234"];
 
 fuzz_target!(|data: &[u8]| {
-    let schema = Schema::parse(&SCHEMA.split(' ').map(str::as_bytes).collect::<Vec<_>>()).expect("it is valid");
+    let schema =
+        Schema::parse(&SCHEMA.split(' ').map(str::as_bytes).collect::<Vec<_>>()).expect("it is valid");
     let lines: Vec<&[u8]> = data.split(|byte| *byte == b'\n').collect();
     for arguments in [&lines, &[&lines[..], &DIALECT_2].concat()] {
-        let errors = [Schema::parse(arguments).err(), Request::search(arguments, &schema).err(), Request::aggregate(arguments, &schema).err()];
+        let errors = [
+            Schema::parse(arguments).err(),
+            Request::search(arguments, &schema).err(),
+            Request::aggregate(arguments, &schema).err(),
+        ];
         assert!(errors.iter().flatten().all(|error| !error.is_empty() && !error.contains(['\r', '\n'])));
     }
 });

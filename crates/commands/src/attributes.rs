@@ -62,20 +62,6 @@ impl<'a> AttributeOptions<'a> {
     }
 }
 
-/// The options of SET and RESTORE that give a key these attributes.
-pub fn options_for(attributes: Attributes<'_>) -> Vec<Vec<u8>> {
-    let Attributes { tags, content_type, stale_ms, .. } = attributes;
-    let mut words = vec![b"TAGS".to_vec(), tags.len().to_string().into_bytes()];
-    words.extend(tags.iter().map(<[u8]>::to_vec));
-    if !content_type.is_empty() {
-        words.extend([b"CONTENTTYPE".to_vec(), content_type.to_vec()]);
-    }
-    if stale_ms > 0 {
-        words.extend([b"STALE".to_vec(), (stale_ms / 1_000).to_string().into_bytes()]);
-    }
-    words
-}
-
 /// Refuses too many tags, and one that is too long.
 pub(crate) fn check_tags(tags: &[&[u8]]) -> Outcome<()> {
     if tags.len() > TAGS_MAX {

@@ -50,9 +50,7 @@ fn special(entry: EntryRef<'_>) -> Option<Special> {
     match entry.value() {
         ValueRef::Filter(_) => Some(Special::Filter),
         ValueRef::Json(_) => Some(Special::Json),
-        ValueRef::Stream(stream) if crate::generic::payload::stream_type(stream) > PLAIN_STREAM => {
-            Some(Special::Stream)
-        }
+        ValueRef::Stream(stream) if rdb::stream_type(stream) > PLAIN_STREAM => Some(Special::Stream),
         _ => None,
     }
 }

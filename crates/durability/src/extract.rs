@@ -10,10 +10,9 @@ mod tags_fixture;
 mod transactions;
 
 use crate::cuts::CutFilter;
-use commands::attributes::options_for;
-use commands::generic::payload::{dump_collection, dump_filter};
 use effect::{Effect, Elements, Kind};
 use persistence::{Damage, Disk, Plan, Progress, RecoveryError, RecoverySink, Share};
+use rdb::{dump_collection, dump_filter, options_for};
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::{self, Write};

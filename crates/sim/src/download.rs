@@ -1,7 +1,7 @@
 //! A backup on its way from a node, and what it holds.
 
 use crate::network::{Client, Host, Network};
-use commands::generic::payload::{RdbReader, Record};
+use rdb::{RdbReader, Record};
 use std::collections::BTreeMap;
 
 /// The line that announces a snapshot: `$EOF:`, a mark of 40 bytes, and its end.

@@ -5,7 +5,7 @@
 //! (`container`). So a document takes about as much memory as its text, and a change rewrites one chunk.
 //!
 //! Every change is a [`JsonSplice`]. It names members by position, which is the same on all replicas because
-//! objects keep their order. Text and paths are the business of the commands.
+//! objects keep their order. Paths are the business of the commands.
 
 mod builder;
 mod container;
@@ -15,6 +15,7 @@ mod packed;
 pub(crate) mod parts;
 #[cfg(test)]
 pub(crate) mod tests;
+pub mod text;
 mod value;
 
 pub use builder::{Builder, Limit};

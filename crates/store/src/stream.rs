@@ -109,6 +109,32 @@ impl Stream {
         block.entries(*first).next().map(|entry| entry.id())
     }
 
+    /// How many entries were ever added up to this id, if that can be determined.
+    pub fn entries_added_through(&self, id: StreamId) -> Option<u64> {
+        let added = self.entries_added();
+        let len = self.len();
+        let last = self.last_id();
+        if added == 0 {
+            return Some(0);
+        }
+        if id == last || (len == 0 && id < last) {
+            return Some(added);
+        }
+        if id > last {
+            return None;
+        }
+        let first = self.oldest_id().unwrap_or_default();
+        let deleted = self.max_deleted_id();
+        if deleted != StreamId::MIN && deleted >= first {
+            return None;
+        }
+        match id.cmp(&first) {
+            std::cmp::Ordering::Less => Some(added.wrapping_sub(len)),
+            std::cmp::Ordering::Equal => Some(added.wrapping_sub(len).wrapping_add(1)),
+            std::cmp::Ordering::Greater => None,
+        }
+    }
+
     /// Id of the last entry that is there.
     pub fn newest_id(&self) -> Option<StreamId> {
         self.newest

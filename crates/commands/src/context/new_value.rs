@@ -2,8 +2,8 @@
 
 use super::WriteCtx;
 use crate::error::{CommandError, NO_ROOM, Outcome, copies};
-use crate::generic::payload::Restored;
 use effect::{Effect, ElementsBuilder, Kind, RecordBuilder};
+use rdb::Restored;
 use std::collections::VecDeque;
 use stdx::Wall;
 

@@ -1,13 +1,13 @@
 //! DUMP and RESTORE, in Redis's RDB format (see [`super::payload`]), so keys can move to and from Redis.
 
 use super::ROW;
-use super::payload::{self, PayloadError, Restored};
 use crate::attributes::AttributeOptions;
 use crate::error::{CommandError, Outcome, answer, integer};
 use crate::string::signed;
 use crate::table::{Categories, Find, KeyFlags, KeySpec, Keys};
 use crate::{Args, Command, Flags, Properties, ReadCtx, Run, WriteCtx, filter};
 use protocol::Reply;
+use rdb::{PayloadError, Restored};
 use stdx::Wall;
 use store::{Filter, Use, ValueRef};
 
@@ -103,17 +103,10 @@ fn dump_value(ctx: &mut ReadCtx<'_>, key: &[u8], reply: &mut Reply<'_>) -> Outco
 /// The payload of a value.
 /// Fails if the value is a partly loaded filter.
 pub(crate) fn dumped(value: ValueRef<'_>) -> Outcome<Vec<u8>> {
-    Ok(match value {
-        ValueRef::Filter(Filter::Loading(_)) => return Err(filter::LOADING),
-        ValueRef::Filter(whole) => payload::dump_filter(whole),
-        ValueRef::String(string) => payload::dump_string(&string.bytes()),
-        ValueRef::Stream(stream) => payload::dump_stream(stream),
-        ValueRef::Json(document) => payload::dump_json(document.root()).ok_or(CommandError::WrongType)?,
-        collection => {
-            let (kind, elements) = collection.elements().ok_or(CommandError::WrongType)?;
-            payload::dump_collection(kind, elements.elements()).ok_or(CommandError::WrongType)?
-        }
-    })
+    if matches!(value, ValueRef::Filter(Filter::Loading(_))) {
+        return Err(filter::LOADING);
+    }
+    rdb::dump(value).ok_or(CommandError::WrongType)
 }
 
 /// The options of RESTORE.
@@ -169,7 +162,7 @@ fn restore_value(ctx: &mut WriteCtx<'_>, args: Args<'_>) -> Outcome<()> {
     if ttl < 0 {
         return Err(CommandError::Other("Invalid TTL value, must be >= 0"));
     }
-    let value = payload::restore(args.at(3)).map_err(|error| match error {
+    let value = rdb::restore(args.at(3)).map_err(|error| match error {
         PayloadError::VersionOrChecksum => CommandError::Other("DUMP payload version or checksum are wrong"),
         PayloadError::Format => CommandError::Other("Bad data format"),
     })?;

@@ -6,7 +6,6 @@ pub mod expire;
 pub mod keys;
 pub mod keyspace;
 pub mod object;
-pub mod payload;
 pub mod rename;
 pub mod scan;
 pub mod sort;

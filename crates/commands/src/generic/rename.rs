@@ -2,13 +2,13 @@
 //! whose key stays in its partition. Effects are final, so the value travels with them under its new name.
 
 use super::ROW;
-use super::payload::Restored;
 use crate::acl::Permission;
 use crate::error::{CommandError, Outcome, answer, answer_integer, copies, integer};
 use crate::table::{CrossShard, EventRule, KeyFlags, KeySpec, Keys, ValueFrom};
 use crate::{Args, Command, Flags, Properties, Run, WriteCtx};
 use effect::{Cause, Effect, Kind};
 use protocol::Reply;
+use rdb::Restored;
 use stdx::Wall;
 use store::{EntryRef, ValueRef};
 

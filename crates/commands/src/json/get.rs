@@ -2,7 +2,6 @@
 
 use super::inspect::Query;
 use super::path::{Path, Work};
-use super::text::{OutputLimit, Writer};
 use super::{READ, READS, last_path, replying, root_of};
 use crate::error::{CommandError, Outcome};
 use crate::table::{KeySpec, Keys};
@@ -10,6 +9,7 @@ use crate::{Args, Command, ReadCtx, Run};
 use protocol::{Reply, Version};
 use std::collections::BTreeSet;
 use store::json::Json;
+use store::json::text::{OutputLimit, Writer};
 
 const COST: &str = "O(N+M) where N is the number of values that the path visits and M the size of the reply.";
 
@@ -105,13 +105,14 @@ fn get(ctx: &mut ReadCtx<'_>, args: Args<'_>, reply: &mut Reply<'_>) -> Outcome<
         return paths.iter().try_for_each(|path| expander.list(reply, &path.select(root, work)?));
     }
     let is_legacy = paths.iter().all(Path::is_legacy);
-    let mut write = |writer: &mut Writer<'_>, path: &Path<'_>| {
+    let mut write = |writer: &mut Writer<'_>, path: &Path<'_>| -> Outcome<()> {
         let values = path.select(root, work)?;
         if is_legacy {
-            writer.value(*values.first().ok_or_else(|| path.missing())?)
+            writer.value(*values.first().ok_or_else(|| path.missing())?)?;
         } else {
-            writer.array(values)
+            writer.array(values)?;
         }
+        Ok(())
     };
     match &paths[..] {
         [] => writer.value(root)?,
@@ -161,7 +162,7 @@ impl Expander<'_> {
             }
             scalar => write_resp(reply, scalar),
         }
-        self.writer.limit.check(reply.len() - self.start)
+        Ok(self.writer.limit.check(reply.len() - self.start)?)
     }
 }
 

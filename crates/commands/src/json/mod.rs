@@ -12,7 +12,6 @@ mod plan;
 pub(crate) mod remove;
 pub(crate) mod scalar;
 pub(crate) mod set;
-pub mod text;
 
 use crate::error::{CommandError, Outcome, answer};
 use crate::table::{Categories, Group, KeyFlags, KeySpec, Keys};
@@ -20,6 +19,7 @@ use crate::{Args, Command, Flags, WriteCtx};
 use path::{Match, Path, Work};
 use plan::Plan;
 use protocol::Reply;
+use store::json::text::{self, TextError};
 use store::json::{Json, Limit};
 use store::{EntryRef, ValueRef};
 
@@ -46,6 +46,12 @@ const NO_KEY: CommandError =
 impl From<Limit> for CommandError {
     fn from(limit: Limit) -> CommandError {
         CommandError::Echo(limit.to_string())
+    }
+}
+
+impl From<TextError> for CommandError {
+    fn from(error: TextError) -> CommandError {
+        CommandError::Echo(error.0)
     }
 }
 

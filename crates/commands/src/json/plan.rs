@@ -7,8 +7,8 @@
 use super::path::{Match, Positions, Work};
 use crate::WriteCtx;
 use crate::error::Outcome;
-use crate::generic::payload::Restored;
 use effect::{Effect, Elements, ElementsBuilder, JsonSplice, Kind};
+use rdb::Restored;
 use smallvec::SmallVec;
 use std::ops::Range;
 use store::ValueRef;

@@ -3,12 +3,12 @@
 use super::compare::as_float;
 use super::get::write_resp;
 use super::path::Path;
-use super::text::{self, Writer};
 use super::{WRITE, change_each, reply_each, reply_len, replying, wrong_value};
 use crate::error::{CommandError, Outcome};
 use crate::{Args, Command, Run, WriteCtx};
 use protocol::{Reply, Version};
 use store::json::Json;
+use store::json::text::{self, Writer};
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {

@@ -8,7 +8,6 @@
 
 use super::ROW;
 use crate::agree::{Answer, Change, Entries, Plan, Subject};
-use crate::generic::payload::{dump_libraries, restore_libraries};
 use crate::glob::matches_ignoring_case;
 use crate::host::{Host, LibraryInfo, Restore};
 use crate::server::rows::{reply_help, subcommand_syntax_error};
@@ -16,6 +15,7 @@ use crate::session::SessionCtx;
 use crate::table::Categories;
 use crate::{Args, Command, Flags, Merge, Run};
 use protocol::Reply;
+use rdb::{dump_libraries, restore_libraries};
 
 pub(crate) const COMMANDS: &[Command] = &[Command {
     name: "function",

@@ -2,10 +2,10 @@
 
 use crate::error::CommandError;
 use crate::json::path::{Path, Work};
-use crate::json::text::compact;
 use ::search::{Document, Result, Scalar, Schema};
 use stdx::Wall;
 use store::json::Json;
+use store::json::text::compact;
 use store::{EntryRef, HashRef, ValueRef};
 
 /// Whether the key has the type that the schema is for.
@@ -87,12 +87,12 @@ impl Document for JsonDocument<'_> {
             Some(Json::String(text)) => Ok(Some(text.to_vec())),
             // As in Redis.
             Some(Json::Bool(is_true)) => Ok(Some(vec![b'0' + u8::from(*is_true)])),
-            Some(other) => compact(*other).map(Some).map_err(without_code),
+            Some(other) => compact(*other).map(Some).map_err(|error| error.0),
         })?
     }
 
     fn whole(&self, visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<()> {
-        compact(self.root).map(|text| visit(b"$", &text)).map_err(without_code)
+        compact(self.root).map(|text| visit(b"$", &text)).map_err(|error| error.0)
     }
 
     fn due_at(&self) -> Option<Wall> {

@@ -11,7 +11,7 @@ pub(super) fn read_through(stream: &Stream, read: Option<u64>, last: StreamId, i
     match read {
         Some(read) if is_whole_from(stream, last) => Some(read + 1),
         read if stream.entries_added() == 0 => read,
-        _ => place_of(stream, id),
+        _ => stream.entries_added_through(id),
     }
 }
 
@@ -25,7 +25,7 @@ pub(super) fn lag(stream: &Stream, group: &Group) -> Option<i64> {
     }
     let read = match group.entries_read() {
         Some(read) if is_whole_from(stream, last) => Some(read),
-        _ => place_of(stream, last),
+        _ => stream.entries_added_through(last),
     };
     read.map(|read| stream.entries_added().wrapping_sub(read).cast_signed())
 }
@@ -33,30 +33,4 @@ pub(super) fn lag(stream: &Stream, group: &Group) -> Option<i64> {
 /// Whether every entry added after this id is still there.
 fn is_whole_from(stream: &Stream, id: StreamId) -> bool {
     stream.oldest_id().is_some_and(|first| first <= id && stream.max_deleted_id() < id)
-}
-
-/// How many entries were ever added up to this id, if that can be determined.
-pub(crate) fn place_of(stream: &Stream, id: StreamId) -> Option<u64> {
-    let added = stream.entries_added();
-    let len = stream.len();
-    let last = stream.last_id();
-    if added == 0 {
-        return Some(0);
-    }
-    if id == last || (len == 0 && id < last) {
-        return Some(added);
-    }
-    if id > last {
-        return None;
-    }
-    let first = stream.oldest_id().unwrap_or_default();
-    let deleted = stream.max_deleted_id();
-    if deleted != StreamId::MIN && deleted >= first {
-        return None;
-    }
-    match id.cmp(&first) {
-        std::cmp::Ordering::Less => Some(added.wrapping_sub(len)),
-        std::cmp::Ordering::Equal => Some(added.wrapping_sub(len).wrapping_add(1)),
-        std::cmp::Ordering::Greater => None,
-    }
 }

@@ -7,7 +7,7 @@ pub mod group;
 pub mod idempotence;
 mod ids;
 pub mod info;
-pub(crate) mod lag;
+mod lag;
 pub mod pending;
 pub mod range;
 pub mod read;

@@ -391,7 +391,7 @@ fn list(kind: Kind, elements: Elements<'_>) -> String {
 
 /// The text of a packed JSON value.
 pub(crate) fn json_text(packed: &[u8]) -> String {
-    let text = commands::json::text::compact(store::json::Json::checked(packed).expect("a valid value"));
+    let text = store::json::text::compact(store::json::Json::checked(packed).expect("a valid value"));
     String::from_utf8(text.expect("within the limit")).expect("UTF-8")
 }
 

@@ -6,4 +6,5 @@ mod hyperloglog;
 mod json;
 mod pieces;
 mod random;
+mod replay;
 mod undo;

@@ -62,7 +62,7 @@ fn payloads_are_those_of_redis() {
     // redis-server 7.0.15 without libraries.
     let empty = b"\n\x00]\x9b\\@\x0f\x7f\xa2\xda";
     assert_eq!(client.run(&[b"FUNCTION", b"RESTORE", empty]), "+OK\r\n");
-    let payload = commands::generic::payload::dump_libraries([&b"a:f"[..], b"b:g"].into_iter());
+    let payload = rdb::dump_libraries([&b"a:f"[..], b"b:g"].into_iter());
     for (policy, expected, names) in [
         (&b"append"[..], "+OK\r\n", "ab"),
         (b"append", "-ERR exists\r\n", "ab"),

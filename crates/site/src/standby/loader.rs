@@ -8,10 +8,10 @@ use super::connection::Connection;
 use super::context::{Context, Halt};
 use crate::resp::{arguments_of, encoded, error_in, is_temporary};
 use anyhow::{Context as _, Result, bail, ensure};
-use commands::attributes::{Attributes, options_for};
-use commands::generic::payload::backup::{ATTRIBUTES_FIELD, read_attributes};
-use commands::generic::payload::{Record, payload_of, replay_parts};
+use commands::attributes::Attributes;
 use commands::site::Stop;
+use rdb::backup::{ATTRIBUTES_FIELD, read_attributes};
+use rdb::{Record, options_for, payload_of, replay_parts};
 use std::ops::Range;
 use std::time::Duration;
 

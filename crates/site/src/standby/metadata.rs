@@ -3,9 +3,9 @@
 use super::connection::Connection;
 use super::context::Context;
 use anyhow::{Context as _, Result, anyhow, bail};
-use commands::generic::payload::backup::{ERROR_FIELD, INDEX_FIELD, STORE_FIELD, USER_FIELD};
-use commands::generic::payload::{RdbReader, Record, dump_libraries};
 use commands::stores::definition::{self, describe};
+use rdb::backup::{ERROR_FIELD, INDEX_FIELD, STORE_FIELD, USER_FIELD};
+use rdb::{RdbReader, Record, dump_libraries};
 use std::collections::BTreeMap;
 use stdx::stores::{IndexDefinition, StoreDefinition};
 

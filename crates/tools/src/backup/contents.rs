@@ -2,8 +2,8 @@
 
 use crate::import::progress::{Progress, bytes};
 use anyhow::{Result, bail, ensure};
-use commands::generic::payload::backup::{FORMAT, FORMAT_FIELD, KEYS_FIELD, has_field_ttls};
-use commands::generic::payload::{RdbReader, Record};
+use rdb::backup::{FORMAT, FORMAT_FIELD, KEYS_FIELD, has_field_ttls};
+use rdb::{RdbReader, Record};
 use site::standby::Metadata;
 use std::collections::BTreeSet;
 use std::fmt;

@@ -10,8 +10,8 @@ use crate::import::progress::Progress;
 use crate::import::target::Target;
 use crate::import::{Existing, Import, Outcome};
 use anyhow::{Context, Result, anyhow, ensure};
-use commands::generic::payload::RdbReader;
 use protocol::Value;
+use rdb::RdbReader;
 use std::io::{BufRead, BufReader};
 
 const DEFAULT_USER: &[u8] = b"default";

@@ -13,7 +13,7 @@ use super::restore_scan::RestoreScan;
 use super::target::{Target, TargetConnection};
 use super::ttls::Delay;
 use anyhow::{Context, Result, ensure};
-use commands::generic::payload::RdbReader;
+use rdb::RdbReader;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::fd::OwnedFd;

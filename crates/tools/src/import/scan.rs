@@ -10,8 +10,8 @@ use super::stores::Census;
 use super::target::Target;
 use anyhow::{Result, anyhow};
 use commands::attributes::OwnedAttributes;
-use commands::generic::payload::{finish, lacking_type, rdb_value, restore_libraries};
 use protocol::{Item, Value};
+use rdb::{finish, lacking_type, rdb_value, restore_libraries};
 use stdx::Clock;
 
 /// Keys per batch. Their values may be large, and stay in the source's memory until they are read.

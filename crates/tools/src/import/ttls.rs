@@ -11,7 +11,7 @@
 //! The TTLs of hash fields are treated likewise.
 
 use super::target::encoded;
-use commands::generic::payload::{rdb_value, with_field_deadlines};
+use rdb::{rdb_value, with_field_deadlines};
 use site::rewrite::count_at;
 use stdx::Random;
 

@@ -3,7 +3,7 @@
 use super::{ask, run};
 use crate::harness::{Cluster, render};
 use commands::json::path::{Path, Work};
-use commands::json::text;
+use store::json::text;
 use store::json::{Builder, DOCUMENT_BYTES_MAX, Json, Limit};
 
 #[track_caller]

@@ -3,9 +3,9 @@
 use super::ask;
 use crate::harness::Cluster;
 use commands::json::path::{Path, Work};
-use commands::json::text;
 use stdx::Random;
 use store::json::Json;
+use store::json::text;
 
 const DOCUMENT: &str = r#"{"l":[0,1,2,3,4],"a-b:c/d":1,"é 😀":2,"q'\"":3,"$x":4,"ü":5,"max":2,"r":[
     {"i":0,"n":1,"s":"Éa1","t":["x","y"],"b":true,"o":{"p":1,"q":2}},

@@ -2,8 +2,8 @@
 
 use super::{ask, run};
 use crate::harness::{Cluster, json_text, render};
-use commands::generic::payload::{RdbReader, Record, finish, parse_cbor};
 use protocol::Value;
+use rdb::{RdbReader, Record, finish, parse_cbor};
 
 /// What follows the type byte.
 fn value(version: u64, content: &[u8], more: &[u8]) -> Vec<u8> {

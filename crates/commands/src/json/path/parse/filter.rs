@@ -13,8 +13,8 @@
 use super::Parser;
 use crate::error::Outcome;
 use crate::json::path::expression::{Expression, Function, Relation};
-use crate::json::text;
 use std::cmp::Ordering;
+use store::json::text;
 use store::json::{Builder, Json};
 
 /// Token, relation, and whether it is negated. A token comes before those that it begins with.

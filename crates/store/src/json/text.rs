@@ -1,22 +1,26 @@
 //! JSON text: parsed straight into the packed form, and written from a value in any form.
 
-use crate::error::{CommandError, Outcome};
+use super::{Builder, Json};
 use serde::Serialize;
 use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use std::fmt;
 use stdx::limits::BULK_BYTES_MAX;
-use store::json::{Builder, Json};
 
 /// Most bytes of one command's reply. Paths that match a value many times, and indentation, can ask for more.
 const OUTPUT_BYTES_MAX: usize = BULK_BYTES_MAX;
 
-/// A read has so many, and so many more for each byte of its documents.
+/// The bytes that the reply to any read may have.
 const OUTPUT_BYTES_MIN: usize = 32 << 20;
+/// The further bytes that a reply may have for each byte of the documents read.
 const OUTPUT_PER_BYTE: usize = 16;
+
+/// Why a text cannot be parsed or written, as a message for the user.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TextError(pub String);
 
 /// Most bytes of a reply.
 #[derive(Clone, Copy)]
-pub(super) struct OutputLimit(usize);
+pub struct OutputLimit(usize);
 
 impl Default for OutputLimit {
     fn default() -> OutputLimit {
@@ -26,15 +30,16 @@ impl Default for OutputLimit {
 
 impl OutputLimit {
     /// For a read of documents of this packed size.
-    pub(super) fn of_read(bytes: usize) -> OutputLimit {
+    pub fn of_read(bytes: usize) -> OutputLimit {
         OutputLimit(OUTPUT_BYTES_MAX.min(OUTPUT_BYTES_MIN + OUTPUT_PER_BYTE * bytes))
     }
 
-    pub(super) fn check(self, bytes: usize) -> Outcome<()> {
+    /// Fails if so many bytes are above the limit.
+    pub fn check(self, bytes: usize) -> Result<(), TextError> {
         if bytes <= self.0 {
             return Ok(());
         }
-        Err(CommandError::Echo(format!(
+        Err(TextError(format!(
             "output limit exceeded: this JSON reply may take at most {} MiB",
             self.0 >> 20
         )))
@@ -42,13 +47,13 @@ impl OutputLimit {
 }
 
 /// The packed value of a text, for [`Json::of`].
-pub fn parse(text: &[u8]) -> Result<Vec<u8>, CommandError> {
+pub fn parse(text: &[u8]) -> Result<Vec<u8>, TextError> {
     let mut parser = serde_json::Deserializer::from_slice(text);
     let mut builder = Builder::default();
     // The builder has the limit, which is one level above the parser's own.
     parser.disable_recursion_limit();
     let parsed = Packer(&mut builder).deserialize(&mut parser).and_then(|()| parser.end());
-    parsed.map(|()| builder.finish()).map_err(|error| CommandError::Echo(error.to_string()))
+    parsed.map(|()| builder.finish()).map_err(|error| TextError(error.to_string()))
 }
 
 struct Packer<'a>(&'a mut Builder);
@@ -108,24 +113,30 @@ impl<'de> Visitor<'de> for Packer<'_> {
 }
 
 /// The text of a value, without white space. That of a stored document is always within the limit.
-pub fn compact(value: Json<'_>) -> Result<Vec<u8>, CommandError> {
+pub fn compact(value: Json<'_>) -> Result<Vec<u8>, TextError> {
     let mut writer = Writer::default();
     writer.value(value).map(|()| writer.out)
 }
 
 /// Writes text with the white space of JSON.GET's options.
 #[derive(Default)]
-pub(super) struct Writer<'a> {
-    pub(super) indent: &'a [u8],
-    pub(super) newline: &'a [u8],
-    pub(super) space: &'a [u8],
-    pub(super) out: Vec<u8>,
-    pub(super) limit: OutputLimit,
+pub struct Writer<'a> {
+    /// Begins a line, once for each level of nesting.
+    pub indent: &'a [u8],
+    /// Ends a line.
+    pub newline: &'a [u8],
+    /// Follows the colon behind a member's name.
+    pub space: &'a [u8],
+    /// The text so far.
+    pub out: Vec<u8>,
+    /// Bounds the length of the text.
+    pub limit: OutputLimit,
     level: usize,
 }
 
 impl Writer<'_> {
-    pub(super) fn value(&mut self, value: Json<'_>) -> Outcome<()> {
+    /// Appends a value.
+    pub fn value(&mut self, value: Json<'_>) -> Result<(), TextError> {
         match value {
             Json::Null => self.put(b"null"),
             Json::Bool(value) => self.scalar(&value),
@@ -138,15 +149,17 @@ impl Writer<'_> {
         }
     }
 
-    pub(super) fn array<'v>(&mut self, elements: impl IntoIterator<Item = Json<'v>>) -> Outcome<()> {
+    /// Appends an array of these elements.
+    pub fn array<'v>(&mut self, elements: impl IntoIterator<Item = Json<'v>>) -> Result<(), TextError> {
         self.list(*b"[]", elements, Self::value)
     }
 
-    pub(super) fn object<'v, T>(
+    /// Appends an object, whose values `write` appends.
+    pub fn object<'v, T, E: From<TextError>>(
         &mut self,
         members: impl Iterator<Item = (&'v [u8], T)>,
-        mut write: impl FnMut(&mut Self, T) -> Outcome<()>,
-    ) -> Outcome<()> {
+        mut write: impl FnMut(&mut Self, T) -> Result<(), E>,
+    ) -> Result<(), E> {
         self.list(*b"{}", members, |writer, (name, value)| {
             writer.value(Json::String(name))?;
             writer.put(b":")?;
@@ -155,12 +168,12 @@ impl Writer<'_> {
         })
     }
 
-    fn list<T>(
+    fn list<T, E: From<TextError>>(
         &mut self,
         [open, close]: [u8; 2],
         items: impl IntoIterator<Item = T>,
-        mut write: impl FnMut(&mut Self, T) -> Outcome<()>,
-    ) -> Outcome<()> {
+        mut write: impl FnMut(&mut Self, T) -> Result<(), E>,
+    ) -> Result<(), E> {
         let mut before = open;
         self.level += 1;
         for item in items {
@@ -170,10 +183,10 @@ impl Writer<'_> {
         }
         self.level -= 1;
         if before == open { self.put(&[open]) } else { self.break_line() }?;
-        self.put(&[close])
+        Ok(self.put(&[close])?)
     }
 
-    fn break_line(&mut self) -> Outcome<()> {
+    fn break_line(&mut self) -> Result<(), TextError> {
         if self.newline.is_empty() && self.indent.is_empty() {
             return Ok(());
         }
@@ -183,11 +196,11 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn put(&mut self, bytes: &[u8]) -> Outcome<()> {
+    fn put(&mut self, bytes: &[u8]) -> Result<(), TextError> {
         self.limit.check(self.out.len() + bytes.len()).map(|()| self.out.extend_from_slice(bytes))
     }
 
-    fn scalar(&mut self, value: &impl Serialize) -> Outcome<()> {
+    fn scalar(&mut self, value: &impl Serialize) -> Result<(), TextError> {
         serde_json::to_writer(&mut self.out, value).expect("a vector takes any scalar");
         self.limit.check(self.out.len())
     }

@@ -1,9 +1,8 @@
 //! Writes backups: RDB files with additions that Redis skips. See `docs/formats/backup.md`.
 
 use super::collections::{HASH, HASH_EXPIRING, HASH_OF_VALKEY, LIST, SET, ZSET_2, dump_for_valkey, string};
-use super::rdb::{AUX, DEADLINE_MS, END, LIBRARY, SELECT};
-use super::{TYPE_STRING, crc64_on, encode_length, rdb_value};
-use crate::generic::dump::dumped;
+use super::file::{AUX, DEADLINE_MS, END, LIBRARY, SELECT};
+use super::{TYPE_STRING, crc64_on, dump, encode_length, rdb_value};
 use effect::Attributes;
 use store::{Encoding, EntryRef, Filter, ValueRef};
 
@@ -17,7 +16,7 @@ pub const KEYS_FIELD: &str = "hypercache-keys";
 pub const USER_FIELD: &str = "hypercache-user";
 /// A store: the arguments of `STORE CREATE`, with spaces between them.
 pub const STORE_FIELD: &str = "hypercache-store";
-/// The definition of a search index: see [`crate::search::encode`].
+/// The definition of a search index: see `commands::search::encode`.
 pub const INDEX_FIELD: &str = "hypercache-index";
 /// Why the backup ends here, unfinished.
 pub const ERROR_FIELD: &str = "hypercache-error";
@@ -171,7 +170,7 @@ fn key(key: &[u8], entry: EntryRef<'_>, from: u64, bytes_max: usize, out: &mut V
             None
         }
         value => {
-            let payload = dumped(value).expect("every whole value has a payload");
+            let payload = dump(value).expect("every whole value has a payload");
             let (code, encoded) = rdb_value(&payload)?;
             begin(code, None, out);
             out.extend_from_slice(encoded);

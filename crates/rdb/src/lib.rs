@@ -1,4 +1,8 @@
-//! The payload of DUMP and RESTORE: one value in Redis's RDB encoding, a version and a checksum.
+//! Redis's encoding of values: the payloads of DUMP, RDB files ([`RdbReader`]), and [`backup`]s.
+//!
+//! Must not know the command table, connections or the cluster.
+//!
+//! The payload of DUMP and RESTORE is one value, a version and a checksum.
 //!
 //! ```text
 //! | type: u8 (0 = string) | value, as the type says | RDB version: u16 LE | CRC64 of all before: u64 LE |
@@ -17,28 +21,27 @@ pub mod backup;
 mod cbor;
 mod collections;
 mod extent;
+mod file;
 mod functions;
 mod json;
 mod listpack;
 mod listpack_writer;
-mod rdb;
 mod replay_parts;
 mod streams;
 
 pub use cbor::parse_cbor;
 pub use collections::{dump_collection, with_field_deadlines};
+pub use file::{Part, RdbError, RdbReader, Record, lacking_type, options_for, payload_of, rdb_value};
 pub use functions::{dump_libraries, restore_libraries};
-pub(crate) use json::dump as dump_json;
-pub use rdb::{Part, RdbError, RdbReader, Record, lacking_type, payload_of, rdb_value};
 pub use replay_parts::replay_parts;
-pub(crate) use streams::code_of as stream_type;
+pub use streams::code_of as stream_type;
 pub use streams::dump_stream;
 
 use crc::{CRC_64_REDIS, Crc, Table};
 use effect::{Effect, ElementsBuilder, Kind};
 use stdx::Wall;
 use stdx::limits::BULK_BYTES_MAX;
-use store::Filter;
+use store::{Filter, ValueRef};
 
 /// RDB version of Redis 7.2.
 const VERSION: u16 = 11;
@@ -62,6 +65,21 @@ pub enum PayloadError {
     VersionOrChecksum,
     /// The checksum is right, the content is not.
     Format,
+}
+
+/// The payload of any value; `None` for a filter that is only partly loaded.
+pub fn dump(value: ValueRef<'_>) -> Option<Vec<u8>> {
+    match value {
+        ValueRef::Filter(Filter::Loading(_)) => None,
+        ValueRef::Filter(whole) => Some(dump_filter(whole)),
+        ValueRef::String(string) => Some(dump_string(&string.bytes())),
+        ValueRef::Stream(stream) => Some(dump_stream(stream)),
+        ValueRef::Json(document) => json::dump(document.root()),
+        collection => {
+            let (kind, elements) = collection.elements()?;
+            dump_collection(kind, elements.elements())
+        }
+    }
 }
 
 /// The payload of a string.
@@ -106,7 +124,7 @@ pub enum Restored {
 
 impl Restored {
     /// The effect that sets a key to this value.
-    pub(crate) fn effect<'a>(&'a self, db: u8, key: &'a [u8], expire_at: Option<Wall>) -> Effect<'a> {
+    pub fn effect<'a>(&'a self, db: u8, key: &'a [u8], expire_at: Option<Wall>) -> Effect<'a> {
         match self {
             Restored::String(value) => Effect::SetString { db, key, value, expire_at },
             Restored::Filter(filter) => Effect::SetFilter { db, key, filter, expire_at },

@@ -8,9 +8,8 @@
 
 use super::extent::{self, MODULE};
 use super::{Reader, Source, cbor, encode_length, finish};
-use crate::json::text;
 use effect::ElementsBuilder;
-use store::json::{Json, new_whole};
+use store::json::{Json, new_whole, text};
 
 /// `ReJSON-RL`, in six bits per character.
 const NAME: usize = 0x45e2_5238_df91_2c00 >> VERSION_BITS;
@@ -42,11 +41,10 @@ pub(super) fn restore(reader: &mut Reader<'_>) -> Result<ElementsBuilder, String
     let version = reader.length().filter(|id| is_json(*id)).ok_or(DAMAGED)? % (1 << VERSION_BITS);
     let mut string = || reader.byte().filter(|item| *item == ITEM_STRING).and_then(|_| reader.string());
     let packed = match version {
-        2 | 3 => text::parse(&string().ok_or(DAMAGED)?),
-        4 => cbor::parse_cbor(&string().ok_or(DAMAGED)?),
+        2 | 3 => text::parse(&string().ok_or(DAMAGED)?).map_err(|error| error.0)?,
+        4 => cbor::parse_cbor(&string().ok_or(DAMAGED)?)?,
         _ => return Err(format!("its encoding has version {version}, and only 2 to 4 are known")),
     };
-    let packed = packed.map_err(|error| error.to_string().replacen("ERR ", "", 1))?;
     extent::pass_module_value(reader).ok_or(DAMAGED)?;
     let mut elements = ElementsBuilder::new();
     new_whole(&packed).iter().for_each(|element| elements.push(element));

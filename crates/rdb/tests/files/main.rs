@@ -1,9 +1,7 @@
 //! RDB files written by Redis and Valkey: every type in every encoding, TTLs, two databases, functions.
 
-use commands::generic::payload::{
-    RdbError, RdbReader, Record, Restored, finish, payload_of, rdb_value, restore,
-};
 use effect::Kind;
+use rdb::{RdbError, RdbReader, Record, Restored, finish, payload_of, rdb_value, restore};
 use std::collections::BTreeMap;
 use stdx::Random;
 

@@ -23,8 +23,8 @@
 
 mod parts;
 
-pub use self::parts::Part;
 use self::parts::Unfinished;
+pub use self::parts::{Part, options_for};
 use super::backup::{ATTRIBUTES_FIELD, FILTER_FIELD};
 use super::extent::{self, Passing};
 use super::{

@@ -20,7 +20,6 @@
 use super::listpack::listpack;
 use super::listpack_writer::Writer;
 use super::{Reader, Source, encode_length, finish};
-use crate::stream::lag::place_of;
 use effect::{
     Delivery, Effect, Elements, ElementsBuilder, Idempotence, IdempotenceLimits, Items, Kind, Release,
     StreamChange, StreamId,
@@ -53,7 +52,7 @@ pub(super) fn is_stream(code: u8) -> bool {
 }
 
 /// The type byte that a stream is written with.
-pub(crate) fn code_of(stream: &Stream) -> u8 {
+pub fn code_of(stream: &Stream) -> u8 {
     if stream.groups().any(|(_, group)| group.released().len() > 0) {
         STREAM_5
     } else if stream.producers().is_initial() {
@@ -287,7 +286,7 @@ fn read_group(code: u8, reader: &mut Reader<'_>, scratch: &mut Scratch) -> Optio
     let last = read_id(reader)?;
     let read = match code {
         // Redis before 7.0 did not store this count.
-        STREAM => place_of(scratch.stream()?, last),
+        STREAM => scratch.stream()?.entries_added_through(last),
         _ => Some(reader.length()? as u64).filter(|read| *read != NONE),
     };
     scratch.change(StreamChange::PutGroup { group: &group, last, read });

@@ -4,7 +4,7 @@ use super::super::collections::{HASH, LIST, SET, ZSET_2};
 use super::super::extent::{Passing, pass_string};
 use super::super::{Reader, Source, TYPE_STRING};
 use super::{RdbError, RdbReader, Record};
-use crate::attributes::{Attributes, options_for};
+use effect::Attributes;
 use std::io::BufRead;
 
 /// A part ends with the element that reaches this size.
@@ -40,6 +40,20 @@ pub(super) struct Unfinished {
 /// Whether values of this type can be read in parts.
 pub(super) fn has_parts(code: u8) -> bool {
     matches!(code, TYPE_STRING | LIST | SET | HASH | ZSET_2)
+}
+
+/// The options of SET and RESTORE that give a key these attributes.
+pub fn options_for(attributes: Attributes<'_>) -> Vec<Vec<u8>> {
+    let Attributes { tags, content_type, stale_ms, .. } = attributes;
+    let mut words = vec![b"TAGS".to_vec(), tags.len().to_string().into_bytes()];
+    words.extend(tags.iter().map(<[u8]>::to_vec));
+    if !content_type.is_empty() {
+        words.extend([b"CONTENTTYPE".to_vec(), content_type.to_vec()]);
+    }
+    if stale_ms > 0 {
+        words.extend([b"STALE".to_vec(), (stale_ms / 1_000).to_string().into_bytes()]);
+    }
+    words
 }
 
 impl Part<'_> {
