@@ -39,6 +39,39 @@ fn they_are_answered_only_as_fast_as_the_client_reads() {
     assert!(fails_with("answer-all-deferred-reads-at-once", || read_through_a_failover(60_000)));
 }
 
+/// Large replies throttle the client, and its last read then waits for a paused node.
+fn leave_while_throttled() {
+    let mut cluster = Cluster::settled(Setup { replica_reads: false, workers: 1, ..Setup::default() });
+    let (key, client) = (inherited_key(&cluster), cluster.connect(0));
+    let mut keys = (0..1_000).map(|number| format!("k{number}"));
+    let far = keys.find(|key| cluster.primary_of(key) == 2 && cluster.replicas_of(key) == [1]).unwrap();
+    cluster.check(client, &format!("SET {key} {}", "v".repeat(500_000)), "OK");
+    cluster.nodes[2].paused = true;
+    for key in [&key, &key, &far] {
+        cluster.send(client, &format!("GET {key}"));
+    }
+    cluster.run(Duration::from_millis(20));
+    cluster.fail_over(2);
+    cluster.nodes[1].paused = true;
+    cluster.wait(client);
+    cluster.send(client, &format!("SET {key} last"));
+    cluster.until("the write has arrived", |cluster| cluster.has_arrived(client));
+    cluster.close(client);
+    cluster.run(Duration::from_millis(100));
+    assert!(!cluster.nodes[0].workers[0].has_unfinished(), "the worker cannot sleep");
+
+    cluster.nodes[1].paused = false;
+    cluster.run(Duration::from_millis(200));
+    let other = cluster.connect(0);
+    assert_eq!(cluster.call(other, &format!("STRLEN {key}")).as_integer(), Some(4));
+}
+
+#[test]
+fn a_client_that_has_left_lets_its_worker_sleep_and_its_commands_still_run() {
+    leave_while_throttled();
+    assert!(fails_with("resume-a-departed-client-in-every-turn", leave_while_throttled));
+}
+
 fn many_clients_read_without_room() {
     const VALUE_BYTES: usize = 500_000;
     let mut cluster = Cluster::settled(Setup {

@@ -134,7 +134,7 @@ impl Worker {
         let Some(connection) = self.clients.get_mut(conn_id).filter(|_| !is_over) else {
             return forget_connection(self, conn_id);
         };
-        (connection.is_gone, connection.leaving, connection.flow.taken_bytes) = (true, 0, 0);
+        connection.is_gone = true;
         self.env.shared.clients.records.lock().remove(&connection.session.id);
         self.clients.departed.push(conn_id);
     }
@@ -167,8 +167,15 @@ impl Worker {
 /// Discards the replies to disconnected clients, and removes those whose commands have all run.
 pub(crate) fn close_departed(worker: &mut Worker) {
     for key in std::mem::take(&mut worker.clients.departed) {
-        worker.output(key).into_iter().for_each(Vec::clear);
-        worker.trim(key);
+        let Some(connection) = worker.clients.get_mut(key) else { continue };
+        // Reading resumes a throttled client in the next turn, so reading nothing would keep the worker from sleeping.
+        if connection.unread_bytes() > 0 || stdx::planted("resume-a-departed-client-in-every-turn") {
+            connection.output.clear();
+            (connection.leaving, connection.flow.taken_bytes) = (0, 0);
+            worker.trim(key);
+        } else {
+            connection.release_room();
+        }
         worker.closed(key);
     }
 }
