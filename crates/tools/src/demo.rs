@@ -6,7 +6,6 @@
 
 mod compression;
 mod nodes;
-mod resp;
 mod scenario;
 mod screen;
 

@@ -14,11 +14,13 @@ const RATIO_MIN: f64 = 3.0;
 /// Creates the store, and writes the orders through this node.
 pub(super) fn write(node: &Node) -> Result<()> {
     post(node, "/api/stores", &json!({"name": "orders", "compression": "always"}))?;
+    let mut link = node.connect()?;
+    link.ask(&["SELECT", "orders"])?;
     for batch in 0..ORDERS / BATCH_ORDERS {
         let numbers = batch * BATCH_ORDERS..(batch + 1) * BATCH_ORDERS;
         let pairs = numbers.flat_map(|number| [format!("order:{number}"), order(number)]);
         let write: Vec<String> = std::iter::once("MSET".to_owned()).chain(pairs).collect();
-        super::resp::ask_in(&node.resp(), "orders", &write.iter().map(String::as_str).collect::<Vec<_>>())?;
+        link.ask(&write)?;
     }
     Ok(())
 }
@@ -31,8 +33,10 @@ pub(super) fn sizes(node: &Node) -> Result<String> {
     let (plain, stored) = (megabytes("plain_memory")?, megabytes("total_memory")?);
     let sizes = format!("{plain:.1} MB of JSON take {stored:.1} MB");
     ensure!(plain >= RATIO_MIN * stored, "{sizes}");
-    let read = super::resp::ask_in(&node.resp(), "orders", &["GET", "order:7"])?;
-    ensure!(read == super::resp::Reply::Text(order(7)), "an order reads as {read:?}");
+    let mut link = node.connect()?;
+    link.ask(&["SELECT", "orders"])?;
+    let read = link.ask_text(&["GET", "order:7"])?;
+    ensure!(read == order(7), "an order reads as {read:?}");
     Ok(sizes)
 }
 

@@ -10,6 +10,8 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use super::Watch;
+use crate::import::address::Address;
+use crate::import::link::Link;
 use net::admin_client::AdminClient;
 
 /// How long the cluster may take to form before the demo gives up.
@@ -39,6 +41,11 @@ impl Node {
     /// The address of its RESP port.
     pub(super) fn resp(&self) -> String {
         format!("127.0.0.1:{}", self.resp_port)
+    }
+
+    /// A new connection to its RESP port.
+    pub(super) fn connect(&self) -> Result<Link> {
+        Link::connect_within(&Address::of_authority(&self.resp())?, REQUEST_TIMEOUT)
     }
 
     /// The address of its HTTP port.

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::Watch;
 use super::nodes::{Node, Nodes};
-use super::resp::{Reply, ask};
 use super::screen::{Progress, Screen};
+use protocol::Value as Reply;
 
 /// How many steps there are.
 pub(super) const STEPS: usize = TITLES.len();
@@ -93,8 +93,8 @@ impl<'a> Scenario<'a> {
             let answer = put(node, &http_key(index), &json!({"value": http_value(index)}))?;
             forwarded += usize::from(answer["message"] == "Forwarded to primary node");
             expect(
-                ask(&node.resp(), &["SET", &resp_key(index), &resp_value(index)])?,
-                Reply::Text("OK".into()),
+                node.connect()?.ask(&["SET", &resp_key(index), &resp_value(index)])?,
+                Reply::Simple("OK".into()),
             )?;
         }
         let count = self.nodes.len();
@@ -109,8 +109,14 @@ impl<'a> Scenario<'a> {
                 let node = self.nodes.at(writer + offset);
                 expect(get(node, &http_key(writer))?, Some(json!(http_value(writer))))?;
                 expect(get(node, &resp_key(writer))?, Some(json!(resp_value(writer))))?;
-                expect(ask(&node.resp(), &["GET", &resp_key(writer)])?, Reply::Text(resp_value(writer)))?;
-                expect(ask(&node.resp(), &["GET", &http_key(writer)])?, Reply::Text(http_value(writer)))?;
+                expect(
+                    node.connect()?.ask(&["GET", &resp_key(writer)])?,
+                    Reply::Bulk(resp_value(writer).into()),
+                )?;
+                expect(
+                    node.connect()?.ask(&["GET", &http_key(writer)])?,
+                    Reply::Bulk(http_value(writer).into()),
+                )?;
                 reads += 4;
             }
         }
@@ -125,10 +131,10 @@ impl<'a> Scenario<'a> {
             if !answer.is_success() || answer.json()["deleted"] != true {
                 bail!("DELETE {path} on {}: {}", other.name, answer.complaint());
             }
-            expect(ask(&other.resp(), &["DEL", &resp_key(writer)])?, Reply::Integer(1))?;
+            expect(other.connect()?.ask(&["DEL", &resp_key(writer)])?, Reply::Integer(1))?;
             for node in self.nodes.iter() {
                 expect(get(node, &http_key(writer))?, None)?;
-                expect(ask(&node.resp(), &["GET", &resp_key(writer)])?, Reply::Null)?;
+                expect(node.connect()?.ask(&["GET", &resp_key(writer)])?, Reply::Null)?;
             }
         }
         Ok(format!("{} keys gone on all nodes", 2 * self.nodes.len()))
