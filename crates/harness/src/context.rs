@@ -75,12 +75,12 @@ impl Context {
         self.operations.unwrap_or(if self.short { short } else { full })
     }
 
-    /// These options with every value compressed, or with none: filler would shrink to nothing.
+    /// These options, with every value compressed if `--compressed` was given.
     pub fn with_compression(&self, options: Options) -> Options {
         if self.compresses {
             options.flag("--compression", "always").flag("--compression-min-size", "0")
         } else {
-            options.flag("--compression", "no")
+            options
         }
     }
 

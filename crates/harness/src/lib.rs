@@ -12,6 +12,7 @@ pub mod cluster;
 pub mod container;
 pub mod context;
 pub mod delay;
+pub mod filler;
 pub mod floor;
 mod framing;
 pub mod generator;

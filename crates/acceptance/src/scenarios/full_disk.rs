@@ -3,6 +3,7 @@
 use harness::Result;
 use harness::cluster::{Cluster, FORM_TIMEOUT, Node, Options};
 use harness::context::Context;
+use harness::filler;
 use harness::machine::Machine;
 use harness::network::play_on_hosts;
 use harness::report::Report;
@@ -28,7 +29,6 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
                 .flag("--appendonly", "yes")
                 .flag("--appendfsync", policy)
                 .flag("--maxmemory", "40mb")
-                .flag("--compression", "no")
                 .flag("--auto-aof-rewrite-min-size", "4mb");
             options.machines = true;
             play_without_a_replacement(&Cluster::formed(&context.binary, &options)?, policy, &mut report)?;
@@ -89,9 +89,10 @@ fn machine(node: &Node) -> Result<&Machine> {
 /// Returns how many writes got `MISCONF`. Any other error ends the scenario.
 fn write(node: &Node, counts: &mut [u64]) -> Result<u64> {
     let mut client = RespClient::connect(node.address.resp, TIMEOUT)?;
-    let (value, mut refused) = ("v".repeat(VALUE_BYTES), 0);
+    let mut refused = 0;
     for at in (0..COUNTERS).cycle().take(WRITES) {
         let next = (counts[at] + 1).to_string();
+        let value = filler::text(counts[at] * COUNTERS as u64 + at as u64, VALUE_BYTES);
         match client.command(&["HSET", &at.to_string(), "count", &next, "filler", &value])? {
             Reply::Error(text) if text.starts_with("MISCONF") => refused += 1,
             Reply::Error(text) => return Err(text.into()),

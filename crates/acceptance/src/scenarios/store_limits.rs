@@ -3,6 +3,7 @@
 use harness::Result;
 use harness::cluster::{Cluster, FORM_TIMEOUT, Node, Options};
 use harness::context::Context;
+use harness::filler;
 use harness::http_client::HttpClient;
 use harness::report::Report;
 use harness::resp_client::{Reply, RespClient, encode};
@@ -29,7 +30,7 @@ struct Case {
 /// With keys spread and skewed, then with nodes that are full as well.
 pub(crate) fn run(context: &Context) -> Result<Report> {
     let mut report = Report::default();
-    let cluster = Cluster::formed(&context.binary, &Options::nodes(NODES).flag("--compression", "no"))?;
+    let cluster = Cluster::formed(&context.binary, &Options::nodes(NODES))?;
     let mut admin = connect(&cluster.nodes[0], "default")?;
     call(&mut admin, "STORE CREATE queue POLICY noeviction")?;
     let limit = context.operations(64, 2) * MB;
@@ -113,11 +114,13 @@ fn overflow(cluster: &Cluster, case: &Case, report: &mut Report) -> Result<f64> 
 
 /// One node's part of the load; no write may be refused.
 fn write(mut client: RespClient, index: usize, case: &Case) -> Result<()> {
-    let value = "v".repeat(VALUE_BYTES as usize);
+    let mut seeds = stdx::Random::seeded(index as u64);
     for batch in 0..(OVERFLOW * case.limit).div_ceil(VALUE_BYTES * PIPELINE * NODES as u64) {
         let mut requests = Vec::new();
         for number in 0..PIPELINE {
-            encode(&["SET", &format!("{}:{index}:{batch}:{number}", case.prefix), &value], &mut requests);
+            let key = format!("{}:{index}:{batch}:{number}", case.prefix);
+            let value = filler::bytes(seeds.next_u64(), VALUE_BYTES as usize);
+            encode(&[b"SET", key.as_bytes(), &value], &mut requests);
         }
         client.send(&requests)?;
         for _ in 0..PIPELINE {

@@ -3,6 +3,7 @@
 use harness::Result;
 use harness::cluster::{Cluster, FORM_TIMEOUT, Node, NodeAddress, Options};
 use harness::context::Context;
+use harness::filler;
 use harness::report::Report;
 use harness::resp_client::{Outcome, Reply, RespClient, encode, outcome_of};
 use std::ops::Range;
@@ -171,10 +172,12 @@ fn write_small(node: &NodeAddress, stop: &AtomicBool) -> Result<u64> {
 
 /// Writes the keys of these numbers; how many writes were not acknowledged.
 pub(super) fn write(client: &mut RespClient, numbers: Range<u64>) -> Result<u64> {
-    let (value, mut failed) = ("v".repeat(VALUE_BYTES), 0);
+    let mut failed = 0;
     for first in numbers.clone().step_by(PIPELINE as usize) {
         let (batch, mut requests) = (first..numbers.end.min(first + PIPELINE), Vec::new());
-        batch.clone().for_each(|number| encode(&["SET", &key(number), &value], &mut requests));
+        for number in batch.clone() {
+            encode(&[b"SET", key(number).as_bytes(), &filler::bytes(number, VALUE_BYTES)], &mut requests);
+        }
         client.send(&requests)?;
         for _ in batch {
             failed += u64::from(outcome_of(Ok(client.receive()?)) != Outcome::Acknowledged);

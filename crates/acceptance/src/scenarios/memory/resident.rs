@@ -12,8 +12,8 @@ const LIMIT_MB: usize = 200;
 const RESIDENT_PERCENT_MAX: f64 = 125.0;
 /// The bound must not be kept by evicting more.
 const USED_PERCENT_MIN: f64 = 95.0;
-/// Nor by losing the keys in use. LRU is approximate, and loses a few.
-const KEPT_PERCENT_MIN: f64 = 95.0;
+/// Nor by losing the keys in use.
+const KEPT_PERCENT_MIN: f64 = 100.0;
 const KEPT_SHARE: usize = 50;
 /// Each size is written in so many rounds, of a tenth of the capacity each. Kept keys are used after each.
 const ROUNDS: usize = 12;
