@@ -42,4 +42,6 @@ pub use shared::memory::{LARGE_BYTES, Reservation, STALL_MAX};
 pub use shared::pipe::{Pipe, PipeClosed};
 pub use shared::snapshot::{LiveCopy, NoCopy};
 pub use shared::{NodeConfig, Place, Shared, Waker};
+#[cfg(any(test, feature = "fuzzing"))]
+pub use wire::check::check_frame_decoders;
 pub use worker::{Flush, LinkPeer, MAX_CLIENTS_REACHED, WantedLink, Worker};

@@ -4,6 +4,8 @@ pub(crate) mod backup;
 mod caller;
 pub(crate) mod calls;
 pub(crate) mod changes;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod check;
 pub(crate) mod credit;
 pub(crate) mod cuts;
 pub(crate) mod feed;

@@ -64,20 +64,7 @@ fn single_key_codec_agrees_with_the_general_one() {
         &mut same,
     );
     assert_eq!(bytes, same, "one format");
-    let check = |bytes: &[u8]| {
-        let Some((single, len)) = decode_single_key(bytes) else { return false };
-        let Ok(Some((Frame::Request { id, era, routes, message: Received::Command(request), .. }, whole))) =
-            decode(bytes)
-        else {
-            panic!("a single-key request is a request")
-        };
-        assert_eq!((single.id, single.era, &[single.route][..], len), (id, era, &routes[..], whole));
-        assert_eq!((single.db, single.version, single.touch), (request.db, request.version, request.touch));
-        assert_eq!((request.scope, single.count), (Scope::Keys, request.count));
-        let argv: Vec<&[u8]> = request.argv().collect();
-        assert_eq!((single.name, single.key, single.third()), (argv[0], argv[1], argv.get(2).copied()));
-        true
-    };
+    let check = crate::wire::check::check_frame_decoders;
     assert!(check(&bytes));
     for cut in 0..bytes.len() {
         assert!(!check(&bytes[..cut]), "cut at {cut}");
