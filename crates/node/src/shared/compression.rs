@@ -29,7 +29,7 @@ const URGENT_LOCK_WAIT: Duration = Duration::from_millis(40);
 
 /// From this fill on, writers do as much of a pass as frees what they write.
 const URGENT_FILL: f64 = 0.8;
-/// From this one on, they do more, and wait for the first dictionary.
+/// From this fill on, writers free more than they write, and wait for the first dictionary.
 const CRITICAL_FILL: f64 = 0.95;
 /// Most steps for one command at either.
 const URGENT_STEPS_MAX: usize = 2;

@@ -23,7 +23,7 @@ use crate::partition::credit::Credit;
 use crate::shared::Shared;
 use crate::wire::credit::{Message, Victims};
 
-/// That little, as a share of the limit.
+/// Divisor of the limit: by so much a primary with colder victims gets less credit, and one with warmer victims more.
 const MARGIN_SHARE: u64 = 128;
 /// How far a node goes above its limit while primaries evict for it, before it evicts much warmer keys, and before
 /// it refuses writes.

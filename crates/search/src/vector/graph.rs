@@ -114,7 +114,7 @@ impl Vectors {
         }
     }
 
-    /// About the nanoseconds of that.
+    /// The estimated nanoseconds that it takes to remove this vector.
     pub(crate) fn removal_cost(&self, id: u32) -> usize {
         self.at(id, 0).map_or(0, |node| node.links[0].len().pow(2) * node.point.cost())
     }
