@@ -16,6 +16,8 @@ use crate::relay;
 const PERIOD: Duration = Duration::from_millis(100);
 /// Longest wait for a proposal, and for a member to apply it.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// `CONFIG SET requirepass` changes the directive and the default user one after the other, so they may differ this long.
+const PASSWORD_GRACE: Duration = Duration::from_secs(2);
 
 /// By directive, each member's value by the member's name.
 pub type DifferingSettings = BTreeMap<String, BTreeMap<String, String>>;
@@ -25,6 +27,7 @@ pub(super) async fn run(core: Arc<Core>, directives: Arc<Directives>) {
     let mut config = MemberConfig::default();
     let mut generation = None;
     let mut users_version = 0;
+    let mut warn_at = None;
     let mut was_ignored = false;
     let mut maps = core.in_force.subscribe();
     loop {
@@ -48,8 +51,12 @@ pub(super) async fn run(core: Arc<Core>, directives: Arc<Directives>) {
         config.tls_port =
             u16::try_from(directives.tls_port()).ok().filter(|port| *port != 0 && directives.port() != 0);
         if std::mem::replace(&mut users_version, map.users.version) != users_version {
-            let is_ignored = overrides_password(&map, directives.requirepass().expose());
-            if !std::mem::replace(&mut was_ignored, is_ignored) && is_ignored {
+            warn_at = Some(core.clock.mono() + PASSWORD_GRACE);
+        }
+        let is_ignored = warn_at.is_some() && overrides_password(&map, directives.requirepass().expose());
+        if warn_at.take_if(|at| !is_ignored || core.clock.mono() >= *at).is_some() {
+            let was_ignored = std::mem::replace(&mut was_ignored, is_ignored);
+            if is_ignored && !was_ignored {
                 core.events.warn(
                     "requirepass has no effect: the cluster's default user overrides it. Use ACL SETUSER default, or reset-users",
                 );

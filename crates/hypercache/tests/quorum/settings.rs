@@ -216,6 +216,8 @@ fn requirepass_changes_a_default_user_that_the_cluster_stores() {
     admin.check(&[("ACL SETUSER default >old -lolwut", "OK"), ("CONFIG SET requirepass new", "OK")]);
     nodes.iter().for_each(|node| check(node, "new"));
     admin.check(&[("CONFIG SET requirepass newer", "OK"), ("CONFIG GET requirepass", "requirepass newer")]);
+    // The warning comes once the passwords have differed for two seconds.
+    std::thread::sleep(std::time::Duration::from_millis(2_500));
     nodes[2].terminate();
     assert!(nodes.iter().all(|node| !node.log().contains("requirepass has no effect")));
     nodes[2].set_flag("--aclfile", &path);
