@@ -25,7 +25,7 @@ pub(crate) mod systemd;
 
 use crate::open_files;
 use crate::platform::{Ports, ServerPlatform};
-use crate::shutdown::Shutdown;
+use crate::shutdown::{Shutdown, Signals};
 use config::{Acks, Config, Fsync};
 use control::{Control, StartConfig};
 use data::LoadingPage;
@@ -108,13 +108,8 @@ pub fn run(mut config: Config, allocator: Allocator) -> Result<ExitCode, AnyErro
     let threads = io::start(io_settings(&config), bound.resp, shared, wanted)?;
     platform.set_io(&threads);
     let http_runtime = http_runtime(&config)?;
-    let progress = Arc::clone(&persistence);
     let page = LoadingPage { runtime: &http_runtime, listener: &bound.http, node_name: &config.node_id };
-    let load = || data::load(&persistence, &last_map, node_id);
-    let recovered = match durability::has_data(&config) {
-        true => page.during(move || progress.loaded_bytes(), load)?,
-        false => load()?,
-    };
+    let recovered = page.load_own_data(&config, &persistence, &last_map, node_id)?;
     disk.keep_log(config.appendonly.then_some(&config.appenddirname))?;
 
     let start = StartConfig {
@@ -128,21 +123,27 @@ pub fn run(mut config: Config, allocator: Allocator) -> Result<ExitCode, AnyErro
         link_requests,
         exit: Arc::clone(&node.exit),
     };
-    let control = ControlPlane::start(start, &node, &persistence)?;
-    if let Some(load) = redis_data {
+    // Signals are caught before the first write is served, but after a load, which they may cut short.
+    let catch_signals = || http_runtime.block_on(async { Signals::catch() });
+    let (signals, control) = if let Some(load) = redis_data {
+        let control = ControlPlane::start(start, &node, &persistence)?;
         let progress = Arc::clone(&load);
-        let loaded =
-            page.during(move || progress.bytes(), || load.run(&config, threads.handle(), &persistence));
-        if let Err(error) = loaded {
-            control.stop();
-            threads.join();
-            persistence.stop();
-            return Err(error);
+        let run = || load.run(&config, threads.handle(), &persistence, catch_signals);
+        match page.during(move || progress.bytes(), run) {
+            Ok(signals) => (signals, control),
+            Err(error) => {
+                control.stop();
+                threads.join();
+                persistence.stop();
+                return Err(error);
+            }
         }
-    }
+    } else {
+        (catch_signals()?, ControlPlane::start(start, &node, &persistence)?)
+    };
 
     let server = Server { control, http_runtime, threads, persistence, node, config };
-    server.serve(bound.http, bound.over_tls, bound.further, addresses.http.ip())
+    server.serve(bound.http, bound.over_tls, bound.further, addresses.http.ip(), signals)
 }
 
 /// Like [`run`], for the command line: the `warnings` about the configuration and a failure go to the log.
@@ -271,6 +272,7 @@ impl Server {
         over_tls: TlsListeners,
         further: Vec<Socket>,
         advertised: IpAddr,
+        signals: Signals,
     ) -> Result<ExitCode, AnyError> {
         let Server { http_runtime, threads, node, config, .. } = &self;
         let shared = &node.shared;
@@ -296,7 +298,7 @@ impl Server {
         systemd::notify("READY=1");
         crate::daemon::report_ready();
 
-        http_runtime.block_on(self.drain_at_shutdown(&close_http, &http_done));
+        http_runtime.block_on(self.drain_at_shutdown(signals, &close_http, &http_done));
         local.stop();
         self.stop(http_done)
     }
@@ -322,10 +324,15 @@ impl Server {
     }
 
     /// Waits for the request to stop, then hands the partitions over and answers the last commands.
-    async fn drain_at_shutdown(&self, close_http: &watch::Sender<bool>, http_done: &HttpTask) {
+    async fn drain_at_shutdown(
+        &self,
+        signals: Signals,
+        close_http: &watch::Sender<bool>,
+        http_done: &HttpTask,
+    ) {
         let Node { shutdown, exit, tls, .. } = &self.node;
         let control = &self.control.handle;
-        shutdown.wait(exit, || control.hand_on_last_copies()).await;
+        shutdown.wait(signals, exit, || control.hand_on_last_copies()).await;
         tracing::info!("stopping");
         systemd::notify("STOPPING=1");
         let finish = async {

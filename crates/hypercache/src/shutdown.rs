@@ -7,7 +7,7 @@ use commands::host::ShutdownMode;
 use node::Ended;
 use parking_lot::Mutex;
 use std::future::Future;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Notify, watch};
 
 /// Redis's error for a client whose SHUTDOWN is aborted.
@@ -24,6 +24,32 @@ enum Stage {
     Soon,
     /// It can no longer be aborted.
     Now,
+}
+
+/// The signals that stop a server. Until they are caught, they kill the process.
+pub(crate) struct Signals {
+    terminate: Signal,
+    interrupt: Signal,
+}
+
+impl Signals {
+    /// Catches them from now on. Must be called within a runtime.
+    pub(crate) fn catch() -> std::io::Result<Signals> {
+        // The handler outlives its stream. It keeps the server running when its terminal is closed, as in Redis.
+        drop(signal(SignalKind::hangup())?);
+        Ok(Signals {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+        })
+    }
+
+    /// The name of the next one.
+    async fn next(&mut self) -> &'static str {
+        tokio::select! {
+            _ = self.terminate.recv() => "SIGTERM",
+            _ = self.interrupt.recv() => "SIGINT",
+        }
+    }
 }
 
 /// Collects shutdown requests, from signals and clients.
@@ -93,26 +119,23 @@ impl Shutdown {
     }
 
     /// Returns when the process must exit: on a signal or SHUTDOWN, after `prepared`; or when `left` fires.
-    pub async fn wait<F: Future<Output = ()>>(&self, left: &Notify, prepared: impl Fn() -> F) {
-        // Handling SIGHUP keeps the server running when its terminal is closed, as in Redis.
-        let (Ok(mut terminate), Ok(mut interrupt), Ok(_hangup)) =
-            (signal(SignalKind::terminate()), signal(SignalKind::interrupt()), signal(SignalKind::hangup()))
-        else {
-            return tracing::error!("cannot listen to signals");
-        };
+    pub(crate) async fn wait<F: Future<Output = ()>>(
+        &self,
+        mut signals: Signals,
+        left: &Notify,
+        prepared: impl Fn() -> F,
+    ) {
         let mut stages = self.stage.subscribe();
         loop {
             tokio::select! {
-                _ = terminate.recv() => self.on_signal("SIGTERM"),
-                _ = interrupt.recv() => self.on_signal("SIGINT"),
+                name = signals.next() => self.on_signal(name),
                 _ = stages.wait_for(|stage| *stage >= Stage::Soon) => tracing::info!("SHUTDOWN"),
                 () = left.notified() => return tracing::info!("left the cluster"),
             }
             // A rolling restart may be faster than replication: wait for the last copies.
             tokio::select! {
                 () = prepared() => {}
-                _ = terminate.recv() => {}
-                _ = interrupt.recv() => {}
+                _ = signals.next() => {}
                 _ = stages.wait_for(|stage| *stage != Stage::Soon) => {}
             }
             if self.is_final() {
@@ -124,15 +147,10 @@ impl Shutdown {
 
     /// Does what is left to do for clients, until it is done or another signal comes.
     pub async fn finish(&self, rest: impl Future<Output = ()>) {
-        let (Ok(mut terminate), Ok(mut interrupt)) =
-            (signal(SignalKind::terminate()), signal(SignalKind::interrupt()))
-        else {
-            return rest.await;
-        };
+        let Ok(mut signals) = Signals::catch() else { return rest.await };
         tokio::select! {
             () = rest => {}
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
+            _ = signals.next() => {}
         }
     }
 
@@ -201,7 +219,7 @@ mod tests {
                 counted.fetch_add(1, Ordering::Relaxed);
                 std::future::pending()
             };
-            own.wait(&Notify::new(), prepared).await;
+            own.wait(Signals::catch().expect("in a runtime"), &Notify::new(), prepared).await;
         });
         assert!(!shutdown.abort(), "no shutdown was requested");
         for round in 1..3 {

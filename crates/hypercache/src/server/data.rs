@@ -22,6 +22,19 @@ pub(super) struct LoadingPage<'a> {
 }
 
 impl LoadingPage<'_> {
+    /// Calls [`load`], and shows its progress if there is any data.
+    pub(super) fn load_own_data(
+        &self,
+        config: &Config,
+        persistence: &Arc<Persistence>,
+        last_map: &ClusterMap,
+        me: NodeId,
+    ) -> Result<Vec<(PartitionId, Epoch)>, AnyError> {
+        let progress = Arc::clone(persistence);
+        let load = || load(persistence, last_map, me);
+        if durability::has_data(config) { self.during(move || progress.loaded_bytes(), load) } else { load() }
+    }
+
     /// Shows `progress`, the bytes loaded and their total, while `load` runs.
     pub(super) fn during<T>(
         &self,
@@ -40,7 +53,7 @@ impl LoadingPage<'_> {
 }
 
 /// Loads what is on the disk. Returns the partitions that may continue here if no other node has them.
-pub(super) fn load(
+fn load(
     persistence: &Arc<Persistence>,
     last_map: &ClusterMap,
     me: NodeId,

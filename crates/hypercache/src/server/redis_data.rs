@@ -104,12 +104,14 @@ impl Load {
     }
 
     /// Loads the files through the node's own commands, and saves the result if the node persists data.
-    pub(super) fn run(
+    /// Returns the result of `before_serving`.
+    pub(super) fn run<T>(
         &self,
         config: &Config,
         io: net::io::Handle,
         persistence: &Persistence,
-    ) -> Result<(), AnyError> {
+        before_serving: impl FnOnce() -> std::io::Result<T>,
+    ) -> Result<T, AnyError> {
         self.await_cluster()?;
         match &self.path {
             Some(path) => tracing::info!("loading {}", path.display()),
@@ -130,10 +132,11 @@ impl Load {
             save(persistence).map_err(|error| format!("cannot save the data of Redis's files: {error}"))?;
         }
         mark(&config.dir, (!persists && self.path.is_some()).then_some(LOADED))?;
+        let prepared = before_serving()?;
         self.shared.set_loading(false);
         self.keys.get_or_init(|| loaded.keys);
         tracing::info!(keys = loaded.keys, "loaded Redis's files");
-        Ok(())
+        Ok(prepared)
     }
 
     /// Bytes read so far, and how many there are.
