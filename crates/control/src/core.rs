@@ -111,8 +111,6 @@ pub(super) struct Core {
     pub(super) was_complete: AtomicBool,
     /// When this process first saw itself as a member.
     pub(super) member_since: std::sync::OnceLock<Mono>,
-    /// See [`Core::round_trip`].
-    pub(super) round_trip: Mutex<Duration>,
     pub(super) bootstrap_vote: BootstrapVote,
     pub(super) strangers: Strangers,
     /// This node's state as leader, while it leads.
@@ -160,7 +158,6 @@ impl Core {
             capacity: Mutex::default(),
             was_complete: false.into(),
             member_since: std::sync::OnceLock::new(),
-            round_trip: Mutex::default(),
             bootstrap_vote: BootstrapVote::default(),
             strangers: Strangers::default(),
             leader_term: Mutex::new(None),
@@ -185,7 +182,7 @@ impl Core {
 
     /// The round trip to the most distant node, which fixed timeouts are extended by.
     pub(super) fn round_trip(&self) -> Duration {
-        *self.round_trip.lock()
+        *self.links.paths.round_trip.lock()
     }
 
     /// A node's name for messages.

@@ -53,6 +53,7 @@ mod stop;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod tunnel;
 mod unknown_nodes;
 mod upgrade;
 
@@ -202,9 +203,9 @@ impl Control {
         let (gossip_commands, commands) = mpsc::channel(GOSSIP_COMMANDS_MAX);
         let links = Arc::new(links(config, &me, open_allowed));
         let peers = Peers::new(Arc::clone(&links), clock.clone());
-        let transport = Transport::new(me.node, peers.clone(), view.clone());
+        let transport = Arc::new(Transport { peers: peers.clone(), gossip: view.clone() });
         let log = Arc::new(disk.raft_log());
-        let raft = RaftHandle::start(raft_config(config, me.node, &clock), log, Arc::clone(&transport)).await;
+        let raft = RaftHandle::start(raft_config(config, me.node, &clock), log, transport).await;
         let core = Core::new(Parts {
             settings: Settings::from(config),
             raft: raft.map_err(ControlError::Raft)?,
@@ -218,10 +219,10 @@ impl Control {
             events,
             exit,
         });
-        transport.follow(&core.raft);
         core.tasks.spawn(runner.run(commands));
         spawn_tasks(&core, knows_others, link_requests);
         core.tasks.spawn(settings::run(Arc::clone(&core), Arc::clone(&config.directives)));
+        core.tasks.spawn(tunnel::run(Arc::clone(&core)));
         core.tasks.spawn(password::run(Arc::clone(&core)));
         core.tasks.spawn(round_trip::watch(Arc::clone(&core), config.clone()));
         if config.reset_users {
@@ -444,7 +445,6 @@ fn spawn_tasks(core: &Arc<Core>, knows_others: bool, link_requests: UnboundedRec
     core.tasks.spawn(placement::run(Arc::clone(core)));
     core.tasks.spawn(leader::run(Arc::clone(core)));
     core.tasks.spawn(balance::run(Arc::clone(core)));
-    core.tasks.spawn(transport::resign_if_cut_off(Arc::clone(core)));
     core.tasks.spawn(coordinate::run(Arc::clone(core)));
     core.tasks.spawn(last_copy::run(Arc::clone(core)));
     core.tasks.spawn(stats::run(Arc::clone(core)));
@@ -542,18 +542,19 @@ async fn welcome(core: Arc<Core>, greeting: Greeting) {
             return;
         }
     };
-    match kind {
-        Kind::Data { worker } => adopt(&core, usize::from(worker), link, false),
+    let served = match kind {
+        Kind::Data { worker } => return adopt(&core, usize::from(worker), link, false),
+        Kind::Tunnel(to) => tunnel::serve(&core, link, to).await,
         Kind::Control => {
-            let serving = Arc::clone(&core);
-            let served = rpc::serve_link(link, core.clock.clone(), move |asker, request| {
-                let core = Arc::clone(&serving);
+            let serve = |asker, request| {
+                let core = Arc::clone(&core);
                 async move { relay::serve(&core, asker, request).await }
-            });
-            if let Err(error) = served.await {
-                tracing::debug!(node = %hex::node(from), %error, "control link ended");
-            }
+            };
+            rpc::serve_link(link, core.clock.clone(), serve).await
         }
+    };
+    if let Err(error) = served {
+        tracing::debug!(node = %hex::node(from), %kind, %error, "link ended");
     }
 }
 

@@ -27,6 +27,7 @@
 mod accept;
 mod dial;
 mod encrypt;
+mod paths;
 #[cfg(test)]
 mod tests;
 mod version;
@@ -51,6 +52,7 @@ use version::Versions;
 
 pub(super) use accept::{Greeted, Greeting};
 pub(super) use encrypt::{Carrier, Encryption};
+pub(super) use paths::Tunnel;
 pub(super) use version::Version;
 
 /// Where links are asked for.
@@ -96,6 +98,8 @@ pub(super) enum Kind {
     },
     /// Requests of the control plane.
     Control,
+    /// From version 15: carries another link to this node. It is never encrypted, since that link is.
+    Tunnel(NodeId),
 }
 
 impl fmt::Display for Kind {
@@ -103,15 +107,17 @@ impl fmt::Display for Kind {
         match self {
             Kind::Data { worker } => write!(f, "data;worker={worker}"),
             Kind::Control => f.write_str("control"),
+            Kind::Tunnel(to) => write!(f, "tunnel;to={}", hex::node(*to)),
         }
     }
 }
 
 impl Kind {
     fn parse(text: &str) -> Option<Kind> {
-        match text.strip_prefix("data;worker=") {
-            Some(worker) => worker.parse().ok().map(|worker| Kind::Data { worker }),
-            None => (text == "control").then_some(Kind::Control),
+        match text.split_once('=') {
+            Some(("data;worker", worker)) => worker.parse().ok().map(|worker| Kind::Data { worker }),
+            Some(("tunnel;to", to)) => hex::parse_number(to).map(|to| Kind::Tunnel(NodeId(to))),
+            _ => (text == "control").then_some(Kind::Control),
         }
     }
 }
@@ -216,9 +222,10 @@ impl Key {
         let version = answer.map_or(offer.versions.min, |(reply, _)| reply.version);
         mac.update(version.protocol().as_bytes());
         mac.update(role);
-        let (kind, worker) = match offer.kind {
+        let (kind, argument) = match offer.kind {
             Kind::Control => (0, 0),
             Kind::Data { worker } => (1, u64::from(worker)),
+            Kind::Tunnel(to) => (2, to.0),
         };
         let numbers = [
             offer.cluster,
@@ -227,7 +234,7 @@ impl Key {
             offer.to.0,
             offer.to_incarnation,
             kind,
-            worker,
+            argument,
             u64::from(offer.is_encrypted),
             answer.map_or(0, |(reply, _)| reply.incarnation),
         ];
@@ -326,6 +333,7 @@ pub(super) struct Links {
     encryption: Arc<Encryption>,
     accepting: Arc<Semaphore>,
     dialing: Semaphore,
+    pub(super) paths: paths::Paths,
 }
 
 impl Links {
@@ -350,6 +358,7 @@ impl Links {
             encryption: Arc::new(encryption),
             accepting: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
             dialing: Semaphore::new(HANDSHAKES_MAX),
+            paths: paths::Paths::default(),
         }
     }
 
@@ -437,7 +446,7 @@ fn nonce() -> [u8; NONCE_BYTES] {
 }
 
 /// Small messages leave at once, and a vanished peer is noticed.
-fn tune(stream: &TcpStream) -> io::Result<()> {
+pub(super) fn tune(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let keepalive = socket2::TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
     socket2::SockRef::from(stream).set_tcp_keepalive(&keepalive)?;

@@ -32,6 +32,8 @@ pub trait Plane: Send + Sync + 'static {
     fn fence(&self) {
         self.revoke_lease();
     }
+    /// Closes the data links with a node, so that they are dialed again.
+    fn drop_links(&self, _node: stdx::NodeId) {}
     /// Whether the lease is given up for lost.
     fn set_cut_off(&self, is_cut_off: bool);
     /// Whether what this node owns may be served at `now`.
@@ -238,6 +240,10 @@ impl Plane for NodePlane {
     fn fence(&self) {
         self.shared.fence();
         self.shared.set_cut_off(true);
+    }
+
+    fn drop_links(&self, node: stdx::NodeId) {
+        self.shared.drop_links(node);
     }
 
     fn set_cut_off(&self, is_cut_off: bool) {

@@ -18,7 +18,7 @@ use super::error::LeaderError;
 use super::link::Target;
 use super::password::Password;
 use super::rpc::{Answer, Asker, Request, Whereabouts};
-use crate::{bootstrap, last_copy, leader, leader::admission, password, settings, transport, upgrade};
+use crate::{bootstrap, last_copy, leader, leader::admission, password, settings, tunnel, upgrade};
 
 /// Pause between attempts, and between checks for a new leader.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -42,10 +42,10 @@ pub(super) async fn serve(core: &Arc<Core>, asker: Asker, request: Request) -> A
     }
     match request {
         Request::Raft(bytes) => Answer::Raft(core.raft.serve(&bytes).await),
-        Request::PassOn { to, message } => transport::pass_on(core, to, message).await,
+        Request::PassOn { .. } => Answer::Refused("this release passes on whole links".to_owned()),
         Request::Probe if is_stuck(core) => Answer::Refused("a worker of this node is stuck".to_owned()),
         Request::Probe => Answer::Here,
-        Request::ProbeOther(node) => transport::probe(core, node).await,
+        Request::ProbeOther(node) => tunnel::probe_other(core, node).await,
         Request::AwaitMap(version) if settings::await_map(core, version).await => {
             // The asker has changed settings, and its client waits until all nodes show them.
             password::fetch_password(core, asker.node).await;

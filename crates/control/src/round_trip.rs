@@ -50,7 +50,7 @@ pub(super) async fn watch(core: Arc<Core>, config: Config) {
         else {
             continue;
         };
-        *core.round_trip.lock() = time;
+        *core.links.paths.round_trip.lock() = time;
         core.off_thread(move |plane| plane.set_round_trip(time)).await;
         if let Some(advice) = advice(&config, time).filter(|_| warnings.allows(core.clock.mono())) {
             let name = core.name_of(&core.raft.map(), node);

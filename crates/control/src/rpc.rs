@@ -28,7 +28,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::link::Version;
 use super::stats::NodeStats;
-pub(super) use client::Peers;
+pub(super) use client::{Peers, check_path};
 pub(super) use server::serve_link;
 
 /// Longest frame: a snapshot of the largest map is a few megabytes.
@@ -46,7 +46,7 @@ pub(super) enum Request {
     /// For the Raft group there.
     #[serde(skip)]
     Raft(Vec<u8>),
-    /// For the Raft group at another member, which the asking node may not reach.
+    /// From release 0.2.0, which has no tunnels: a Raft message for another member. It is refused.
     PassOn { to: NodeId, message: Vec<u8> },
     /// To the leader: admit the asking node, which describes itself so.
     Register(Box<Member>),

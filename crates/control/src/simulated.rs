@@ -91,10 +91,10 @@ impl Control {
             Identity::new(node, 0, name, http, http, http)
         });
         let view = gossip::View::fixed(known.collect());
-        let transport = Transport::new(me.node, peers.clone(), view.clone());
+        let transport = Arc::new(Transport { peers: peers.clone(), gossip: view.clone() });
         let mut settings = raft_config(config, me.node, &clock);
         adjust(&mut settings);
-        let raft = RaftHandle::start(settings, raft_log, Arc::clone(&transport)).await;
+        let raft = RaftHandle::start(settings, raft_log, transport).await;
         let (gossip_commands, mut commands) = mpsc::channel(GOSSIP_COMMANDS_MAX);
         let core = Core::new(Parts {
             settings: Settings {
@@ -114,7 +114,6 @@ impl Control {
             plane,
             exit: surroundings.exit,
         });
-        transport.follow(&core.raft);
         core.tasks.spawn(async move {
             while let Some(command) = commands.recv().await {
                 let gossip::Command::Leave(spread) = command else { continue };

@@ -402,6 +402,11 @@ impl Shared {
         (0..self.mailboxes.len()).for_each(|worker| self.post(worker, Mail::Changed));
     }
 
+    /// Closes all links with a node. Workers dial again while it is a member.
+    pub fn drop_links(&self, node: NodeId) {
+        (0..self.mailboxes.len()).for_each(|worker| self.post(worker, Mail::Forget(node)));
+    }
+
     /// Runs a command for a caller outside the workers.
     pub fn call(&self, worker: usize, call: Call) {
         self.call_for(None, worker, call);

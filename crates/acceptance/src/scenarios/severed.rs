@@ -1,18 +1,16 @@
-//! Two nodes cannot reach each other, but the third reaches both: clients of either can still use all keys.
-//! In every other round one of the two is the Raft leader, and the other is failed over until the third leads.
+//! Two nodes cannot reach each other, but the third reaches both. That is one failure, so their clients get no error.
 //!
-//! A client at each of the two keeps writing keys that the other is primary of, and as many others. `nemesis`
-//! checks this fault for lost writes; this scenario checks how soon all writes succeed again, and keep doing
-//! so.
+//! In every other round one of the two is the Raft leader. The cache is full, so it has no room for further replicas.
+//! A client at each of the two increments keys that the other is primary of, and as many others.
 
-use harness::Result;
 use harness::cluster::{Cluster, FORM_TIMEOUT, NodeAddress, Options};
 use harness::context::Context;
 use harness::histogram::middle_and_max;
 use harness::network::{Loss, Network, play_on_hosts};
 use harness::placement::keys_by_primary;
 use harness::report::Report;
-use harness::resp_client::{Outcome, RespClient, outcome_of};
+use harness::resp_client::{Reply, RespClient, encode};
+use harness::{Result, filler};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 use stdx::Random;
@@ -20,11 +18,14 @@ use stdx::Random;
 const NODES: usize = 3;
 const KEYS: usize = 16;
 const WRITE_PACE: Duration = Duration::from_millis(5);
-/// A write that takes longer counts as one that has failed.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 const BEFORE: Duration = Duration::from_millis(500);
 const CUT: Duration = Duration::from_secs(15);
-const SERVED_AGAIN_LIMIT_S: f64 = 8.0;
+/// Long enough for the links to return to the direct path.
+const AFTER: Duration = Duration::from_secs(6);
+const PAUSE_LIMIT_S: f64 = 3.0;
+const FAILOVER_LIMIT_S: f64 = 8.0;
+/// More values of 10 KB than the nodes hold.
+const FILLING_KEYS: u64 = 6_000;
 
 /// Runs all rounds on one cluster.
 pub(crate) fn run(context: &Context) -> Result<Report> {
@@ -33,33 +34,46 @@ pub(crate) fn run(context: &Context) -> Result<Report> {
 
 fn play(context: &Context, network: &Network) -> Result<Report> {
     let rounds = context.rounds(10, 2);
-    let cluster = Cluster::formed(&context.binary, &Options::on_hosts(network.nodes()))?;
+    let options = Options::on_hosts(network.nodes())
+        .flag("--maxmemory", "32mb")
+        .flag("--maxmemory-policy", "volatile-lru");
+    let is_encrypted = if context.seed.is_multiple_of(2) { "no" } else { "yes" };
+    let cluster = Cluster::formed(
+        &context.binary,
+        &options.flag("--cluster-secret", "severed").flag("--tls-cluster", is_encrypted),
+    )?;
+    let mut client = RespClient::connect(cluster.nodes[0].address.resp, FORM_TIMEOUT)?;
+    for number in 0..FILLING_KEYS {
+        let mut request = Vec::new();
+        encode(
+            &[b"SETEX", format!("filling:{number}").as_bytes(), b"3600", &filler::bytes(number, 10_000)],
+            &mut request,
+        );
+        client.pipeline(&request, 1)?;
+    }
     let mut random = Random::seeded(context.seed);
-    let (mut served_again, mut written) = (Vec::new(), 0);
+    let mut pauses = Vec::new();
     for round in 0..rounds {
+        cluster.wait_settled(NODES, FORM_TIMEOUT)?;
         let leader = cluster.nodes[0].status()?.leader.ok_or("there is no leader")?;
         let leader =
             cluster.nodes.iter().position(|node| node.address.name == leader).ok_or("a stranger leads")?;
         let behind_leader = if round % 2 == 0 { 2 * random.below(2) as usize } else { 1 };
         let one = (leader + behind_leader) % NODES;
-        for seen in play_round(&cluster, network, [one, (one + 1) % NODES])? {
-            served_again.push(seen.served_again);
-            written += seen.written;
-        }
-        cluster.wait_settled(NODES, FORM_TIMEOUT)?;
+        pauses.extend(play_round(&cluster, network, [one, (one + 1) % NODES])?);
     }
     let mut report = Report::default();
-    let (p50, max) = middle_and_max(&served_again);
-    report.note(format!(
-        "seed {}; {rounds} rounds of {CUT:?}, {written} writes; every one succeeds again after p50 {:.3} s",
-        context.seed, p50
-    ));
-    report.at_most("the same, max", max, SERVED_AGAIN_LIMIT_S, "s");
+    let (p50, max) = middle_and_max(&pauses);
+    report.note(format!("seed {}, tls-cluster {is_encrypted}; {rounds} rounds of {CUT:?}; a client's longest pause: p50 {p50:.3} s", context.seed));
+    report.at_most("the same, max", max, PAUSE_LIMIT_S, "s");
+    let logged = |text| cluster.nodes.iter().map(|node| Ok(node.logged(text)? as u64)).sum::<Result<u64>>();
+    report.exactly("failovers", logged("is down")?, 0);
+    report.exactly("tunnels that have ended", logged("no longer go through")?, 2 * rounds);
     for victim in 0..NODES {
         report.at_most(
             "a node that gets no large packets is failed over after",
             lose_large(&cluster, network, victim)?,
-            SERVED_AGAIN_LIMIT_S,
+            FAILOVER_LIMIT_S,
             "s",
         );
     }
@@ -82,14 +96,8 @@ fn lose_large(cluster: &Cluster, network: &Network, victim: usize) -> Result<f64
     Ok(took.as_secs_f64())
 }
 
-/// What the client of one of the two has seen.
-struct Seen {
-    /// From the cut until the last write that failed.
-    served_again: Duration,
-    written: u64,
-}
-
-fn play_round(cluster: &Cluster, network: &Network, ends: [usize; 2]) -> Result<Vec<Seen>> {
+/// Returns the longest pause at each end.
+fn play_round(cluster: &Cluster, network: &Network, ends: [usize; 2]) -> Result<Vec<Duration>> {
     let nodes = cluster.addresses();
     let [one, other] = ends;
     let keys_of = |at: usize, primary: usize| {
@@ -98,55 +106,34 @@ fn play_round(cluster: &Cluster, network: &Network, ends: [usize; 2]) -> Result<
     };
     let clients = [(&nodes[one], keys_of(one, other)?), (&nodes[other], keys_of(other, one)?)];
     thread::scope(|scope| {
-        let end = Instant::now() + BEFORE + CUT;
+        let end = Instant::now() + BEFORE + CUT + AFTER;
         let writers: Vec<_> =
             clients.iter().map(|(node, keys)| scope.spawn(move || write_until(end, node, keys))).collect();
         sleep(BEFORE);
         let lost = [Loss { from: one, to: other, percent: 100 }, Loss { from: other, to: one, percent: 100 }];
-        let cut = network.lose(&lost).map(|()| Instant::now());
-        let written: Vec<Result<(Option<Instant>, u64)>> =
-            writers.into_iter().map(|writer| writer.join().expect("a writer does not panic")).collect();
-        let healed = await_roles(cluster, NODES - one - other);
+        network.lose(&lost)?;
+        sleep(CUT);
         network.lose(&[])?;
-        healed?;
-        let cut = cut?;
-        let seen = written.into_iter().map(|written| {
-            let (failed_at, written) = written?;
-            let served_again = failed_at.map_or(Duration::ZERO, |at| at.saturating_duration_since(cut));
-            Ok(Seen { served_again, written })
-        });
-        seen.collect()
+        writers.into_iter().map(|writer| writer.join().expect("a writer does not panic")).collect()
     })
 }
 
-/// Waits until a node sees all members with partitions. A leader that has resigned lately may take a minute.
-fn await_roles(cluster: &Cluster, asked: usize) -> Result<()> {
-    let deadline = Instant::now() + Duration::from_secs(90);
-    while !cluster.nodes[asked].status()?.members.iter().all(|member| member.primaries > 0) {
-        if Instant::now() > deadline {
-            return Err("a node that the leader does not reach gets no partitions".into());
-        }
-        sleep(BEFORE);
-    }
-    Ok(())
-}
-
-/// Writes the keys in turn: when the last write failed, if any did, and how many succeeded.
-fn write_until(end: Instant, node: &NodeAddress, keys: &[String]) -> Result<(Option<Instant>, u64)> {
-    let (mut client, mut failed_at, mut written) = (RespClient::connect(node.resp, WRITE_TIMEOUT)?, None, 0);
-    for key in keys.iter().cycle() {
-        if Instant::now() >= end {
-            break;
-        }
-        sleep(WRITE_PACE);
-        match outcome_of(client.command(&["SET", key, "1"])) {
-            Outcome::Acknowledged => written += 1,
-            Outcome::Refused(_) => failed_at = Some(Instant::now()),
-            Outcome::InDoubt(_) => {
-                failed_at = Some(Instant::now());
-                client = RespClient::connect(node.resp, WRITE_TIMEOUT)?;
+/// Increments a counter in the slot of each key in turn, which must happen exactly once. Returns the longest pause.
+fn write_until(end: Instant, node: &NodeAddress, keys: &[String]) -> Result<Duration> {
+    let mut client = RespClient::connect(node.resp, CUT)?;
+    let mut longest = Duration::ZERO;
+    let keys: Vec<String> = keys.iter().map(|key| format!("{{{key}}}{}", node.name)).collect();
+    keys.iter().try_for_each(|key| client.count(&["DEL", key]).map(drop))?;
+    for count in (1..).take_while(|_| Instant::now() < end) {
+        for key in &keys {
+            sleep(WRITE_PACE);
+            let began = Instant::now();
+            let reply = client.command(&["INCR", key])?;
+            if reply != Reply::Integer(count) {
+                return Err(format!("increment {count} at {} was answered {reply:?}", node.name).into());
             }
+            longest = longest.max(began.elapsed());
         }
     }
-    Ok((failed_at, written))
+    Ok(longest)
 }

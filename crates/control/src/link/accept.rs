@@ -88,7 +88,7 @@ impl Links {
         let Some(key) = key else {
             return Err((StatusCode::UNAUTHORIZED, "another cluster-secret is used here".to_owned()));
         };
-        if self.encryption.is_required && !offer.is_encrypted {
+        if self.encryption.is_required && !offer.is_encrypted && !matches!(offer.kind, Kind::Tunnel(_)) {
             let reason = "links to this node are encrypted (tls-cluster yes)".to_owned();
             return Err((StatusCode::UPGRADE_REQUIRED, reason));
         }

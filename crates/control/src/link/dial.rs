@@ -4,7 +4,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::encrypt::{Wire, wire};
+use super::encrypt::{Carrier, Wire, wire};
 use super::{
     Agreement, HANDSHAKE_TIMEOUT, Key, Kind, LINK_PATH, Link, LinkError, Links, Offer, Reply, Side, Target,
     Versions, header, hex, mac_bytes, nonce,
@@ -17,15 +17,31 @@ const HEAD_BYTES_MAX: u64 = 4 * 1024;
 const HEAD_END: &[u8] = b"\r\n\r\n";
 
 impl Links {
-    /// Opens a link.
+    /// Opens a link, through a tunnel if that node needs one.
     pub(in super::super) async fn dial(&self, target: Target, kind: Kind) -> Result<Link, LinkError> {
         let _permit = self.dialing.acquire().await.map_err(|_| LinkError::Timeout)?;
-        let mut is_encrypted = self.encryption.is_required;
+        let third = self.paths.third_for(target.node, kind);
+        tokio::select! {
+            biased;
+            () = self.paths.changed(target.node, kind, third) => Err(LinkError::Timeout),
+            link = self.paths.watch(target.node, self.dial_through(third, target, kind)) => link,
+        }
+    }
+
+    /// Opens a link through a tunnel at `third`, or else directly.
+    pub(in super::super) async fn dial_through(
+        &self,
+        third: Option<Target>,
+        target: Target,
+        kind: Kind,
+    ) -> Result<Link, LinkError> {
+        let mut is_encrypted = self.encryption.is_required && !matches!(kind, Kind::Tunnel(_));
         let mut key = self.key.as_ref().ok_or(LinkError::NoSecret)?;
         let mut second = self.second_key.as_ref();
         let shaken = async {
             loop {
-                match self.shake(target, kind, key.clone(), is_encrypted).await {
+                let wire = self.connect(third, target).await?;
+                match self.shake(wire, target, kind, key.clone(), is_encrypted).await {
                     // That node was switched to encrypted links before this one.
                     Err(LinkError::Refused { status: 426, .. }) if !is_encrypted => is_encrypted = true,
                     Err(LinkError::Refused { status: 401, .. }) if let Some(other) = second.take() => {
@@ -45,8 +61,17 @@ impl Links {
         timeout(HANDSHAKE_TIMEOUT, shaken).await.unwrap_or(Err(LinkError::Timeout))
     }
 
+    async fn connect(&self, third: Option<Target>, target: Target) -> Result<Wire, LinkError> {
+        let Some(third) = third else { return Ok(wire(TcpStream::connect(target.http).await?)?) };
+        match Box::pin(self.dial_through(None, third, Kind::Tunnel(target.node))).await?.carrier {
+            Carrier::Plain(wire) => Ok(wire),
+            Carrier::Encrypted(_) => Err(LinkError::Protocol("a tunnel is encrypted")),
+        }
+    }
+
     async fn shake(
         &self,
+        mut wire: Wire,
         target: Target,
         kind: Kind,
         key: Key,
@@ -63,7 +88,6 @@ impl Links {
             is_encrypted,
             nonce: nonce(),
         };
-        let mut wire = wire(TcpStream::connect(target.http).await?)?;
         let proof = mac_bytes(key.hello(&offer));
         wire.write_all(request(target, &offer, &proof).as_bytes()).await?;
         let reply = Answer::parse(&read_head(&mut wire).await?)?.reply(offer.versions)?;

@@ -97,6 +97,7 @@ impl Peers {
         let frame = request.encode(id);
         let version_min = request.version_min();
         let outbox = self.outbox(target);
+        let links = Arc::clone(&self.0.links);
         async move {
             let (answer, answered) = oneshot::channel();
             let asking = async {
@@ -104,7 +105,9 @@ impl Peers {
                 outbox.send(Outgoing { frame, id, version_min, answer }).await.map_err(|_| gone())?;
                 answered.await.map_err(|_| gone())?
             };
-            timeout(patience, asking).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+            timeout(patience, links.paths.watch(target.node, asking))
+                .await
+                .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
         }
     }
 
@@ -187,11 +190,12 @@ struct Waiting {
 
 /// Uses a link until it breaks or is not wanted any more.
 async fn converse(link: Link, clock: &Clock, first: Outgoing, inbox: &mut mpsc::Receiver<Outgoing>) {
-    let (mut reader, mut writer) = split(link.carrier.into_stream());
-    let checked = timeout(SILENCE_MAX, check_path(&mut reader, &mut writer, clock)).await;
+    let mut stream = link.carrier.into_stream();
+    let checked = timeout(SILENCE_MAX, check_path(&mut stream, clock)).await;
     if let Err(error) = checked.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         return fail(first, &error);
     }
+    let (reader, writer) = split(stream);
     let waiting = Mutex::new(Waiting { answers: HashMap::new(), heard: clock.mono() });
     let ended = tokio::select! {
         ended = ask(writer, link.version, first, inbox, &waiting, clock) => ended,
@@ -206,14 +210,13 @@ async fn converse(link: Link, clock: &Clock, first: Outgoing, inbox: &mut mpsc::
 }
 
 /// Exchanges padded frames before any request. A node that gets no answers must not renew its lease.
-async fn check_path(
-    reader: &mut (impl AsyncRead + Unpin),
-    writer: &mut (impl AsyncWrite + Unpin),
+pub(crate) async fn check_path(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     clock: &Clock,
 ) -> io::Result<()> {
-    writer.write_all(&Padding::default().apply(Request::Probe.encode(u64::MAX)?, clock.wall())).await?;
-    writer.flush().await?;
-    read_frame(reader).await?.map(drop).ok_or_else(|| io::ErrorKind::ConnectionReset.into())
+    stream.write_all(&Padding::default().apply(Request::Probe.encode(u64::MAX)?, clock.wall())).await?;
+    stream.flush().await?;
+    read_frame(stream).await?.map(drop).ok_or_else(|| io::ErrorKind::ConnectionReset.into())
 }
 
 async fn ask(

@@ -2,7 +2,7 @@
 //! waiting.
 //!
 //! Every worker of another node sends its own subscriptions on its link, then their changes. They count for
-//! as long as that link lasts. Without a link they come through a relay, and count while they are repeated.
+//! as long as that link lasts.
 
 use crate::base::SlabId;
 use crate::base::channels::AtRisk;
@@ -10,20 +10,10 @@ use commands::glob;
 use commands::session::ChannelKind;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
-use stdx::{Mono, NodeId};
+use stdx::NodeId;
 
-/// How often a worker repeats its subscriptions through a relay, and how long they count without that.
-pub(crate) const RELAY_PERIOD: Duration = Duration::from_secs(1);
-const RELAYED_LIFE: Duration = Duration::from_secs(3);
-
-/// The way that subscriptions have come.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Link {
-    /// An inbound link: its worker here, and its key there.
-    Direct(u16, SlabId),
-    Relayed(Sender),
-}
+/// An inbound link: its worker here, and its key there.
+type Link = (u16, SlabId);
 
 /// A node, and one of its workers.
 type Sender = (NodeId, u16);
@@ -63,8 +53,6 @@ impl Counts {
 pub(crate) struct RemoteSubscriptions {
     by_link: HashMap<Link, (Sender, Counts)>,
     total: Counts,
-    /// When each worker has last sent subscriptions through a relay.
-    relayed_at: BTreeMap<Sender, Mono>,
     /// What each worker, of a node in some incarnation, has yet to deliver (`worker::peer::messages_at_risk`).
     /// This outlasts its link.
     pub(crate) at_risk: BTreeMap<(Sender, u64), AtRisk>,
@@ -77,27 +65,6 @@ impl RemoteSubscriptions {
             self.forget(old);
         }
         self.by_link.insert(link, (sender, Counts::default()));
-    }
-
-    /// Prepares for all subscriptions of a worker through a relay, or for changes of them. They are ignored if
-    /// a new link of its own has overtaken them.
-    pub(crate) fn begin_relayed(&mut self, sender: Sender, is_whole: bool, now: Mono) {
-        match self.by_link.iter().find_map(|(link, it)| (it.0 == sender).then_some(*link)) {
-            Some(Link::Direct(..)) => return,
-            Some(Link::Relayed(_)) if !is_whole => {}
-            _ => self.begin(Link::Relayed(sender), sender),
-        }
-        self.relayed_at.insert(sender, now);
-    }
-
-    pub(crate) fn has_relayed(&self) -> bool {
-        !self.relayed_at.is_empty()
-    }
-
-    /// Drops the relayed subscriptions that were not repeated.
-    pub(crate) fn expire_relayed(&mut self, now: Mono) {
-        let expired: Vec<_> = self.relayed_at.extract_if(.., |_, at| now.since(*at) > RELAYED_LIFE).collect();
-        expired.into_iter().for_each(|(sender, _)| self.forget(Link::Relayed(sender)));
     }
 
     /// Drops what came on a link.
@@ -148,7 +115,7 @@ mod tests {
 
     #[test]
     fn a_new_link_replaces_one_that_still_seems_open() {
-        let [old, new] = [1, 2].map(|index| Link::Direct(0, SlabId { index, generation: 0 }));
+        let [old, new] = [1, 2].map(|index| (0, SlabId { index, generation: 0 }));
         let mut all = RemoteSubscriptions::default();
         for link in [old, new] {
             all.begin(link, (NodeId(7), 0));

@@ -44,8 +44,6 @@ const PIECE: u8 = 9;
 
 /// The flag of a request frame that has a [`RequestId`] before its arguments.
 pub(super) const HAS_REQUEST_ID: u8 = 4;
-/// Where a request frame has the code of its message.
-pub(super) const CODE_AT: usize = 4 + 1 + 8 + 8;
 /// Bytes before the arguments in a request frame with one route.
 const SINGLE_KEY_HEADER_BYTES: usize = 4 + 1 + 8 + 8 + 3 + 4 + 10 + 4;
 /// What is answered in place of a reply that is longer than a frame.

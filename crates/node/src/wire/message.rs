@@ -13,7 +13,6 @@ use crate::wire::query::Query;
 use crate::wire::{Request, RequestRef};
 use commands::acl::Refused;
 use commands::agree::Subject;
-use stdx::NodeId;
 
 /// The code of each message, and of a command's scope. The gaps were used by earlier releases.
 pub(super) mod code {
@@ -90,11 +89,8 @@ pub(crate) enum Received<'a> {
     Transaction(&'a [u8]),
     /// Any other message for this node.
     Other(Box<Message>),
-    /// A message to pass on.
-    Relay {
-        to: NodeId,
-        message: Box<Message>,
-    },
+    /// From release 0.2.0, which has no tunnels: a message to pass on, or subscriptions that were passed on. It is refused.
+    Relay,
 }
 
 /// What identifies an HTTP request in the logs.

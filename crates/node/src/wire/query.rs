@@ -25,7 +25,7 @@ const CONFIRMED: u8 = 11;
 const PAUSE: u8 = 12;
 const AT_RISK: u8 = 13;
 const WATCHES: u8 = 14;
-const RELAYED_SUBSCRIPTIONS: u8 = 15;
+pub(super) const RELAYED_SUBSCRIPTIONS: u8 = 15;
 const KEEP_SCRIPTS: u8 = 16;
 
 const RENEWAL_BYTES: usize = 11;
@@ -84,13 +84,6 @@ pub(crate) enum Query {
     },
     /// From level 8: the watches that clients still hold.
     Watches(Vec<WatchRenewal>),
-    /// From level 8: like `Subscriptions` through a relay, where the link does not identify the sender.
-    RelayedSubscriptions {
-        node: NodeId,
-        worker: u16,
-        is_whole: bool,
-        changes: Vec<SubscriptionChange>,
-    },
 }
 
 /// A subscription has begun or ended.
@@ -173,13 +166,6 @@ impl Query {
             Query::Watches(renewals) => {
                 begin(WATCHES, &[&renewals.iter().flat_map(WatchRenewal::encode).collect::<Vec<u8>>()]);
             }
-            Query::RelayedSubscriptions { node, worker, is_whole, changes } => {
-                begin(
-                    RELAYED_SUBSCRIPTIONS,
-                    &[&node.0.to_le_bytes(), &worker.to_le_bytes(), &[u8::from(*is_whole)]],
-                );
-                changes.iter().for_each(|change| change.encode(out));
-            }
         }
     }
 
@@ -213,12 +199,6 @@ impl Query {
                 let (renewals, []) = renewals.as_chunks() else { return None };
                 Query::Watches(renewals.iter().map(WatchRenewal::decode).collect())
             }
-            (RELAYED_SUBSCRIPTIONS, [node, worker, is_whole, changes @ ..]) => Query::RelayedSubscriptions {
-                node: NodeId(u64_of(node)?),
-                worker: u16_of(worker)?,
-                is_whole: flag_of(is_whole)?,
-                changes: SubscriptionChange::decode_all(changes)?,
-            },
             _ => return None,
         })
     }

@@ -10,8 +10,8 @@ mod tracking_table;
 use self::messages::HeldReplies;
 use self::renames::Renames;
 use self::tracking::Trackers;
+use crate::base::Published;
 use crate::base::invalidation::Change;
-use crate::base::{Published, SlabId};
 use crate::partition::State;
 use crate::worker::clients::Clients;
 use crate::worker::env::Env;
@@ -62,9 +62,5 @@ impl Notifications {
         if let Some(invalidations) = &mut state.invalidations {
             invalidations.take(&mut self.changes);
         }
-    }
-
-    pub(crate) fn is_tracking(&self, conn_id: SlabId) -> bool {
-        self.trackers.clients.contains_key(&conn_id)
     }
 }

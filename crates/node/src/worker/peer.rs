@@ -12,7 +12,6 @@ pub(crate) mod links;
 pub(crate) mod messages_at_risk;
 pub(crate) mod missed_messages;
 mod read_leases;
-pub(crate) mod relay;
 pub(crate) mod request_ids;
 pub(crate) mod requests;
 pub(crate) mod timing;
@@ -23,7 +22,6 @@ use self::forwarder::Peers;
 use self::links::Link;
 use self::messages_at_risk::Announcements;
 use self::missed_messages::Missed;
-use self::relay::Relay;
 use self::timing::Probes;
 use crate::base::{ReplyTo, Slab, SlabId};
 use crate::wire::{Message, Route};
@@ -39,8 +37,8 @@ use stdx::{Mono, NodeId};
 pub(crate) struct PeerLinks {
     pub(crate) links: Slab<Link>,
     pub(crate) outbound: Peers,
-    relays: HashMap<NodeId, Relay>,
-    hop_changes: u64,
+    /// How many requests have come to be in doubt.
+    doubts_begun: u64,
     pub(crate) forwards: Slab<Forward>,
     pub(crate) ids: request_ids::RequestIds,
     pub(crate) batching: Batching,
@@ -51,10 +49,6 @@ pub(crate) struct PeerLinks {
     pub(crate) missed: BTreeMap<NodeId, Missed>,
     pub(crate) announcements: Announcements,
     working_at: Mono,
-    /// When this worker's subscriptions are next sent to the nodes that have no link.
-    pub(crate) relay_subscriptions_at: Mono,
-    /// Nodes to which messages may be on their way through a relay.
-    relayed_messages: Vec<NodeId>,
     /// Queries that wait until the log is on disk up to a position, each with when its sender gives up.
     pub(crate) awaiting_disk: Vec<(u64, ReplyTo, Mono)>,
 }
@@ -68,8 +62,6 @@ pub(crate) struct Forward {
     pub(crate) deadline: Mono,
     /// The connection whose command this is a part of.
     pub(crate) part_of: Option<SlabId>,
-    /// The destination node, if the peer of the link only relays the request.
-    pub(crate) relay: Option<NodeId>,
     /// The number of its batch, if it is sent in one.
     pub(crate) batch: Option<u32>,
     pub(crate) tracking: request_ids::Tracking,
@@ -127,7 +119,17 @@ impl PeerLinks {
         bytes
     }
 
+    /// Rises whenever a new request could overtake those in flight: with the map, and with each request in doubt.
+    pub(crate) fn order_version(&self, env: &Env) -> u64 {
+        env.routing.version().0 + self.doubts_begun
+    }
+
     pub(crate) fn in_flight_version(&self, env: &Env, connection: &Connection) -> u64 {
-        if connection.in_flight == 0 { self.hop_version(env) } else { connection.in_flight_version }
+        if connection.in_flight == 0 { self.order_version(env) } else { connection.in_flight_version }
+    }
+
+    /// Whether this worker has a link to every live data node.
+    pub(crate) fn are_complete(&self, env: &Env) -> bool {
+        env.routing.map.partners_of(env.routing.me).all(|member| self.link_to(member.node).is_some())
     }
 }

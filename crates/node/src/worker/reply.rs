@@ -100,7 +100,6 @@ pub(crate) fn deliver_response(worker: &mut Worker, from: NodeId, id: u64, statu
         Some(Owner::Connection(connection)) if status == Status::Done => {
             if let Some(forward) = worker.peers.take_forward(forward) {
                 pass_notes(worker);
-                let from = forward.relay.unwrap_or(from);
                 show_reply(
                     &mut worker.clients,
                     &worker.env,

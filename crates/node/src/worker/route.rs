@@ -200,9 +200,9 @@ fn attempt_routed(worker: &mut Worker, call: &Invocation<'_>, out: &mut Vec<u8>)
     match destination {
         Destination::Here => run_here(worker, call, &routes(&worker.env), out).ok(),
         Destination::There(node) => {
-            let hop = worker.sender().next_hop(node)?;
+            let link = worker.peers.link_to(node)?;
             let routes = routes(&worker.env);
-            worker.sender().forward(hop, routes, meta.request(args).into(), reply_to, meta.deadline);
+            worker.sender().forward(link, routes, meta.request(args).into(), reply_to, meta.deadline);
             Some(Outcome::Elsewhere)
         }
         Destination::Nowhere => None,

@@ -10,20 +10,17 @@ mod subscriptions;
 use crate::base::{Counter, Owner, ReplyTo, SlabId};
 use crate::wire::frame::Argv;
 use crate::wire::query::Query;
-use crate::wire::{Message, Request, Scope, Status};
+use crate::wire::{Message, Request, Scope};
 use crate::worker::blocked::BlockedCommands;
 use crate::worker::env::Env;
 use crate::worker::fan_out::FanOuts;
 use crate::worker::notify::Notifications;
 use crate::worker::notify::tracking::Part;
 use crate::worker::peer::forwards::tag_of;
-use crate::worker::peer::relay::NextHop;
-use crate::worker::peer::request_ids::Tracking;
-use crate::worker::peer::requests::DeferredRoutes;
 use crate::worker::peer::{Forward, PeerLinks};
 use crate::worker::queues::Queues;
 use crate::worker::request::Routes;
-use stdx::{Mono, NodeId};
+use stdx::Mono;
 
 /// Puts requests on links. It runs no command and handles no response.
 pub(crate) struct Sender<'w> {
@@ -39,29 +36,13 @@ impl Sender<'_> {
     /// Forwards a request; its response will be delivered to `reply_to`.
     pub(crate) fn forward(
         &mut self,
-        hop: impl Into<NextHop>,
+        link: SlabId,
         routes: Routes,
         message: Message,
         reply_to: ReplyTo,
         deadline: Mono,
     ) -> SlabId {
         let tracking = self.peers.ids.track(self.env, &message);
-        self.forward_tracked(hop.into(), routes, message, reply_to, deadline, tracking)
-    }
-
-    fn forward_tracked(
-        &mut self,
-        hop: NextHop,
-        routes: Routes,
-        message: Message,
-        reply_to: ReplyTo,
-        deadline: Mono,
-        tracking: Tracking,
-    ) -> SlabId {
-        let (link, relay) = match hop {
-            NextHop::Link(link) => (link, None),
-            NextHop::Relay(link, node) => (link, Some(node)),
-        };
         // A transaction message without routes is about the sender itself.
         if !matches!((&message, &routes[..]), (Message::Query(_), _) | (Message::Transaction(_), [])) {
             self.send_monitor_state(link);
@@ -80,7 +61,6 @@ impl Sender<'_> {
             link,
             deadline,
             part_of,
-            relay,
             batch: None,
             tracking,
         });
@@ -90,10 +70,6 @@ impl Sender<'_> {
         let tag = tag_of(client);
         if let Owner::Connection(conn_id) = client {
             self.order_with_reads(conn_id, key, tag);
-            if relay.is_some() && self.notify.is_tracking(conn_id) {
-                // No invalidation comes from that node, so the client must not keep the reply.
-                self.notify.flush_cache_of(conn_id);
-            }
         }
         self.peers.send_request(self.env, key, tag);
         self.peers.queue_link_flush(self.queues, link);
@@ -134,50 +110,6 @@ impl Sender<'_> {
             if !texts.bytes.is_empty() {
                 self.tell(link, Message::Query(Query::KeepScripts { texts }));
             }
-        }
-    }
-
-    /// The next hop to a node; `None` if there is none now.
-    pub(crate) fn next_hop(&mut self, node: NodeId) -> Option<NextHop> {
-        if let Some(link) = self.peers.link_to(node) {
-            return Some(NextHop::Link(link));
-        }
-        self.peers.miss_link(self.env, node);
-
-        let link = self.peers.relay_to(self.env, node)?;
-        Some(NextHop::Relay(link, node))
-    }
-
-    /// The next hop for events and the messages of scripts; `None` also if they could overtake earlier ones.
-    pub(crate) fn next_hop_in_order(&mut self, node: NodeId) -> Option<NextHop> {
-        let hop = self.next_hop(node)?;
-        self.peers.keeps_message_order(node, hop).then_some(hop)
-    }
-
-    /// Relays a request to its destination; refuses it if there is no link to that node.
-    pub(crate) fn relay_request(
-        &mut self,
-        from: SlabId,
-        id: u64,
-        routes: DeferredRoutes,
-        to: NodeId,
-        message: Message,
-    ) {
-        if !self.peers.overtakes(from, &routes)
-            && let Some(link) = self.peers.link_to(to)
-        {
-            let reply_to = self.env.reply_to(Owner::Link(from), id);
-            let tracking = routes.request_id.map_or(Tracking::None, Tracking::Relayed);
-            self.forward_tracked(
-                link.into(),
-                routes.routes,
-                message,
-                reply_to,
-                self.env.deadline(),
-                tracking,
-            );
-        } else {
-            self.peers.refuse_for_link(self.env, self.queues, from, id, &routes.routes, Status::Stale);
         }
     }
 }

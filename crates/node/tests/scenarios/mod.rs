@@ -38,7 +38,6 @@ mod order;
 mod outside;
 mod quorum;
 mod redirect;
-mod relays;
 mod replica_reads;
 mod resync;
 mod returned_reads;

@@ -229,7 +229,7 @@ fn a_switch_waits_for_writes_in_flight() {
 #[test]
 fn a_switch_outlasts_a_broken_link_between_nodes() {
     switch_beside(|run, host| {
-        // Its control plane still reaches the leader, while its requests to the third node wait for a relay.
+        // Its control plane still reaches the leader, while its requests to the third node wait for a link.
         let third =
             (0..NODES).find(|it| *it != host.node && run.runner(0) != Some(at(0, *it))).ok_or("no third")?;
         run.pair.sites[0].conditions.cut(host.node, third);

@@ -18,10 +18,8 @@ fn request_survives_the_wire_and_truncation_is_incomplete_or_malformed() {
     };
     let routes = [Route { partition: PartitionId(7), primary_epoch: Epoch(9) }];
     let mut bytes = Vec::new();
-    Message::from(request).encode(
-        &Envelope { id: 42, era: 5, request_id: REQUEST_ID, routes: &routes, relay_to: None },
-        &mut bytes,
-    );
+    Message::from(request)
+        .encode(&Envelope { id: 42, era: 5, request_id: REQUEST_ID, routes: &routes }, &mut bytes);
     let Ok(Some((
         Frame::Request {
             id,
@@ -59,10 +57,8 @@ fn single_key_codec_agrees_with_the_general_one() {
     let mut bytes = Vec::new();
     let request = encode_single_key(&mut bytes, 42, 5, REQUEST_ID, route, options, &argv);
     let mut same = Vec::new();
-    Message::from(request).encode(
-        &Envelope { id: 42, era: 5, request_id: REQUEST_ID, routes: &[route], relay_to: None },
-        &mut same,
-    );
+    Message::from(request)
+        .encode(&Envelope { id: 42, era: 5, request_id: REQUEST_ID, routes: &[route] }, &mut same);
     assert_eq!(bytes, same, "one format");
     let check = crate::wire::check::check_frame_decoders;
     assert!(check(&bytes));

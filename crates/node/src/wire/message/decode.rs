@@ -1,16 +1,15 @@
 //! Reads the message of a request frame. `None` means malformed: a field is missing, left over or invalid.
 
 use super::{Correlation, Message, Notice, Received, RenameMark, UNLESS_SET, code, subject_name};
+use crate::base::TransactionId;
 use crate::base::channels::Channels;
-use crate::base::{Argv, ArgvIter, TransactionId};
 use crate::wire::backup::Order;
-use crate::wire::query::Query;
-use crate::wire::{Frame, RequestRef, Scope, caller, frame};
+use crate::wire::query::{Query, RELAYED_SUBSCRIPTIONS};
+use crate::wire::{RequestRef, Scope, caller};
 use commands::Run;
 use commands::acl::{LogContext, Reason, Refused};
 use commands::agree::Subject;
 use smallvec::SmallVec;
-use stdx::NodeId;
 
 /// `whole` has the frame's database, flags and all its arguments, as if it were a command on keys.
 #[inline(always)]
@@ -43,9 +42,7 @@ fn decode_fields<'a>(code: u8, whole: &RequestRef<'a>) -> Option<Received<'a>> {
             let (own, caller) = caller::split_off(arguments)?;
             return Some(Received::Command(RequestRef { caller: Some(caller), ..command_of(whole, own)? }));
         }
-        (code::RELAY, [node, inner]) => {
-            return Some(Received::Relay { to: NodeId(u64_of(node)?), message: decode_relayed(inner)? });
-        }
+        (code::RELAY, [_, _]) | (code::QUERY, [[RELAYED_SUBSCRIPTIONS], ..]) => return Some(Received::Relay),
         (code::AWAIT, arguments) => decode_await(whole, arguments)?,
         (code::POLL, arguments) => {
             let Message::Await { request, blocked_at } = decode_await(whole, arguments)? else { return None };
@@ -118,24 +115,6 @@ fn decode_await(whole: &RequestRef<'_>, arguments: &[&[u8]]) -> Option<Message> 
     let blocked_at = u64_of(blocked_at)?;
     let request = Box::new(command_of(whole, own)?.to_request(&[]));
     matches!(request.command()?.run, Run::Blocking(_)).then_some(Message::Await { request, blocked_at })
-}
-
-fn decode_relayed(bytes: &[u8]) -> Option<Box<Message>> {
-    // A message takes one relay at most, which also bounds this recursion.
-    if bytes.get(frame::CODE_AT) == Some(&code::RELAY) {
-        return None;
-    }
-    let (Frame::Request { routes, message, .. }, len) = frame::decode(bytes).ok()?? else { return None };
-    match message {
-        _ if len != bytes.len() => None,
-        Received::Command(request) => Some(Box::new(request.to_request(&routes).into())),
-        Received::Transaction(bytes) => {
-            let count = u32::try_from(ArgvIter { bytes }.count()).ok()?;
-            Some(Box::new(Message::Transaction(Argv { count, bytes: SmallVec::from_slice(bytes) })))
-        }
-        Received::Other(message) => Some(message),
-        Received::Relay { .. } => None,
-    }
 }
 
 /// The command that consists of `own`, the first arguments of `whole`.

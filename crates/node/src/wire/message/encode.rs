@@ -4,7 +4,6 @@ use super::{Correlation, Message, Notice, RenameMark, UNLESS_SET, code, subject_
 use crate::base::Argv;
 use crate::wire::frame::{self, REQUEST, bits_of};
 use crate::wire::{Request, Route, Scope, caller};
-use stdx::NodeId;
 
 /// What a request frame says beside its message.
 #[derive(Clone, Copy)]
@@ -15,8 +14,6 @@ pub(crate) struct Envelope<'a> {
     pub(crate) era: u64,
     pub(crate) request_id: Option<crate::base::RequestId>,
     pub(crate) routes: &'a [Route],
-    /// The destination, if the other end of the link only relays the message.
-    pub(crate) relay_to: Option<NodeId>,
 }
 
 impl Message {
@@ -41,25 +38,8 @@ impl Message {
         };
         let count = self.payload().map_or(0, |argv| argv.count) + tail.count;
         let rest_bytes = self.payload_bytes().len() + tail.len_bytes();
-        let Some(node) = envelope.relay_to else {
-            let start = begin(head, envelope, code, self.request(), count);
-            return frame::end_before(head, start, rest_bytes);
-        };
-        // A relay gets two arguments: the node, and a whole frame, to which it gives an id and era of its own.
-        let outer = begin(head, envelope, code::RELAY, None, 2);
-        head.extend_from_slice(&Argv::copy_of(&[&node.0.to_le_bytes()]).bytes);
-        let argument = head.len();
-        head.extend_from_slice(&[0; 4]);
-        let inner = begin(
-            head,
-            &Envelope { id: 0, era: 0, request_id: None, ..*envelope },
-            code,
-            self.request(),
-            count,
-        );
-        for start in [outer, argument, inner] {
-            frame::end_before(head, start, rest_bytes);
-        }
+        let start = begin(head, envelope, code, self.request(), count);
+        frame::end_before(head, start, rest_bytes);
     }
 
     /// The request whose database and flags the frame shows.

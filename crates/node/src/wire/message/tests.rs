@@ -11,10 +11,10 @@ use commands::acl::{LogContext, Reason};
 use commands::session::ChannelKind;
 use protocol::Version;
 use std::sync::Arc;
-use stdx::{Epoch, PartitionId};
+use stdx::{Epoch, NodeId, PartitionId};
 
 const ROUTES: [Route; 1] = [Route { partition: PartitionId(7), primary_epoch: Epoch(9) }];
-const ENVELOPE: Envelope<'_> = Envelope { id: 0, era: 0, request_id: None, routes: &ROUTES, relay_to: None };
+const ENVELOPE: Envelope<'_> = Envelope { id: 0, era: 0, request_id: None, routes: &ROUTES };
 const FIVE: &[u8] = b"\x05\0\0\0\0\0\0\0";
 const SIX: &[u8] = b"\x06\0\0\0\0\0\0\0";
 
@@ -33,20 +33,24 @@ fn encoded(message: &Message, envelope: &Envelope<'_>) -> Vec<u8> {
     bytes
 }
 
-/// The message has these bytes and is read back from them, directly and through a relay.
+/// The message has these bytes and is read back from them.
 #[track_caller]
 fn check(message: Message, head: [u8; 3], arguments: &[&[u8]]) {
     let direct = frame_of(head, arguments);
     assert_eq!(encoded(&message, &ENVELOPE), direct);
-    let relayed = frame_of([21, 0, 0], &[FIVE, &direct]);
-    assert_eq!(encoded(&message, &Envelope { relay_to: Some(NodeId(5)), ..ENVELOPE }), relayed);
-    // A relay decodes the inner frame as its destination does.
-    let Ok(Some((Frame::Request { message: Received::Relay { to, message: read }, .. }, _))) =
-        frame::decode(&relayed)
-    else {
-        panic!("{message:?} is not read")
+    match (received(&direct), message) {
+        (Received::Command(read), message) => assert_eq!(Message::from(read.to_request(&ROUTES)), message),
+        (Received::Transaction(read), Message::Transaction(argv)) => assert_eq!(*read, *argv.bytes),
+        (Received::Other(read), message) => assert_eq!(*read, message),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn received(bytes: &[u8]) -> Received<'_> {
+    let Ok(Some((Frame::Request { message, .. }, _))) = frame::decode(bytes) else {
+        panic!("{bytes:?} is not read")
     };
-    assert_eq!((to, *read), (NodeId(5), message));
+    message
 }
 
 fn request(scope: Scope, arguments: &[&[u8]]) -> Request {
@@ -185,15 +189,21 @@ fn queries_keep_their_bytes() {
     check(query, &[&[13], &[2, 0], &[1], b"", b":", b"", b":news", FIVE, b""]);
     let renewal = WatchRenewal { partition: PartitionId(7), db: 4, key_hash: 5 };
     check(Query::Watches(vec![renewal]), &[&[14], &[&[7, 0, 4], FIVE].concat()]);
-    let changes = vec![change(ChannelKind::Shard, true)];
-    let query = Query::RelayedSubscriptions { node: NodeId(5), worker: 2, is_whole: false, changes };
-    check(query, &[&[15], FIVE, &[2, 0], &[0], b"s\x01", b"n"]);
+}
+
+#[test]
+fn the_relays_of_the_previous_release_close_no_link() {
+    let get = frame_of([0, 0, 0], &[b"GET", b"k"]);
+    for frame in [
+        frame_of([21, 0, 0], &[FIVE, &get]),
+        frame_of([32, 0, 0], &[&[15], FIVE, &[2, 0], &[0], b"s\x01", b"n"]),
+    ] {
+        assert!(matches!(received(&frame), Received::Relay));
+    }
 }
 
 #[test]
 fn a_malformed_message_is_refused_at_decoding() {
-    let get = frame_of([0, 0, 0], &[b"GET", b"k"]);
-    let relayed = frame_of([21, 0, 0], &[FIVE, &get]);
     let cases: &[(u8, &[&[u8]])] = &[
         (0, &[]),
         (6, &[FIVE]),
@@ -208,9 +218,7 @@ fn a_malformed_message_is_refused_at_decoding() {
         (13, &[b"1", b"groups"]),
         (14, &[b"u", b"+get", b"id=1"]),
         (16, &[b"no reason", b"k", b"u", b""]),
-        (21, &[FIVE, &get[..get.len() - 1]]),
-        (21, &[FIVE, &[&get[..], b"x"].concat()]),
-        (21, &[FIVE, &relayed]),
+        (21, &[FIVE]),
         (27, &[b"short"]),
         (30, &[&[3], &[0; 16]]),
         (31, &[b"\xff", b"get", b"a"]),

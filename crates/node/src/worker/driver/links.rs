@@ -1,7 +1,7 @@
 //! The event loop's interface to links, and the frames that arrive on them.
 
 use crate::base::{Counter, Delivery, KeyLocation, ReleasedBy, ReplyTo, SlabId};
-use crate::shared::{Reservation, remote_subscriptions};
+use crate::shared::Reservation;
 use crate::wire::cuts;
 use crate::wire::{Frame, RESPONSE_HEADER_BYTES, Received, SingleKeyRequest, Status, changes, frame};
 use crate::worker::Worker;
@@ -48,7 +48,6 @@ impl Worker {
                 self.link_closed(old);
             }
             self.peers.outbound.insert(peer.node, key);
-            self.peers.end_relay(peer.node);
             self.notify.begin_to_hear(&mut self.queues, &mut self.peers, key);
             self.sender().tell_wanted_events_to(key);
             self.sender().tell_scripts_to(key);
@@ -197,15 +196,10 @@ impl Worker {
         self.env.now = self.env.shared.clock.mono();
         let Some(link) = self.peers.links.remove(link_id) else { return };
         self.env.shared.listen(listener(&self.env, Some(link_id)), false);
-        self.env
-            .shared
-            .remote_subscriptions
-            .write()
-            .forget(remote_subscriptions::Link::Direct(self.env.worker(), link_id));
+        self.env.shared.remote_subscriptions.write().forget((self.env.worker(), link_id));
         self.transactions.lose_coordinators(&self.env, &mut self.queues, link_id);
         if link.peer.outbound && self.peers.outbound.get(&link.peer.node) == Some(&link_id) {
             self.peers.outbound.remove(&link.peer.node);
-            self.peers.miss_link(&self.env, link.peer.node);
             self.notifier().invalidate_node(link.peer.node);
             for handle in self.env.partition_locks.iter() {
                 let mut state = handle.state.lock();

@@ -127,7 +127,7 @@ impl FastPath<'_> {
         if std::mem::take(&mut replies.ends_large) {
             large_step(self.env, connection, batch, input, steps.start + ran - 1, &out[base..]);
         }
-        publish(connection, direct, out, &replies, self.peers.hop_version(self.env));
+        publish(connection, direct, out, &replies, self.peers.order_version(self.env));
         let waiting = replies.waiting();
         self.buffers.replies = replies;
         if ran > 0 {

@@ -244,11 +244,6 @@ impl Notifications {
         env.shared.listeners.figures[env.index].set(clients.len(), keys, items, prefixes.len());
     }
 
-    /// Has a client drop its cache, after the replies that it waits for.
-    pub(crate) fn flush_cache_of(&mut self, client: SlabId) {
-        self.trackers.untold.push((client, None));
-    }
-
     /// The connection of `reply_to`, if the reads of its script are to be tracked.
     pub(crate) fn tracker_of_script(&self, fan_outs: &FanOuts, reply_to: ReplyTo) -> Option<SlabId> {
         if self.trackers.clients.is_empty() {

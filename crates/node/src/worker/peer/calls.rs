@@ -39,7 +39,7 @@ impl PeerLinks {
         queues.calls.clear();
     }
 
-    /// Takes the calls of a forwarded request; a relay passes them on.
+    /// Takes the calls of a forwarded request.
     pub(crate) fn take_calls(&mut self, env: &Env, queues: &mut Queues, forward: SlabId, body: &[u8]) {
         let reply_to = self.forwards.get(forward).map_or_else(|| env.discarded_reply(), |it| it.reply_to);
         queues.calls.add_encoded(body);

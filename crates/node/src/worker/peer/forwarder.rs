@@ -119,7 +119,6 @@ impl Forwarder<'_> {
             link: link_key,
             deadline,
             part_of: None,
-            relay: None,
             batch,
             tracking,
         });

@@ -54,7 +54,6 @@ impl PeerLinks {
             link,
             deadline,
             part_of: None,
-            relay: None,
             batch,
             tracking: Tracking::None,
         });

@@ -27,8 +27,6 @@ pub(crate) enum Tracking {
         sequence: u64,
         sent_at: Mono,
     },
-    /// It bears the id of a request that this node relays.
-    Relayed(RequestId),
     /// It repeats the read of this sequence, only so that its reply is recorded.
     Repetition(u64),
 }
@@ -84,7 +82,6 @@ impl RequestIds {
             Tracking::Own { sequence, .. } | Tracking::Repetition(sequence) => {
                 Some(RequestId { sender: self.sender, sequence })
             }
-            Tracking::Relayed(id) => Some(id),
         }
     }
 
@@ -162,7 +159,7 @@ impl PeerLinks {
         }
         self.ids.in_doubt.insert(sequence, Doubt { forward: key, is_anywhere });
         // Its connection sends nothing more until then.
-        self.hop_changes += 1;
+        self.doubts_begun += 1;
         true
     }
 }

@@ -32,11 +32,7 @@ pub(crate) fn ask_about_doubts(worker: &mut Worker) {
     let me = worker.env.routing.me;
     let mut reachable = worker.env.routing.all();
     reachable.retain(|id| {
-        worker
-            .env
-            .routing
-            .primary(*id)
-            .is_some_and(|node| node == me || worker.sender().next_hop(node).is_some())
+        worker.env.routing.primary(*id).is_some_and(|node| node == me || worker.peers.link_to(node).is_some())
     });
     let reaches_all = reachable.len() == usize::from(worker.env.routing.partitions());
     let mut asked = Vec::new();

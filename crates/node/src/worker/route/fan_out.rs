@@ -74,9 +74,9 @@ pub(crate) fn send_to_node(
         serve_own_part(worker, &message, reply_to, deadline);
         return true;
     }
-    let hop = worker.sender().next_hop(node);
-    if let Some(hop) = hop.filter(|_| worker.env.routing.map.is_alive(node)) {
-        worker.sender().forward(hop, Routes::new(), message.into_owned(), reply_to, deadline);
+    let link = worker.peers.link_to(node);
+    if let Some(link) = link.filter(|_| worker.env.routing.map.is_alive(node)) {
+        worker.sender().forward(link, Routes::new(), message.into_owned(), reply_to, deadline);
         return true;
     }
     worker.peers.note_missed(&worker.env, node, &message);

@@ -98,7 +98,7 @@ pub(super) fn writes(command: &Command) -> bool {
 
 pub(crate) fn path_of(peers: &PeerLinks, env: &Env, db: u8, command: &Command, args: Args<'_>) -> Path {
     match command.run {
-        Run::Nodes { .. } if !peers.has_relays() => Path::Broadcast,
+        Run::Nodes { .. } if peers.are_complete(env) => Path::Broadcast,
         // It may be resent any number of times.
         Run::Blocking(_) if !command.is_single_key_fast() || command.may_block(args) => Path::Other,
         _ => path_to(peers, env, &env.routing.partitions_named(db, command, args)),
@@ -173,7 +173,7 @@ pub(crate) fn must_wait(
             && connection.grouping != Grouping::Merging
             && !transactions.may_extend_group(conn_id, connection))
         || connection.is_saturated(env.is_pressed)
-        || (connection.in_flight > 0 && connection.in_flight_version != peers.hop_version(env))
+        || (connection.in_flight > 0 && connection.in_flight_version != peers.order_version(env))
 }
 
 /// Whether a command has to wait for what its client sent before it.

@@ -65,7 +65,7 @@ pub(crate) fn take_outcome(
         Outcome::Gated(gates) => connection.gate_owned(pending_reply(&mut out, mark), gates),
         Outcome::Elsewhere | Outcome::Deferred => {
             if connection.in_flight == 0 {
-                connection.in_flight_version = worker.peers.hop_version(&worker.env);
+                connection.in_flight_version = worker.peers.order_version(&worker.env);
             }
             connection.await_reply(matches!(outcome, Outcome::Deferred), discard);
             connection.session.blocked = worker.blocking.has(conn_id);

@@ -2,7 +2,6 @@
 
 use crate::base::{Argv, Delivery, Invalidation, Owner, ReplyTo};
 use crate::shared::Mail;
-use crate::shared::remote_subscriptions::Link;
 use crate::wire::query::{Query, SubscriptionChange};
 use crate::worker::Worker;
 use crate::worker::execute::watch::renew_watches;
@@ -51,11 +50,7 @@ pub(super) fn serve_query(worker: &mut Worker, query: &Query, reply_to: ReplyTo)
             reply.array(found.len());
             found.into_iter().for_each(|body| reply.bulk(body));
         }
-        Query::Subscriber { .. }
-        | Query::Subscriptions(_)
-        | Query::RelayedSubscriptions { .. }
-        | Query::Monitored(_)
-        | Query::AtRisk { .. } => {
+        Query::Subscriber { .. } | Query::Subscriptions(_) | Query::Monitored(_) | Query::AtRisk { .. } => {
             note_on_link(worker, query, reply_to);
             reply.ok();
         }
@@ -91,7 +86,7 @@ fn invalidate(worker: &Worker, id: u64, keys: &Invalidation, reply: &mut Reply<'
 fn note_on_link(worker: &mut Worker, query: &Query, reply_to: ReplyTo) {
     let Owner::Link(link_id) = reply_to.owner else { return };
     let Some(link) = worker.peers.link_mut(link_id) else { return };
-    let place = Link::Direct(reply_to.worker, link_id);
+    let place = (reply_to.worker, link_id);
     let mut subscriptions = worker.env.shared.remote_subscriptions.write();
     match query {
         Query::Monitored(is_monitored) => link.is_monitored = *is_monitored,
@@ -99,13 +94,6 @@ fn note_on_link(worker: &mut Worker, query: &Query, reply_to: ReplyTo) {
         Query::Subscriptions(changes) => {
             for SubscriptionChange { kind, has_begun, name } in changes {
                 subscriptions.change(place, *kind, *has_begun, name);
-            }
-        }
-        Query::RelayedSubscriptions { node, worker: index, is_whole, changes } => {
-            let sender = (*node, *index);
-            subscriptions.begin_relayed(sender, *is_whole, worker.env.now);
-            for SubscriptionChange { kind, has_begun, name } in changes {
-                subscriptions.change(Link::Relayed(sender), *kind, *has_begun, name);
             }
         }
         Query::AtRisk { worker: index, is_whole, channels } => {

@@ -31,8 +31,15 @@ pub(crate) fn serve_request(
     let reply_to = worker.env.reply_to(Owner::Link(link_id), id);
     worker.peers.batching.hurry();
     let message = match received {
-        Received::Relay { to, message } => {
-            return worker.sender().relay_request(link_id, id, routes, to, *message);
+        Received::Relay => {
+            return worker.peers.refuse_for_link(
+                &worker.env,
+                &mut worker.queues,
+                link_id,
+                id,
+                &routes.routes,
+                Status::Stale,
+            );
         }
         Received::Transaction(body) => {
             return worker.transaction_runner().take_remote_message(body, routes, reply_to);

@@ -30,7 +30,7 @@ pub(crate) fn observe_response(worker: &mut Worker, forward: &Forward, reply: Op
     {
         worker.queues.observer.note(forward.reply_to, Note::RanElsewhere);
     }
-    let node = forward.relay.or_else(|| Some(worker.peers.link(forward.link)?.peer.node));
+    let node = worker.peers.link(forward.link).map(|link| link.peer.node);
     charge_wait(worker, forward.reply_to, node.map_or(Cause::CLUSTER, Cause::node));
 }
 
@@ -83,17 +83,10 @@ pub(crate) fn take_response(worker: &mut Worker, id: u64, status: Status, reply:
             worker.queues.deliveries.push_back((forward.reply_to, Delivery::Bytes(reply.to_vec())));
         }
         Status::Stale => {
-            if let Some(node) = forward.relay {
-                worker.peers.change_relay(&worker.env, node);
-            }
             if forward.message.is_notice()
                 && let Some(link) = worker.peers.link(forward.link)
             {
-                worker.peers.note_missed(
-                    &worker.env,
-                    forward.relay.unwrap_or(link.peer.node),
-                    &forward.message,
-                );
+                worker.peers.note_missed(&worker.env, link.peer.node, &forward.message);
             }
             reroute(worker, forward);
         }
@@ -112,19 +105,9 @@ pub(crate) fn take_response(worker: &mut Worker, id: u64, status: Status, reply:
 
 /// Defers a forwarded command that was not executed, to route it again.
 pub(super) fn reroute(worker: &mut Worker, forward: Forward) {
-    let Forward { message, routes, reply_to, deadline, tracking, .. } = forward;
+    let Forward { message, reply_to, deadline, tracking, .. } = forward;
     if !is_for_client(&message) || matches!(tracking, Tracking::Repetition(_)) {
         return worker.queues.deliveries.push_back((reply_to, Delivery::Bytes(Vec::new())));
-    }
-    if let Owner::Link(link) = reply_to.owner {
-        return worker.peers.refuse_for_link(
-            &worker.env,
-            &mut worker.queues,
-            link,
-            reply_to.slot,
-            &routes,
-            Status::Stale,
-        );
     }
     let Message::Command(request) = &message else {
         // The transaction's coordinator starts again.
@@ -171,7 +154,7 @@ pub(crate) fn lose_all(worker: &mut Worker, link: SlabId, peer: NodeId) {
     for key in keys {
         if let Some(forward) = worker.peers.forwards.get(key).filter(|it| is_for_client(&it.message)) {
             // The link is gone, and with it the name of its node.
-            charge_wait(worker, forward.reply_to, Cause::node(forward.relay.unwrap_or(peer)));
+            charge_wait(worker, forward.reply_to, Cause::node(peer));
         }
         if !planted("deny-what-is-in-doubt")
             && !planted("retry-what-is-in-doubt")
@@ -184,7 +167,7 @@ pub(crate) fn lose_all(worker: &mut Worker, link: SlabId, peer: NodeId) {
             && place(worker, &forward).is_some_and(|(connection, slot)| {
                 last_writes.get(&connection).is_some_and(|last| slot < *last)
             });
-        worker.peers.note_missed(&worker.env, forward.relay.unwrap_or(peer), &forward.message);
+        worker.peers.note_missed(&worker.env, peer, &forward.message);
         handle_lost(worker, forward, is_overtaken);
     }
 }
@@ -206,7 +189,7 @@ pub(super) fn handle_lost(worker: &mut Worker, forward: Forward, is_overtaken: b
     } else if may_have_written(message) && !planted("retry-what-is-in-doubt") {
         worker.env.stat(Counter::InDoubt, 1);
         IN_DOUBT
-    } else if is_overtaken || worker.env.now >= *deadline || matches!(reply_to.owner, Owner::Link(_)) {
+    } else if is_overtaken || worker.env.now >= *deadline {
         TRY_AGAIN
     } else {
         return reroute(worker, forward);
@@ -238,7 +221,7 @@ pub(crate) fn time_out_forwards(worker: &mut Worker) {
         if matches!(forward.message, Message::Await { .. }) {
             worker.sender().cancel_forward(key, &forward);
         }
-        if let Some(node) = forward.relay.or(link.map(|(peer, _)| peer)) {
+        if let Some((node, _)) = link {
             worker.peers.note_missed(&worker.env, node, &forward.message);
         }
         handle_lost(worker, forward, false);

@@ -156,7 +156,7 @@ fn retry(worker: &mut Worker, deferred: Deferred, reply_bytes: &mut usize) -> Op
         }
         Some(Outcome::Elsewhere) => {
             let request = message.as_command().expect("only a command is routed");
-            let version = worker.peers.hop_version(&worker.env);
+            let version = worker.peers.order_version(&worker.env);
             let (_, path) = order_of(&worker.peers, &worker.env, request);
             let sent = match request.scope {
                 Scope::Multi => Sent::Script,

@@ -94,12 +94,12 @@ impl Sender<'_> {
             let member =
                 self.env.routing.map.member(node).filter(|member| member.incarnation == missed.incarnation);
             let Some(is_alive) = member.map(cluster::Member::is_alive) else { continue };
-            let Some(hop) = is_alive.then(|| self.next_hop(node)).flatten() else {
+            let Some(link) = is_alive.then(|| self.peers.link_to(node)).flatten() else {
                 self.peers.missed.insert(node, missed);
                 continue;
             };
             let Missed { incarnation, channels } = missed;
-            self.tell(hop, Message::Notice(Notice::Missed { incarnation, channels }));
+            self.tell(link, Message::Notice(Notice::Missed { incarnation, channels }));
         }
         self.announce_on_new_links();
     }

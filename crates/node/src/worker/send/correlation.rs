@@ -10,8 +10,8 @@ use stdx::NodeId;
 impl Sender<'_> {
     /// Sends the id, the command's name and this node's name, unless the primary cannot be reached.
     pub(crate) fn send_correlation(&mut self, primary: NodeId, correlation: Correlation) {
-        if let Some(hop) = self.next_hop(primary) {
-            self.tell(hop, Message::Correlation(correlation));
+        if let Some(link) = self.peers.link_to(primary) {
+            self.tell(link, Message::Correlation(correlation));
         }
     }
 }

@@ -11,7 +11,6 @@ use crate::wire::{Message, Notice};
 use crate::worker::fan_out::FanOut;
 use crate::worker::fan_out::then::AfterQuery;
 use crate::worker::notify::messages::HeldReplies;
-use crate::worker::peer::relay::NextHop;
 use crate::worker::request::{Routes, log_denial};
 use crate::worker::send::Sender;
 use cluster::FeatureLevel;
@@ -25,8 +24,8 @@ pub(crate) const PUBLISHER: usize = 0;
 
 impl Sender<'_> {
     /// Sends a message and discards the reply.
-    pub(crate) fn tell(&mut self, hop: impl Into<NextHop>, message: Message) {
-        self.forward(hop, Routes::new(), message, self.env.discarded_reply(), self.env.deadline());
+    pub(crate) fn tell(&mut self, link: SlabId, message: Message) {
+        self.forward(link, Routes::new(), message, self.env.discarded_reply(), self.env.deadline());
     }
 
     /// Sends a notice to every other node that is alive and can be reached, and discards the replies.
@@ -35,8 +34,8 @@ impl Sender<'_> {
         let partners = self.env.routing.map.partners_of(self.env.routing.me);
         let nodes: Vec<NodeId> = partners.map(|member| member.node).collect();
         for node in nodes {
-            match self.next_hop_in_order(node) {
-                Some(hop) => self.tell(hop, message.clone()),
+            match self.peers.link_to(node) {
+                Some(link) => self.tell(link, message.clone()),
                 None => self.peers.note_missed(self.env, node, &message),
             }
         }

@@ -229,7 +229,7 @@ fn exec_in_parts(
 ) {
     let reply_to = worker.env.reply_to(Owner::Connection(key), connection.next_slot());
     let command = lookup(b"exec").expect("EXEC is in the table");
-    connection.in_flight_version = worker.peers.hop_version(&worker.env);
+    connection.in_flight_version = worker.peers.order_version(&worker.env);
     let discard = connection.discards(mode);
     // Later commands must see the database that the transaction selects, the users that it creates, and
     // the effects of its other keyless commands.

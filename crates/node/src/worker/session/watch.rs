@@ -59,9 +59,9 @@ fn send_renewals(worker: &mut Worker, primary: NodeId, renewals: &[WatchRenewal]
     if primary == worker.env.routing.me {
         renew_watches(&worker.env, renewals);
     } else if worker.env.routing.map.feature_level() >= FeatureLevel::V0_2
-        && let Some(hop) = worker.sender().next_hop(primary)
+        && let Some(link) = worker.peers.link_to(primary)
     {
-        worker.sender().tell(hop, Message::Query(Query::Watches(renewals.to_vec())));
+        worker.sender().tell(link, Message::Query(Query::Watches(renewals.to_vec())));
     }
 }
 

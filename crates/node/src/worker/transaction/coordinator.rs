@@ -241,7 +241,7 @@ impl TransactionRunner<'_> {
         addressed.sort_by_key(|at| rounds.participants[*at].node != me);
         let asker = client.unwrap_or_else(|| self.env.discarded_reply());
         let mut nodes = addressed.iter().map(|at| rounds.participants[*at].node);
-        if rounds.is_unavailable || !nodes.all(|node| node == me || self.sender().next_hop(node).is_some()) {
+        if rounds.is_unavailable || !nodes.all(|node| node == me || self.peers.link_to(node).is_some()) {
             return Turn::Retry(Refused::Unavailable);
         }
         let orders_time = self.env.routing.orders_time();

@@ -49,9 +49,9 @@ impl TransactionRunner<'_> {
     ) {
         let response = if node == self.env.routing.me {
             self.take_local_message(&argv, routes, SmallVec::new(), reply_to)
-        } else if let Some(hop) = self.sender().next_hop(node) {
+        } else if let Some(link) = self.peers.link_to(node) {
             let deadline = self.env.deadline();
-            self.sender().forward(hop, routes, Message::Transaction(argv), reply_to, deadline);
+            self.sender().forward(link, routes, Message::Transaction(argv), reply_to, deadline);
             None
         } else {
             Some(TRY_AGAIN.to_vec())

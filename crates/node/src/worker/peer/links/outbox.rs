@@ -193,7 +193,7 @@ impl PeerLinks {
     /// Puts the request of a forward on its link.
     pub(crate) fn send_request(&mut self, env: &Env, key: SlabId, tag: u64) {
         let whole_bytes_max = whole_bytes_max(env);
-        let Some(Forward { message, routes, link, relay, tracking, .. }) = self.forwards.get(key) else {
+        let Some(Forward { message, routes, link, tracking, .. }) = self.forwards.get(key) else {
             return;
         };
         let Some(link) = self.links.get_mut(*link) else { return };
@@ -203,7 +203,6 @@ impl PeerLinks {
             era: link.era | tag,
             request_id: self.ids.id_of(*tracking),
             routes,
-            relay_to: *relay,
         };
         // Messages for subscribers keep their order with everything else.
         let is_long = message.payload_bytes().len() > whole_bytes_max && !message.is_notice();

@@ -17,7 +17,7 @@ pub(super) fn may_poll(worker: &Worker, key: SlabId) -> bool {
             && routing.has_partners()
             && routing.map.feature_level() >= FeatureLevel::V0_2
             && routing.layout().closed() != Some(blocked.request.db)
-            && !worker.peers.has_relays()
+            && worker.peers.are_complete(&worker.env)
             && !worker.env.shared.serving.is_cut_off()
             && blocked.needs_transaction(routing)
     })

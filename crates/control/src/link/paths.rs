@@ -1,0 +1,87 @@
+//! Which nodes have fallen silent, and which are reached through a [tunnel](crate::tunnel).
+
+use super::{Kind, Target};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use stdx::NodeId;
+use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
+
+/// A node counts as silent when its answer takes so much longer than two round trips.
+const SILENCE: Duration = Duration::from_millis(100);
+
+/// The way to a node that cannot be reached directly.
+#[derive(Clone, Copy)]
+pub(crate) struct Tunnel {
+    pub(crate) through: Target,
+    /// Whether data links take it too, or only the control link.
+    pub(crate) carries_data: bool,
+}
+
+/// What this node knows of its paths to the others.
+#[derive(Default)]
+pub(crate) struct Paths {
+    /// The round trip to the most distant node.
+    pub(crate) round_trip: Mutex<Duration>,
+    tunnels: watch::Sender<BTreeMap<NodeId, Tunnel>>,
+    silent: Mutex<BTreeSet<NodeId>>,
+    has_silent: Notify,
+}
+
+impl Paths {
+    /// Awaits an answer of `node`, which is reported as silent if that fails or is late.
+    pub(crate) async fn watch<T, E>(
+        &self,
+        node: NodeId,
+        answer: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        tokio::pin!(answer);
+        let patience = SILENCE + *self.round_trip.lock() * 2;
+        let early = timeout(patience, &mut answer).await;
+        if !matches!(early, Ok(Ok(_))) {
+            self.silent.lock().insert(node);
+            self.has_silent.notify_one();
+        }
+        match early {
+            Ok(result) => result,
+            Err(_elapsed) => answer.await,
+        }
+    }
+
+    pub(crate) async fn next_silent(&self) -> NodeId {
+        loop {
+            if let Some(node) = self.silent.lock().pop_first() {
+                return node;
+            }
+            self.has_silent.notified().await;
+        }
+    }
+
+    /// Applies to new links, and cancels the dials that take another path.
+    pub(crate) fn set_tunnel(&self, node: NodeId, tunnel: Option<Tunnel>) {
+        self.tunnels.send_modify(|tunnels| {
+            tunnels.remove(&node);
+            tunnels.extend(tunnel.map(|tunnel| (node, tunnel)));
+        });
+    }
+
+    pub(crate) fn has_tunnel(&self, node: NodeId) -> bool {
+        self.third_for(node, Kind::Control).is_some()
+    }
+
+    /// The node through which such a link is dialed.
+    pub(super) fn third_for(&self, node: NodeId, kind: Kind) -> Option<Target> {
+        self.tunnels
+            .borrow()
+            .get(&node)
+            .filter(|it| it.carries_data || kind == Kind::Control)
+            .map(|it| it.through)
+    }
+
+    /// Returns once [`Paths::third_for`] is no longer `third`.
+    pub(super) async fn changed(&self, node: NodeId, kind: Kind, third: Option<Target>) {
+        let mut changes = self.tunnels.subscribe();
+        while self.third_for(node, kind) == third && changes.changed().await.is_ok() {}
+    }
+}
