@@ -172,6 +172,9 @@ impl Shared {
                 .of_db(db)
                 .and_then(|it| Policy::of_store(&it.rules))
                 .map_or(rules.evicts_any, evicts_any);
+            if !evicts && fill.stored >= super::URGENT_FILL {
+                work.surveys.hurry(self.clock.mono());
+            }
             let hot_bytes = store.hot_bytes.load(Relaxed);
             store.hot_bytes_max.store(
                 hot_bytes_max(held.bytes, hot_bytes, fill.stored, evicts && !self.is_standby()),

@@ -35,6 +35,8 @@ pub(super) struct Surveys {
     /// At the last review.
     keys: u64,
     bytes: u64,
+    /// The keys when the last one began.
+    surveyed_keys: u64,
     rests_until: Mono,
 }
 
@@ -45,6 +47,13 @@ impl Surveys {
         self.turnover += by_keys.max(held.bytes.saturating_sub(self.bytes) as f64 / held.bytes as f64);
         (self.keys, self.bytes) = (held.keys, held.bytes);
         self.has_ended_once &= std::mem::replace(&mut self.generation, generation) == generation;
+    }
+
+    /// For a store that will soon refuse writes. If it has outgrown its last survey before the next is due, that is
+    /// awaited like the first: a better dictionary may make room.
+    pub(super) fn hurry(&mut self, now: Mono) {
+        let has_grown = self.keys as f64 > self.surveyed_keys as f64 * (1.0 + TURNOVER);
+        self.has_ended_once &= !has_grown || now >= self.rests_until;
     }
 
     pub(super) fn is_unfinished(&self) -> bool {
@@ -86,6 +95,7 @@ impl Shared {
         let mut trainers = compression.trainers.lock();
         let turnover = match compression.schedule.lock().stores.get_mut(&db) {
             Some(work) if work.is_on && (work.awaits_survey() || !is_only_first) => {
+                work.surveys.surveyed_keys = work.surveys.keys;
                 std::mem::take(&mut work.surveys.turnover)
             }
             _ => return,
@@ -159,5 +169,26 @@ impl Samples for StoredValues<'_> {
             }
         }
         self.keys.iter().sum::<u64>().max(1) as f64 / seen.max(1.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_burst_ends_the_rest_but_churn_does_not() {
+        for (keys, is_due) in [(1_000, false), (1_100, true)] {
+            let mut surveys = Surveys {
+                has_ended_once: true,
+                turnover: 1.0,
+                keys,
+                surveyed_keys: 1_000,
+                rests_until: Mono(2),
+                ..Surveys::default()
+            };
+            surveys.hurry(Mono(1));
+            assert_eq!(surveys.is_due(Mono(1)), is_due);
+        }
     }
 }
