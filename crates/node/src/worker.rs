@@ -347,6 +347,7 @@ impl Worker {
             }
             maintain_watches(self);
             self.clients.close_idle(&self.env, &mut self.queues);
+            self.clients.close_if_cut_off(&self.env, &mut self.queues);
             self.clients.close_slow(&self.env, &mut self.queues);
         }
         if self.env.index == 0 && self.env.now >= self.timers.cut_at {

@@ -26,6 +26,8 @@ use stdx::{DatabaseSet, Mono};
 /// A worker's client connections, and its callers within the process.
 #[derive(Default)]
 pub(crate) struct Clients {
+    /// Since when this node has had no quorum.
+    cut_off_since: Option<Mono>,
     connections: Slab<Option<Box<Connection>>>,
     /// Connections whose records for CLIENT LIST are out of date.
     pub(crate) active: Vec<SlabId>,

@@ -61,3 +61,20 @@ fn rule_11_every_node_answers_stale_reads_if_enabled() {
         assert!(info.contains("quorum:lost") && !info.contains("stale_reads:0"), "{info}");
     }
 }
+
+#[test]
+fn a_node_that_stays_cut_off_closes_the_clients_that_need_the_cluster() {
+    for stale_reads in [false, true] {
+        let (mut cluster, _) = without_quorum(stale_reads, 1);
+        let clients =
+            ["GET k", "SET k v", "EVAL return(1) 1 k", "SUBSCRIBE news", "INFO", "PING"].map(|command| {
+                let client = cluster.connect(0);
+                cluster.call(client, command);
+                client
+            });
+        assert_eq!(clients.map(|it| cluster.is_closed(it)), [false; 6]);
+        cluster.run(Duration::from_secs(8));
+        let closes = !stale_reads;
+        assert_eq!(clients.map(|it| cluster.is_closed(it)), [closes, closes, closes, closes, false, false]);
+    }
+}

@@ -5,6 +5,7 @@ use crate::worker::clients::Clients;
 use crate::worker::connection::Connection;
 use crate::worker::env::Env;
 use crate::worker::queues::{Flush, Queues};
+use commands::{ConnectionOp, Flags, Run};
 
 impl Clients {
     /// Closes clients that have read too slowly for too long.
@@ -38,6 +39,30 @@ impl Clients {
         {
             env.shared
                 .post(env.index, crate::shared::mail::Mail::Unblock(key, commands::host::Unblock::Error));
+        }
+    }
+
+    /// Closes the clients that this node has failed for `forward-timeout-ms` by being cut off. Most libraries try
+    /// another address only when their connection ends. Those who only inspect the node, or take stale reads, stay.
+    pub(crate) fn close_if_cut_off(&mut self, env: &Env, queues: &mut Queues) {
+        self.cut_off_since = self.cut_off_since.or(Some(env.now)).filter(|_| env.shared.serving.is_cut_off());
+        let Some(since) = self.cut_off_since.filter(|_| !env.limits.stale_reads) else { return };
+        for key in self.connections.keys() {
+            let Some(connection) = self.get_mut(key) else { continue };
+            let session = &connection.session;
+            let needs_cluster = session.subscriptions.total() > 0
+                || commands::lookup::lookup(session.last_command.as_bytes()).is_some_and(|it| {
+                    it.flags.has(Flags::WRITE)
+                        || it.flags.has(Flags::READONLY)
+                        || it.is(ConnectionOp::Exec)
+                        || matches!(it.run, Run::Script(_) | Run::Nodes { .. })
+                });
+            let has_waited = env.now.since(since.max(session.created)) >= env.shared.config.forward_timeout;
+            if needs_cluster && has_waited && !session.is_loader && !session.readonly {
+                // Open replies still go out, but a blocked command's would never come.
+                connection.closing = true;
+                if session.blocked { self.kill(env, queues, key) } else { self.queue_flush(env, queues, key) }
+            }
         }
     }
 
