@@ -162,8 +162,8 @@ pub(crate) struct State {
     pooled: Option<Box<Pooled>>,
     /// The store was empty when the primary attached it last.
     pub(crate) is_new_copy: bool,
-    /// Size that the data had reached when a sync was abandoned for lack of memory.
-    pub(crate) given_up_bytes: u64,
+    /// Size that the data had reached when a sync was abandoned for lack of memory, and when that was.
+    pub(crate) abandoned_sync: Option<(u64, Mono)>,
 }
 
 /// A reply that waits for a commit.
@@ -232,7 +232,7 @@ impl State {
             uncounted_bytes: 0,
             credits: Box::default(),
             is_new_copy: false,
-            given_up_bytes: 0,
+            abandoned_sync: None,
         }
     }
 
@@ -492,7 +492,6 @@ impl State {
 
     /// Abandons an unfinished sync and drops its data; the answer informs the primary.
     pub(crate) fn give_up_copy(&mut self, now: Wall) -> Option<Message<'static>> {
-        self.given_up_bytes = self.store.memory_bytes();
         let State {
             store,
             role: Role::Follower { follower, .. },

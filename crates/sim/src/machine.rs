@@ -207,6 +207,12 @@ impl Machine {
         }
     }
 
+    /// Changes `maxmemory`, also for later processes.
+    pub(crate) fn limit_memory(&mut self, bytes: u64) {
+        self.memory.0 = bytes;
+        self.process.iter().for_each(|process| process.platform.limits.lock().memory_bytes_max = bytes);
+    }
+
     /// Sets the wall clock.
     pub(crate) fn set_wall(&self, to: impl FnOnce(Wall) -> Wall) {
         self.clock.set_wall(to(self.clock.wall()));

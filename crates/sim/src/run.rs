@@ -160,8 +160,10 @@ fn heal(world: &mut World) -> Result<(), String> {
         world.forget_wiped();
         world.clients.are_done() && world.multi_key.are_done() && is_settled(world, nodes)
     };
-    if !world.until(HEALS_WITHIN, is_healthy) {
-        return Err(format!("the cluster did not recover: {}", state(world)));
+    while !world.until(HEALS_WITHIN, is_healthy) {
+        if !world.add_memory_for_copies() {
+            return Err(format!("the cluster did not recover: {}", state(world)));
+        }
     }
     Ok(())
 }
@@ -201,12 +203,21 @@ pub(crate) fn is_settled(world: &mut World, nodes: usize) -> bool {
 pub(crate) fn state(world: &World) -> String {
     let map = &world.invariants.newest;
     let mut lines = format!("map {}, settled: {}\n", map.version, planner::is_settled(map));
+    for ((id, held), wanted) in
+        map.iter().zip(map.desired().iter()).filter(|((_, it), _)| !it.learners.is_empty())
+    {
+        lines.push_str(&format!(
+            "  partition {id}: {:?}, learners {:?}, wanted {wanted:?}\n",
+            held.in_sync, held.learners
+        ));
+    }
     for machine in &world.machines {
         let member = map.member(machine.id).map(|member| (member.state, member.incarnation));
         let process = machine.process.as_ref().map(|process| {
             let lag = process.shared.replication_lag();
             let raft = process.control.raft_status();
             (
+                process.shared.memory_limit_and_use().1,
                 process.shared.data_bytes(),
                 process.incarnation,
                 process.control.is_ready(),

@@ -1,10 +1,10 @@
 //! A cluster at `maxmemory` loses a node: both survivors must then hold all partitions, which do not fit.
 
-use harness::Result;
 use harness::cluster::{Cluster, FORM_TIMEOUT, Node, Options};
 use harness::context::Context;
 use harness::report::Report;
 use harness::resp_client::{Reply, RespClient, encode};
+use harness::{Result, filler};
 use std::ops::Range;
 use std::thread::sleep;
 use std::time::Duration;
@@ -82,8 +82,7 @@ fn not_evicting(context: &Context, report: &mut Report) -> Result<()> {
 
 /// A cluster at its limit that waits for no node to come back, and a client of its first node.
 fn filled(context: &Context, policy: &str) -> Result<(Cluster, RespClient)> {
-    let options =
-        Options::nodes(NODES).flag("--compression", "no").flag("--maxmemory", &LIMIT_BYTES.to_string());
+    let options = Options::nodes(NODES).flag("--maxmemory", &LIMIT_BYTES.to_string());
     let options = options.flag("--maxmemory-copy-delay", "0");
     let cluster = Cluster::formed(&context.binary, &options.flag("--maxmemory-policy", policy))?;
     let mut client = connect(&cluster.nodes[0])?;
@@ -93,14 +92,16 @@ fn filled(context: &Context, policy: &str) -> Result<(Cluster, RespClient)> {
 
 /// Writes the keys of these numbers, one in four as JSON; how many were refused with OOM.
 fn write(client: &mut RespClient, numbers: Range<u64>) -> Result<u64> {
-    let (value, mut refused) = ("v".repeat(VALUE_BYTES), 0);
+    let mut refused = 0;
     // Packed, it takes as much memory as the string.
-    let document = format!(r#"{{"v":"{}"}}"#, &value[9..]);
+    let document = |number| format!(r#"{{"v":"{}"}}"#, filler::text(number, VALUE_BYTES - 9));
     for first in numbers.clone().step_by(PIPELINE as usize) {
         let (batch, mut requests) = (first..numbers.end.min(first + PIPELINE), Vec::new());
         batch.clone().for_each(|number| match number % 4 {
-            0 => encode(&["JSON.SET", &key(number), "$", &document], &mut requests),
-            _ => encode(&["SET", &key(number), &value], &mut requests),
+            0 => encode(&["JSON.SET", &key(number), "$", &document(number)], &mut requests),
+            _ => {
+                encode(&[b"SET", key(number).as_bytes(), &filler::bytes(number, VALUE_BYTES)], &mut requests);
+            }
         });
         client.send(&requests)?;
         for _ in batch {

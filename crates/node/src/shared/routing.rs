@@ -112,12 +112,17 @@ impl Routing {
     /// Whether a copy here would replace one that is missing, on top of this node's own share.
     pub(crate) fn stands_in(&self, partition: PartitionId) -> bool {
         let map = &self.map;
-        let lacks_copy = map
-            .assignment(partition)
-            .is_some_and(|it| it.in_sync.len() < usize::from(map.replication_factor));
         let is_extra =
             |home: &Vec<NodeId>| !home.contains(&self.me) && map.homes.iter().any(|it| it.contains(&self.me));
-        lacks_copy && map.homes.get(usize::from(partition.0)).map_or(self.has_absent, is_extra)
+        self.lacks_copy(partition)
+            && map.homes.get(usize::from(partition.0)).map_or(self.has_absent, is_extra)
+    }
+
+    /// Whether a partition has fewer copies in sync than it should.
+    pub(crate) fn lacks_copy(&self, partition: PartitionId) -> bool {
+        self.map
+            .assignment(partition)
+            .is_some_and(|it| it.in_sync.len() < usize::from(self.map.replication_factor))
     }
 
     pub(crate) fn version(&self) -> MapVersion {

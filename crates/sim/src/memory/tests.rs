@@ -215,8 +215,7 @@ fn a_lowered_limit_evicts_no_more_than_it_must() {
         let mut cluster = started(&[NODE; 3], 3, "allkeys-lru");
         cluster.write("SET k# @", 0..5_000);
         for machine in &mut cluster.world.machines {
-            machine.memory.0 = NODE * 2 / 5;
-            machine.process.as_ref().unwrap().platform.limits.lock().memory_bytes_max = machine.memory.0;
+            machine.limit_memory(NODE * 2 / 5);
         }
         cluster.wait(Duration::from_secs(3));
         assert!(cluster.percents().iter().all(|it| (90..=101).contains(it)), "{:?}", cluster.percents());

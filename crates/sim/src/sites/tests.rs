@@ -75,10 +75,7 @@ fn await_size(run: &mut Run) -> Outcome {
 
 fn limit_memory(run: &mut Run, site: usize, bytes: u64) {
     for machine in &mut run.pair.sites[site].machines {
-        machine.memory.0 = bytes;
-        if let Some(process) = &machine.process {
-            process.platform.limits.lock().memory_bytes_max = bytes;
-        }
+        machine.limit_memory(bytes);
     }
 }
 

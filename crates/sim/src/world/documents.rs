@@ -1,6 +1,6 @@
 //! Before the faults, documents fill the cluster. After them, all are read and searched.
 
-use crate::machine::Machine;
+use crate::machine::{Machine, index_of};
 use crate::run::{ANSWERS_WITHIN, state};
 use crate::world::World;
 use protocol::Value;
@@ -63,6 +63,31 @@ impl World {
             refuse_errors(&self.call_all(node, &[write.to_vec()], ANSWERS_WITHIN)?)?;
         }
         Ok(())
+    }
+
+    /// Doubles `maxmemory`, as an operator would, if all that keeps the cluster from settling is copies that cannot fit.
+    /// Writes may have taken their room while they were missing. Returns whether it did.
+    pub(crate) fn add_memory_for_copies(&mut self) -> bool {
+        let map = &self.invariants.newest;
+        let shared = |node| Some(&self.machines[index_of(node)].process.as_ref()?.shared);
+        let bytes =
+            |node, id| Some(shared(node)?.memory_report()?.partitions.iter().find(|it| it.0 == id)?.1);
+        let lacks_room = |id, primary: Option<_>, learner| {
+            let (limit, used) = shared(learner)?.memory_limit_and_use();
+            let is_standby = shared(learner)?.site().source.is_some();
+            let evicts = !is_standby && self.setup.eviction?.name().starts_with("allkeys");
+            let limit = if is_standby { limit - limit / 16 } else { limit };
+            Some(!evicts && used + bytes(primary?, id)?.bytes > limit + bytes(learner, id)?.bytes)
+        };
+        let learners =
+            map.iter().flat_map(|(id, held)| held.learners.iter().map(move |it| (id, held.primary, *it)));
+        let is_full =
+            learners.map(|(id, primary, learner)| lacks_room(id, primary, learner)).min() == Some(Some(true));
+        if is_full {
+            self.log_event("copies do not fit: maxmemory is doubled");
+            self.machines.iter_mut().for_each(|machine| machine.limit_memory(2 * machine.memory.0));
+        }
+        is_full
     }
 
     fn call_for_documents(&mut self, node: usize, pipeline: &[CommandLine]) -> Result<Vec<Value>, String> {

@@ -169,11 +169,12 @@ impl World {
             standby.forget_wiped();
             is_settled(standby, standby.setup.nodes)
         };
-        if self.until(HEALS_WITHIN, is_healthy) {
-            Ok(())
-        } else {
-            Err(format!("the standby did not settle: {}", state(self.standby())))
+        while !self.until(HEALS_WITHIN, is_healthy) {
+            if !self.standby().add_memory_for_copies() {
+                return Err(format!("the standby did not settle: {}", state(self.standby())));
+            }
         }
+        Ok(())
     }
 
     fn download(&mut self, site: usize) -> Result<Content, String> {

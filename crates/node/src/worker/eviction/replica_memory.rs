@@ -11,10 +11,16 @@ use cluster::balance::SPARE_SHARE;
 use cluster::{Assignment, ClusterMap};
 use replication::Message;
 use std::time::Duration;
-use stdx::Wall;
+use stdx::{Mono, Wall};
 
 /// Replicas may exceed the limit by the limit divided by this, so that a just-full primary's data fits.
 const LEEWAY_SHARE: u64 = 64;
+/// The divisor for a missing copy of the node's own share: with new dictionaries, the same data may take more.
+const OWN_LEEWAY_SHARE: u64 = 20;
+/// An abandoned sync is repeated once there is more room, by this share of the limit.
+const RETRY_SHARE: u64 = 256;
+/// It is also repeated after this time, since the partition may have shrunk.
+const RETRY_PERIOD: Duration = Duration::from_secs(60);
 
 /// How often a batch of records yields to the lazy-free thread: enough for it to free about as much.
 const YIELDS_MAX: usize = 32;
@@ -26,6 +32,9 @@ const WARNING_PERIOD: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy)]
 pub(crate) struct CopyRoom {
     limit: u64,
+    /// How far the present partition may take the node above its limit.
+    leeway: u64,
+    now: Mono,
     /// The policy allows eviction for replicas, and there are keys to evict.
     evicts: bool,
     awaits_member: bool,
@@ -40,7 +49,10 @@ pub(crate) struct CopyRoom {
 impl CopyRoom {
     /// The same for one partition.
     pub(crate) fn for_partition(self, routing: &Routing, partition: stdx::PartitionId) -> CopyRoom {
-        CopyRoom { keeps_room: self.prefers_writes && !self.evicts && routing.stands_in(partition), ..self }
+        let stands_in = routing.stands_in(partition);
+        let is_own = routing.lacks_copy(partition) && !stands_in && !self.evicts;
+        let leeway = self.limit / if is_own { OWN_LEEWAY_SHARE } else { LEEWAY_SHARE };
+        CopyRoom { keeps_room: self.prefers_writes && !self.evicts && stands_in, leeway, ..self }
     }
 
     /// Whether keys are evicted for this replica: not while it may turn out to be unnecessary.
@@ -52,15 +64,20 @@ impl CopyRoom {
         self.awaits_member || assignment.slow.is_some()
     }
 
+    /// The least memory for a partition, as far as abandoned syncs have shown.
+    fn needed(self, state: &State) -> u64 {
+        let recent = state.abandoned_sync.filter(|(_, at)| self.now.since(*at) < RETRY_PERIOD);
+        recent.map_or(0, |(bytes, _)| bytes + self.limit / RETRY_SHARE)
+    }
+
     /// Whether a sync may start while the node uses `kept` bytes.
     fn begins(self, assignment: &Assignment, state: &State, kept: u64) -> bool {
         let most = match self.is_provisional(assignment) || self.keeps_room {
             true => self.limit - self.limit / SPARE_SHARE,
             false if self.is_standby => self.limit - self.limit / STANDBY_RESERVE_SHARE,
-            false => self.limit.saturating_add(self.limit / LEEWAY_SHARE),
+            false => self.limit.saturating_add(self.leeway),
         };
-        // An aborted sync needs more than it had received. Doubling bounds the number of attempts.
-        let expected = if self.makes_room(assignment) { 0 } else { state.given_up_bytes * 2 };
+        let expected = if self.makes_room(assignment) { 0 } else { self.needed(state) };
         kept + expected <= most
     }
 
@@ -76,7 +93,7 @@ impl CopyRoom {
         let most = match self.keeps_room {
             true => self.limit - self.limit / SPARE_SHARE / 2,
             false if self.is_standby => self.limit - self.limit / STANDBY_RESERVE_SHARE / 2,
-            false => self.limit.saturating_add(self.limit / LEEWAY_SHARE),
+            false => self.limit.saturating_add(self.leeway),
         };
         let is_overfull = !self.makes_room(assignment) && kept > most;
         match *answer? {
@@ -87,6 +104,8 @@ impl CopyRoom {
             }
             // Abort only the sync of a new replica: repairing an existing one takes no more memory.
             Message::Ack { .. } if is_overfull && state.is_whole() == Some(false) && state.is_new_copy => {
+                let bytes = self.needed(state).max(state.store.memory_bytes());
+                state.abandoned_sync = Some((bytes, self.now));
                 let complaint = state.give_up_copy(wall);
                 state.count_data();
                 complaint
@@ -120,6 +139,8 @@ impl Eviction {
         let prefers_writes = env.now >= self.takes_copies_until && !stdx::planted("fill-up-with-copies");
         Some(CopyRoom {
             limit,
+            leeway: 0,
+            now: env.now,
             evicts,
             awaits_member: self.awaits_member(env),
             prefers_writes,
